@@ -182,6 +182,34 @@ fn distributed_script_runs_a_workflow_on_three_workers() {
     assert_eq!(actual["results"]["ranking"], expected["results"]["ranking"]);
 }
 
+/// The script starts three hosts. A copy of the example gives them free ports.
+#[test]
+fn failover_script_moves_the_counter_kills_its_host_and_loses_no_tick() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let fixed = ["18610", "18611", "18620", "18621", "18630", "18631"];
+    let free = fixed.map(|_| TcpListener::bind("127.0.0.1:0").expect("a port"));
+    let free = free.map(|listener| listener.local_addr().expect("its address").port());
+    for entry in std::fs::read_dir(examples().join("failover")).expect("the example exists") {
+        let entry = entry.expect("an entry");
+        let copy = folder.path().join(entry.file_name());
+        std::fs::copy(entry.path(), &copy).expect("a copy");
+        if copy.extension().is_some_and(|extension| extension == "toml") {
+            let mut text = std::fs::read_to_string(&copy).expect("a config");
+            for (fixed, free) in fixed.iter().zip(free) {
+                text = text.replace(&format!(":{fixed}"), &format!(":{free}"));
+            }
+            std::fs::write(copy, text).expect("a config");
+        }
+    }
+    let program = Path::new(env!("CARGO_BIN_EXE_kailash")).parent().expect("its folder");
+    let path = format!("{}:{}", program.display(), std::env::var("PATH").unwrap_or_default());
+    let script = Command::new(folder.path().join("run")).env("PATH", path).output().expect("the script runs");
+    let text = String::from_utf8_lossy(&script.stdout);
+    assert!(script.status.success(), "{text}\n{}", String::from_utf8_lossy(&script.stderr));
+    assert_eq!(text.matches("the counter paused for").count(), 4, "{text}");
+    assert!(text.contains("after the kill") && text.contains("none lost, none doubled"), "{text}");
+}
+
 /// The gateway serves the latest frame while the flow runs, and the detections are written to disk.
 #[cfg(feature = "vision")]
 #[test]
