@@ -146,6 +146,7 @@ pub fn services(options: ServiceOptions) -> Result<Services> {
         let temporary = || Monitoring::temporary(MonitorSettings::default(), Some(Detectors::default()));
         services
             .with(options.coordination.unwrap_or_else(Coordination::temporary))?
+            .with(kailash_edge::orchestration::Orchestration::default())?
             .with(options.monitoring.unwrap_or_else(temporary))?
             .with(options.allocation.map_or_else(Allocation::temporary, Ok)?)?
             .with(options.warming.map_or_else(Warming::temporary, Ok)?)?

@@ -7,7 +7,9 @@ const BY_FEATURE: &[(&str, &[&str])] = &[
     (
         "edge",
         &[
+            "EdgeAffinity",
             "EdgeCoordination",
+            "EdgeMigration",
             "EdgeMonitoring",
             "EdgeStateMachine",
             "EdgeWarming",
@@ -27,8 +29,7 @@ const BY_FEATURE: &[(&str, &[&str])] = &[
 
 /// The node types of each family that is not implemented yet.
 const PLANNED: &[(&str, &[&str])] = &[
-    ("coordination", &["EdgeData", "EdgeAffinity"]),
-    ("edge", &["EdgeMigration"]),
+    ("coordination", &["EdgeData"]),
     ("resources", &["Kubernetes", "Docker", "Cloud", "Platform"]),
     ("llm", &["LLMAgent", "Embedding"]),
 ];

@@ -7,6 +7,7 @@ mod certificates;
 mod cluster;
 mod declared_inputs;
 mod declared_outputs;
+mod edge_nodes;
 mod events;
 mod execute;
 mod failed_run_status;

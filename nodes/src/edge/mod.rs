@@ -1,7 +1,9 @@
-//! Edge platform nodes: coordination, replicated state, monitoring, resources and warming.
+//! Edge platform nodes: coordination, replicated state, monitoring, resources, warming, placement and migration.
 
+mod affinity;
 mod coordination;
 mod events;
+mod migration;
 mod monitoring;
 mod operation_inputs;
 mod operation_set;
@@ -10,12 +12,16 @@ mod resources;
 mod sdk_config;
 mod sdk_outputs;
 mod state;
+#[cfg(test)]
+mod test_orchestrator;
 mod unread_failure;
 mod update;
 mod warming;
 
+pub use affinity::EdgeAffinity;
 pub use coordination::EdgeCoordination;
 use kailash_core::{Registry, Result};
+pub use migration::EdgeMigration;
 pub use monitoring::EdgeMonitoring;
 pub use outputs::readable;
 pub use resources::{ResourceAnalyzer, ResourceOptimizer, ResourceScaler};
@@ -27,7 +33,9 @@ pub use warming::EdgeWarming;
 /// # Errors
 /// Fails if a type name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
+    registry.register::<EdgeAffinity>()?;
     registry.register::<EdgeCoordination>()?;
+    registry.register::<EdgeMigration>()?;
     registry.register::<EdgeMonitoring>()?;
     registry.register::<EdgeStateMachine>()?;
     registry.register::<EdgeWarming>()?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kailash_core::{
-    Error, Map, Result, Value,
+    Error, ErrorKind, Map, Result, Value,
     exec::Timestamp,
     node::{Outputs, Ports},
     to_value,
@@ -24,6 +24,24 @@ pub(super) fn success(rest: impl IntoIterator<Item = (&'static str, Value)>) -> 
 /// Returns the outputs of an operation that is currently not possible.
 pub(super) fn failure(error: &Error) -> OperationOutputs {
     vec![("status", "error".into()), ("error", error.to_string().into())]
+}
+
+/// Like [`failure`], with the code and the hint of the error.
+pub(super) fn coded_failure(error: &Error) -> OperationOutputs {
+    let mut outputs = failure(error);
+    outputs.push(("code", error.code().into()));
+    outputs.extend(error.hint().map(|hint| ("hint", hint.into())));
+    outputs
+}
+
+/// Reports an error that depends on the state of the cluster in the outputs, so that the workflow can react to it.
+pub(super) fn with_refusal(result: Result<OperationOutputs>) -> Result<OperationOutputs> {
+    result.or_else(|error| match error.kind() {
+        ErrorKind::Conflict | ErrorKind::Limit | ErrorKind::Missing | ErrorKind::Unavailable => {
+            Ok(coded_failure(&error))
+        }
+        _ => Err(error),
+    })
 }
 
 /// Arranges the named outputs in port order.

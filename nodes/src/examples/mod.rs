@@ -14,7 +14,7 @@ macro_rules! embed {
 const EXAMPLES: &[&[(&str, &str)]] = &[
     embed! {
         Aggregate AsyncPythonCode AuditLog BatchProcessor CSVReader CSVWriter Cache ConvergenceChecker
-        ConvergenceReport DataTransformer Delay DirectoryReader DocumentProcessor Expression FileDiscovery
+        ConvergenceReport Counter DataTransformer Delay DirectoryReader DocumentProcessor Expression FileDiscovery
         FileReader FileSearch FileWriter Filter ForEach Fuse HealthCheck HierarchicalChunker JSONLinesLog
         JSONLinesReader JSONLinesWriter JSONReader JSONWriter Join Map Merge MetricsCollector
         MultiCriteriaConvergence PythonCode Reject SDKAuditLog SDKBatchProcessor SDKCache SDKHealthCheck
@@ -23,8 +23,8 @@ const EXAMPLES: &[&[(&str, &str)]] = &[
     },
     #[cfg(feature = "edge")]
     embed! {
-        EdgeCoordination EdgeMonitoring EdgeStateMachine EdgeWarming ResourceAnalyzer ResourceOptimizer
-        ResourceScaler
+        EdgeAffinity EdgeCoordination EdgeMigration EdgeMonitoring EdgeStateMachine EdgeWarming
+        ResourceAnalyzer ResourceOptimizer ResourceScaler
     },
     #[cfg(feature = "gateway")]
     embed! { Gateway },

@@ -9,9 +9,18 @@ use crate::support::{CommandOutput, Folder};
 
 const RESULTS: &str = include_str!("results.tsv");
 
-/// The types whose examples have tests of their own, here or in `servers`, instead of a row in `results.tsv`.
-const TESTED_SEPARATELY: &[&str] =
-    &["FaceDetector", "Fuse", "Gateway", "HTTPReply", "HTTPRequests", "MJPEGCamera", "VideoReader"];
+/// The types whose examples have tests of their own, here, in `servers` or in `tests/serve/edge_nodes`, instead of a
+/// row in `results.tsv`.
+const TESTED_SEPARATELY: &[&str] = &[
+    "EdgeMigration",
+    "FaceDetector",
+    "Fuse",
+    "Gateway",
+    "HTTPReply",
+    "HTTPRequests",
+    "MJPEGCamera",
+    "VideoReader",
+];
 
 /// Saves the example of a type as `example.yaml` in a new folder, and runs the commands in its comment that create its
 /// input files. `addresses` must replace every address in it, so that no test touches a port that it does not own.

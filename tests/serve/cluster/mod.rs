@@ -20,15 +20,15 @@ use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
 /// A host in this process that is a member of a cluster.
-struct ClusterMember {
+pub(crate) struct ClusterMember {
     host: Option<Arc<Host>>,
-    http: String,
-    client: Client,
+    pub(crate) http: String,
+    pub(crate) client: Client,
     stop: CancellationToken,
 }
 
 impl ClusterMember {
-    async fn start(data: &TempDir, id: &str, settings: &[String]) -> Self {
+    pub(crate) async fn start(data: &TempDir, id: &str, settings: &[String]) -> Self {
         let folder = format!("host.data={}", data.path().join(id).display());
         let id = format!("identity.id={id}");
         let defaults = [folder.as_str(), id.as_str(), "http.listen=127.0.0.1:0"];
@@ -59,11 +59,11 @@ impl ClusterMember {
     }
 }
 
-fn free_address() -> String {
+pub(crate) fn free_address() -> String {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
 }
 
-fn listen(address: &str) -> String {
+pub(crate) fn listen(address: &str) -> String {
     format!("cluster.listen={address}")
 }
 

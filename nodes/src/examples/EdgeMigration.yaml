@@ -1,0 +1,14 @@
+# Moves the node `count` of the placed flow `ticks` to the host `edge-2`. Run it on any host of that cluster.
+format: "1.0"
+nodes:
+  plan:
+    type: EdgeMigration
+    config:
+      operation: plan_migration
+      workloads: [ticks/count]
+      target_edge: edge-2
+  move:
+    type: EdgeMigration
+    config: { operation: execute_migration }
+connections:
+  - { from: plan.migration_id, to: move.migration_id }
