@@ -91,7 +91,7 @@ pub(super) async fn list(
     State(app): State<App>,
 ) -> Result<Response, Problem> {
     let view = app.0.host.placement.orchestrator().view(false).await?;
-    let stored = view.migrations.values().map(|migration| &migration.value);
+    let stored = view.migrations.values().map(|migration| &*migration.value);
     let mut visible: Vec<Migration> =
         stored.filter(|migration| is_visible(&app, &caller, migration)).cloned().collect();
     visible.sort_by_key(|migration| Reverse(migration.created_at));
