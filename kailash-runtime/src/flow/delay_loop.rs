@@ -33,7 +33,7 @@ impl NodeTask {
         self.cx = self.cx.clone().for_stream();
         let (flow, plan) = (Arc::clone(&self.flow), adapted.plan);
         let mut queue =
-            DelayQueue::restore(self.checkpoints.as_ref().map(CheckpointWriter::state), flow.clock.now())?;
+            DelayQueue::restore(self.checkpoints.as_mut().map(CheckpointWriter::state), flow.clock.now())?;
         let mut joiner = (plan.ports.len() > 1).then(|| InputJoiner::new(&plan.ports, plan.flow.join));
         let is_durable = self.checkpoints.is_some();
         self.inbox.reload.set_allowed(is_durable && joiner.is_none());

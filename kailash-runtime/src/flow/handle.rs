@@ -164,6 +164,20 @@ impl FlowControl {
             && !self.scope.is_resumable.load(Relaxed)
     }
 
+    /// Returns a local node that would lose or repeat data if it were stopped and started again, because it has state
+    /// that it does not save. A node that has not been opened yet counts too.
+    #[must_use]
+    pub fn node_with_unsaved_state(&self) -> Option<Text> {
+        let is_running = |index| self.counters.iter().any(|(node, counters)| *node == index && !counters.has_ended());
+        let node = self.reloaders.iter().find(|node| !node.can_restart() && is_running(node.node_index))?;
+        Some(self.scope.plan.members[node.node_index].id.clone())
+    }
+
+    /// Waits, after the local nodes have stopped, until the remote nodes have all items of their reliable links.
+    pub async fn deliver(&self) {
+        join_all(self.servers.values().map(LinkServer::deliver)).await;
+    }
+
     /// Returns the statistics of all local nodes, in workflow order.
     #[must_use]
     pub fn stats(&self) -> Vec<NodeStats> {

@@ -8,7 +8,7 @@
 //! ```
 //! [`FlowRuntime::start`] plans the workflow once (`plan/flow`), connects the nodes (`wiring.rs`) and spawns
 //! [`NodeTask::run`](node_task::NodeTask::run) for each node. `durable/` persists links, `remote/` carries links
-//! between processes, and `isolated/` runs each node in its own process.
+//! between processes, `standby/` copies ledgers to other hosts, and `isolated/` runs each node in its own process.
 
 mod adapted_body;
 mod batch_sizer;
@@ -36,6 +36,7 @@ mod runtime;
 mod scope;
 mod source_loop;
 mod stage_loop;
+pub mod standby;
 mod stats;
 mod thread_placement;
 mod wiring;

@@ -86,6 +86,7 @@ impl NodeTask {
         for link in self.inbox.durable_links() {
             link.close().await;
         }
+        flow.free_later(self.checkpoints.as_mut().map(CheckpointWriter::take_state));
         self.errors.counters.replica_ended();
         result
     }

@@ -90,8 +90,12 @@ impl NodeReloader {
 
     /// Whether the node can switch to `plan`.
     pub(super) fn can_reload(&self, plan: &FlowMember) -> bool {
-        self.plan().same_behavior(plan)
-            || self.replicas.iter().all(|replica| replica.is_allowed.load(Relaxed))
+        self.plan().same_behavior(plan) || self.can_restart()
+    }
+
+    /// Whether all replicas can restart without losing data.
+    pub(super) fn can_restart(&self) -> bool {
+        self.replicas.iter().all(|replica| replica.is_allowed.load(Relaxed))
     }
 
     /// Switches the node to `plan`, unless it is unchanged. Returns whether all replicas switched within `limit`. A

@@ -16,7 +16,7 @@ use kailash_core::{
 use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
 use super::{
-    durable::LedgerStore,
+    durable::{CheckpointStore, LedgerStore},
     handle::{Flow, FlowControl, FlowFolder},
     remote::PeerConnector,
     scope::{FlowPhase, FlowScope},
@@ -64,6 +64,14 @@ struct LocalPart {
     peers: Arc<dyn PeerConnector>,
     /// Whether these nodes start and stop independently of the others.
     is_standalone: bool,
+}
+
+/// What identifies a flow to its other parts.
+pub(super) struct Launch {
+    /// Parts connect only if they have the same fingerprint.
+    pub(super) fingerprint: Text,
+    pub(super) durable_id: Option<RunId>,
+    pub(super) is_movable: bool,
 }
 
 impl FlowRuntime {
@@ -189,13 +197,28 @@ impl FlowRuntime {
     /// Outside of a tokio executor.
     pub fn start(&self, workflow: &Workflow, params: &Params) -> Result<Flow, Issues> {
         let plan = self.plan(workflow, params)?;
-        let clock = Arc::clone(&self.clock);
         let store = self.open_store(&plan)?;
+        let fingerprint = format!("{:032x}", workflow.fingerprint()).into();
+        let launch = Launch { fingerprint, durable_id: store.as_ref().map(LedgerStore::id), is_movable: false };
+        let mut flow = self.launch(plan, launch, store.as_ref().map(|store| store as _))?;
+        flow.store = store;
+        Ok(flow)
+    }
+
+    /// Wires the local nodes of `plan`, whose ledgers are in `store`, and spawns them.
+    pub(super) fn launch(
+        &self,
+        plan: FlowPlan,
+        Launch { fingerprint, durable_id, is_movable }: Launch,
+        store: Option<&dyn CheckpointStore>,
+    ) -> Result<Flow, Issues> {
+        let clock = Arc::clone(&self.clock);
         let scope = Arc::new(FlowScope {
             id: RunId::generate(),
-            durable_id: store.as_ref().map(LedgerStore::id),
+            durable_id,
+            is_movable,
             upstream_flows: Mutex::default(),
-            fingerprint: format!("{:032x}", workflow.fingerprint()).into(),
+            fingerprint,
             names: plan
                 .members
                 .iter()
@@ -211,7 +234,7 @@ impl FlowRuntime {
             tokio: Handle::current(),
         });
         let members = &scope.plan.members;
-        let wiring = FlowWiring::new(&scope, store.as_ref())?;
+        let wiring = FlowWiring::new(&scope, store)?;
         let FlowWiring { nodes, gauges, servers, clients, reloaders, .. } = wiring;
         let mut counters: Vec<_> =
             nodes.iter().map(|node| (node.node_index, Arc::clone(&node.errors.counters))).collect();
@@ -235,7 +258,7 @@ impl FlowRuntime {
         }
         let (gauges, counters, reloaders) = (gauges.into(), counters.into(), reloaders.into());
         let control = FlowControl { scope, gauges, counters, servers, reloaders };
-        Ok(Flow { control, tasks, store, retains_ledgers: self.retains_ledgers, link_clients: links })
+        Ok(Flow { control, tasks, store: None, retains_ledgers: self.retains_ledgers, link_clients: links })
     }
 }
 
@@ -250,6 +273,10 @@ impl FlowRuntime {
     #[cfg(feature = "isolated")]
     pub(super) fn retains_ledgers(&self) -> bool {
         self.retains_ledgers
+    }
+
+    pub(super) fn services(&self) -> &Services {
+        &self.services
     }
 
     /// Whether `node` runs in this process.

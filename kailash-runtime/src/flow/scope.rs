@@ -16,6 +16,9 @@ use tokio::{runtime::Handle, sync::watch};
 
 use crate::plan::{FlowLink, FlowPlan};
 
+/// How long the state of a node that may be moving stays in memory. The target has started by then.
+const FREE_DELAY: std::time::Duration = std::time::Duration::from_millis(200);
+
 /// The lifecycle phase of a flow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum FlowPhase {
@@ -44,6 +47,8 @@ pub(super) struct FlowScope {
     pub(super) has_ended: bool,
     /// Whether the local nodes start and stop independently of the others.
     pub(super) is_standalone: bool,
+    /// Whether the local nodes may move to another host.
+    pub(super) is_movable: bool,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) phase: watch::Sender<FlowPhase>,
     /// Whether any node has work left for the next start.
@@ -78,6 +83,16 @@ impl FlowScope {
             slots <= slot
         });
         before.count()
+    }
+
+    /// Drops the state of a node that has stopped. Freeing a large one takes long, so a move does not wait for that.
+    pub(super) fn free_later(&self, state: impl Send + 'static) {
+        if self.is_movable {
+            self.tokio.spawn(async move {
+                tokio::time::sleep(FREE_DELAY).await;
+                tokio::task::spawn_blocking(move || drop(state));
+            });
+        }
     }
 
     /// Advances to `phase`, unless the flow is already in a later phase.

@@ -43,7 +43,7 @@ impl NodeTask {
             // A source that cannot resume restarts from its first item.
             let can_resume = match self
                 .checkpoints
-                .as_ref()
+                .as_mut()
                 .and_then(|checkpoints| Some((source.state()?, checkpoints)))
             {
                 Some((state, checkpoints)) => {

@@ -48,7 +48,10 @@ impl NodeTask {
         }
         match (self.is_pausing(), stage.state().is_some()) {
             // Its saved state stays in the ledger for the next start.
-            (true, true) => Ok(NodeExit::Paused(Outputs::default())),
+            (true, true) => {
+                self.flow.free_later(stage.state().map(std::mem::take));
+                Ok(NodeExit::Paused(Outputs::default()))
+            }
             (true, false) => {
                 catch_panic(stage.finish(&self.cx, &mut self.outbox)).await.map(NodeExit::Paused)
             }

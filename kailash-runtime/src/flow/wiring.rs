@@ -14,7 +14,7 @@ use super::{
     cycle_termination::{CycleMember, CycleTermination},
     dedup::Deduplicator,
     durable::{
-        CheckpointWriter, DurableLinkId, ItemFilter, LedgerIndex, LedgerReplica, LedgerSource, LedgerStore,
+        CheckpointStore, CheckpointWriter, DurableLinkId, ItemFilter, LedgerIndex, LedgerReplica, LedgerSource,
         LedgerSubscription,
     },
     error_handling::ErrorHandler,
@@ -85,7 +85,7 @@ impl FlowWiring {
     ///
     /// # Errors
     /// A durable link cannot be read.
-    pub(super) fn new(flow: &Arc<FlowScope>, store: Option<&LedgerStore>) -> Result<Self> {
+    pub(super) fn new(flow: &Arc<FlowScope>, store: Option<&dyn CheckpointStore>) -> Result<Self> {
         let (plan, mut wiring) = (&flow.plan, Self::default());
         let endpoints = (0..plan.members.len()).map(|index| {
             let replica = |number| {
@@ -249,7 +249,7 @@ impl FlowWiring {
                 let number = link_number(number, upstream, downstream);
                 let Some(checkpoints) = &replica.checkpoints else {
                     if let Some(ledger) = &ledger {
-                        self.servers.insert(number, LinkServer::for_ledger(ledger, output, capacity)?);
+                        self.servers.insert(number, LinkServer::for_ledger(ledger, output, capacity));
                     }
                     continue;
                 };
@@ -319,21 +319,29 @@ pub(super) fn link_signature(plan: &FlowPlan) -> String {
     durable.map(describe).collect()
 }
 
-/// Opens the checkpoint writer for a replica of the node at `index`, if the node has a durable link or is a source. A
-/// source needs one because its downstream nodes resume with their state.
+fn is_source(plan: &FlowPlan, index: usize) -> bool {
+    !plan.links.iter().any(|link| link.to == index)
+}
+
+/// Whether the node at `index` writes checkpoints: it has a durable link or is a source. A source needs them because its
+/// downstream nodes resume with their state.
+pub(super) fn has_ledger(plan: &FlowPlan, index: usize) -> bool {
+    let is_durable =
+        |link: &FlowLink| link.link.qos == Qos::Durable && (link.from == index || link.to == index);
+    is_source(plan, index) || plan.links.iter().any(is_durable)
+}
+
+/// Opens the checkpoint writer for a replica of the node at `index`, if it has a ledger.
 fn open_checkpoints(
     plan: &FlowPlan,
     index: usize,
     replica: usize,
-    store: Option<&LedgerStore>,
+    store: Option<&dyn CheckpointStore>,
 ) -> Result<Option<CheckpointWriter>> {
     let member = &plan.members[index];
-    let is_durable =
-        |link: &FlowLink| link.link.qos == Qos::Durable && (link.from == index || link.to == index);
-    let is_source = !plan.links.iter().any(|link| link.to == index);
     match store {
-        Some(store) if is_source || plan.links.iter().any(is_durable) => {
-            let inputs = if is_source { member.inputs_debug() } else { String::new() };
+        Some(store) if has_ledger(plan, index) => {
+            let inputs = if is_source(plan, index) { member.inputs_debug() } else { String::new() };
             store.open_checkpoints(&member.name(replica), member.outputs.len(), &inputs).map(Some)
         }
         _ => Ok(None),

@@ -11,9 +11,10 @@ use kailash_core::{
 };
 
 use super::{
-    ledger::{Ledger, RecoveredCheckpoint},
+    ledger::Ledger,
     record::{DurableLinkId, LedgerOffset, RecordEncoder, StateEntry, decode_outputs, encode_outputs},
-    store::hash_of,
+    recovery::RecoveredCheckpoint,
+    store::{changed_error, hash_of},
     subscription::LedgerSubscription,
 };
 use crate::flow::{
@@ -38,6 +39,8 @@ pub(in crate::flow) struct CheckpointWriter {
     /// The state after the last successful batch, and the changes to it that are not written yet.
     state: HashMap<Text, Value>,
     changes: Vec<StateEntry>,
+    /// A copy of `state` that was made before the start, until the stage takes it.
+    stage_state: Option<StageState>,
     /// The recent deduplication entries, oldest first, and how many of the newest are not written yet.
     admitted: VecDeque<DedupEntry>,
     unwritten_admitted: usize,
@@ -56,13 +59,32 @@ pub(in crate::flow) struct CheckpointWriter {
 }
 
 impl CheckpointWriter {
-    /// Creates a writer that continues from the `recovered` checkpoint.
-    pub(super) fn new(ledger: Arc<Ledger>, recovered: RecoveredCheckpoint, inputs_hash: Text) -> Self {
+    /// Creates the writer of `node` that continues from the `recovered` checkpoint. `inputs` are those of a source.
+    ///
+    /// # Errors
+    /// Code `flow.changed` for a source that ended with other `inputs`.
+    pub(in crate::flow) fn resume(
+        ledger: Arc<Ledger>,
+        recovered: RecoveredCheckpoint,
+        node: &Text,
+        inputs: &str,
+    ) -> Result<Self> {
+        let inputs_hash = Text::from(hash_of(inputs));
+        if recovered.final_outputs.is_some() && recovered.inputs_hash != inputs_hash {
+            let error = changed_error("the inputs of a source changed after it had ended");
+            return Err(error.at(format!("node `{node}`")));
+        }
+        Ok(Self::new(ledger, recovered, inputs_hash))
+    }
+
+    fn new(ledger: Arc<Ledger>, recovered: RecoveredCheckpoint, inputs_hash: Text) -> Self {
         let RecoveredCheckpoint {
             offsets,
             state,
+            stage_state,
             admitted,
             snapshot_record,
+            snapshot_bytes,
             bytes_since_snapshot,
             final_outputs,
             inputs_hash: _,
@@ -73,11 +95,12 @@ impl CheckpointWriter {
             ledger,
             state,
             changes: Vec::new(),
+            stage_state,
             admitted,
             unwritten_admitted: 0,
             snapshot_record,
             bytes_since_snapshot,
-            snapshot_bytes: 0,
+            snapshot_bytes,
             next_record,
             emitted,
             offsets,
@@ -144,8 +167,14 @@ impl CheckpointWriter {
     }
 
     /// Returns the state after the last successful batch.
-    pub(in crate::flow) fn state(&self) -> StageState {
-        self.state.iter().map(|(key, value)| (key.clone(), value.clone())).collect()
+    pub(in crate::flow) fn state(&mut self) -> StageState {
+        let copy = || self.state.iter().map(|(key, value)| (key.clone(), value.clone())).collect();
+        self.stage_state.take().unwrap_or_else(copy)
+    }
+
+    /// Removes the state, so that it can be freed elsewhere. No checkpoint may follow.
+    pub(in crate::flow) fn take_state(&mut self) -> impl Send + 'static {
+        std::mem::take(&mut self.state)
     }
 
     /// Collects the state changes of a successful batch, or of a successful part of one.
@@ -188,7 +217,7 @@ impl CheckpointWriter {
             return Ok(());
         }
         let final_outputs = final_outputs.map(|outputs| self.spill(outputs)).transpose()?;
-        let mut encoder = RecordEncoder::new(self.emitted.clone());
+        let mut encoder = RecordEncoder::new(self.emitted.clone()).in_epoch(self.ledger.epoch());
         let mut entries = std::mem::take(&mut self.changes);
         let mut first_to_write = self.admitted.len() - std::mem::take(&mut self.unwritten_admitted);
         let is_snapshot = self.state.is_empty() && self.admitted.is_empty()

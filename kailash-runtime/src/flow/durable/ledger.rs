@@ -6,7 +6,6 @@
 //! ```
 
 use std::{
-    collections::{HashMap, VecDeque},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -16,48 +15,39 @@ use std::{
 
 use bytes::Bytes;
 use kailash_core::{
-    Error, Result, RunId, Text, Value,
+    Error, ErrorKind, Result, RunId,
     log::{Disk, LogSettings, SegmentLog},
-    node::Outputs,
 };
 use tokio::sync::Notify;
 
 use super::{
     index::{LedgerIndex, MAX_CACHED_BYTES},
-    record::{self, DurableLinkId, EncodedRecord, LedgerOffset},
+    record::{self, EncodedRecord, LedgerOffset},
+    recovery::{RecoveredCheckpoint, read_record, read_records},
     subscription::OffsetAck,
 };
-use crate::flow::dedup::{DEDUP_WINDOW, DedupEntry};
+use crate::flow::standby::GatedLedger;
 
 /// The log of a node's checkpoints.
 pub(in crate::flow) struct Ledger {
     /// The id of the flow that the node belongs to.
     flow: RunId,
-    log: SegmentLog,
+    log: Arc<SegmentLog>,
     index: Arc<LedgerIndex>,
     /// The records before this index are purged or being purged.
     purged: AtomicU64,
+    /// Set in a part that can move. A checkpoint then counts as on disk only when the standbys have it too.
+    gate: Option<GatedLedger>,
 }
 
-/// The last complete checkpoint of a node, as recovered from its ledger.
-#[derive(Default)]
-pub(super) struct RecoveredCheckpoint {
-    pub(super) offsets: Vec<(DurableLinkId, LedgerOffset)>,
-    pub(super) state: HashMap<Text, Value>,
-    /// The recent deduplication entries, oldest first.
-    pub(super) admitted: VecDeque<DedupEntry>,
-    /// The record at which the last snapshot of the state starts.
-    pub(super) snapshot_record: u64,
-    /// The size of all records from the snapshot on.
-    pub(super) bytes_since_snapshot: usize,
-    /// The final outputs, if the node has ended.
-    pub(super) final_outputs: Option<Outputs>,
-    /// The hash of the node's inputs when it ended.
-    pub(super) inputs_hash: Text,
-    /// The number of items that each output has emitted.
-    pub(super) emitted: Vec<u64>,
-    /// The index of the next record.
-    pub(super) next_record: u64,
+/// Opens the log of a ledger.
+///
+/// # Errors
+/// A corrupt record, a newer format, storage errors.
+pub(in crate::flow) fn open_log(disk: impl Disk + 'static) -> Result<SegmentLog> {
+    let settings =
+        LogSettings { wait_for_room: true, patience: Duration::ZERO, without_gaps: true, ..LogSettings::default() };
+    SegmentLog::open(disk, settings)
 }
 
 impl Ledger {
@@ -71,56 +61,35 @@ impl Ledger {
         flow: RunId,
         outputs: usize,
     ) -> Result<(Arc<Self>, RecoveredCheckpoint)> {
-        let settings = LogSettings {
-            wait_for_room: true,
-            patience: Duration::ZERO,
-            without_gaps: true,
-            ..LogSettings::default()
-        };
-        let log = SegmentLog::open(disk, settings)?;
-        let (first, mut next_record) = (log.first(), log.next());
-        let mut recovered = RecoveredCheckpoint::default();
-        while next_record > first {
-            let mut last = record::decode(&log_record(&log, next_record - 1)?)?;
-            if last.header.is_continued {
-                next_record -= 1;
-                continue;
-            }
-            recovered.final_outputs = last.header.take_final_outputs();
-            recovered.inputs_hash = last.header.inputs_hash;
-            recovered.emitted = last.header.emitted_before;
-            for (output, _) in &last.items {
-                recovered.emitted[*output] += 1;
-            }
-            (recovered.offsets, recovered.snapshot_record) =
-                (last.header.offsets, last.header.snapshot_record);
-            break;
+        let (log, mut recovered) = (open_log(disk)?, RecoveredCheckpoint::default());
+        recovered.advance(&log)?;
+        if recovered.next_record < log.next() {
+            pollster::block_on(log.truncate(recovered.next_record)?)?;
         }
-        log.scan(recovered.snapshot_record.max(first), next_record, |_, bytes| {
-            recovered.bytes_since_snapshot += bytes.len();
-            let (entries, admitted) = record::decode_state(bytes)?;
-            recovered.admitted.extend(admitted);
-            recovered.admitted.drain(..recovered.admitted.len().saturating_sub(DEDUP_WINDOW));
-            for (key, value) in entries {
-                match value {
-                    Some(value) => recovered.state.insert(key, value),
-                    None => recovered.state.remove(&key),
-                };
-            }
-            Ok(())
-        })?;
-        if next_record < log.next() {
-            pollster::block_on(log.truncate(next_record)?)?;
-        }
+        Ok((Self::new(Arc::new(log), flow, &mut recovered, outputs, None), recovered))
+    }
+
+    /// Creates the ledger on a `log` that ends with the checkpoint `recovered`.
+    pub(in crate::flow) fn new(
+        log: Arc<SegmentLog>,
+        flow: RunId,
+        recovered: &mut RecoveredCheckpoint,
+        outputs: usize,
+        gate: Option<GatedLedger>,
+    ) -> Arc<Self> {
         recovered.emitted.resize(outputs, 0);
-        recovered.next_record = next_record;
         let index = Arc::new(LedgerIndex::new(
-            next_record,
+            recovered.next_record,
             recovered.emitted.clone(),
             recovered.snapshot_record,
             recovered.final_outputs.is_some(),
         ));
-        Ok((Arc::new(Self { flow, log, index, purged: AtomicU64::new(first) }), recovered))
+        Arc::new(Self { flow, purged: AtomicU64::new(log.first()), log, index, gate })
+    }
+
+    /// Returns the epoch of the ledger's writer, which is 0 unless the node can move.
+    pub(super) fn epoch(&self) -> u64 {
+        self.gate.as_ref().map_or(0, |gate| gate.epoch)
     }
 
     pub(in crate::flow) fn index(&self) -> &Arc<LedgerIndex> {
@@ -152,13 +121,17 @@ impl Ledger {
     /// belongs to another one.
     ///
     /// # Errors
-    /// A corrupt record.
+    /// A corrupt record; code `flow.fenced` if this node or the reader has a newer owner.
     pub(in crate::flow) fn resume_offset(&self, output: usize, offset: LedgerOffset) -> Result<LedgerOffset> {
         // Purged records were consumed and future ones were not, so an offset outside the log is invalid.
         let is_valid = offset.flow.is_none_or(|flow| flow == self.flow)
             && (self.log.first()..=self.next_record()).contains(&offset.record);
         if is_valid {
             Ok(LedgerOffset { flow: Some(self.flow), ..offset })
+        } else if self.gate.is_some() && offset.flow == Some(self.flow) {
+            // Starting again would repeat or skip items.
+            let message = format!("record {} is not in this copy of the ledger", offset.record);
+            Err(Error::new(ErrorKind::Unavailable, "flow.fenced", message))
         } else {
             self.start_offset(output)
         }
@@ -166,11 +139,8 @@ impl Ledger {
 
     /// Returns the [start offset](Self::start_offset) for a remote reader that has not reported its offset yet, and may
     /// have consumed all items.
-    ///
-    /// # Errors
-    /// A corrupt record.
-    pub(in crate::flow) fn start_offset_for_remote(&self, output: usize) -> Result<LedgerOffset> {
-        Ok(LedgerOffset { consumed: self.index.emitted(output), ..self.start_offset(output)? })
+    pub(in crate::flow) fn start_offset_for_remote(&self, output: usize) -> LedgerOffset {
+        LedgerOffset { flow: Some(self.flow), record: self.log.first(), item: 0, consumed: self.index.emitted(output) }
     }
 
     /// Returns the offset before the oldest retained item of `output`.
@@ -182,7 +152,7 @@ impl Ledger {
         let consumed = if record == next_record {
             self.index.emitted(output)
         } else {
-            let header = record::decode(&log_record(&self.log, record)?)?.header;
+            let header = record::decode_header(&read_record(&self.log, record)?)?.0;
             header.emitted_before.get(output).copied().unwrap_or(0)
         };
         Ok(LedgerOffset { flow: Some(self.flow), record, item: 0, consumed })
@@ -210,23 +180,17 @@ impl Ledger {
                 acks.iter().for_each(OffsetAck::send);
             }
         };
-        let appended = self.log.append_with(payloads, Box::new(on_written));
+        let appended = match &self.gate {
+            Some(gate) => gate.append(&self.log, payloads, Box::new(on_written)),
+            None => self.log.append_with(payloads, Box::new(on_written)),
+        };
         // Fail the ledger, because no later checkpoint contains the changes of this one.
         appended.inspect_err(|error| self.index.fail(error))
     }
 
     /// Reads about a megabyte of encoded records, starting at `from`. Blocks.
     pub(in crate::flow) fn read_records(&self, from: u64) -> Result<Vec<Bytes>> {
-        let (mut records, mut bytes) = (Vec::new(), 0);
-        for record_index in from..self.next_record() {
-            let record = log_record(&self.log, record_index)?;
-            bytes += record.len();
-            records.push(record);
-            if bytes >= MAX_CACHED_BYTES / 4 {
-                break;
-            }
-        }
-        Ok(records)
+        read_records(&self.log, from..self.next_record(), MAX_CACHED_BYTES / 4)
     }
 
     /// Records that a reader has committed `offset` to its own ledger.
@@ -239,15 +203,11 @@ impl Ledger {
 
     /// Purges the records that are no longer needed.
     fn purge(&self, first_needed: u64) {
+        let first_needed = self.gate.as_ref().map_or(first_needed, |gate| gate.first_to_keep(first_needed));
         let first_retained = self.log.left_by_purge(first_needed);
         if self.purged.fetch_max(first_retained, Relaxed) < first_retained {
             // If the log has failed, the next checkpoint reports it.
             drop(self.log.purge(first_retained));
         }
     }
-}
-
-fn log_record(log: &SegmentLog, record_index: u64) -> Result<Bytes> {
-    let missing = || Error::internal(format!("record {record_index} of a ledger is missing"));
-    log.read(record_index)?.ok_or_else(missing)
 }

@@ -92,6 +92,21 @@ pub(super) struct RecordHeader {
     /// The new deduplication entries of this checkpoint, or all entries in a snapshot.
     #[serde(rename = "d", default, skip_serializing_if = "Vec::is_empty")]
     admitted: Vec<DedupEntry>,
+    /// The epoch of the owner that wrote the record, in a part that can move.
+    #[serde(rename = "p", default, skip_serializing_if = "is_zero")]
+    pub(super) epoch: u64,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
+}
+
+/// What a record changes in the saved state.
+pub(super) struct StateChanges {
+    pub(super) entries: Vec<StateEntry>,
+    pub(super) admitted: Vec<DedupEntry>,
+    /// Whether the checkpoint continues in the next record.
+    pub(super) is_continued: bool,
 }
 
 impl RecordHeader {
@@ -130,6 +145,12 @@ impl RecordEncoder {
     pub(super) fn new(emitted_before: Vec<u64>) -> Self {
         let header = RecordHeader { emitted_before, ..RecordHeader::default() };
         Self { records: Vec::new(), bytes: Vec::with_capacity(256), header, items: Vec::new() }
+    }
+
+    /// Marks the records as written in `epoch`.
+    pub(super) fn in_epoch(mut self, epoch: u64) -> Self {
+        self.header.epoch = epoch;
+        self
     }
 
     /// Appends `content`, and starts a new record if it does not fit into the current one.
@@ -219,7 +240,7 @@ impl RecordEncoder {
 }
 
 /// Decodes the header of a record, and returns it with its start position.
-fn decode_header(bytes: &[u8]) -> Result<(RecordHeader, usize)> {
+pub(super) fn decode_header(bytes: &[u8]) -> Result<(RecordHeader, usize)> {
     let truncated = || Error::internal("a ledger record is truncated");
     let (rest, trailer) = bytes.split_last_chunk::<TRAILER_BYTES>().ok_or_else(truncated)?;
     let [l0, l1, l2, l3, major0, major1, minor0, minor1] = *trailer;
@@ -232,12 +253,13 @@ fn decode_header(bytes: &[u8]) -> Result<(RecordHeader, usize)> {
 }
 
 /// Decodes the state entries and deduplication entries of a record.
-pub(super) fn decode_state(bytes: &[u8]) -> Result<(Vec<StateEntry>, Vec<DedupEntry>)> {
+pub(super) fn decode_state(bytes: &[u8]) -> Result<StateChanges> {
     let (header, end) = decode_header(bytes)?;
     let mut rest = &bytes[..end];
     let entry =
         |_| codec::decode::<(Text, OptionalValue)>(&mut rest).map(|(key, mut slot)| (key, slot.pop()));
-    Ok(((0..header.entries).map(entry).collect::<Result<_>>()?, header.admitted))
+    let entries = (0..header.entries).map(entry).collect::<Result<_>>()?;
+    Ok(StateChanges { entries, admitted: header.admitted, is_continued: header.is_continued })
 }
 
 /// Decodes the header and items of a record, and skips its state entries.
@@ -285,10 +307,10 @@ mod tests {
         let records =
             encoder.finish(3, offsets.clone(), vec![(1, 2)], Some((&outputs, &"x".into()))).unwrap();
         assert_eq!(records.len(), 3);
-        assert_eq!(decode_state(&records[2].bytes).unwrap().1, [(1, 2)]);
+        assert_eq!(decode_state(&records[2].bytes).unwrap().admitted, [(1, 2)]);
         let mut decoded: Vec<DecodedRecord> =
             records.iter().map(|record| decode(&record.bytes).unwrap()).collect();
-        let (entries, _) = decode_state(&records[0].bytes).unwrap();
+        let entries = decode_state(&records[0].bytes).unwrap().entries;
         let expected = [("sum", Some(3.into())), ("gone", None), ("null", Some(Value::Null))];
         assert_eq!(entries, expected.map(|(key, value)| (key.into(), value)));
         let final_outputs = decoded[2].header.take_final_outputs().unwrap();

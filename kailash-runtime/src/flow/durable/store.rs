@@ -24,6 +24,16 @@ use super::{CheckpointWriter, ledger::Ledger};
 /// The suffix of a folder that is being removed.
 pub(in crate::flow) const REMOVED_SUFFIX: &str = ".gone";
 
+/// Holds the ledgers of the local nodes.
+pub(in crate::flow) trait CheckpointStore {
+    /// Opens the ledger of `node`, which has the given number of `outputs`, and returns its checkpoint writer.
+    ///
+    /// # Errors
+    /// Code `flow.changed` for a source that ended with other `inputs`; a corrupt record, a newer format, storage
+    /// errors.
+    fn open_checkpoints(&self, node: &Text, outputs: usize, inputs: &str) -> Result<CheckpointWriter>;
+}
+
 /// The ledger folder of a flow.
 pub(in crate::flow) struct LedgerStore {
     folder: PathBuf,
@@ -74,28 +84,6 @@ impl LedgerStore {
         self.id
     }
 
-    /// Opens the ledger of `node`, which has the given number of `outputs`, and returns its checkpoint writer.
-    ///
-    /// # Errors
-    /// Code `flow.changed` for a source that ended with other `inputs`; a corrupt record, a newer format, storage
-    /// errors.
-    pub(in crate::flow) fn open_checkpoints(
-        &self,
-        node: &Text,
-        outputs: usize,
-        inputs: &str,
-    ) -> Result<CheckpointWriter> {
-        let inputs = Text::from(hash_of(inputs));
-        let path = vec![Step { node: node.clone(), iteration: 0, item: 0 }];
-        let name = UnitId { run: self.id, path }.idempotency_key();
-        let (ledger, recovered) = Ledger::open(Folder::open(self.folder.join(name))?, self.id, outputs)?;
-        if recovered.final_outputs.is_some() && recovered.inputs_hash != inputs {
-            let error = changed_error(&self.folder, "the inputs of a source changed after it had ended");
-            return Err(error.at(format!("node `{node}`")));
-        }
-        Ok(CheckpointWriter::new(ledger, recovered, inputs))
-    }
-
     /// Removes the ledgers of a flow that has ended. Does nothing in a process that only joined the flow.
     ///
     /// # Errors
@@ -136,6 +124,15 @@ impl LedgerStore {
     }
 }
 
+impl CheckpointStore for LedgerStore {
+    fn open_checkpoints(&self, node: &Text, outputs: usize, inputs: &str) -> Result<CheckpointWriter> {
+        let path = vec![Step { node: node.clone(), iteration: 0, item: 0 }];
+        let name = UnitId { run: self.id, path }.idempotency_key();
+        let (ledger, recovered) = Ledger::open(Folder::open(self.folder.join(name))?, self.id, outputs)?;
+        CheckpointWriter::resume(ledger, recovered, node, inputs)
+    }
+}
+
 /// Removes the ledgers in `folder` all at once: otherwise half of a flow could restart after the other half has ended.
 fn remove_atomically(folder: &Path) -> Result<()> {
     let mut renamed = folder.as_os_str().to_owned();
@@ -163,7 +160,8 @@ fn find_flow(root: &Path, hash: &str) -> Result<Option<RunId>> {
         match RunId::from_str(id) {
             Ok(id) if links_hash == hash => return Ok(Some(id)),
             Ok(_) if !links_hash.ends_with(REMOVED_SUFFIX) => {
-                return Err(changed_error(root, "the durable links differ from those of the last start"));
+                let error = changed_error("the durable links differ from those of the last start");
+                return Err(error.at(root.display().to_string()));
             }
             _ => {}
         }
@@ -182,13 +180,12 @@ fn finish_removals(root: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn changed_error(root: &Path, reason: &str) -> Error {
+pub(super) fn changed_error(reason: &str) -> Error {
     Error::new(
         ErrorKind::Conflict,
         "flow.changed",
         format!("{reason}, and the folder may hold unprocessed items"),
     )
     .with_retry(Retry::Never)
-    .at(root.display().to_string())
     .with_hint("finish the flow with its previous document, or start it in another folder")
 }

@@ -12,7 +12,7 @@ use kailash_core::{
 };
 use serde::Serialize;
 use tokio::{
-    io::{AsyncRead, AsyncWrite, BufReader, split},
+    io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader, split},
     sync::watch,
 };
 
@@ -38,6 +38,9 @@ const RECONNECT_POLICY: RetryPolicy = RetryPolicy {
     backoff: Backoff::Exponential,
     jitter: Jitter::None,
 };
+
+/// How long a node that moves waits for the producer to confirm its last acknowledgement.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Receives the items of one link from a remote node.
 pub(in crate::flow) struct LinkClient {
@@ -91,7 +94,13 @@ impl LinkClient {
     pub(in crate::flow) async fn run(self, peers: Arc<dyn PeerConnector>) -> Result<()> {
         let (mut instance, mut attempt) = (None, 0);
         loop {
-            let error = match self.run_session(&*peers, &mut instance, &mut attempt).await {
+            let mut rerouted = peers.rerouted(&self.node);
+            let ended = tokio::select! {
+                biased;
+                () = when_woken(&mut rerouted) => continue,
+                ended = self.run_session(&*peers, &mut instance, &mut attempt) => ended,
+            };
+            let error = match ended {
                 Ok(SessionEnd::Finished) => return Ok(()),
                 Ok(SessionEnd::LocalStopped) => break,
                 Ok(SessionEnd::UpstreamStopped) if self.scope.is_standalone => {
@@ -112,6 +121,7 @@ impl LinkClient {
             let delay = RECONNECT_POLICY.next_delay(attempt, &error.with_retry(Retry::Now), 0.0);
             tokio::select! {
                 () = tokio::time::sleep(delay.unwrap_or(Duration::from_secs(2))) => {}
+                () = rerouted => attempt = 0,
                 () = self.scope.standalone_stopping() => break,
             }
         }
@@ -180,6 +190,14 @@ impl LinkClient {
         if let LinkDestination::Memory(buffer) = &self.destination {
             // Acknowledge the received items, so that the next process does not get them again.
             write(&mut writer, &buffer.final_credit(), &[]).await?;
+            if self.scope.is_movable {
+                // That process may connect at once. The server closes the connection when it has read the credit.
+                let closed = async {
+                    writer.shutdown().await?;
+                    tokio::io::copy(&mut reader, &mut tokio::io::sink()).await
+                };
+                drop(tokio::time::timeout(CLOSE_TIMEOUT, closed).await);
+            }
         }
         Ok(end)
     }
@@ -237,7 +255,8 @@ async fn send_updates<T: Serialize + Copy>(
     }
 }
 
-fn split_records(lengths: &[u32], mut body: Bytes) -> Result<Vec<Bytes>> {
+/// Splits `body` into records of these lengths.
+pub(in crate::flow) fn split_records(lengths: &[u32], mut body: Bytes) -> Result<Vec<Bytes>> {
     let mut record = |length: &u32| {
         let fits = *length as usize <= body.len();
         fits.then(|| body.split_to(*length as usize))

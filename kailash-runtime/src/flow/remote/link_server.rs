@@ -55,14 +55,11 @@ impl LinkServer {
     }
 
     /// Creates a server for a durable link with `capacity` from `output` of the node that owns `ledger`.
-    ///
-    /// # Errors
-    /// A corrupt record.
-    pub(in crate::flow) fn for_ledger(ledger: &Arc<Ledger>, output: usize, capacity: usize) -> Result<Self> {
+    pub(in crate::flow) fn for_ledger(ledger: &Arc<Ledger>, output: usize, capacity: usize) -> Self {
         let wakeup = Arc::default();
         // Until the client reports its offset, the ledger purges nothing and applies no backpressure for it.
-        let reader = ledger.add_reader(output, capacity, ledger.start_offset_for_remote(output)?, &wakeup);
-        Ok(Self::new(
+        let reader = ledger.add_reader(output, capacity, ledger.start_offset_for_remote(output), &wakeup);
+        Self::new(
             LinkSender::Ledger(DurableLinkSender {
                 ledger: Arc::clone(ledger),
                 output,
@@ -71,7 +68,7 @@ impl LinkServer {
             }),
             false,
             wakeup,
-        ))
+        )
     }
 
     /// Waits, after the local nodes have stopped, until the items in flight have arrived or the client has
@@ -80,6 +77,15 @@ impl LinkServer {
         if self.is_blocking {
             // The session ends when the client learns that the flow is stopping.
             drop(self.sender.lock().await);
+        }
+    }
+
+    /// Waits, after the local nodes have stopped, until the client has acknowledged every item of a link that must deliver
+    /// them. Unlike [`drain`](Self::drain), it waits for a client that is not connected.
+    pub(in crate::flow) async fn deliver(&self) {
+        // A session holds the lock until its client has disconnected.
+        while self.is_blocking && matches!(&*self.sender.lock().await, LinkSender::Memory(link) if link.has_items()) {
+            tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
 

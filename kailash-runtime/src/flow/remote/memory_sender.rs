@@ -47,6 +47,11 @@ impl MemoryLinkSender {
         self.first + self.unacked.len() as u64
     }
 
+    /// Whether the client has not acknowledged all items.
+    pub(super) fn has_items(&self) -> bool {
+        !self.unacked.is_empty() || self.link.free_capacity() < self.link.capacity()
+    }
+
     /// Releases the items that the client has received.
     pub(super) fn acknowledge(&mut self, received: u64) {
         while self.first < received && self.unacked.pop_front().is_some() {

@@ -34,7 +34,7 @@ pub use self::redis::{RedisListener, RedisSockets};
 pub(super) use frame::{read, write};
 pub(super) use lazy_poll::when_woken;
 pub(super) use link_buffer::RemoteLinkBuffer;
-pub(super) use link_client::{LinkClient, LinkDestination};
+pub(super) use link_client::{LinkClient, LinkDestination, split_records};
 pub(super) use link_server::{LinkServer, serve};
 #[cfg(feature = "isolated")]
 pub use socket_folder::SocketFolder;

@@ -3,6 +3,7 @@
 use std::io;
 
 use async_trait::async_trait;
+use kailash_core::node::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// A bidirectional byte stream between two processes.
@@ -19,4 +20,10 @@ pub trait PeerConnector: Send + Sync {
     /// # Errors
     /// Any connection error.
     async fn reach(&self, node: &str) -> io::Result<Box<dyn LinkTransport>>;
+
+    /// Returns a future that completes when `node` gets a new owner after this call. The flow then drops its connection,
+    /// so that it accepts nothing more from the old one, and reconnects at once. By default, nodes never move.
+    fn rerouted(&self, _node: &str) -> BoxFuture<'static, ()> {
+        Box::pin(std::future::pending())
+    }
 }

@@ -34,6 +34,7 @@ use super::{
 };
 
 /// The plan of a workflow that runs continuously.
+#[derive(Clone)]
 pub(crate) struct FlowPlan {
     pub(crate) members: Vec<Arc<FlowMember>>,
     pub(crate) links: Vec<FlowLink>,
@@ -42,7 +43,7 @@ pub(crate) struct FlowPlan {
 }
 
 /// A connection of a flow.
-#[derive(PartialEq)]
+#[derive(Clone, PartialEq)]
 pub(crate) struct FlowLink {
     pub(crate) from: usize,
     pub(crate) output: usize,

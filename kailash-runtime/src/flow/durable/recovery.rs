@@ -1,0 +1,142 @@
+//! Rebuilds the last checkpoint of a node from its ledger, at once or step by step as the ledger grows.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    ops::Range,
+};
+
+use bytes::Bytes;
+use kailash_core::{
+    Error, Result, Text, Value,
+    log::SegmentLog,
+    node::{Outputs, StageState},
+};
+
+use super::record::{self, DurableLinkId, LedgerOffset};
+use crate::flow::dedup::{DEDUP_WINDOW, DedupEntry};
+
+/// Up to this many records are read one by one. For more, reading whole segments is faster.
+const MAX_SINGLE_READS: u64 = 512;
+
+/// The last complete checkpoint of a node, as recovered from its ledger.
+#[derive(Default)]
+pub(in crate::flow) struct RecoveredCheckpoint {
+    pub(super) offsets: Vec<(DurableLinkId, LedgerOffset)>,
+    pub(super) state: HashMap<Text, Value>,
+    /// A second copy of `state` for the stage, if its start must not wait for one to be made.
+    pub(super) stage_state: Option<StageState>,
+    /// The recent deduplication entries, oldest first.
+    pub(super) admitted: VecDeque<DedupEntry>,
+    /// The record at which the last snapshot of the state starts.
+    pub(super) snapshot_record: u64,
+    /// The size of the checkpoint with the snapshot, and of all records from that on.
+    pub(super) snapshot_bytes: usize,
+    pub(super) bytes_since_snapshot: usize,
+    /// The final outputs, if the node has ended.
+    pub(super) final_outputs: Option<Outputs>,
+    /// The hash of the node's inputs when it ended.
+    pub(super) inputs_hash: Text,
+    /// The number of items that each output has emitted.
+    pub(super) emitted: Vec<u64>,
+    /// The index of the next record.
+    pub(super) next_record: u64,
+}
+
+impl RecoveredCheckpoint {
+    /// Creates an empty checkpoint that also builds the state of the stage.
+    pub(in crate::flow) fn with_stage_state() -> Self {
+        Self { stage_state: Some(StageState::default()), ..Self::default() }
+    }
+
+    /// Applies the complete checkpoints of `log` that it has not seen. Blocks.
+    ///
+    /// # Errors
+    /// A corrupt record or a newer format. The value is then unusable.
+    pub(in crate::flow) fn advance(&mut self, log: &SegmentLog) -> Result<()> {
+        let (first, end) = (log.first(), last_checkpoint_end(log)?);
+        if end == first || end == self.next_record {
+            self.next_record = end;
+            return Ok(());
+        }
+        let mut last = record::decode(&read_record(log, end - 1)?)?;
+        let snapshot_record = last.header.snapshot_record;
+        // A snapshot does not list the entries that were removed.
+        if snapshot_record >= self.next_record {
+            let stage_state = self.stage_state.as_ref().map(|_| StageState::default());
+            *self = Self { stage_state, snapshot_record, next_record: snapshot_record.max(first), ..Self::default() };
+        }
+        if end - self.next_record <= MAX_SINGLE_READS {
+            (self.next_record..end).try_for_each(|index| self.apply(&read_record(log, index)?))?;
+        } else {
+            let from = self.next_record;
+            log.scan(from, end, |_, bytes| self.apply(bytes))?;
+        }
+        if self.next_record != end {
+            return Err(missing(self.next_record));
+        }
+        self.final_outputs = last.header.take_final_outputs();
+        (self.inputs_hash, self.offsets) = (last.header.inputs_hash, last.header.offsets);
+        self.emitted = last.header.emitted_before;
+        for (output, _) in &last.items {
+            self.emitted[*output] += 1;
+        }
+        Ok(())
+    }
+
+    fn apply(&mut self, bytes: &[u8]) -> Result<()> {
+        let changes = record::decode_state(bytes)?;
+        self.next_record += 1;
+        self.bytes_since_snapshot += bytes.len();
+        if self.snapshot_bytes == 0 && !changes.is_continued {
+            self.snapshot_bytes = self.bytes_since_snapshot;
+        }
+        self.admitted.extend(changes.admitted);
+        self.admitted.drain(..self.admitted.len().saturating_sub(DEDUP_WINDOW));
+        for (key, value) in changes.entries {
+            if let Some(stage_state) = &mut self.stage_state {
+                stage_state.restore(&key, value.clone());
+            }
+            match value {
+                Some(value) => self.state.insert(key, value),
+                None => self.state.remove(&key),
+            };
+        }
+        Ok(())
+    }
+}
+
+/// Returns the index after the last complete checkpoint in `log`. Blocks.
+pub(in crate::flow) fn last_checkpoint_end(log: &SegmentLog) -> Result<u64> {
+    let (first, mut end) = (log.first(), log.next());
+    while end > first && record::decode_header(&read_record(log, end - 1)?)?.0.is_continued {
+        end -= 1;
+    }
+    Ok(end)
+}
+
+/// Returns the epoch in which a record was written. Blocks.
+pub(in crate::flow) fn epoch_at(log: &SegmentLog, index: u64) -> Result<u64> {
+    Ok(record::decode_header(&read_record(log, index)?)?.0.epoch)
+}
+
+/// Reads the records in `range` until they have `max_bytes`. Blocks.
+pub(in crate::flow) fn read_records(log: &SegmentLog, range: Range<u64>, max_bytes: usize) -> Result<Vec<Bytes>> {
+    let (mut records, mut bytes) = (Vec::new(), 0);
+    for index in range {
+        let record = read_record(log, index)?;
+        bytes += record.len();
+        records.push(record);
+        if bytes >= max_bytes {
+            break;
+        }
+    }
+    Ok(records)
+}
+
+pub(super) fn read_record(log: &SegmentLog, index: u64) -> Result<Bytes> {
+    log.read(index)?.ok_or_else(|| missing(index))
+}
+
+fn missing(index: u64) -> Error {
+    Error::internal(format!("record {index} of a ledger is missing"))
+}

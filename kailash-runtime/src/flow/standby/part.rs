@@ -1,0 +1,76 @@
+//! [`MovablePart`]: the plan of some nodes of a flow, ready to start on a copy of their state.
+
+use std::sync::Arc;
+
+use kailash_core::{RunId, Text, Workflow, validate::Issues, workflow::Params};
+
+use super::Primary;
+use crate::{
+    flow::{
+        Flow, FlowRuntime, PeerConnector,
+        durable::hash_of,
+        runtime::Launch,
+        wiring::has_ledger,
+    },
+    plan::FlowPlan,
+};
+
+/// The nodes of a flow that run together and can move to another host. It is planned once, so that a takeover only has to
+/// start it.
+pub struct MovablePart {
+    runtime: FlowRuntime,
+    plan: FlowPlan,
+    nodes: Vec<Text>,
+}
+
+impl FlowRuntime {
+    /// Plans `nodes` of `workflow` as a part that can move. With no nodes, this only validates the flow.
+    ///
+    /// # Errors
+    /// As [`FlowRuntime::check`].
+    pub fn plan_part(&self, workflow: &Workflow, params: &Params, nodes: &[Text]) -> Result<MovablePart, Issues> {
+        let plan = FlowPlan::new(workflow, self.services(), params, |node| nodes.contains(node))?;
+        Ok(MovablePart { runtime: self.clone(), plan, nodes: nodes.to_vec() })
+    }
+}
+
+impl MovablePart {
+    /// Returns the names of the part's ledgers.
+    #[must_use]
+    pub fn ledgers(&self) -> Vec<Text> {
+        let members = self.plan.members.iter().enumerate();
+        let local = members.filter(|(index, member)| self.nodes.contains(&member.id) && has_ledger(&self.plan, *index));
+        local.flat_map(|(_, member)| (0..member.replicas).map(|replica| member.name(replica))).collect()
+    }
+
+    /// Returns a hash of the nodes and links of the whole flow. Parts of versions with the same hash can be connected, and
+    /// can continue from each other's ledgers.
+    #[must_use]
+    pub fn topology(&self) -> Text {
+        let path = |path: Option<&kailash_core::Path>| path.iter().flat_map(|path| path.segments()).map(Text::as_str).collect::<Vec<_>>().join(".");
+        let nodes = self.plan.members.iter().map(|node| {
+            format!("{:?} {} {:?}\n", node.id.as_str(), node.replicas, path(node.partition_by.as_ref()))
+        });
+        let links = self.plan.links.iter().map(|link| {
+            let (output, input) =
+                (&self.plan.members[link.from].outputs[link.output], &self.plan.members[link.to].input_names[link.input]);
+            let (from, to, qos) = (link.from, link.to, link.link.qos);
+            format!("{from} {} {:?} {to} {:?} {qos:?}\n", link.output, output.as_str(), input.as_str())
+        });
+        hash_of(&nodes.chain(links).collect::<String>()).into()
+    }
+
+    /// Starts the nodes from the state in `primary`, as part of the deployment `flow`. Call it once for each primary, after
+    /// its awaited standbys have [caught up](super::Standby::catch_up). Blocks while it reads the ledgers.
+    ///
+    /// # Errors
+    /// A corrupt record; code `flow.changed` for a source that has ended with other inputs.
+    ///
+    /// # Panics
+    /// Outside of a tokio executor.
+    pub fn start(&self, flow: RunId, primary: &Primary, peers: Arc<dyn PeerConnector>) -> Result<Flow, Issues> {
+        let runtime = self.runtime.clone().only(self.nodes.iter().cloned(), peers).standalone();
+        let launch = Launch { fingerprint: flow.to_string().into(), durable_id: Some(flow), is_movable: true };
+        runtime.launch(self.plan.clone(), launch, Some(primary))
+    }
+}
