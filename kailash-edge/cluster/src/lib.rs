@@ -1,11 +1,15 @@
-//! Clusters of Kailash hosts: Raft, replicated state, failure detection and the lifecycle of a host.
+//! Clusters of Kailash hosts: Raft, replicated state, failure detection, placement, failover and migration.
 //!
 //! Log targets start with `kailash_edge`, the crate that re-exports this one.
 
 pub mod coordination;
 mod deprecated;
+pub mod desired;
+pub mod directory;
 pub mod failure_detector;
 pub mod lifecycle;
+pub mod orchestration;
+pub mod placement;
 pub mod table;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

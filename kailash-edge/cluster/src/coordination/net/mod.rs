@@ -23,6 +23,7 @@ mod pending_appends;
 mod rpc;
 mod server;
 mod snapshot;
+mod stream;
 mod validate;
 
 pub use client::{Dial, DialFuture, Peer, PeerTransport, Peers, plain_dial};
@@ -30,6 +31,7 @@ pub use handshake::{AuthenticatedPeer, ClusterId, ClusterKey, LocalIdentity};
 pub use network::Network;
 pub use rpc::{PeerRequest, PeerResponse};
 pub use server::{PeerHandler, serve_connection};
+pub use stream::STREAM_PREFACE;
 
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Bytes;

@@ -65,6 +65,13 @@ impl Coordinator {
         })
     }
 
+    /// Returns the time with which this member stamps what it stores: that of the cluster if it is known, so that one
+    /// wrong clock does not reorder records.
+    #[must_use]
+    pub fn record_time(&self) -> Timestamp {
+        self.time().map_or_else(|| self.0.clock.now(), |time| time.wall)
+    }
+
     /// Returns the timestamp for a proposal, in milliseconds. The hybrid logical clock never goes back, so one
     /// timestamp from a clock that is ahead would hold it in the future.
     pub(super) fn proposal_millis(&self) -> u64 {

@@ -1,0 +1,261 @@
+//! A typed view of the records that orchestration uses, together with the leases of the hosts.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
+
+use kailash_core::{Map, Result, RunId, Text, Value, exec::Token, from_value, to_value, workflow::PlaceRules};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use super::{Assignment, Migration};
+use crate::{
+    desired::{DesiredRecord, DesiredState, DesiredStore, DesiredTarget, RecordKey, Revised},
+    directory::{HostLoad, HostProfile},
+};
+
+const HOST: &str = "host";
+const FLOW: &str = "flow";
+const PART: &str = "part";
+const MIGRATION: &str = "migration";
+const SETTING: &str = "setting";
+const MIGRATOR: &str = "migrator";
+
+/// A flow whose nodes the cluster places.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct FlowSpec {
+    /// The id of the deployment. It stays the same until the flow is removed.
+    pub id: RunId,
+    /// The version, which increases with each deployment of another document or other parameters.
+    pub version: u32,
+    /// The workflow document.
+    pub document: Value,
+    /// The run parameters.
+    pub parameters: Map,
+    /// A hash of the nodes and links. All versions of a deployment share it, so that their parts can be connected.
+    pub topology: Text,
+    /// The parts, by the id of their first node.
+    pub parts: BTreeMap<Text, PartSpec>,
+    /// Whether the flow was stopped on request.
+    pub is_stopped: bool,
+}
+
+/// The nodes of a flow that run on one host.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct PartSpec {
+    /// The ids of the nodes.
+    pub nodes: Vec<Text>,
+    /// The types of the nodes.
+    pub node_types: BTreeSet<Text>,
+    /// The combined rules of the nodes. `apart_from` names parts of the same flow.
+    pub rules: PlaceRules,
+    /// The parts that this one has links with.
+    pub neighbours: BTreeSet<Text>,
+}
+
+/// Identifies a part. No later deployment has the same id.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct PartId {
+    /// The name of the flow.
+    pub flow: Text,
+    /// The id of its deployment.
+    pub deployment: RunId,
+    /// The id of the part's first node.
+    pub part: Text,
+}
+
+impl PartId {
+    fn record_name(&self) -> String {
+        format!("{}/{}/{}", self.flow, self.deployment, self.part)
+    }
+
+    fn from_record_name(name: &str) -> Option<Self> {
+        let mut pieces = name.splitn(3, '/');
+        Some(Self { flow: pieces.next()?.into(), deployment: pieces.next()?.parse().ok()?, part: pieces.next()?.into() })
+    }
+}
+
+/// Formats the name of the part as a [workload](super::Workload): `FLOW/NODE`.
+impl fmt::Display for PartId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.flow, self.part)
+    }
+}
+
+/// A member of the cluster.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct HostView {
+    /// What the host has published, or `None` if its release cannot run placed flows.
+    pub profile: Option<Revised<HostProfile>>,
+    /// Why the host takes no new work, such as `offline` or `draining`.
+    pub unavailable: Option<Text>,
+    /// Its recent measurements. Empty unless they were requested.
+    pub load: HostLoad,
+}
+
+/// The hosts, placed flows and migrations of a cluster at one moment.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct ClusterView {
+    /// The members, by host id.
+    pub hosts: BTreeMap<Text, HostView>,
+    /// The number of members that vote. With fewer than three, no majority survives the loss of a host.
+    pub voters: usize,
+    /// The hosts that hold their lease. They take one only while the cluster has a placed flow or an active migration.
+    pub leases: BTreeMap<Text, Token>,
+    /// The placed flows, by name.
+    pub flows: BTreeMap<Text, Revised<FlowSpec>>,
+    /// The assignments of their parts.
+    pub parts: BTreeMap<PartId, Revised<Assignment>>,
+    /// The planned, active and recently ended migrations, by id.
+    pub migrations: BTreeMap<Text, Revised<Migration>>,
+    /// Whether migrations may proceed, if that was ever set. They do by default.
+    pub migrator: Option<Revised<bool>>,
+    /// Whether a later release has written flows or assignments that are missing here. Nothing may be deleted then.
+    pub has_unreadable_flows: bool,
+}
+
+/// A write to one record. `expected` is the revision that it replaces, and a `value` of `None` deletes the record.
+#[derive(Clone, Debug, PartialEq)]
+#[expect(missing_docs, reason = "the fields are the same in each variant")]
+#[non_exhaustive]
+pub enum ViewChange {
+    /// The profile of a host.
+    Host { id: Text, expected: Option<u64>, value: Option<HostProfile> },
+    /// A placed flow.
+    Flow { name: Text, expected: Option<u64>, value: Option<FlowSpec> },
+    /// The assignment of a part.
+    Part { id: PartId, expected: Option<u64>, value: Option<Assignment> },
+    /// A migration.
+    Migration { id: Text, expected: Option<u64>, value: Option<Migration> },
+    /// Whether migrations may proceed.
+    Migrator { expected: Option<u64>, value: bool },
+}
+
+impl ViewChange {
+    /// Writes the change to `store`. Returns the new revision, or 0 after a deletion.
+    ///
+    /// # Errors
+    /// As [`DesiredStore::put`].
+    pub async fn write(&self, store: &dyn DesiredStore) -> Result<u64> {
+        fn record<T: Serialize>(key: &RecordKey, value: Option<&T>) -> Result<Option<DesiredRecord>> {
+            value.map(|value| Ok(DesiredRecord::new(key.clone(), to_value(value)?))).transpose()
+        }
+        let (key, expected) = match self {
+            Self::Host { id, expected, .. } => (RecordKey::new(HOST, id.clone()), *expected),
+            Self::Flow { name, expected, .. } => (RecordKey::new(FLOW, name.clone()), *expected),
+            Self::Part { id, expected, .. } => (RecordKey::new(PART, id.record_name()), *expected),
+            Self::Migration { id, expected, .. } => (RecordKey::new(MIGRATION, id.clone()), *expected),
+            Self::Migrator { expected, .. } => (RecordKey::new(SETTING, MIGRATOR), *expected),
+        };
+        let record = match self {
+            Self::Host { value, .. } => record(&key, value.as_ref())?,
+            Self::Flow { value, .. } => record(&key, value.as_ref())?
+                .zip(value.as_ref())
+                .map(|(record, flow)| record.with_version(flow.version.to_string())),
+            Self::Part { value, .. } => record(&key, value.as_ref())?.zip(value.as_ref()).map(|(record, part)| {
+                record.with_version(part.version.to_string()).with_target(DesiredTarget::Host(part.owner.clone()))
+            }),
+            Self::Migration { value, .. } => record(&key, value.as_ref())?,
+            Self::Migrator { value, .. } => record(&key, Some(value))?,
+        };
+        match (record, expected) {
+            (Some(record), _) => store.put(&record, expected).await,
+            (None, Some(expected)) => store.delete(&key, expected).await.map(|()| 0),
+            (None, None) => Ok(0),
+        }
+    }
+}
+
+impl ClusterView {
+    /// Replaces the records of the view with those of `state`. `previous` is the state of the last call: records that are
+    /// the same in both are not decoded again. Only hosts that are already in the view get a profile.
+    pub fn update(&mut self, state: &DesiredState, previous: &DesiredState) {
+        let (flows, parts) = (std::mem::take(&mut self.flows), std::mem::take(&mut self.parts));
+        let migrations = std::mem::take(&mut self.migrations);
+        self.migrator = None;
+        for (key, record) in state {
+            let is_same = previous.get(key).is_some_and(|old| std::sync::Arc::ptr_eq(&old.value, &record.value));
+            let name = &key.name;
+            match key.kind.as_str() {
+                HOST => {
+                    if let Some(host) = self.hosts.get_mut(name) {
+                        host.profile = decode(record, host.profile.as_ref().filter(|_| is_same));
+                    }
+                }
+                FLOW => {
+                    let flow = decode(record, flows.get(name).filter(|_| is_same));
+                    self.flows.extend(flow.map(|flow| (name.clone(), flow)));
+                }
+                PART => {
+                    let Some(id) = PartId::from_record_name(name) else { continue };
+                    let part = decode(record, parts.get(&id).filter(|_| is_same));
+                    self.parts.extend(part.map(|part| (id, part)));
+                }
+                MIGRATION => {
+                    let migration = decode(record, migrations.get(name).filter(|_| is_same));
+                    self.migrations.extend(migration.map(|migration| (name.clone(), migration)));
+                }
+                SETTING if name == MIGRATOR => self.migrator = decode(record, None),
+                _ => {}
+            }
+        }
+        let stored = state.keys().filter(|key| key.kind == FLOW || key.kind == PART).count();
+        self.has_unreadable_flows = stored > self.flows.len() + self.parts.len();
+    }
+
+    /// Returns whether migrations may proceed.
+    #[must_use]
+    pub fn is_migrator_active(&self) -> bool {
+        self.migrator.as_ref().is_none_or(|is_active| *is_active.value)
+    }
+
+    /// Returns whether hosts must hold their leases. Renewing them writes to disk, so an idle cluster has none.
+    #[must_use]
+    pub fn needs_leases(&self) -> bool {
+        !self.flows.is_empty() || self.migrations.values().any(|migration| migration.value.is_active())
+    }
+
+    /// Returns whether `host` is a member that takes new work.
+    #[must_use]
+    pub fn is_available(&self, host: &str) -> bool {
+        self.hosts.get(host).is_some_and(|host| host.profile.is_some() && host.unavailable.is_none())
+    }
+
+    /// Returns the host that runs the controller: the leader, unless its release has none.
+    #[must_use]
+    pub fn controller<'a>(&'a self, leader: &'a Text) -> Option<&'a Text> {
+        let has_controller = self.hosts.get(leader).is_some_and(|host| host.profile.is_some());
+        if has_controller { Some(leader) } else { self.hosts.keys().find(|host| self.is_available(host)) }
+    }
+
+    /// Returns the flow of a part, unless its deployment was removed.
+    #[must_use]
+    pub fn flow_of(&self, part: &PartId) -> Option<&Revised<FlowSpec>> {
+        self.flows.get(&part.flow).filter(|flow| flow.value.id == part.deployment)
+    }
+
+    /// Returns the part that contains `node` of `flow`.
+    #[must_use]
+    pub fn part_of(&self, flow: &str, node: &str) -> Option<PartId> {
+        let (name, spec) = self.flows.get_key_value(flow)?;
+        let (part, _) = spec.value.parts.iter().find(|(_, part)| part.nodes.iter().any(|id| id == node))?;
+        Some(PartId { flow: name.clone(), deployment: spec.value.id, part: part.clone() })
+    }
+
+    /// Iterates over the assigned parts of `flow`.
+    pub fn parts_of<'a>(&'a self, flow: &'a str) -> impl Iterator<Item = (&'a PartId, &'a Revised<Assignment>)> {
+        self.parts.iter().filter(move |(id, _)| id.flow == flow && self.flow_of(id).is_some())
+    }
+}
+
+/// Decodes the parameters of a record, unless the `known` value is still valid.
+fn decode<T: DeserializeOwned>(record: &Revised<DesiredRecord>, known: Option<&Revised<T>>) -> Option<Revised<T>> {
+    known.cloned().or_else(|| match from_value(&record.value.parameters) {
+        Ok(value) => Some(Revised::new(record.revision, value)),
+        Err(error) => {
+            tracing::debug!(target: "kailash_edge::orchestration", record = %record.value.key, code = error.code(), "skipping a record that this release cannot read");
+            None
+        }
+    })
+}
