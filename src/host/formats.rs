@@ -22,10 +22,11 @@ const CLOCK: FormatVersion = FormatVersion::new(1, 0);
 const WORKFLOWS: FormatVersion = FormatVersion::new(1, 0);
 const FLOWS: FormatVersion = FormatVersion::new(1, 0);
 const CLUSTER: FormatVersion = FormatVersion::new(1, 0);
+const PLACED: FormatVersion = FormatVersion::new(1, 0);
 const RESOURCES: FormatVersion = FormatVersion::new(1, 0);
 const WARMING: FormatVersion = FormatVersion::new(1, 0);
 
-const FORMATS: [(&str, FormatVersion); 12] = [
+const FORMATS: [(&str, FormatVersion); 13] = [
     ("host-id", HOST_ID),
     ("keys", KEYS),
     ("key-restrictions", KEY_RESTRICTIONS),
@@ -36,6 +37,7 @@ const FORMATS: [(&str, FormatVersion); 12] = [
     ("workflows", WORKFLOWS),
     ("flows", FLOWS),
     ("cluster", CLUSTER),
+    ("placed", PLACED),
     ("resources", RESOURCES),
     ("warming", WARMING),
 ];

@@ -20,6 +20,7 @@ use super::{
     keys::Keys,
     metrics::MachineMetrics,
     monitor, peer_availability, persistence,
+    placement::{HostParts, Placement},
     run_usage::RunUsageRecorder,
     runs::{BacklogRamp, RunStorage, Runs},
     runtime,
@@ -47,6 +48,8 @@ pub struct Host {
     pub runs: Runs,
     /// The deployed flows.
     pub flows: Flows,
+    /// The flows whose nodes the cluster places, and the migrations.
+    pub placement: Placement,
     /// The Prometheus metrics.
     pub metrics: Metrics,
     /// The events of all runs.
@@ -227,7 +230,9 @@ impl Host {
             .start("journal", FailurePolicy::StopHost, move |stop| journal_runs.clone().watch_journal(stop));
         let schedules = CronScheduler::new(&config, &cluster, &runs, &workflows, &metrics)?;
         supervisor.start("schedules", FailurePolicy::Restart, move |stop| schedules.clone().run(stop));
-        let flows = Flows::open(workflows.clone(), flow_services, &config, &unusable);
+        let flows = Flows::open(workflows.clone(), flow_services.clone(), &config, &unusable);
+        let parts = HostParts { config: &config, id: &identity.id, cluster: &cluster, workflows: &workflows, services: &flow_services, runs: &runs, flows: &flows };
+        let placement = Placement::start(&parts, &mut supervisor)?;
         metrics.add_flows(&flows);
         let max_age_micros = config.monitor.settings().health.silence;
         metrics.add_machine(MachineMetrics::new(monitoring.clone(), max_age_micros));
@@ -246,6 +251,7 @@ impl Host {
             workflows,
             runs,
             flows,
+            placement,
             metrics,
             bus,
             keys,
@@ -265,11 +271,12 @@ impl Host {
         self.unusable.count()
     }
 
-    /// Rejects new runs, lets active runs finish or suspends them, and stops the flows. Call [`Host::stop`] afterwards.
+    /// Rejects new runs, lets active runs finish or suspends them, stops the flows, and hands placed nodes to their
+    /// standbys. Call [`Host::stop`] afterwards.
     pub async fn shutdown(&self) {
         self.cluster.signal(Signal::Drain);
         let drain_timeout = self.config.drain();
-        tokio::join!(self.runs.drain(drain_timeout), self.flows.shutdown(drain_timeout));
+        tokio::join!(self.runs.drain(drain_timeout), self.flows.shutdown(drain_timeout), self.placement.drain(drain_timeout));
     }
 
     /// Waits until an essential task of the host has failed.

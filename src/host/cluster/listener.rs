@@ -1,16 +1,25 @@
 //! Accepts connections from cluster peers.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use kailash_core::{Error, ErrorKind, Result, Retry};
-use kailash_edge::coordination::{Coordinator, net::serve_connection};
+use kailash_edge::coordination::{
+    Coordinator,
+    net::{STREAM_PREFACE, serve_connection},
+};
 use tokio::{net::TcpListener, sync::Semaphore};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::RETRY_DELAY;
+use super::{
+    RETRY_DELAY,
+    streams::{StreamSender, accept_stream},
+};
 use crate::host::PeerTls;
 
-/// The maximum number of concurrent peer connections.
+/// How long a peer may take to send its first byte.
+const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The maximum number of concurrent peer connections. A stream counts only until it is authenticated.
 const MAX_CONNECTIONS: usize = 256;
 
 pub(super) async fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr)> {
@@ -24,11 +33,12 @@ pub(super) async fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr
     Ok((listener, bound))
 }
 
-/// Serves peer connections, over TLS if `tls` is set.
+/// Serves peer connections, over TLS if `tls` is set. Passes those that are streams to `streams`.
 pub(super) async fn listen(
     listener: TcpListener,
     tls: Option<PeerTls>,
     coordinator: Coordinator,
+    streams: StreamSender,
     tasks: TaskTracker,
     stop: CancellationToken,
 ) {
@@ -49,11 +59,19 @@ pub(super) async fn listen(
             tracing::debug!(%error, "a peer disconnected right after connecting");
             continue;
         }
-        let (tls, handler) = (tls.clone(), Arc::clone(&handler));
+        let (tls, handler, streams) = (tls.clone(), Arc::clone(&handler), streams.clone());
         let serving = async move {
             match tls {
-                None => serve_connection(stream, handler).await,
+                None => {
+                    let mut first = [0];
+                    match tokio::time::timeout(FIRST_BYTE_TIMEOUT, stream.peek(&mut first)).await {
+                        Ok(Ok(1)) if first[0] == STREAM_PREFACE[0] => accept_stream(stream, &handler, &streams).await,
+                        Ok(Ok(1)) => serve_connection(stream, handler).await,
+                        _ => tracing::debug!(%peer, "a peer has sent nothing"),
+                    }
+                }
                 Some(tls) => match tls.accept(stream).await {
+                    Ok(stream) if PeerTls::is_stream(&stream) => accept_stream(stream, &handler, &streams).await,
                     Ok(stream) => serve_connection(stream, handler).await,
                     Err(error) => tracing::debug!(%peer, %error, "TLS handshake with a peer failed"),
                 },

@@ -5,6 +5,7 @@
 
 mod listener;
 mod observer;
+mod streams;
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,13 +15,14 @@ use kailash_core::{
     log::{Disk, Folder},
 };
 use kailash_edge::{
-    coordination::{Coordination, Coordinator, Settings, SharedObserver, net::plain_dial},
+    coordination::{Coordination, Coordinator, Settings, SharedObserver, net::{Dial, plain_dial}},
     lifecycle::{Lifecycle, Signal, State},
 };
 use tokio::sync::{broadcast, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub use self::observer::ClusterEvent;
+pub(super) use self::streams::{ClusterStreams, IncomingStream, StreamReceiver, StreamSender};
 use self::{
     listener::{bind, listen},
     observer::ClusterObserver,
@@ -43,6 +45,8 @@ pub struct Cluster {
     is_configured: bool,
     observer: Arc<ClusterObserver>,
     lifecycle: watch::Sender<Lifecycle>,
+    /// The dialer and the queue of streams, if the host listens for peers.
+    streams: Option<(Dial, StreamSender, StreamReceiver)>,
 }
 
 impl Cluster {
@@ -54,7 +58,11 @@ impl Cluster {
         let observing = SharedObserver(observer.clone());
         let (lifecycle, is_configured) =
             (watch::Sender::default(), config.cluster != ClusterSection::default());
+        let (sender, receiver) = streams::queue();
+        let dial = identity.tls.as_ref().and_then(Tls::peers).as_ref().map_or_else(plain_dial, PeerTls::stream_dial);
+        let streams = config.cluster.listen.map(|_| (dial, sender.clone(), receiver));
         let starter = ClusterStarter {
+            streams: sender,
             config: config.clone(),
             identity: identity.clone(),
             stop: stop.clone(),
@@ -65,7 +73,7 @@ impl Cluster {
         };
         let starter = Arc::new(starter);
         let coordination = Coordination::lazy(move || Arc::clone(&starter).start());
-        Self { coordination, stop, tasks, is_configured, observer, lifecycle }
+        Self { coordination, stop, tasks, is_configured, observer, lifecycle, streams }
     }
 
     /// Wraps the coordination service of an embedding program, which starts and stops it.
@@ -88,6 +96,7 @@ impl Cluster {
             is_configured: false,
             observer,
             lifecycle: watch::Sender::default(),
+            streams: None,
         })
     }
 
@@ -120,6 +129,12 @@ impl Cluster {
         &self.coordination
     }
 
+    /// Returns the means to open and accept streams, if the host has started to listen for peers.
+    pub(super) fn streams(&self) -> Option<ClusterStreams> {
+        let (dial, local, incoming) = self.streams.clone()?;
+        Some(ClusterStreams { coordinator: self.coordination.if_started()?.clone(), dial, local, incoming })
+    }
+
     /// Starts the cluster if the config has one.
     ///
     /// # Errors
@@ -146,6 +161,7 @@ impl Drop for Cluster {
 }
 
 struct ClusterStarter {
+    streams: StreamSender,
     config: Config,
     identity: Identity,
     stop: CancellationToken,
@@ -186,7 +202,7 @@ impl ClusterStarter {
         if let Some((listener, address)) = listener {
             tracing::info!(%address, member = coordinator.member(), "listening for the cluster's peers");
             let listening =
-                listen(listener, tls, coordinator.clone(), self.tasks.clone(), stop_listening.clone());
+                listen(listener, tls, coordinator.clone(), self.streams.clone(), self.tasks.clone(), stop_listening.clone());
             self.tasks.spawn(stop_listening.run_until_cancelled_owned(listening));
         }
         let seeds: Vec<Text> = cluster.join.iter().map(Text::from).collect();

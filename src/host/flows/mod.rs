@@ -40,7 +40,7 @@ pub use self::{
 };
 pub(super) use self::{
     sampler::FlowSampler,
-    stats::{MAX_NODES, WeakFlows},
+    stats::{FlowStats, MAX_NODES, WeakFlows, accumulate},
 };
 use super::{
     caller_params::{self, InputRights},
@@ -85,6 +85,8 @@ struct Inner {
     flows: Mutex<BTreeMap<Text, Arc<SupervisedFlow>>>,
     /// Locked during each change, which serializes them. Once it is true, changes are rejected.
     is_shut_down: tokio::sync::Mutex<bool>,
+    /// Returns the statistics of the placed nodes on this host.
+    placed_stats: std::sync::OnceLock<Box<dyn Fn() -> Vec<FlowStats> + Send + Sync>>,
 }
 
 impl Flows {
@@ -101,7 +103,7 @@ impl Flows {
         let policy = kailash_nodes::policy::NodePolicy::of(&services);
         let (redis, isolation) = (config.distributed.clone(), IsolationConfig { command, folder, policy });
         let this =
-            Self(Arc::new(Inner { workflows, services, store, redis, isolation, flows, is_shut_down }));
+            Self(Arc::new(Inner { workflows, services, store, redis, isolation, flows, is_shut_down, placed_stats: std::sync::OnceLock::new() }));
         for (name, deployment) in this.0.store.load_all(unusable) {
             let version = this.version(&name, Some(deployment.version));
             let started = version.and_then(|version| this.supervise(&name, &deployment, &version));
@@ -130,6 +132,10 @@ impl Flows {
     ) -> Result<FlowState> {
         self.change(name, move |this, name| async move {
             let version = this.version(&name, number)?;
+            if version.workflow.document().place.is_some() {
+                let error = Error::new(ErrorKind::Conflict, "flow.unfit", "the document has `place`, so a cluster must place its nodes");
+                return Err(error.with_retry(Retry::Never).with_hint("deploy it without `--engines` or `--isolate`, or with `Host::placement`"));
+            }
             if this.lock().len() >= MAX_FLOWS && !this.lock().contains_key(&name) {
                 let message = format!("there are {MAX_FLOWS} flows already");
                 return Err(Error::new(ErrorKind::Limit, "flow.limit", message).with_retry(Retry::Never));
@@ -396,7 +402,7 @@ pub(super) fn check(data: &Path, unusable: &UnusableFiles) {
 }
 
 /// Builds the error for a valid workflow that cannot run as a flow with these parameters.
-fn invalid_flow(error: &Error) -> Error {
+pub(super) fn invalid_flow(error: &Error) -> Error {
     let conflict = Error::new(ErrorKind::Conflict, "flow.unfit", error.message()).with_retry(Retry::Never);
     match error.hint() {
         Some(hint) => conflict.with_hint(hint),

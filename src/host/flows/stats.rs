@@ -21,7 +21,7 @@ pub(in crate::host) struct FlowStats {
 }
 
 /// Adds the `previous` counters to `nodes`. Each start counts from 0, and exported counters must never decrease.
-pub(super) fn accumulate(mut nodes: Vec<NodeStats>, previous: &[NodeStats]) -> Vec<NodeStats> {
+pub(in crate::host) fn accumulate(mut nodes: Vec<NodeStats>, previous: &[NodeStats]) -> Vec<NodeStats> {
     // Every start has the same nodes in the same order.
     for (node, previous) in nodes.iter_mut().zip(previous) {
         node.taken += previous.taken;
@@ -33,9 +33,16 @@ pub(super) fn accumulate(mut nodes: Vec<NodeStats>, previous: &[NodeStats]) -> V
 }
 
 impl Flows {
-    /// Returns the statistics of every flow, ordered by name.
+    /// Returns the statistics of every flow, ordered by name, and then those of the placed nodes on this host.
     pub(super) fn stats(&self) -> Vec<FlowStats> {
-        self.lock().values().map(|flow| flow.stats()).collect()
+        let mut stats: Vec<_> = self.lock().values().map(|flow| flow.stats()).collect();
+        stats.extend(self.0.placed_stats.get().into_iter().flat_map(|placed| placed()));
+        stats
+    }
+
+    /// Sets the source of the statistics of placed nodes, once.
+    pub(in crate::host) fn include_stats(&self, placed: impl Fn() -> Vec<FlowStats> + Send + Sync + 'static) {
+        self.0.placed_stats.get_or_init(|| Box::new(placed));
     }
 
     /// Returns a handle that does not keep the flows alive.

@@ -37,6 +37,9 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The ALPN protocol of peer connections.
 const HTTP_2: &[u8] = b"h2";
 
+/// The ALPN protocol of streams between hosts.
+const STREAM: &[u8] = b"kailash-stream";
+
 /// The TLS config of a host for peer connections. Clones share it.
 #[derive(Clone)]
 pub struct PeerTls(Arc<Inner>);
@@ -52,6 +55,7 @@ struct Inner {
 struct TlsEndpoints {
     acceptor: TlsAcceptor,
     connector: TlsConnector,
+    stream_connector: TlsConnector,
 }
 
 impl PeerTls {
@@ -112,6 +116,23 @@ impl PeerTls {
         })
     }
 
+    /// Returns the function that opens streams to peers.
+    pub(in crate::host) fn stream_dial(&self) -> Dial {
+        let (tls, plain) = (self.clone(), plain_dial());
+        Arc::new(move |address| {
+            let (connector, stream) = (tls.endpoints().stream_connector, plain(address.clone()));
+            Box::pin(async move {
+                let name = server_name(&address).map_err(io::Error::other)?;
+                Ok(Box::new(connector.connect(name, stream.await?).await?) as Box<dyn PeerTransport>)
+            })
+        })
+    }
+
+    /// Returns whether the peer has opened `connection` as a stream.
+    pub(in crate::host) fn is_stream(connection: &TlsStream<TcpStream>) -> bool {
+        connection.get_ref().1.alpn_protocol() == Some(STREAM)
+    }
+
     fn endpoints(&self) -> TlsEndpoints {
         self.0.endpoints.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -138,15 +159,18 @@ impl TlsEndpoints {
         let mut server_config = server_config
             .with_client_cert_verifier(client_verifier)
             .with_cert_resolver(Arc::clone(&resolver) as _);
-        server_config.alpn_protocols = vec![HTTP_2.to_vec()];
+        server_config.alpn_protocols = vec![HTTP_2.to_vec(), STREAM.to_vec()];
         // A client that resumed a session would present no certificate.
         server_config.send_tls13_tickets = 0;
         let client_config = ClientConfig::builder_with_provider(Arc::clone(provider));
         let client_config = client_config.with_protocol_versions(&[&TLS13]).map_err(internal_error)?;
         let mut client_config =
             client_config.with_webpki_verifier(server_verifier).with_client_cert_resolver(resolver);
-        client_config.alpn_protocols = vec![HTTP_2.to_vec()];
-        Ok(Self { acceptor: Arc::new(server_config).into(), connector: Arc::new(client_config).into() })
+        let [connector, stream_connector] = [HTTP_2, STREAM].map(|protocol| {
+            client_config.alpn_protocols = vec![protocol.to_vec()];
+            Arc::new(client_config.clone()).into()
+        });
+        Ok(Self { acceptor: Arc::new(server_config).into(), connector, stream_connector })
     }
 }
 

@@ -1,0 +1,116 @@
+//! Holds the lease under which this host runs parts. When it expires, the standbys take over.
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use kailash_core::{
+    Error, Result, Text,
+    exec::{Grant, Lease, Token},
+};
+use kailash_edge::{
+    coordination::state::{Command, CommandResponse},
+    desired::DESIRED_PREFIX,
+};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::agent::{Agent, AgentPhase};
+
+/// The time to live of the lease.
+const LEASE_TTL: Duration = Duration::from_secs(2);
+
+/// The time between two renewals, and the timeout of one: a leader that has failed may never answer it.
+const RENEWAL_INTERVAL: Duration = Duration::from_millis(400);
+
+/// The delay before the next attempt after an error.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// The lease of this process.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct HeldLease {
+    token: Token,
+    /// Counted from before the last renewal was sent, so the leader never expires the lease earlier.
+    pub(super) valid_until: Instant,
+}
+
+impl HeldLease {
+    /// Returns the token, unless the lease may have expired.
+    pub(super) fn valid_token(&self) -> Option<Token> {
+        (Instant::now() < self.valid_until).then_some(self.token)
+    }
+}
+
+/// Returns the name of the lease of `host`.
+pub(super) fn lease_name(host: &str) -> Text {
+    format!("{DESIRED_PREFIX}lease/{host}").into()
+}
+
+/// Returns the host that a lease belongs to.
+pub(super) fn host_of_lease(lease: &str) -> Option<&str> {
+    lease.strip_prefix(DESIRED_PREFIX)?.strip_prefix("lease/")
+}
+
+impl Agent {
+    /// Holds the lease whenever the cluster needs it.
+    pub(super) async fn hold_lease(self: Arc<Self>) -> Result<Infallible> {
+        let mut phase = self.phase.subscribe();
+        loop {
+            self.wait_for_view(|view| view.needs_leases().then_some(())).await;
+            if *phase.borrow() == AgentPhase::Leaving {
+                return std::future::pending().await;
+            }
+            let grant = match self.acquire_lease().await {
+                Ok(grant) => grant,
+                Err(error) => {
+                    tracing::debug!(%error, "cannot acquire the placement lease of this host");
+                    sleep(RETRY_DELAY).await;
+                    continue;
+                }
+            };
+            let is_lost = tokio::select! {
+                () = self.renew_lease(&grant) => true,
+                () = self.wait_for_view(|view| (!view.needs_leases()).then_some(())) => false,
+                _ = phase.wait_for(|phase| *phase == AgentPhase::Leaving) => false,
+            };
+            self.lease.send_replace(None);
+            if is_lost {
+                tracing::warn!("the placement lease of this host has expired");
+            } else if let Err(error) = self.coordinator.release(&grant).await {
+                tracing::debug!(%error, "cannot release the placement lease; it will expire");
+            }
+        }
+    }
+
+    /// Takes the lease with a new token. It does not become free in between if an earlier process of this host held it.
+    async fn acquire_lease(&self) -> Result<Grant> {
+        let (lease, ttl) = (lease_name(&self.host), LEASE_TTL.as_millis() as u64);
+        let propose = async |command| match self.coordinator.propose(command).await?.answer {
+            CommandResponse::Held(grant) => Ok(grant.token),
+            _ => Err(Error::internal("unexpected response to a lease command")),
+        };
+        let token = propose(Command::Campaign { lease: lease.clone(), candidate: self.host.clone(), ttl }).await?;
+        let sent = Instant::now();
+        let token = propose(Command::HandOver { lease: lease.clone(), token, to: self.host.clone() }).await?;
+        self.lease.send_replace(Some(HeldLease { token, valid_until: sent + LEASE_TTL }));
+        Ok(Grant { key: lease, holder: self.host.clone(), token })
+    }
+
+    /// Renews the lease until the cluster reports that it has expired.
+    async fn renew_lease(&self, grant: &Grant) {
+        let mut due = Instant::now() + RENEWAL_INTERVAL;
+        // Doubles after each timeout, so that a slow cluster still renews the lease.
+        let mut limit = RENEWAL_INTERVAL;
+        loop {
+            sleep_until(due).await;
+            let sent = Instant::now();
+            match timeout(limit, self.coordinator.renew(grant, LEASE_TTL)).await {
+                Ok(Ok(())) => {
+                    self.lease.send_replace(Some(HeldLease { token: grant.token, valid_until: sent + LEASE_TTL }));
+                    due = sent + RENEWAL_INTERVAL;
+                    limit = (2 * sent.elapsed()).clamp(RENEWAL_INTERVAL, LEASE_TTL);
+                }
+                Ok(Err(error)) if error.code() == "lease.lost" => return,
+                Ok(Err(_)) => due = Instant::now() + RETRY_DELAY,
+                Err(_) => limit = (2 * limit).min(LEASE_TTL),
+            }
+        }
+    }
+}

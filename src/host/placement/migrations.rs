@@ -1,0 +1,272 @@
+//! Carries out the steps of the migrations that this host has a part in.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use kailash_core::{Error, Result, Text};
+use kailash_edge::orchestration::{
+    ClusterView, Migration, MigrationStep, MoveTarget, MovedWorkload, ViewChange, Workload,
+};
+use kailash_runtime::standby::TransferMeter;
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{
+    agent::Agent,
+    conflict, lock,
+    movable::{Movable, MoveContext},
+    part::PartMover,
+    planner::{owner_of, unknown_workload},
+};
+
+/// The delay before a step or a write is repeated because the cluster had no majority.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+/// What this process has done for one migration.
+pub(super) struct Transfer {
+    meter: Arc<TransferMeter>,
+    /// The bytes that the migration had sent before: their content, and on the wire.
+    earlier_bytes: (u64, u64),
+    hashes: Mutex<BTreeMap<Workload, Text>>,
+    pauses: Mutex<BTreeMap<Workload, Duration>>,
+}
+
+impl Transfer {
+    /// Returns the bytes sent so far, before and after compression.
+    pub(super) fn bytes(&self) -> (u64, u64) {
+        (self.earlier_bytes.0 + self.meter.content_bytes(), self.earlier_bytes.1 + self.meter.wire_bytes())
+    }
+}
+
+/// Identifies a step of a migration. Staged migrations repeat steps, each time with more workloads finished.
+type StepId = (MigrationStep, usize);
+
+fn step_of(migration: &Migration, host: &str, view: &ClusterView) -> Option<StepId> {
+    Some((migration.step(host, view)?, migration.finished))
+}
+
+impl Agent {
+    pub(super) async fn run_migrations(self: Arc<Self>) -> Result<Infallible> {
+        let mut running: BTreeMap<Text, (StepId, AbortOnDropHandle<()>)> = BTreeMap::new();
+        let (mut views, mut active) = (self.views.subscribe(), None::<BTreeSet<Text>>);
+        let mut sweep = None::<AbortOnDropHandle<()>>;
+        loop {
+            let view = Arc::clone(&views.borrow_and_update());
+            let mut previous = std::mem::take(&mut running);
+            for (id, migration) in &view.migrations {
+                let Some(step) = step_of(&migration.value, &self.host, &view) else { continue };
+                let task = match previous.remove(id) {
+                    Some((same, task)) if same == step => task,
+                    other => {
+                        // The old step must have ended before the new one undoes it.
+                        if let Some((_, task)) = other {
+                            task.abort();
+                            drop(task.await);
+                        }
+                        AbortOnDropHandle::new(tokio::spawn(Arc::clone(&self).run_step(Arc::clone(&migration.value), step)))
+                    }
+                };
+                running.insert(id.clone(), (step, task));
+            }
+            drop(previous);
+            let now_active: BTreeSet<_> =
+                view.migrations.iter().filter(|(_, migration)| migration.value.is_active()).map(|(id, _)| id.clone()).collect();
+            let has_loaded = !view.hosts.is_empty();
+            if has_loaded && active.replace(now_active.clone()).is_none_or(|before| !before.is_subset(&now_active)) {
+                lock(&self.transfers).retain(|id, _| now_active.contains(id));
+                let agent = Arc::clone(&self);
+                let is_active = move |id: &str| agent.view().migrations.get(id).is_some_and(|known| known.value.is_active());
+                // It may delete gigabytes, which no step should wait for.
+                let (files, earlier) = (self.files.clone(), sweep.take());
+                sweep = Some(AbortOnDropHandle::new(tokio::spawn(async move {
+                    drop(futures_util::future::OptionFuture::from(earlier).await);
+                    files.remove_abandoned(is_active).await;
+                })));
+            }
+            // This cannot fail, because `self` owns the sender.
+            drop(views.changed().await);
+        }
+    }
+
+    /// Returns the meter of the migration that `target` belongs to.
+    pub(super) fn meter(&self, target: &MoveTarget) -> Arc<TransferMeter> {
+        Arc::clone(&self.transfer(target).meter)
+    }
+
+    fn transfer(&self, target: &MoveTarget) -> Arc<Transfer> {
+        let create = || {
+            let stored = self.view().migrations.get(&target.migration).cloned();
+            Arc::new(Transfer {
+                meter: Arc::new(TransferMeter::new(target.bytes_per_s, target.compresses)),
+                earlier_bytes: stored.map_or((0, 0), |stored| (stored.value.transferred_bytes, stored.value.wire_bytes)),
+                hashes: Mutex::default(),
+                pauses: Mutex::default(),
+            })
+        };
+        Arc::clone(lock(&self.transfers).entry(target.migration.clone()).or_insert_with(create))
+    }
+
+    /// Returns the steps that move `workload` from this host.
+    pub(super) fn movable(self: &Arc<Self>, workload: &Workload) -> Result<Box<dyn Movable>> {
+        match workload {
+            Workload::Node { flow, node } => {
+                let id = self.view().part_of(flow, node).ok_or_else(|| unknown_workload(workload))?;
+                Ok(Box::new(PartMover { agent: Arc::clone(self), id }))
+            }
+            Workload::Run(run) => Ok(self.runs.movable(*run)),
+            Workload::DataSet(_) | Workload::Model(_) => Ok(self.files.movable(workload)),
+            _ => Err(unknown_workload(workload)),
+        }
+    }
+
+    /// Works on a step, and stores its outcome.
+    async fn run_step(self: Arc<Self>, migration: Arc<Migration>, step: StepId) {
+        let transfer = self.transfer(&migration.move_target());
+        let checkpoints = async {
+            loop {
+                sleep(Duration::from_secs(migration.request.transfer.checkpoint_interval)).await;
+                if step.0 == MigrationStep::Copy {
+                    self.store(&migration.id, step, &transfer, |current| current.clone().checkpointed(self.now())).await;
+                }
+            }
+        };
+        let work = async {
+            loop {
+                match self.perform(&migration, step.0, &transfer).await {
+                    // Nothing could be stored now, and the step can be repeated.
+                    Err(error) if error.code().starts_with("coordinate.") => sleep(RETRY_DELAY).await,
+                    result => return result,
+                }
+            }
+        };
+        let result = tokio::select! {
+            result = work => result,
+            never = checkpoints => never,
+        };
+        let outcome = |current: &Migration| match &result {
+            Ok(_) if step.0 == MigrationStep::Hold => current.clone(),
+            Ok(moved) => current.advanced(moved.clone(), self.now()),
+            Err(error) => current.failed(error, self.now()),
+        };
+        self.store(&migration.id, step, &transfer, outcome).await;
+    }
+
+    /// Replaces the migration with `change` of it, as long as it is at `step`.
+    async fn store(&self, id: &Text, step: StepId, transfer: &Transfer, change: impl Fn(&Migration) -> Migration) {
+        let decide = |view: &ClusterView| {
+            let current = view.migrations.get(id).filter(|current| step_of(&current.value, &self.host, view) == Some(step));
+            let Some(current) = current else { return Ok(((), None)) };
+            let mut next = change(&current.value);
+            let (content, wire) = transfer.bytes();
+            (next.transferred_bytes, next.wire_bytes) = (next.transferred_bytes.max(content), next.wire_bytes.max(wire));
+            // Before the write, because its effect on the view ends this task.
+            if next.phase != current.value.phase {
+                let error = next.failure.as_ref().map(|failure| failure.message.as_str());
+                tracing::info!(migration = %id, phase = next.phase.as_str(), error, "migration phase changed");
+            }
+            let expected = Some(current.revision);
+            Ok(((), Some(ViewChange::Migration { id: id.clone(), expected, value: Some(next) })))
+        };
+        while let Err(error) = self.update(decide).await {
+            tracing::debug!(migration = %id, %error, "cannot store the progress of a migration");
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Performs `step` for each workload of the batch. Returns those that it has cut over.
+    async fn perform(self: &Arc<Self>, migration: &Migration, step: MigrationStep, transfer: &Transfer) -> Result<Vec<MovedWorkload>> {
+        if step == MigrationStep::Begin {
+            let view = self.view();
+            migration.check_exclusive(&view)?;
+            return self.check_target(&view, &migration.request).map(|()| Vec::new());
+        }
+        let (meter, peers) = (Arc::clone(&transfer.meter), self.peers.clone());
+        let mut cx = MoveContext { to: migration.move_target(), request: migration.request.clone(), meter, peers };
+        if step == MigrationStep::Abort {
+            // It gives up the transfer to the target.
+            cx.to.host = migration.request.target.clone();
+            self.clean_up_finished(migration, &cx).await;
+        }
+        // Whatever is on the target then belongs to the other migration.
+        let has_yielded = migration.moved.is_empty() && migration.failure.as_ref().is_some_and(|failure| failure.code == "migration.busy");
+        if step == MigrationStep::MoveBack && has_yielded {
+            return Ok(Vec::new());
+        }
+        let mut moved = Vec::new();
+        for workload in migration.batch() {
+            let movable = match self.movable(workload) {
+                // A flow that was removed leaves nothing to undo.
+                Err(_) if matches!(step, MigrationStep::Abort | MigrationStep::MoveBack | MigrationStep::CleanUp) => continue,
+                movable => movable?,
+            };
+            let is_here = async || Ok::<_, Error>(movable.size().await?.is_some());
+            match step {
+                MigrationStep::Validate => movable.validate(&cx).await?,
+                MigrationStep::CleanUp => movable.clean_up(&cx).await?,
+                MigrationStep::Abort => movable.abort(&cx).await?,
+                MigrationStep::Hold if is_here().await? => movable.hold(&cx).await?,
+                MigrationStep::MoveBack if is_here().await? => move_at_once(&*movable, &cx).await?,
+                MigrationStep::MoveBack => self.check_node_is_on(workload, &migration.request.source)?,
+                MigrationStep::Begin | MigrationStep::Hold => {}
+                _ if !is_here().await? => self.check_has_arrived(workload, migration, step)?,
+                MigrationStep::Copy => movable.copy(&cx).await?,
+                MigrationStep::Synchronize => {
+                    let hash = movable.synchronize(&cx).await?;
+                    lock(&transfer.hashes).extend(hash.map(|hash| (workload.clone(), hash)));
+                }
+                MigrationStep::CutOver => {
+                    let pause = movable.cut_over(&cx).await?;
+                    lock(&transfer.pauses).extend(pause.map(|pause| (workload.clone(), pause)));
+                }
+            }
+            if step == MigrationStep::CutOver {
+                let pause_ms = lock(&transfer.pauses).get(workload).map(|pause| pause.as_secs_f64() * 1e3);
+                let content_hash = lock(&transfer.hashes).get(workload).cloned();
+                moved.push(MovedWorkload { workload: workload.clone(), pause_ms, content_hash });
+            }
+        }
+        Ok(moved)
+    }
+
+    /// Deletes the originals of the workloads that a rollback to a checkpoint leaves on the target.
+    async fn clean_up_finished(self: &Arc<Self>, migration: &Migration, cx: &MoveContext) {
+        for workload in migration.request.workloads.iter().take(migration.finished) {
+            if let Err(error) = async { self.movable(workload)?.clean_up(cx).await }.await {
+                tracing::warn!(migration = %migration.id, %workload, %error, "cannot delete the original of a workload");
+            }
+        }
+    }
+
+    /// Accepts a workload that is no longer on the source only if it may be on the target. The validation checks that.
+    fn check_has_arrived(&self, workload: &Workload, migration: &Migration, step: MigrationStep) -> Result<()> {
+        match workload {
+            Workload::Node { .. } => self.check_node_is_on(workload, &migration.request.target),
+            // A run may end at any time.
+            Workload::Run(_) => Ok(()),
+            // An earlier attempt has cut it over.
+            _ if step == MigrationStep::CutOver => Ok(()),
+            _ => Err(conflict("migration.source", format!("`{workload}` is no longer on `{}`", self.host))),
+        }
+    }
+
+    /// Rejects a node that a failover has taken to another host than `expected`.
+    fn check_node_is_on(&self, workload: &Workload, expected: &Text) -> Result<()> {
+        match owner_of(&self.view(), workload).filter(|owner| *owner != expected) {
+            Some(owner) => Err(conflict("migration.source", format!("`{owner}` has taken over `{workload}`"))),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Takes one workload through all phases. A repeated rollback starts it again, so nothing is stored in between.
+async fn move_at_once(movable: &dyn Movable, cx: &MoveContext) -> Result<()> {
+    movable.copy(cx).await?;
+    movable.synchronize(cx).await?;
+    movable.cut_over(cx).await?;
+    movable.validate(cx).await?;
+    movable.clean_up(cx).await
+}

@@ -1,0 +1,135 @@
+//! Placed flows: flows whose nodes the cluster assigns to hosts, restarts elsewhere and migrates.
+//!
+//! The decisions are those of [`kailash_edge::orchestration`]. This module carries them out.
+//!
+//! ```text
+//! desired state ──reconciler──> view ──┬─> part worker, one for each part here: nodes, standby links
+//!                                      ├─> migrations: the steps of those from this host
+//!                                      └─> controller, on the leader
+//! other hosts ═══ streams ═══> server: links, standby sessions, reports, files
+//! ```
+
+mod agent;
+mod controller;
+mod deploy;
+mod files;
+mod lease;
+mod measure;
+mod migrations;
+mod movable;
+mod orchestrator;
+mod part;
+mod peers;
+mod planner;
+mod protocol;
+mod reconciler;
+mod runs;
+mod server;
+mod state;
+mod status;
+
+use std::{sync::Arc, time::Duration};
+
+use kailash_core::{Error, ErrorKind, Result, Retry, Services};
+use kailash_edge::{
+    directory::HostProfile,
+    orchestration::{Orchestration, Orchestrator},
+};
+
+use self::agent::Agent;
+pub use self::state::{PartState, PartStatus, PlacedFlow};
+use super::{
+    Cluster,
+    config::Config,
+    directory::{self, Discovery, LoadProbe},
+    flows::Flows,
+    runs::Runs,
+    supervisor::{FailurePolicy, Supervisor},
+    workflows::Workflows,
+};
+
+/// A handle to the placed flows and the migrations of a host's cluster.
+#[derive(Clone)]
+pub struct Placement(Arc<PlacementService>);
+
+struct PlacementService {
+    profile: HostProfile,
+    probe: LoadProbe,
+    discovery: Discovery,
+    /// `None` on a host that does not listen for cluster peers.
+    agent: Option<Arc<Agent>>,
+}
+
+/// The parts of a host that placement uses.
+pub(super) struct HostParts<'h> {
+    pub(super) config: &'h Config,
+    pub(super) id: &'h str,
+    pub(super) cluster: &'h Cluster,
+    pub(super) workflows: &'h Workflows,
+    pub(super) services: &'h Services,
+    pub(super) runs: &'h Runs,
+    pub(super) flows: &'h Flows,
+}
+
+impl Placement {
+    /// Starts discovery and, in a cluster, the tasks that follow the desired state.
+    pub(super) fn start(host: &HostParts<'_>, supervisor: &mut Supervisor) -> Result<Self> {
+        let profile = directory::profile(host.config, host.id, host.workflows.registry());
+        let (probe, discovery) = (LoadProbe::new(host.config), Discovery::start(host.config, &profile)?);
+        let agent = host.cluster.streams().map(|streams| Agent::new(host, streams, profile.clone(), probe.clone()));
+        if let Some(agent) = agent.clone() {
+            let weak = Arc::downgrade(&agent);
+            host.flows.include_stats(move || weak.upgrade().map(|agent| agent.flow_stats()).unwrap_or_default());
+            supervisor.start("placement", FailurePolicy::Restart, move |stop| Arc::clone(&agent).run(stop));
+        }
+        let service = Arc::new(PlacementService { profile, probe, discovery, agent });
+        if let Some(orchestration) = host.services.get::<Orchestration>() {
+            orchestration.attach(Arc::downgrade(&service) as _);
+        }
+        Ok(Self(service))
+    }
+
+    /// Returns the service that plans and controls migrations.
+    #[must_use]
+    pub fn orchestrator(&self) -> Arc<dyn Orchestrator> {
+        Arc::clone(&self.0) as _
+    }
+
+    /// Returns whether `name` is a placed flow, as far as this host knows.
+    #[must_use]
+    pub fn has_flow(&self, name: &str) -> bool {
+        self.0.agent.as_ref().is_some_and(|agent| agent.view().flows.contains_key(name))
+    }
+
+    /// Hands the parts of this host to their standbys, and stops the others. Gives up after `limit`.
+    pub(super) async fn drain(&self, limit: Duration) {
+        self.0.discovery.stop();
+        if let Some(agent) = &self.0.agent {
+            agent.drain(limit).await;
+        }
+    }
+}
+
+impl PlacementService {
+    fn agent(&self) -> Result<&Arc<Agent>> {
+        self.agent.as_ref().ok_or_else(|| {
+            conflict("place.no_cluster", "this host is not in a cluster, which placement and migration need")
+                .with_hint("set `cluster.listen`, and `cluster.join` on the other hosts")
+        })
+    }
+}
+
+/// Builds an error that a retry would not fix.
+fn conflict(code: &'static str, message: impl Into<String>) -> Error {
+    Error::new(ErrorKind::Conflict, code, message).with_retry(Retry::Never)
+}
+
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}
+
+/// Runs disk or CPU work off the executor.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    let result = tokio::task::spawn_blocking(work).await;
+    result.unwrap_or_else(|error| Err(Error::internal(format!("a placement task failed: {error}"))))
+}

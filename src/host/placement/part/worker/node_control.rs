@@ -1,0 +1,187 @@
+//! Starts, stops and hands over the nodes of a part that this host leads.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::FutureExt;
+use kailash_core::Result;
+use kailash_edge::orchestration::{Assignment, MigrationPhase, MigrationStrategy, PartId};
+use tokio::time::Instant;
+
+use super::{
+    super::{
+        super::{agent::AgentPhase, lock, protocol::PartActivity},
+        handle::interrupted,
+        leadership::NodesState,
+        nodes::{NodesExit, STOP_TIMEOUT_CODE},
+        standby_link::StandbyLink,
+    },
+    PartWorker, Situation,
+};
+
+/// How long nodes may take to stop before their work in flight is cancelled.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long nodes must run without failing before their version counts as running, and a rollout goes on.
+const HEALTHY_AFTER: Duration = Duration::from_millis(300);
+
+impl PartWorker {
+    /// Brings the nodes into the state that the situation asks for. Returns the assignment to write, if any. It may end
+    /// the epoch.
+    pub(super) fn control_nodes(&mut self, situation: &Situation<'_>) -> Option<Assignment> {
+        let (assignment, definition) = (situation.assignment, self.definition.clone()?);
+        if self.hand_over.is_some() {
+            return self.continue_hand_over(situation);
+        }
+        let is_held = self.is_held(situation);
+        let lead = self.lead.as_mut()?;
+        let is_outdated = lead.version.is_some_and(|version| version < definition.version);
+        let mut running = None;
+        match lead.nodes {
+            NodesState::NotStarted if is_held => {
+                lead.stop_nodes(STOP_TIMEOUT);
+                self.set_activity(PartActivity::Stopped);
+            }
+            NodesState::NotStarted if lead.lagging(self.machine.awaited()).is_some() => {}
+            NodesState::NotStarted => {
+                lead.start_nodes(&definition);
+                self.backoff.record_start();
+                self.decide_again_at(Instant::now() + HEALTHY_AFTER);
+            }
+            NodesState::Running { since, .. } => {
+                running = lead.version;
+                if is_held || is_outdated {
+                    lead.stop_nodes(STOP_TIMEOUT);
+                }
+                if since.elapsed() < HEALTHY_AFTER {
+                    running = None;
+                    self.decide_again_at(since + HEALTHY_AFTER);
+                }
+            }
+            NodesState::Ended if !is_outdated || is_held => running = lead.version,
+            _ if is_held => {}
+            NodesState::Failed { retry_at, .. } if !is_outdated && Instant::now() < retry_at => self.decide_again_at(retry_at),
+            // Without a lease no new epoch would follow, and the links would not be served either.
+            _ if self.agent.lease.borrow().is_none_or(|lease| lease.valid_token().is_none()) => {}
+            NodesState::Stopped | NodesState::Ended | NodesState::Failed { .. } => {
+                self.resign();
+                return None;
+            }
+        }
+        (assignment.running != running).then(|| {
+            let mut next = assignment.clone();
+            next.running = running;
+            next
+        })
+    }
+
+    /// Returns whether the nodes must not run.
+    fn is_held(&mut self, Situation { view, flow, assignment, .. }: &Situation<'_>) -> bool {
+        let migration = assignment.target.as_ref().filter(|to| !to.is_paused).and_then(|to| view.migrations.get(&to.migration));
+        let is_bulk_move = migration.is_some_and(|migration| {
+            let migration = &migration.value;
+            migration.request.strategy == MigrationStrategy::Bulk && migration.is_active() && migration.phase != MigrationPhase::Rollback
+        });
+        if is_bulk_move || assignment.suspended.is_some() || *self.agent.phase.borrow() >= AgentPhase::Stopping {
+            return true;
+        }
+        if !flow.value.is_stopped {
+            self.stop_wanted_since = None;
+            return false;
+        }
+        // Producers stop first, so that their reliable links are emptied.
+        let is_running = |part: &kailash_core::Text| {
+            let producer = view.parts.get(&PartId { part: part.clone(), ..self.part.id.clone() });
+            producer.is_some_and(|producer| producer.value.running.is_some() && view.leases.contains_key(&producer.value.owner))
+        };
+        let waits = matches!(self.lead.as_ref().map(|lead| &lead.nodes), Some(NodesState::Running { .. }))
+            && self.definition.iter().flat_map(|definition| &definition.producers).any(is_running);
+        let deadline = *self.stop_wanted_since.get_or_insert_with(Instant::now) + STOP_TIMEOUT;
+        if waits && Instant::now() < deadline {
+            self.decide_again_at(deadline);
+            return false;
+        }
+        true
+    }
+
+    /// Accepts a request for a hand-over, and answers it once the part has another owner or epoch.
+    pub(super) fn answer_hand_over(&mut self, assignment: &Assignment) {
+        self.hand_over = lock(&self.part.request).take().or(self.hand_over.take());
+        let Some(request) = &self.hand_over else { return };
+        let is_withdrawn = request.migration.is_some()
+            && assignment.target.as_ref().map(|target| &target.migration) != request.migration.as_ref();
+        let result = match &self.lead {
+            lead if assignment.owner == request.to => Ok(lead.as_ref().and_then(|lead| lead.stop_requested).unwrap_or_else(Instant::now)),
+            Some(_) if !is_withdrawn => return,
+            Some(_) => Err(interrupted(&self.part.id, "the assignment has changed")),
+            None => Err(interrupted(&self.part.id, "this host no longer runs it")),
+        };
+        self.finish_hand_over(result);
+    }
+
+    fn finish_hand_over(&mut self, result: Result<Instant>) {
+        // The caller may have stopped waiting.
+        drop(self.hand_over.take().map(|request| request.reply.send(result)));
+    }
+
+    /// Stops the nodes, waits until the heir has every record, and then returns the assignment that makes it the owner.
+    fn continue_hand_over(&mut self, Situation { view, assignment, .. }: &Situation<'_>) -> Option<Assignment> {
+        let (request, lead) = (self.hand_over.as_ref()?, self.lead.as_mut()?);
+        lead.stop_nodes(request.stop_timeout);
+        let link = lead.link(&request.to);
+        let error = match (&lead.nodes, link, view.leases.get(&request.to)) {
+            // The write may succeed, after which the heir refuses this host.
+            _ if self.write.is_some() => return None,
+            (NodesState::Running { .. }, ..) => return None,
+            (NodesState::Failed { error, .. }, ..) if error.code() == STOP_TIMEOUT_CODE && !request.forces => error.clone(),
+            (_, Some(link), Some(lease)) => match link.error() {
+                Some(error) => error,
+                None => {
+                    link.standby.catch_up().now_or_never()?;
+                    let mut next = assignment.next_epoch(&request.to, Some(*lease), request.own_copy());
+                    let migration = request.migration.as_ref().and_then(|id| view.migrations.get(id));
+                    if migration.is_some_and(|migration| migration.value.cause.is_none()) {
+                        next.preferred = Some(request.to.clone());
+                    }
+                    return Some(next);
+                }
+            },
+            _ => interrupted(&self.part.id, &format!("`{}` is gone", request.to)),
+        };
+        self.finish_hand_over(Err(error));
+        self.part.wake();
+        None
+    }
+
+    /// Returns a standby whose catching up would change the next decision.
+    pub(super) fn standby_to_watch(&self) -> Option<Arc<StandbyLink>> {
+        let lead = self.lead.as_ref()?;
+        let is_halted = !matches!(lead.nodes, NodesState::Running { .. });
+        let heir = self.hand_over.as_ref().filter(|_| is_halted).and_then(|request| lead.link(&request.to));
+        let heir = heir.filter(|link| link.standby.catch_up().now_or_never().is_none());
+        heir.or_else(|| lead.lagging(self.machine.awaited())).cloned()
+    }
+
+    pub(super) fn record_exit(&mut self, exit: Result<NodesExit>) {
+        let Some(lead) = &mut self.lead else { return };
+        let (mut results, mut restarts) = (kailash_core::Map::new(), 0);
+        let (state, activity, event) = match exit {
+            Ok(NodesExit::Stopped) => (NodesState::Stopped, PartActivity::Stopped, "stopped".to_owned()),
+            Ok(NodesExit::Ended(outputs)) => {
+                results = outputs;
+                (NodesState::Ended, PartActivity::Ended, "ended".to_owned())
+            }
+            Err(error) => {
+                restarts = 1;
+                let (activity, event) = (PartActivity::Failed((&error).into()), format!("failed: {error}"));
+                let retry_at = Instant::now() + self.backoff.next_delay(error.clone());
+                (NodesState::Failed { error, retry_at }, activity, event)
+            }
+        };
+        lead.nodes = state;
+        self.part.log(event);
+        self.part.snapshot.send_modify(|snapshot| {
+            (snapshot.activity, snapshot.results) = (activity, results);
+            snapshot.restarts += restarts;
+        });
+    }
+}
