@@ -11,7 +11,7 @@ pub use kailash_core::{
     NodeFunction, NodeResult, Numbers, Path, Registry, Result, Retry, RunId, RunStatus, Services, Text,
     UnitId, Value, Workflow, WorkflowBuilder, columns, comparison, event, exec, expr, format, from_value,
     log, node, to_value, validate, value,
-    workflow::{self, CycleDraft, Params},
+    workflow::{self, CycleDraft, Params, PlaceRules},
 };
 pub use kailash_runtime::{
     ClockReading, Events, Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, HistoryEntry, Hook,

@@ -95,7 +95,7 @@ async fn fail_over(cluster: &mut BenchCluster, owner: usize) -> Result<FailoverS
 
 /// Returns whether `holder` has its lease in the local state of `observer`, which answers during an election too.
 async fn has_lease(cluster: &BenchCluster, observer: usize, holder: usize) -> Result<bool> {
-    let path = format!("/cluster/leases?stale_ok=true&prefix=desired/lease/{}", host_name(holder));
+    let path = format!("/cluster/leases?stale_ok=true&prefix=lifecycle/desired/lease/{}", host_name(holder));
     let response = cluster.get(observer, &path).await?;
     Ok(!response["leases"].as_array().context("the response has no leases")?.is_empty())
 }

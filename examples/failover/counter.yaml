@@ -1,5 +1,5 @@
 # Counts 500 ticks a second by sensor, and logs each one with its count.
-format: "1.0"
+format: "1.1"
 name: counter
 nodes:
   clock: { type: Timer, config: { every: 0.002 } }

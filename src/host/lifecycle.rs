@@ -231,7 +231,15 @@ impl Host {
         let schedules = CronScheduler::new(&config, &cluster, &runs, &workflows, &metrics)?;
         supervisor.start("schedules", FailurePolicy::Restart, move |stop| schedules.clone().run(stop));
         let flows = Flows::open(workflows.clone(), flow_services.clone(), &config, &unusable);
-        let parts = HostParts { config: &config, id: &identity.id, cluster: &cluster, workflows: &workflows, services: &flow_services, runs: &runs, flows: &flows };
+        let parts = HostParts {
+            config: &config,
+            id: &identity.id,
+            cluster: &cluster,
+            workflows: &workflows,
+            services: &flow_services,
+            runs: &runs,
+            flows: &flows,
+        };
         let placement = Placement::start(&parts, &mut supervisor)?;
         metrics.add_flows(&flows);
         let max_age_micros = config.monitor.settings().health.silence;
@@ -276,7 +284,11 @@ impl Host {
     pub async fn shutdown(&self) {
         self.cluster.signal(Signal::Drain);
         let drain_timeout = self.config.drain();
-        tokio::join!(self.runs.drain(drain_timeout), self.flows.shutdown(drain_timeout), self.placement.drain(drain_timeout));
+        tokio::join!(
+            self.runs.drain(drain_timeout),
+            self.flows.shutdown(drain_timeout),
+            self.placement.drain(drain_timeout)
+        );
     }
 
     /// Waits until an essential task of the host has failed.

@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use axum::{extract::State, http::StatusCode, response::Response};
 use kailash_core::{Error, Map, Text, Value, Workflow, format::document_of, workflow::PlaceSection};
 use kailash_edge::{
-    orchestration::{PartId, candidates, part_request},
-    placement::{self, Candidate, Explanation, HostVerdict},
+    orchestration::{PartId, candidates, explain_leniently, part_request},
+    placement::{Candidate, Explanation, HostVerdict},
 };
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -118,7 +118,7 @@ async fn explain_deployed(app: &App, name: &Text) -> Result<Json, Problem> {
     let parts = flow.value.parts.keys().filter_map(|part| {
         let id = PartId { flow: name.clone(), deployment: flow.value.id, part: part.clone() };
         let owner = view.parts.get(&id).map(|assignment| &assignment.value.owner);
-        Some(part_json(part, owner, &placement::explain(&hosts, &part_request(&view, &id)?)))
+        Some(part_json(part, owner, &explain_leniently(&hosts, &part_request(&view, &id)?)))
     });
     Ok(json!({ "name": name, "parts": parts.collect::<Vec<_>>() }))
 }

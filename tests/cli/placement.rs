@@ -318,20 +318,22 @@ async fn restricted_key_sees_only_its_flows_and_their_migrations() {
 async fn cluster_map_withholds_the_documents_of_placed_flows() {
     let cluster = ThreeHosts::with_counter().await;
     let (status, _) =
-        cluster.api.send(Method::PUT, "/cluster/map/door", Some(json!({ "value": "open" }))).await;
+        cluster.api.send(Method::PUT, "/cluster/map/valve", Some(json!({ "value": "open" }))).await;
     assert_eq!(status, 200);
 
     let (mut entries, mut after) = (Vec::new(), Some(String::new()));
     while let Some(key) = after {
-        let (_, page) = cluster.api.get(&format!("/cluster/map?prefix=d&limit=2&after={key}")).await;
+        let (_, page) = cluster.api.get(&format!("/cluster/map?limit=2&after={key}")).await;
         entries.extend(page["entries"].as_array().unwrap().clone());
         after = page["next"].as_str().map(str::to_owned);
     }
-    let (door, desired) = entries.split_last().unwrap();
-    assert_eq!(door["value"], "open", "paging passes the hidden entries");
-    assert!(desired.iter().any(|entry| entry["key"] == "desired/flow/counter"), "{desired:?}");
+    let valve = entries.pop().unwrap();
+    let desired: Vec<_> =
+        entries.iter().filter(|entry| entry["key"].as_str().unwrap().contains("/desired/")).collect();
+    assert_eq!(valve["value"], "open", "paging passes the hidden entries");
+    assert!(desired.iter().any(|entry| entry["key"] == "lifecycle/desired/flow/counter"), "{desired:?}");
     assert!(desired.iter().all(|entry| entry["value"].is_null()), "{desired:?}");
-    let (status, entry) = cluster.api.get("/cluster/map/desired%2Fflow%2Fcounter").await;
+    let (status, entry) = cluster.api.get("/cluster/map/lifecycle%2Fdesired%2Fflow%2Fcounter").await;
     assert_eq!((status, &entry["value"]), (200, &Value::Null), "{entry}");
 
     let client = reqwest::Client::builder().tls_certs_only([]).build().unwrap();
@@ -340,7 +342,10 @@ async fn cluster_map_withholds_the_documents_of_placed_flows() {
     while !events.contains(r#""open""#) {
         events += &String::from_utf8_lossy(&stream.chunk().await.unwrap().expect("more events"));
     }
-    assert!(events.contains("desired/flow/counter") && !events.contains("holds-a-secret"), "{events}");
+    assert!(
+        events.contains("lifecycle/desired/flow/counter") && !events.contains("holds-a-secret"),
+        "{events}"
+    );
 }
 
 #[tokio::test]
@@ -372,4 +377,41 @@ async fn host_without_a_cluster_refuses_to_place_and_to_migrate() {
     let run = folder.kailash(&["flow", "run", "placed.yaml"]);
     assert_eq!((run.code, run.err.matches("`place` is ignored").count()), (0, 1), "{run:?}");
     assert_eq!(folder.logged("counts").len(), 3);
+}
+
+const IN_MEMORY: &str = r#"
+format: "1.1"
+name: memory
+nodes:
+  clock: { type: Timer, config: { every: 0.005 } }
+  count: { type: Counter }
+  log: { type: JSONLinesLog, config: { folder: counts } }
+  total: { type: Aggregate, config: { metrics: { ticks: { op: count } } } }
+connections:
+  - { from: clock.ticks, to: count.data, stream: reliable }
+  - { from: count.counts, to: log.data, stream: reliable }
+  - { from: count.counts, to: total.data, stream: reliable }
+place: { "*": { prefer: [edge-1] } }
+"#;
+
+#[tokio::test]
+async fn reliable_links_lose_nothing_in_moves_and_stops_and_unsaved_state_is_refused() {
+    let cluster = ThreeHosts::start().await;
+    cluster.folder.write("memory.yaml", IN_MEMORY);
+    cluster.succeed("flow deploy memory.yaml");
+    for (node, host) in [("count", "edge-2"), ("clock", "edge-3"), ("count", "edge-3"), ("log", "edge-2")] {
+        cluster.succeed(&format!("migrate memory/{node} --to {host}"));
+    }
+    let refused = cluster.kailash("migrate memory/total --to edge-2");
+    assert!(refused.code == 1 && refused.err.contains("migration.unsaved_state"), "{refused:?}");
+    cluster.succeed("migrate memory/total --to edge-2 --strategy emergency");
+    cluster.succeed("flow stop memory");
+    cluster.succeed("flow restart memory");
+    cluster.succeed("flow stop memory");
+
+    let items = cluster.folder.logged("counts");
+    assert!(!items.is_empty());
+    for (number, item) in (1..).zip(items) {
+        assert_eq!((&item["tick"], &item["count"]), (&json!(number), &json!(number)));
+    }
 }

@@ -116,6 +116,7 @@ macro_rules! guides {
 }
 
 guides! {
+    allocation_works_as_written: "allocation.md";
     architecture_works_as_written: "architecture.md";
     capacity_works_as_written: "capacity.md";
     cli_works_as_written: "cli.md";
@@ -151,6 +152,7 @@ guides! {
     node_catalog_works_as_written: "node-catalog.md";
     outputs_works_as_written: "outputs.md";
     performance_works_as_written: "performance.md";
+    placement_works_as_written: "placement.md";
     python_works_as_written: "python.md";
     queues_works_as_written: "queues.md";
     recovery_works_as_written: "recovery.md";

@@ -168,7 +168,8 @@ impl FlowControl {
     /// that it does not save. A node that has not been opened yet counts too.
     #[must_use]
     pub fn node_with_unsaved_state(&self) -> Option<Text> {
-        let is_running = |index| self.counters.iter().any(|(node, counters)| *node == index && !counters.has_ended());
+        let is_running =
+            |index| self.counters.iter().any(|(node, counters)| *node == index && !counters.has_ended());
         let node = self.reloaders.iter().find(|node| !node.can_restart() && is_running(node.node_index))?;
         Some(self.scope.plan.members[node.node_index].id.clone())
     }

@@ -199,7 +199,8 @@ impl FlowRuntime {
         let plan = self.plan(workflow, params)?;
         let store = self.open_store(&plan)?;
         let fingerprint = format!("{:032x}", workflow.fingerprint()).into();
-        let launch = Launch { fingerprint, durable_id: store.as_ref().map(LedgerStore::id), is_movable: false };
+        let launch =
+            Launch { fingerprint, durable_id: store.as_ref().map(LedgerStore::id), is_movable: false };
         let mut flow = self.launch(plan, launch, store.as_ref().map(|store| store as _))?;
         flow.store = store;
         Ok(flow)

@@ -14,8 +14,8 @@ use super::{
     cycle_termination::{CycleMember, CycleTermination},
     dedup::Deduplicator,
     durable::{
-        CheckpointStore, CheckpointWriter, DurableLinkId, ItemFilter, LedgerIndex, LedgerReplica, LedgerSource,
-        LedgerSubscription,
+        CheckpointStore, CheckpointWriter, DurableLinkId, ItemFilter, LedgerIndex, LedgerReplica,
+        LedgerSource, LedgerSubscription,
     },
     error_handling::ErrorHandler,
     inbox::{Inbox, InputLink, MemoryReceiver},
@@ -90,7 +90,7 @@ impl FlowWiring {
         let endpoints = (0..plan.members.len()).map(|index| {
             let replica = |number| {
                 let checkpoints =
-                    if flow.is_local[index] { open_checkpoints(plan, index, number, store)? } else { None };
+                    if flow.is_local[index] { open_checkpoints(flow, index, number, store)? } else { None };
                 Ok(ReplicaEndpoints { checkpoints, ..ReplicaEndpoints::default() })
             };
             let replicas = (0..plan.members[index].replicas).map(replica).collect::<Result<_>>()?;
@@ -325,22 +325,23 @@ fn is_source(plan: &FlowPlan, index: usize) -> bool {
 
 /// Whether the node at `index` writes checkpoints: it has a durable link or is a source. A source needs them because its
 /// downstream nodes resume with their state.
-pub(super) fn has_ledger(plan: &FlowPlan, index: usize) -> bool {
+fn has_ledger(plan: &FlowPlan, index: usize) -> bool {
     let is_durable =
         |link: &FlowLink| link.link.qos == Qos::Durable && (link.from == index || link.to == index);
     is_source(plan, index) || plan.links.iter().any(is_durable)
 }
 
-/// Opens the checkpoint writer for a replica of the node at `index`, if it has a ledger.
+/// Opens the checkpoint writer for a replica of the node at `index`, if it has a ledger. Every node that can move has one,
+/// so that its saved state and its end move with it.
 fn open_checkpoints(
-    plan: &FlowPlan,
+    flow: &FlowScope,
     index: usize,
     replica: usize,
     store: Option<&dyn CheckpointStore>,
 ) -> Result<Option<CheckpointWriter>> {
-    let member = &plan.members[index];
+    let (plan, member) = (&flow.plan, &flow.plan.members[index]);
     match store {
-        Some(store) if has_ledger(plan, index) => {
+        Some(store) if flow.is_movable || has_ledger(plan, index) => {
             let inputs = if is_source(plan, index) { member.inputs_debug() } else { String::new() };
             store.open_checkpoints(&member.name(replica), member.outputs.len(), &inputs).map(Some)
         }

@@ -98,7 +98,9 @@ impl NodeGuard for DocumentGuard {
     fn check(&self, spec: &Spec, config: &Map) -> Vec<Issue> {
         // The parts that a saga is compiled to exist only inside SagaCoordinator.
         let is_listed = |types: &HashSet<_>| types.contains(spec.name) || spec.name.starts_with("saga:");
-        if !self.types.as_ref().is_none_or(is_listed) {
+        // It moves and deletes the data of all hosts, which no list of paths describes.
+        let needs_listing = spec.name == "EdgeMigration";
+        if !self.types.as_ref().map_or(!needs_listing, is_listed) {
             let message = format!("the node type `{}` is not listed in `nodes.types`", spec.name);
             return vec![Issue::from_error(&denied("policy.type", message)).at("type")];
         }

@@ -15,7 +15,10 @@ use kailash_core::{
     log::{Disk, Folder},
 };
 use kailash_edge::{
-    coordination::{Coordination, Coordinator, Settings, SharedObserver, net::{Dial, plain_dial}},
+    coordination::{
+        Coordination, Coordinator, Settings, SharedObserver,
+        net::{Dial, plain_dial},
+    },
     lifecycle::{Lifecycle, Signal, State},
 };
 use tokio::sync::{broadcast, watch};
@@ -59,7 +62,8 @@ impl Cluster {
         let (lifecycle, is_configured) =
             (watch::Sender::default(), config.cluster != ClusterSection::default());
         let (sender, receiver) = streams::queue();
-        let dial = identity.tls.as_ref().and_then(Tls::peers).as_ref().map_or_else(plain_dial, PeerTls::stream_dial);
+        let dial =
+            identity.tls.as_ref().and_then(Tls::peers).as_ref().map_or_else(plain_dial, PeerTls::stream_dial);
         let streams = config.cluster.listen.map(|_| (dial, sender.clone(), receiver));
         let starter = ClusterStarter {
             streams: sender,
@@ -201,8 +205,14 @@ impl ClusterStarter {
         });
         if let Some((listener, address)) = listener {
             tracing::info!(%address, member = coordinator.member(), "listening for the cluster's peers");
-            let listening =
-                listen(listener, tls, coordinator.clone(), self.streams.clone(), self.tasks.clone(), stop_listening.clone());
+            let listening = listen(
+                listener,
+                tls,
+                coordinator.clone(),
+                self.streams.clone(),
+                self.tasks.clone(),
+                stop_listening.clone(),
+            );
             self.tasks.spawn(stop_listening.run_until_cancelled_owned(listening));
         }
         let seeds: Vec<Text> = cluster.join.iter().map(Text::from).collect();

@@ -38,11 +38,17 @@ pub(super) fn queue() -> (StreamSender, StreamReceiver) {
 }
 
 /// Authenticates a stream, and passes it to `streams`.
-pub(super) async fn accept_stream(mut transport: impl LinkTransport + 'static, coordinator: &Coordinator, streams: &StreamSender) {
+pub(super) async fn accept_stream(
+    mut transport: impl LinkTransport + 'static,
+    coordinator: &Coordinator,
+    streams: &StreamSender,
+) {
     let accept = async {
         match coordinator.accept_stream(&mut transport).await {
             // Sending fails only while the host stops.
-            Ok(peer) => drop(streams.send(IncomingStream { host: peer.host, transport: Box::new(transport) }).await),
+            Ok(peer) => {
+                drop(streams.send(IncomingStream { host: peer.host, transport: Box::new(transport) }).await)
+            }
             Err(error) => tracing::debug!(%error, "refusing a stream"),
         }
     };

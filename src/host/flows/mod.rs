@@ -102,8 +102,16 @@ impl Flows {
         let (command, folder) = (config.flows.part.clone().into(), config.host.folder.clone());
         let policy = kailash_nodes::policy::NodePolicy::of(&services);
         let (redis, isolation) = (config.distributed.clone(), IsolationConfig { command, folder, policy });
-        let this =
-            Self(Arc::new(Inner { workflows, services, store, redis, isolation, flows, is_shut_down, placed_stats: std::sync::OnceLock::new() }));
+        let this = Self(Arc::new(Inner {
+            workflows,
+            services,
+            store,
+            redis,
+            isolation,
+            flows,
+            is_shut_down,
+            placed_stats: std::sync::OnceLock::new(),
+        }));
         for (name, deployment) in this.0.store.load_all(unusable) {
             let version = this.version(&name, Some(deployment.version));
             let started = version.and_then(|version| this.supervise(&name, &deployment, &version));
@@ -133,8 +141,14 @@ impl Flows {
         self.change(name, move |this, name| async move {
             let version = this.version(&name, number)?;
             if version.workflow.document().place.is_some() {
-                let error = Error::new(ErrorKind::Conflict, "flow.unfit", "the document has `place`, so a cluster must place its nodes");
-                return Err(error.with_retry(Retry::Never).with_hint("deploy it without `--engines` or `--isolate`, or with `Host::placement`"));
+                let error = Error::new(
+                    ErrorKind::Conflict,
+                    "flow.unfit",
+                    "the document has `place`, so a cluster must place its nodes",
+                );
+                return Err(error
+                    .with_retry(Retry::Never)
+                    .with_hint("deploy it without `--engines` or `--isolate`, or with `Host::placement`"));
             }
             if this.lock().len() >= MAX_FLOWS && !this.lock().contains_key(&name) {
                 let message = format!("there are {MAX_FLOWS} flows already");

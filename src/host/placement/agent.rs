@@ -23,14 +23,8 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    HostParts,
-    files::FileStore,
-    lease::HeldLease,
-    measure::RoundTrips,
-    migrations::Transfer,
-    part::PartHandle,
-    peers::PeerStreams,
-    runs::RunMover,
+    HostParts, files::FileStore, lease::HeldLease, measure::RoundTrips, migrations::Transfer,
+    part::PartHandle, peers::PeerStreams, runs::RunMover,
 };
 use crate::host::{
     cluster::{ClusterStreams, StreamReceiver},
@@ -131,6 +125,7 @@ impl Agent {
         tasks.spawn(Arc::clone(&self).hold_lease());
         tasks.spawn(Arc::clone(&self).serve_streams());
         tasks.spawn(Arc::clone(&self).run_migrations());
+        tasks.spawn(Arc::clone(&self).connect_ahead());
         tasks.spawn(Arc::clone(&self).control());
         let ended = tokio::select! {
             () = stop.cancelled() => Ok(()),
@@ -165,7 +160,11 @@ impl Agent {
             }
         };
         timeout(VIEW_TIMEOUT, rebuilt).await.map_err(|_| {
-            Error::new(ErrorKind::Unavailable, "coordinate.behind", "this host has not read the desired state yet")
+            Error::new(
+                ErrorKind::Unavailable,
+                "coordinate.behind",
+                "this host has not read the desired state yet",
+            )
         })?;
         Ok(self.view())
     }
@@ -220,11 +219,14 @@ impl Agent {
         };
         drop(timeout(limit / 2, hand_over).await);
         self.phase.send_replace(AgentPhase::Stopping);
-        drop(timeout(limit / 2, futures_util::future::join_all(parts.iter().map(|part| part.halted()))).await);
+        drop(
+            timeout(limit / 2, futures_util::future::join_all(parts.iter().map(|part| part.halted()))).await,
+        );
         self.phase.send_replace(AgentPhase::Leaving);
         let has_left = |view: &ClusterView| {
             let is_awaited = view.parts.values().any(|part| {
-                view.leases.contains_key(&part.value.owner) && part.value.in_sync().any(|host| *host == self.host)
+                view.leases.contains_key(&part.value.owner)
+                    && part.value.in_sync().any(|host| *host == self.host)
             });
             (!is_awaited && !view.leases.contains_key(&self.host)).then_some(())
         };

@@ -28,7 +28,10 @@ impl Agent {
         loop {
             let leader = self.coordinator.leader().map(|(_, leader)| leader.host);
             let is_leader = leader.is_some_and(|leader| self.view().controller(&leader) == Some(&self.host));
-            if is_leader && !self.view().flows.is_empty() && measured.is_none_or(|at| at.elapsed() > MEASURE_INTERVAL) {
+            if is_leader
+                && !self.view().flows.is_empty()
+                && measured.is_none_or(|at| at.elapsed() > MEASURE_INTERVAL)
+            {
                 (loads, measured) = (self.measure_hosts(&self.view()).await, Some(Instant::now()));
             }
             let view = Arc::clone(&views.borrow_and_update());
@@ -40,7 +43,9 @@ impl Agent {
                 let controller = controller.get_or_insert_with(|| Controller::new(self.settings.clone()));
                 let changes = controller.plan(&view, clock.monotonic(), self.now());
                 let written = join_all(changes.iter().map(|change| change.write(&self.store))).await;
-                for error in written.into_iter().filter_map(Result::err).filter(|error| !is_stale_write(error)) {
+                for error in
+                    written.into_iter().filter_map(Result::err).filter(|error| !is_stale_write(error))
+                {
                     tracing::warn!(%error, "cannot store a placement decision");
                 }
                 // Deciding again on a view with only some of these writes could reserve a resource twice.

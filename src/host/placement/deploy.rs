@@ -41,11 +41,17 @@ impl Placement {
     /// # Errors
     /// Kind `Conflict`: code `place.no_cluster`, `flow.unfit`, `place.unsatisfiable`, or `flow.changed` if the deployed flow
     /// has other nodes or links. Kind `Limit` for too many parts; kind `Unavailable` without a majority.
-    pub async fn deploy(&self, workflow: &Workflow, parameters: Map, overrides: PlaceSection) -> Result<PlacedFlow> {
+    pub async fn deploy(
+        &self,
+        workflow: &Workflow,
+        parameters: Map,
+        overrides: PlaceSection,
+    ) -> Result<PlacedFlow> {
         let (agent, name) = (self.0.agent()?, workflow.name());
         let spec = agent.flow_spec(workflow, parameters, &overrides).await?;
         let deployed = agent.fresh_view().await?.flows.get(name).cloned();
-        let has_ended = deployed.is_some() && agent.placed_flow(name).await?.flow.standing == FlowStatus::Ended;
+        let has_ended =
+            deployed.is_some() && agent.placed_flow(name).await?.flow.standing == FlowStatus::Ended;
         let ended = deployed.filter(|_| has_ended).map(|flow| flow.value.id);
         let decide = |view: &ClusterView| {
             let current = view.flows.get(name);
@@ -77,7 +83,9 @@ impl Placement {
     ) -> Result<BTreeMap<Text, Explanation>> {
         let mut spec = self.0.agent()?.flow_spec(workflow, parameters, &overrides).await?;
         let view = self.orchestrator().view(true).await?;
-        if let Some(current) = view.flows.get(workflow.name()).filter(|flow| flow.value.topology == spec.topology) {
+        if let Some(current) =
+            view.flows.get(workflow.name()).filter(|flow| flow.value.topology == spec.topology)
+        {
             spec.id = current.value.id;
         }
         place_flow(&view, workflow.name(), &spec)
@@ -146,14 +154,22 @@ impl Placement {
 
 impl Agent {
     /// Builds the record of a new deployment, and checks that its nodes can run as a flow.
-    async fn flow_spec(self: &Arc<Self>, workflow: &Workflow, parameters: Map, overrides: &PlaceSection) -> Result<FlowSpec> {
+    async fn flow_spec(
+        self: &Arc<Self>,
+        workflow: &Workflow,
+        parameters: Map,
+        overrides: &PlaceSection,
+    ) -> Result<FlowSpec> {
         let (parts, document) = (parts_of(workflow, overrides)?, write(workflow.document(), Dialect::Own)?);
         let agent = Arc::clone(self);
         blocking(move || {
             // From the stored form, as the other hosts will build it.
             let (workflow, params) = build_workflow(&agent, &document, parameters.clone())?;
             let nodes: Vec<_> = workflow.nodes().iter().map(|node| node.id.clone()).collect();
-            let whole = agent.runtime.plan_part(&workflow, &params, &nodes).map_err(|issues| invalid_flow(&issues.into()))?;
+            let whole = agent
+                .runtime
+                .plan_part(&workflow, &params, &nodes)
+                .map_err(|issues| invalid_flow(&issues.into()))?;
             let (id, topology) = (RunId::generate(), whole.topology());
             Ok(FlowSpec { id, version: 1, document, parameters, topology, parts, is_stopped: false })
         })
@@ -184,13 +200,22 @@ impl Agent {
 /// Returns the next version of the deployment `current`.
 fn updated(current: &FlowSpec, new: FlowSpec) -> Result<FlowSpec> {
     if current.topology != new.topology {
-        return Err(conflict("flow.changed", "the deployed flow has other nodes or links, which may hold unprocessed items")
-            .with_hint("`kailash flow remove` deletes it with its state; then deploy again"));
+        return Err(conflict(
+            "flow.changed",
+            "the deployed flow has other nodes or links, which may hold unprocessed items",
+        )
+        .with_hint("`kailash flow remove` deletes it with its state; then deploy again"));
     }
     // New rules alone need no restart.
-    let without_rules = |flow: &FlowSpec| flow.document.as_map().map(|document| {
-        document.iter().filter(|(key, _)| *key != "place").map(|(key, value)| (key.clone(), value.clone())).collect::<Map>()
-    });
+    let without_rules = |flow: &FlowSpec| {
+        flow.document.as_map().map(|document| {
+            document
+                .iter()
+                .filter(|(key, _)| *key != "place")
+                .map(|(key, value)| (key.clone(), value.clone()))
+                .collect::<Map>()
+        })
+    };
     let is_same = without_rules(current) == without_rules(&new) && current.parameters == new.parameters;
     Ok(FlowSpec { id: current.id, version: current.version + u32::from(!is_same), ..new })
 }
@@ -225,8 +250,10 @@ fn parts_of(workflow: &Workflow, overrides: &PlaceSection) -> Result<BTreeMap<Te
     }
     for (name, part) in &mut parts {
         part.rules = PlaceRules::of_group(&section, &part.nodes)?;
-        let apart = part.rules.apart_from.iter().filter_map(|node| ids.iter().position(|id| id == node)).map(part_of);
-        part.rules.apart_from = apart.filter(|other| *other != name).cloned().collect::<BTreeSet<_>>().into_iter().collect();
+        let apart =
+            part.rules.apart_from.iter().filter_map(|node| ids.iter().position(|id| id == node)).map(part_of);
+        part.rules.apart_from =
+            apart.filter(|other| *other != name).cloned().collect::<BTreeSet<_>>().into_iter().collect();
     }
     Ok(parts)
 }

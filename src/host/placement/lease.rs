@@ -86,7 +86,8 @@ impl Agent {
             CommandResponse::Held(grant) => Ok(grant.token),
             _ => Err(Error::internal("unexpected response to a lease command")),
         };
-        let token = propose(Command::Campaign { lease: lease.clone(), candidate: self.host.clone(), ttl }).await?;
+        let token =
+            propose(Command::Campaign { lease: lease.clone(), candidate: self.host.clone(), ttl }).await?;
         let sent = Instant::now();
         let token = propose(Command::HandOver { lease: lease.clone(), token, to: self.host.clone() }).await?;
         self.lease.send_replace(Some(HeldLease { token, valid_until: sent + LEASE_TTL }));
@@ -103,7 +104,8 @@ impl Agent {
             let sent = Instant::now();
             match timeout(limit, self.coordinator.renew(grant, LEASE_TTL)).await {
                 Ok(Ok(())) => {
-                    self.lease.send_replace(Some(HeldLease { token: grant.token, valid_until: sent + LEASE_TTL }));
+                    self.lease
+                        .send_replace(Some(HeldLease { token: grant.token, valid_until: sent + LEASE_TTL }));
                     due = sent + RENEWAL_INTERVAL;
                     limit = (2 * sent.elapsed()).clamp(RENEWAL_INTERVAL, LEASE_TTL);
                 }

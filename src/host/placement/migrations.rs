@@ -9,7 +9,8 @@ use std::{
 
 use kailash_core::{Error, Result, Text};
 use kailash_edge::orchestration::{
-    ClusterView, Migration, MigrationStep, MoveTarget, MovedWorkload, ViewChange, Workload,
+    ClusterView, Migration, MigrationPhase, MigrationRequest, MigrationStep, MoveTarget, MovedWorkload,
+    ViewChange, Workload,
 };
 use kailash_runtime::standby::TransferMeter;
 use tokio::time::sleep;
@@ -67,19 +68,29 @@ impl Agent {
                             task.abort();
                             drop(task.await);
                         }
-                        AbortOnDropHandle::new(tokio::spawn(Arc::clone(&self).run_step(Arc::clone(&migration.value), step)))
+                        AbortOnDropHandle::new(tokio::spawn(
+                            Arc::clone(&self).run_step(Arc::clone(&migration.value), step),
+                        ))
                     }
                 };
                 running.insert(id.clone(), (step, task));
             }
             drop(previous);
-            let now_active: BTreeSet<_> =
-                view.migrations.iter().filter(|(_, migration)| migration.value.is_active()).map(|(id, _)| id.clone()).collect();
+            let now_active: BTreeSet<_> = view
+                .migrations
+                .iter()
+                .filter(|(_, migration)| migration.value.is_active())
+                .map(|(id, _)| id.clone())
+                .collect();
             let has_loaded = !view.hosts.is_empty();
-            if has_loaded && active.replace(now_active.clone()).is_none_or(|before| !before.is_subset(&now_active)) {
+            if has_loaded
+                && active.replace(now_active.clone()).is_none_or(|before| !before.is_subset(&now_active))
+            {
                 lock(&self.transfers).retain(|id, _| now_active.contains(id));
                 let agent = Arc::clone(&self);
-                let is_active = move |id: &str| agent.view().migrations.get(id).is_some_and(|known| known.value.is_active());
+                let is_active = move |id: &str| {
+                    agent.view().migrations.get(id).is_some_and(|known| known.value.is_active())
+                };
                 // It may delete gigabytes, which no step should wait for.
                 let (files, earlier) = (self.files.clone(), sweep.take());
                 sweep = Some(AbortOnDropHandle::new(tokio::spawn(async move {
@@ -102,7 +113,8 @@ impl Agent {
             let stored = self.view().migrations.get(&target.migration).cloned();
             Arc::new(Transfer {
                 meter: Arc::new(TransferMeter::new(target.bytes_per_s, target.compresses)),
-                earlier_bytes: stored.map_or((0, 0), |stored| (stored.value.transferred_bytes, stored.value.wire_bytes)),
+                earlier_bytes: stored
+                    .map_or((0, 0), |stored| (stored.value.transferred_bytes, stored.value.wire_bytes)),
                 hashes: Mutex::default(),
                 pauses: Mutex::default(),
             })
@@ -130,7 +142,10 @@ impl Agent {
             loop {
                 sleep(Duration::from_secs(migration.request.transfer.checkpoint_interval)).await;
                 if step.0 == MigrationStep::Copy {
-                    self.store(&migration.id, step, &transfer, |current| current.clone().checkpointed(self.now())).await;
+                    self.store(&migration.id, step, &transfer, |current| {
+                        current.clone().checkpointed(self.now())
+                    })
+                    .await;
                 }
             }
         };
@@ -156,13 +171,23 @@ impl Agent {
     }
 
     /// Replaces the migration with `change` of it, as long as it is at `step`.
-    async fn store(&self, id: &Text, step: StepId, transfer: &Transfer, change: impl Fn(&Migration) -> Migration) {
+    async fn store(
+        &self,
+        id: &Text,
+        step: StepId,
+        transfer: &Transfer,
+        change: impl Fn(&Migration) -> Migration,
+    ) {
         let decide = |view: &ClusterView| {
-            let current = view.migrations.get(id).filter(|current| step_of(&current.value, &self.host, view) == Some(step));
+            let current = view
+                .migrations
+                .get(id)
+                .filter(|current| step_of(&current.value, &self.host, view) == Some(step));
             let Some(current) = current else { return Ok(((), None)) };
             let mut next = change(&current.value);
             let (content, wire) = transfer.bytes();
-            (next.transferred_bytes, next.wire_bytes) = (next.transferred_bytes.max(content), next.wire_bytes.max(wire));
+            (next.transferred_bytes, next.wire_bytes) =
+                (next.transferred_bytes.max(content), next.wire_bytes.max(wire));
             // Before the write, because its effect on the view ends this task.
             if next.phase != current.value.phase {
                 let error = next.failure.as_ref().map(|failure| failure.message.as_str());
@@ -178,29 +203,48 @@ impl Agent {
     }
 
     /// Performs `step` for each workload of the batch. Returns those that it has cut over.
-    async fn perform(self: &Arc<Self>, migration: &Migration, step: MigrationStep, transfer: &Transfer) -> Result<Vec<MovedWorkload>> {
+    async fn perform(
+        self: &Arc<Self>,
+        migration: &Migration,
+        step: MigrationStep,
+        transfer: &Transfer,
+    ) -> Result<Vec<MovedWorkload>> {
         if step == MigrationStep::Begin {
             let view = self.view();
             migration.check_exclusive(&view)?;
-            return self.check_target(&view, &migration.request).map(|()| Vec::new());
+            // The plan may be old, and the workloads may have moved since.
+            let size = self.size_on_source(&view, &migration.request).await?;
+            self.check_target(&view, &migration.request)?;
+            return self.check_room(&view, &migration.request, size).await.map(|()| Vec::new());
         }
         let (meter, peers) = (Arc::clone(&transfer.meter), self.peers.clone());
-        let mut cx = MoveContext { to: migration.move_target(), request: migration.request.clone(), meter, peers };
+        let mut cx =
+            MoveContext { to: migration.move_target(), request: migration.request.clone(), meter, peers };
         if step == MigrationStep::Abort {
             // It gives up the transfer to the target.
             cx.to.host = migration.request.target.clone();
             self.clean_up_finished(migration, &cx).await;
         }
         // Whatever is on the target then belongs to the other migration.
-        let has_yielded = migration.moved.is_empty() && migration.failure.as_ref().is_some_and(|failure| failure.code == "migration.busy");
+        let has_yielded = migration.moved.is_empty()
+            && migration.failure.as_ref().is_some_and(|failure| failure.code == "migration.busy");
         if step == MigrationStep::MoveBack && has_yielded {
             return Ok(Vec::new());
         }
+        let has_cut_over = !migration.moved.is_empty()
+            || migration.checkpoints.iter().any(|at| at.phase == MigrationPhase::Cutover);
         let mut moved = Vec::new();
         for workload in migration.batch() {
             let movable = match self.movable(workload) {
                 // A flow that was removed leaves nothing to undo.
-                Err(_) if matches!(step, MigrationStep::Abort | MigrationStep::MoveBack | MigrationStep::CleanUp) => continue,
+                Err(_)
+                    if matches!(
+                        step,
+                        MigrationStep::Abort | MigrationStep::MoveBack | MigrationStep::CleanUp
+                    ) =>
+                {
+                    continue;
+                }
                 movable => movable?,
             };
             let is_here = async || Ok::<_, Error>(movable.size().await?.is_some());
@@ -209,7 +253,14 @@ impl Agent {
                 MigrationStep::CleanUp => movable.clean_up(&cx).await?,
                 MigrationStep::Abort => movable.abort(&cx).await?,
                 MigrationStep::Hold if is_here().await? => movable.hold(&cx).await?,
-                MigrationStep::MoveBack if is_here().await? => move_at_once(&*movable, &cx).await?,
+                // Without a cut-over, data of that name on the target is not this migration's. A node may have failed over.
+                MigrationStep::MoveBack if !has_cut_over && workload.flow().is_none() => {}
+                MigrationStep::MoveBack if is_here().await? => {
+                    let back =
+                        MigrationRequest::new(self.host.clone(), cx.to.host.clone(), vec![workload.clone()]);
+                    self.check_target(&self.view(), &back)?;
+                    move_at_once(&*movable, &cx).await?;
+                }
                 MigrationStep::MoveBack => self.check_node_is_on(workload, &migration.request.source)?,
                 MigrationStep::Begin | MigrationStep::Hold => {}
                 _ if !is_here().await? => self.check_has_arrived(workload, migration, step)?,
@@ -242,7 +293,12 @@ impl Agent {
     }
 
     /// Accepts a workload that is no longer on the source only if it may be on the target. The validation checks that.
-    fn check_has_arrived(&self, workload: &Workload, migration: &Migration, step: MigrationStep) -> Result<()> {
+    fn check_has_arrived(
+        &self,
+        workload: &Workload,
+        migration: &Migration,
+        step: MigrationStep,
+    ) -> Result<()> {
         match workload {
             Workload::Node { .. } => self.check_node_is_on(workload, &migration.request.target),
             // A run may end at any time.
@@ -256,7 +312,9 @@ impl Agent {
     /// Rejects a node that a failover has taken to another host than `expected`.
     fn check_node_is_on(&self, workload: &Workload, expected: &Text) -> Result<()> {
         match owner_of(&self.view(), workload).filter(|owner| *owner != expected) {
-            Some(owner) => Err(conflict("migration.source", format!("`{owner}` has taken over `{workload}`"))),
+            Some(owner) => {
+                Err(conflict("migration.source", format!("`{owner}` has taken over `{workload}`")))
+            }
             None => Ok(()),
         }
     }

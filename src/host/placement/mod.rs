@@ -25,6 +25,7 @@ mod protocol;
 mod reconciler;
 mod runs;
 mod server;
+mod spares;
 mod state;
 mod status;
 
@@ -76,10 +77,12 @@ impl Placement {
     pub(super) fn start(host: &HostParts<'_>, supervisor: &mut Supervisor) -> Result<Self> {
         let profile = directory::profile(host.config, host.id, host.workflows.registry());
         let (probe, discovery) = (LoadProbe::new(host.config), Discovery::start(host.config, &profile)?);
-        let agent = host.cluster.streams().map(|streams| Agent::new(host, streams, profile.clone(), probe.clone()));
+        let agent =
+            host.cluster.streams().map(|streams| Agent::new(host, streams, profile.clone(), probe.clone()));
         if let Some(agent) = agent.clone() {
             let weak = Arc::downgrade(&agent);
-            host.flows.include_stats(move || weak.upgrade().map(|agent| agent.flow_stats()).unwrap_or_default());
+            host.flows
+                .include_stats(move || weak.upgrade().map(|agent| agent.flow_stats()).unwrap_or_default());
             supervisor.start("placement", FailurePolicy::Restart, move |stop| Arc::clone(&agent).run(stop));
         }
         let service = Arc::new(PlacementService { profile, probe, discovery, agent });

@@ -7,8 +7,8 @@ use kailash_core::{Error, Result, Text};
 use kailash_edge::{
     desired::Revised,
     orchestration::{
-        ClusterView, Migration, MigrationCommand, MigrationControl, MigrationPhase, MigrationProgress, MigrationRequest,
-        Orchestrator, ViewChange, candidates,
+        ClusterView, Migration, MigrationCommand, MigrationControl, MigrationPhase, MigrationProgress,
+        MigrationRequest, Orchestrator, ViewChange, candidates,
     },
     placement::Candidate,
 };
@@ -68,7 +68,8 @@ impl Orchestrator for PlacementService {
             let current = find(view, id)?;
             let next = current.value.commanded(&command, view, agent.now())?;
             let (expected, is_new) = (Some(current.revision), next != *current.value);
-            let change = is_new.then(|| ViewChange::Migration { id: id.into(), expected, value: Some(next.clone()) });
+            let change =
+                is_new.then(|| ViewChange::Migration { id: id.into(), expected, value: Some(next.clone()) });
             Ok((next, change))
         };
         Ok(agent.update(decide).await?.0)
@@ -80,7 +81,8 @@ impl Orchestrator for PlacementService {
         let mut migration = Migration::clone(&find(&view, id)?.value);
         let is_queued = migration.is_active() && migration.phase == MigrationPhase::Planning;
         let waits_for = migration.waits_for(&view).filter(|_| is_queued).map(|other| other.id.clone());
-        if migration.is_active() && matches!(migration.phase, MigrationPhase::PreSync | MigrationPhase::Sync) {
+        if migration.is_active() && matches!(migration.phase, MigrationPhase::PreSync | MigrationPhase::Sync)
+        {
             let request = StreamRequest::Transferred { migration: id.into() };
             let reply = agent.peers.call(&migration.request.source, &request, PROGRESS_TIMEOUT);
             if let Ok(Ok(Some(bytes))) = tokio::time::timeout(PROGRESS_TIMEOUT, reply).await {
@@ -109,7 +111,10 @@ impl Orchestrator for PlacementService {
         let agent = self.agent()?;
         agent.fresh_view().await?;
         let decide = |view: &ClusterView| {
-            let change = ViewChange::Migrator { expected: view.migrator.as_ref().map(|set| set.revision), value: is_active };
+            let change = ViewChange::Migrator {
+                expected: view.migrator.as_ref().map(|set| set.revision),
+                value: is_active,
+            };
             Ok(((), (view.is_migrator_active() != is_active).then_some(change)))
         };
         agent.update(decide).await.map(drop)
@@ -118,6 +123,7 @@ impl Orchestrator for PlacementService {
 
 fn find<'v>(view: &'v ClusterView, id: &str) -> Result<&'v Revised<Migration>> {
     view.migrations.get(id).ok_or_else(|| {
-        Error::missing("migration.unknown", format!("there is no migration `{id}`")).with_hint("`kailash migrate list` shows them")
+        Error::missing("migration.unknown", format!("there is no migration `{id}`"))
+            .with_hint("`kailash migrate list` shows them")
     })
 }

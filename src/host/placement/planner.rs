@@ -5,7 +5,10 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use kailash_core::{Error, ErrorKind, Result, Text, Value, from_value, nearest, workflow::PlaceRules};
 use kailash_edge::{
-    orchestration::{ClusterView, Migration, MigrationPhase, MigrationRequest, ViewChange, Workload, candidates, part_request},
+    orchestration::{
+        ClusterView, Migration, MigrationPhase, MigrationRequest, ViewChange, Workload, candidates,
+        part_request,
+    },
     placement::{Candidate, PlacementRequest, explain},
 };
 use tokio::time::timeout;
@@ -28,7 +31,8 @@ const DEFAULT_RATE: f64 = 100e6;
 const OVERHEAD_S: f64 = 0.05;
 
 /// The keys of `constraints` that are placement rules.
-const RULE_KEYS: [&str; 7] = ["hosts", "zones", "regions", "capabilities", "labels", "resources", "gpu_types"];
+const RULE_KEYS: [&str; 7] =
+    ["hosts", "zones", "regions", "capabilities", "labels", "resources", "gpu_types"];
 
 impl Agent {
     /// Checks `request`, and stores its plan.
@@ -36,7 +40,11 @@ impl Agent {
         request.validate()?;
         let mut view = self.fresh_view().await?;
         if view.migrations.values().filter(|migration| migration.value.is_active()).count() >= MAX_ACTIVE {
-            return Err(Error::new(ErrorKind::Limit, "migration.limit", format!("{MAX_ACTIVE} migrations are active already")));
+            return Err(Error::new(
+                ErrorKind::Limit,
+                "migration.limit",
+                format!("{MAX_ACTIVE} migrations are active already"),
+            ));
         }
         for host in [&request.source, &request.target].into_iter().filter(|host| !host.is_empty()) {
             check_member(&view, host)?;
@@ -48,7 +56,8 @@ impl Agent {
             request.source = self.locate(&view, &request.workloads[0], &request.target).await?;
         }
         request.workloads = single_workloads(&view, &request)?;
-        let has_failed_over = request.is_emergency() && request.workloads.iter().all(|workload| owner_of(&view, workload) == Some(&request.target));
+        let has_failed_over = request.is_emergency()
+            && request.workloads.iter().all(|workload| owner_of(&view, workload) == Some(&request.target));
         let size = if has_failed_over { 0 } else { self.size_on_source(&view, &request).await? };
         if request.target.is_empty() {
             request.target = self.choose_target(&view, &request, size).await?;
@@ -60,13 +69,22 @@ impl Agent {
         }
         let id = Text::from(format!("m-{}", crate::host::random_hex::<6>()?));
         let mut migration = Migration::planned(id.clone(), request, self.now());
-        (migration.size_estimate, migration.estimated_duration_s) = (size, estimate_s(&view, &migration.request, size));
-        if let Some(limit) = migration.request.max_duration_s().filter(|limit| migration.estimated_duration_s > *limit) {
-            let message = format!("the migration would take about {:.1} s, and `max_duration_s` is {limit}", migration.estimated_duration_s);
-            return Err(conflict("migration.too_slow", message).with_hint("raise the bandwidth limit or the constraint"));
+        (migration.size_estimate, migration.estimated_duration_s) =
+            (size, estimate_s(&view, &migration.request, size));
+        if let Some(limit) =
+            migration.request.max_duration_s().filter(|limit| migration.estimated_duration_s > *limit)
+        {
+            let message = format!(
+                "the migration would take about {:.1} s, and `max_duration_s` is {limit}",
+                migration.estimated_duration_s
+            );
+            return Err(conflict("migration.too_slow", message)
+                .with_hint("raise the bandwidth limit or the constraint"));
         }
         migration.check_exclusive(&view)?;
-        ViewChange::Migration { id, expected: None, value: Some(migration.clone()) }.write(&self.store).await?;
+        ViewChange::Migration { id, expected: None, value: Some(migration.clone()) }
+            .write(&self.store)
+            .await?;
         Ok(migration)
     }
 
@@ -74,11 +92,19 @@ impl Agent {
     async fn follow_failover(&self, request: &mut MigrationRequest) -> Result<Arc<ClusterView>> {
         request.workloads = single_workloads(&self.view(), &MigrationRequest::clone(request))?;
         let new_owner = |view: &ClusterView| {
-            let owners: Option<BTreeSet<_>> = request.workloads.iter().map(|workload| owner_of(view, workload)).collect();
-            owners.filter(|owners| !owners.contains(&request.source))?.into_iter().min_by_key(|owner| **owner == request.target).cloned()
+            let owners: Option<BTreeSet<_>> =
+                request.workloads.iter().map(|workload| owner_of(view, workload)).collect();
+            owners
+                .filter(|owners| !owners.contains(&request.source))?
+                .into_iter()
+                .min_by_key(|owner| **owner == request.target)
+                .cloned()
         };
         let owner = timeout(FAILOVER_TIMEOUT, self.wait_for_view(new_owner)).await;
-        let owner = owner.map_err(|_| gone("source", &request.source).with_hint("no standby has taken over; the state is only on that host"))?;
+        let owner = owner.map_err(|_| {
+            gone("source", &request.source)
+                .with_hint("no standby has taken over; the state is only on that host")
+        })?;
         let view = self.view();
         if owner != request.target {
             request.workloads.retain(|workload| owner_of(&view, workload) != Some(&request.target));
@@ -94,8 +120,13 @@ impl Agent {
             Workload::Node { .. } => owner_of(view, workload).cloned().into_iter().collect(),
             _ => {
                 let available = view.hosts.keys().filter(|host| view.is_available(host));
-                let ask = async |host: &Text| Ok::<_, Error>(self.sizes(host, std::slice::from_ref(workload)).await?[0].map(|_| host.clone()));
-                let (found, errors): (Vec<_>, Vec<_>) = join_all(available.map(ask)).await.into_iter().partition(Result::is_ok);
+                let ask = async |host: &Text| {
+                    Ok::<_, Error>(
+                        self.sizes(host, std::slice::from_ref(workload)).await?[0].map(|_| host.clone()),
+                    )
+                };
+                let (found, errors): (Vec<_>, Vec<_>) =
+                    join_all(available.map(ask)).await.into_iter().partition(Result::is_ok);
                 let found: BTreeSet<_> = found.into_iter().flatten().flatten().collect();
                 match errors.into_iter().find_map(Result::err) {
                     Some(error) if found.is_empty() => return Err(error),
@@ -107,30 +138,40 @@ impl Agent {
             hosts.remove(target);
         }
         match (hosts.pop_first(), hosts.first()) {
-            (Some(host), None) if host == *target => Err(conflict("migration.source", format!("`{workload}` is on `{host}` already"))),
+            (Some(host), None) if host == *target => {
+                Err(conflict("migration.source", format!("`{workload}` is on `{host}` already")))
+            }
             (Some(host), None) => Ok(host),
             (Some(host), Some(other)) => {
-                Err(conflict("migration.source", format!("`{workload}` is on both `{host}` and `{other}`")).with_hint("name the source"))
+                Err(conflict("migration.source", format!("`{workload}` is on both `{host}` and `{other}`"))
+                    .with_hint("name the source"))
             }
             (None, _) => Err(unknown_workload(workload)),
         }
     }
 
     async fn sizes(&self, host: &str, workloads: &[Workload]) -> Result<Vec<Option<u64>>> {
-        let sizes: Vec<_> = self.peers.call(host, &StreamRequest::Sizes(workloads.to_vec()), SIZES_TIMEOUT).await?;
-        (sizes.len() == workloads.len()).then_some(sizes).ok_or_else(|| Error::internal("a host has measured other workloads"))
+        let sizes: Vec<_> =
+            self.peers.call(host, &StreamRequest::Sizes(workloads.to_vec()), SIZES_TIMEOUT).await?;
+        (sizes.len() == workloads.len())
+            .then_some(sizes)
+            .ok_or_else(|| Error::internal("a host has measured other workloads"))
     }
 
-    async fn size_on_source(&self, view: &ClusterView, request: &MigrationRequest) -> Result<u64> {
+    pub(super) async fn size_on_source(&self, view: &ClusterView, request: &MigrationRequest) -> Result<u64> {
         let source = &request.source;
         if !view.is_available(source) {
             return Err(gone("source", source));
         }
         let sizes = self.sizes(source, &request.workloads).await;
-        let sizes = sizes.map_err(|error| if error.code() == "place.unreachable" { gone("source", source) } else { error })?;
+        let sizes = sizes.map_err(|error| {
+            if error.code() == "place.unreachable" { gone("source", source) } else { error }
+        })?;
         let size_of = |(workload, size): (&Workload, Option<u64>)| {
             size.ok_or_else(|| match owner_of(view, workload) {
-                Some(owner) => conflict("migration.source", format!("`{workload}` is on `{owner}`, not on `{source}`")),
+                Some(owner) => {
+                    conflict("migration.source", format!("`{workload}` is on `{owner}`, not on `{source}`"))
+                }
                 None => unknown_workload(workload).at(format!("host `{source}`")),
             })
         };
@@ -151,7 +192,11 @@ impl Agent {
             host.load = loads.get(&host.profile.id).cloned().unwrap_or_default();
         }
         // A busy host is a poor choice, but better than none.
-        let ranked = explain(&hosts, &first).hosts.into_iter().chain(idle.hosts).filter(|verdict| verdict.rejections.is_empty());
+        let ranked = explain(&hosts, &first)
+            .hosts
+            .into_iter()
+            .chain(idle.hosts)
+            .filter(|verdict| verdict.rejections.is_empty());
         let mut errors = Vec::new();
         for verdict in ranked {
             let mut request = request.clone();
@@ -161,7 +206,10 @@ impl Agent {
                 Err(error) => errors.push(error),
             }
         }
-        Err(errors.into_iter().next().unwrap_or_else(|| conflict("place.unsatisfiable", "the cluster has no other host")))
+        Err(errors
+            .into_iter()
+            .next()
+            .unwrap_or_else(|| conflict("place.unsatisfiable", "the cluster has no other host")))
     }
 
     /// Checks that the target satisfies the hard rules of all workloads together. Its load is the user's decision.
@@ -170,7 +218,8 @@ impl Agent {
         check_member(view, target)?;
         if view.hosts[target].profile.is_none() {
             let message = format!("`{target}` runs a release that cannot receive workloads");
-            return Err(conflict("migration.version", message).with_hint(format!("upgrade it to {}", env!("CARGO_PKG_VERSION"))));
+            return Err(conflict("migration.version", message)
+                .with_hint(format!("upgrade it to {}", env!("CARGO_PKG_VERSION"))));
         }
         if !view.is_available(target) {
             return Err(gone("target", target));
@@ -190,19 +239,35 @@ impl Agent {
     }
 
     /// Checks that the target has the disk space, and no other data under the same names.
-    async fn check_room(&self, view: &ClusterView, request: &MigrationRequest, size: u64) -> Result<()> {
+    pub(super) async fn check_room(
+        &self,
+        view: &ClusterView,
+        request: &MigrationRequest,
+        size: u64,
+    ) -> Result<()> {
         let target = &request.target;
         let is_file = |workload: &&Workload| matches!(workload, Workload::DataSet(_) | Workload::Model(_));
         let files: Vec<_> = request.workloads.iter().filter(is_file).cloned().collect();
-        let (sizes, load) = tokio::join!(self.sizes(target, &files), self.measure_host(target));
-        let sizes = sizes.map_err(|error| if error.code() == "place.unreachable" { gone("target", target) } else { error })?;
+        let free = self.peers.call::<Option<u64>>(target, &StreamRequest::FreeDisk, SIZES_TIMEOUT);
+        let (sizes, free) = tokio::join!(self.sizes(target, &files), free);
+        let sizes = sizes.map_err(|error| {
+            if error.code() == "place.unreachable" { gone("target", target) } else { error }
+        })?;
         if let Some((workload, _)) = files.iter().zip(sizes).find(|(_, size)| size.is_some()) {
-            return Err(conflict("migration.exists", format!("`{target}` has `{workload}` already")).with_hint("remove it there first"));
+            return Err(conflict("migration.exists", format!("`{target}` has `{workload}` already"))
+                .with_hint("remove it there first"));
         }
-        let has_copies = request.workloads.iter().all(|workload| assignment_of(view, workload).is_some_and(|part| part.involves(target)));
-        match load.ok().and_then(|load| load.free_disk_bytes) {
+        let has_copies = request
+            .workloads
+            .iter()
+            .all(|workload| assignment_of(view, workload).is_some_and(|part| part.involves(target)));
+        match free.ok().flatten() {
             Some(free) if free < size && !has_copies => {
-                let message = format!("`{target}` has {} MB of free disk space, and the workloads need {} MB", free / 1_000_000, size.div_ceil(1_000_000));
+                let message = format!(
+                    "`{target}` has {} MB of free disk space, and the workloads need {} MB",
+                    free / 1_000_000,
+                    size.div_ceil(1_000_000)
+                );
                 Err(conflict("migration.no_space", message))
             }
             _ => Ok(()),
@@ -210,7 +275,10 @@ impl Agent {
     }
 }
 
-fn assignment_of<'v>(view: &'v ClusterView, workload: &Workload) -> Option<&'v kailash_edge::orchestration::Assignment> {
+fn assignment_of<'v>(
+    view: &'v ClusterView,
+    workload: &Workload,
+) -> Option<&'v kailash_edge::orchestration::Assignment> {
     let Workload::Node { flow, node } = workload else { return None };
     Some(&view.parts.get(&view.part_of(flow, node)?)?.value)
 }
@@ -224,18 +292,25 @@ fn single_workloads(view: &ClusterView, request: &MigrationRequest) -> Result<Ve
     let mut single = Vec::new();
     for workload in &request.workloads {
         let parts: Vec<_> = match workload {
-            Workload::Flow(flow) if view.flows.contains_key(flow) => {
-                view.parts_of(flow).filter(|(_, part)| part.value.owner == request.source).map(|(id, _)| id.clone()).collect()
-            }
+            Workload::Flow(flow) if view.flows.contains_key(flow) => view
+                .parts_of(flow)
+                .filter(|(_, part)| part.value.owner == request.source)
+                .map(|(id, _)| id.clone())
+                .collect(),
             Workload::Flow(_) => return Err(unknown_workload(workload)),
-            Workload::Node { flow, node } => vec![view.part_of(flow, node).ok_or_else(|| unknown_workload(workload))?],
+            Workload::Node { flow, node } => {
+                vec![view.part_of(flow, node).ok_or_else(|| unknown_workload(workload))?]
+            }
             _ => {
                 single.push(workload.clone());
                 continue;
             }
         };
         if parts.is_empty() {
-            return Err(conflict("migration.source", format!("no node of `{workload}` is on `{}`", request.source)));
+            return Err(conflict(
+                "migration.source",
+                format!("no node of `{workload}` is on `{}`", request.source),
+            ));
         }
         single.extend(parts.into_iter().map(|part| Workload::Node { flow: part.flow, node: part.part }));
     }
@@ -245,7 +320,11 @@ fn single_workloads(view: &ClusterView, request: &MigrationRequest) -> Result<Ve
 }
 
 /// Returns what the placer must know about `workload`: its own rules, and those among the constraints.
-fn placement_request(view: &ClusterView, request: &MigrationRequest, workload: &Workload) -> Result<PlacementRequest> {
+fn placement_request(
+    view: &ClusterView,
+    request: &MigrationRequest,
+    workload: &Workload,
+) -> Result<PlacementRequest> {
     let rules = request.constraints.iter().filter(|(key, _)| RULE_KEYS.contains(&key.as_str()));
     let rules: kailash_core::Map = rules.map(|(key, value)| (key.clone(), value.clone())).collect();
     let rules: PlaceRules = from_value(&Value::from(rules))
@@ -255,7 +334,8 @@ fn placement_request(view: &ClusterView, request: &MigrationRequest, workload: &
         Workload::Node { node, .. } => Some(node),
         _ => None,
     });
-    let mut wanted = part.and_then(|(flow, node)| part_request(view, &view.part_of(flow, node)?)).unwrap_or_default();
+    let mut wanted =
+        part.and_then(|(flow, node)| part_request(view, &view.part_of(flow, node)?)).unwrap_or_default();
     wanted.workload = workload.to_string().into();
     // Constraints add to the workload's rules, and cannot lift one.
     let section = [("own".into(), wanted.rules), ("constraints".into(), rules)].into();
@@ -266,7 +346,8 @@ fn placement_request(view: &ClusterView, request: &MigrationRequest, workload: &
 /// Estimates the duration from the bandwidth limit, and from the last large migration between the same hosts.
 fn estimate_s(view: &ClusterView, request: &MigrationRequest, size: u64) -> f64 {
     let comparable = view.migrations.values().map(|migration| &migration.value).filter(|earlier| {
-        let (hosts, own) = ([&earlier.request.source, &earlier.request.target], [&request.source, &request.target]);
+        let (hosts, own) =
+            ([&earlier.request.source, &earlier.request.target], [&request.source, &request.target]);
         earlier.phase == MigrationPhase::Completed
             && earlier.transferred_bytes > 10_000_000
             && earlier.request.bytes_per_s().is_none()
@@ -276,7 +357,8 @@ fn estimate_s(view: &ClusterView, request: &MigrationRequest, size: u64) -> f64 
         let seconds = earlier.ended_at?.saturating_since(earlier.started_at?).as_secs_f64();
         (seconds > 0.0).then(|| earlier.transferred_bytes as f64 / seconds)
     });
-    let rate = measured.unwrap_or(DEFAULT_RATE).min(request.bytes_per_s().map_or(f64::MAX, |limit| limit as f64));
+    let rate =
+        measured.unwrap_or(DEFAULT_RATE).min(request.bytes_per_s().map_or(f64::MAX, |limit| limit as f64));
     size as f64 / rate + OVERHEAD_S * request.workloads.len() as f64
 }
 
@@ -300,7 +382,9 @@ pub(super) fn unknown_workload(workload: &Workload) -> Error {
         Workload::DataSet(_) => "a data set is a file or folder in `datasets/` of a host's data folder",
         Workload::Model(_) => "a model is a file or folder in `models/` of a host's data folder",
         Workload::Run(_) => "only a run that has not ended can move",
-        _ => "only flows that were deployed with `--place` or `place:` can move; `kailash flow list` shows them",
+        _ => {
+            "only flows that were deployed with `--place` or `place:` can move; `kailash flow list` shows them"
+        }
     };
     Error::missing("migration.unknown_workload", format!("there is no workload `{workload}`")).with_hint(hint)
 }

@@ -19,6 +19,8 @@ pub(super) enum StreamRequest {
     Started { part: PartId, epoch: u64 },
     /// Returns the `HostLoad`.
     Load,
+    /// Returns the free bytes on the disk of the data folder, if they are known.
+    FreeDisk,
     /// Echoes messages, to measure round trips.
     Ping,
     /// Returns the size of each workload, or `None` for one that the host does not have.

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration}
 use kailash_core::{Error, Result, Text};
 use kailash_edge::{
     coordination::{Consistency, state::ChangeKind},
-    desired::{DesiredState, Reconciler, reconcile},
+    desired::{DESIRED_PREFIX, DesiredState, Reconciler, reconcile},
     orchestration::{ClusterView, HostView, ViewChange},
 };
 use tokio::{
@@ -45,10 +45,15 @@ impl Reconciler for PartReconciler {
         let previous = self.previous.replace(state.clone());
         view.update(state, previous.as_ref().unwrap_or(&DesiredState::new()));
         let view = Arc::new(view);
-        let involved = view.parts.iter().filter(|(id, part)| part.value.involves(&agent.host) && view.flow_of(id).is_some());
+        let involved = view
+            .parts
+            .iter()
+            .filter(|(id, part)| part.value.involves(&agent.host) && view.flow_of(id).is_some());
         let involved: Vec<_> = involved.map(|(id, _)| id).collect();
         if previous.is_none() && !view.has_unreadable_flows {
-            agent.remove_copies_except(involved.iter().map(|id| copy_folder(&agent.folder, id)).collect()).await;
+            agent
+                .remove_copies_except(involved.iter().map(|id| copy_folder(&agent.folder, id)).collect())
+                .await;
         }
         agent.views.send_if_modified(|current| *std::mem::replace(current, Arc::clone(&view)) != *view);
         for id in involved {
@@ -63,7 +68,8 @@ impl Reconciler for PartReconciler {
 
 impl Agent {
     pub(super) async fn follow_desired_state(self: Arc<Self>) -> Result<Infallible> {
-        let mut reconciler = PartReconciler { agent: Arc::clone(&self), previous: None, workers: JoinSet::new() };
+        let mut reconciler =
+            PartReconciler { agent: Arc::clone(&self), previous: None, workers: JoinSet::new() };
         reconcile(&self.store, &mut reconciler, &self.wakeup).await
     }
 
@@ -85,7 +91,11 @@ impl Agent {
             view.leases.extend(lease.map(|lease| (member.host.clone(), lease.token)));
             // A host that has lost its disk joins as a new member, next to its old one.
             if view.hosts.get(&member.host).is_none_or(|other| other.unavailable.is_some()) {
-                let host = view.hosts.remove(&member.host).or_else(|| known.remove(&member.host)).unwrap_or_default();
+                let host = view
+                    .hosts
+                    .remove(&member.host)
+                    .or_else(|| known.remove(&member.host))
+                    .unwrap_or_default();
                 view.hosts.insert(member.host, HostView { unavailable, ..host });
             }
         }
@@ -95,15 +105,20 @@ impl Agent {
     /// Rebuilds the view when a lease or the lifecycle state of a host changes.
     pub(super) async fn watch_hosts(self: Arc<Self>) -> Result<Infallible> {
         loop {
-            let mut changes = self.coordinator.watch(self.coordinator.status().applied.map_or(0, |last| last + 1));
+            let mut changes =
+                self.coordinator.watch(self.coordinator.status().applied.map_or(0, |last| last + 1));
             self.wakeup.notify_one();
             while let Ok(change) = changes.next().await {
                 let concerns_a_host = match &change.what {
                     ChangeKind::Freed { lease, lapsed, .. } => host_of_lease(lease)
-                        .inspect(|host| lock(&self.lapsed).extend(lapsed.then(|| (Text::from(*host), Instant::now()))))
+                        .inspect(|host| {
+                            lock(&self.lapsed).extend(lapsed.then(|| (Text::from(*host), Instant::now())))
+                        })
                         .is_some(),
                     ChangeKind::Granted { lease, .. } => host_of_lease(lease).is_some(),
-                    ChangeKind::Put { key, .. } | ChangeKind::Deleted { key, .. } => key.starts_with("lifecycle/"),
+                    ChangeKind::Put { key, .. } | ChangeKind::Deleted { key, .. } => {
+                        key.starts_with("lifecycle/") && !key.starts_with(DESIRED_PREFIX)
+                    }
                     _ => false,
                 };
                 if concerns_a_host {
@@ -124,7 +139,8 @@ impl Agent {
                 (!is_current).then(|| published.map(|published| published.revision))
             };
             let expected = self.wait_for_view(outdated).await;
-            let change = ViewChange::Host { id: self.host.clone(), expected, value: Some(self.profile.clone()) };
+            let change =
+                ViewChange::Host { id: self.host.clone(), expected, value: Some(self.profile.clone()) };
             if let Err(error) = change.write(&self.store).await {
                 tracing::debug!(%error, "cannot publish the profile of this host");
             }

@@ -56,9 +56,13 @@ impl Agent {
             Err(error) => return send_reply::<()>(&mut stream, &Err(error)).await,
         };
         match request {
-            StreamRequest::Link { producer, consumer, epoch } => self.serve_link(&producer, &consumer, epoch, stream).await,
+            StreamRequest::Link { producer, consumer, epoch } => {
+                self.serve_link(&producer, &consumer, epoch, stream).await
+            }
             StreamRequest::Standby { part, epoch } => self.serve_standby(peer, &part, epoch, stream).await,
-            StreamRequest::Parts { flow } => send_reply(&mut stream, &Ok(self.part_reports(flow.as_deref()))).await,
+            StreamRequest::Parts { flow } => {
+                send_reply(&mut stream, &Ok(self.part_reports(flow.as_deref()))).await
+            }
             StreamRequest::Started { part, epoch } => {
                 let has_started = |snapshot: &PartSnapshot| match &snapshot.activity {
                     _ if snapshot.epoch.is_none_or(|led| led <= epoch) => None,
@@ -74,12 +78,16 @@ impl Agent {
                 send_reply(&mut stream, &started).await
             }
             StreamRequest::Load => send_reply(&mut stream, &Ok(self.own_load().await)).await,
+            StreamRequest::FreeDisk => {
+                send_reply(&mut stream, &Ok(self.probe.sample().await.free_disk_bytes)).await
+            }
             StreamRequest::Ping => {
                 send_reply(&mut stream, &Ok(())).await?;
                 echo(&mut stream).await
             }
             StreamRequest::Sizes(workloads) => {
-                let sizes = try_join_all(workloads.iter().map(async |workload| self.movable(workload)?.size().await));
+                let sizes =
+                    try_join_all(workloads.iter().map(async |workload| self.movable(workload)?.size().await));
                 send_reply(&mut stream, &sizes.await).await
             }
             StreamRequest::Transferred { migration } => {
@@ -92,16 +100,28 @@ impl Agent {
     }
 
     /// Serves a link of `producer` until the `epoch` of its consumer ends.
-    async fn serve_link(&self, producer: &PartId, consumer: &PartId, epoch: u64, mut stream: PeerStream) -> Result<()> {
-        let is_replaced = |view: &ClusterView| view.parts.get(consumer).filter(|part| part.value.epoch > epoch).map(drop);
+    async fn serve_link(
+        &self,
+        producer: &PartId,
+        consumer: &PartId,
+        epoch: u64,
+        mut stream: PeerStream,
+    ) -> Result<()> {
+        let is_replaced =
+            |view: &ClusterView| view.parts.get(consumer).filter(|part| part.value.epoch > epoch).map(drop);
         let control = match is_replaced(&self.view()) {
             Some(()) => Err(fenced(consumer, epoch)),
-            None => self.wait_for_part(producer, PART_TIMEOUT, |snapshot| snapshot.control.clone().map(Ok)).await,
+            None => {
+                self.wait_for_part(producer, PART_TIMEOUT, |snapshot| snapshot.control.clone().map(Ok)).await
+            }
         };
         send_reply(&mut stream, &control.as_ref().map(drop).map_err(Error::clone)).await?;
         let control = control?;
         // A task of its own, so that the view is not checked for each item.
-        let serving = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(async move { control.serve(stream).await }));
+        let serving =
+            tokio_util::task::AbortOnDropHandle::new(tokio::spawn(
+                async move { control.serve(stream).await },
+            ));
         tokio::select! {
             served = serving => served.unwrap_or_else(|error| Err(Error::internal(error.to_string()))),
             () = self.wait_for_view(is_replaced) => Err(fenced(consumer, epoch)),
@@ -109,11 +129,18 @@ impl Agent {
     }
 
     /// Stores the records of `owner` until its `epoch` ends.
-    async fn serve_standby(&self, owner: &Text, part: &PartId, epoch: u64, mut stream: PeerStream) -> Result<()> {
+    async fn serve_standby(
+        &self,
+        owner: &Text,
+        part: &PartId,
+        epoch: u64,
+        mut stream: PeerStream,
+    ) -> Result<()> {
         let is_wanted = |view: &ClusterView| {
             let assignment = &view.parts.get(part)?.value;
             let is_current = assignment.epoch == epoch && assignment.owner == *owner;
-            (assignment.epoch > epoch || is_current && assignment.standbys.contains_key(&self.host)).then_some(is_current)
+            (assignment.epoch > epoch || is_current && assignment.standbys.contains_key(&self.host))
+                .then_some(is_current)
         };
         let copy = match timeout(PART_TIMEOUT, self.wait_for_view(is_wanted)).await {
             Ok(true) => self.wait_for_part(part, PART_TIMEOUT, |snapshot| snapshot.copy.clone()).await,

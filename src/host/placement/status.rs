@@ -7,9 +7,7 @@ use std::{
 
 use futures_util::future::join_all;
 use kailash_core::{Error, Map, Result, Text, exec::Timestamp};
-use kailash_edge::{
-    orchestration::{ClusterView, FlowSpec, PartId, place_flow},
-};
+use kailash_edge::orchestration::{ClusterView, FlowSpec, PartId, place_flow};
 use tokio::time::timeout;
 
 use super::{
@@ -60,7 +58,11 @@ impl Agent {
     /// Returns what this host knows of its parts, of one flow or of all.
     pub(super) fn part_reports(&self, flow: Option<&str>) -> Vec<PartReport> {
         let parts = self.parts.borrow().clone();
-        parts.values().filter(|part| flow.is_none_or(|flow| part.id.flow == flow)).map(|part| part.report()).collect()
+        parts
+            .values()
+            .filter(|part| flow.is_none_or(|flow| part.id.flow == flow))
+            .map(|part| part.report())
+            .collect()
     }
 
     /// Returns the statistics of the nodes that this host owns, for its metrics.
@@ -69,7 +71,12 @@ impl Agent {
         let is_owned = |id: &PartId| view.parts.get(id).is_some_and(|part| part.value.owner == self.host);
         for part in parts.values().filter(|part| is_owned(&part.id)) {
             let (name, report) = (part.id.flow.clone(), part.report());
-            let flow = flows.entry(name.clone()).or_insert(FlowStats { name, is_running: false, restarts: 0, nodes: Vec::new() });
+            let flow = flows.entry(name.clone()).or_insert(FlowStats {
+                name,
+                is_running: false,
+                restarts: 0,
+                nodes: Vec::new(),
+            });
             flow.is_running |= report.activity == PartActivity::Running;
             flow.restarts += report.restarts;
             flow.nodes.extend(report.nodes.into_iter().map(Into::into));
@@ -79,13 +86,15 @@ impl Agent {
 
     async fn collect_reports(&self, view: &ClusterView, flow: Option<&str>) -> HostReports {
         let parts = view.parts.iter().filter(|(id, _)| flow.is_none_or(|flow| id.flow == flow));
-        let hosts: BTreeSet<&Text> = parts.flat_map(|(_, part)| part.value.standbys.keys().chain([&part.value.owner])).collect();
+        let hosts: BTreeSet<&Text> =
+            parts.flat_map(|(_, part)| part.value.standbys.keys().chain([&part.value.owner])).collect();
         let request = StreamRequest::Parts { flow: flow.map(Text::from) };
         let ask = async |host: &Text| {
             let reports = timeout(REPORT_TIMEOUT, self.peers.call(host, &request, REPORT_TIMEOUT)).await;
             Some((host.clone(), reports.ok()?.ok()?))
         };
-        let may_answer = |host: &&Text| **host == self.host || view.is_available(host) || view.leases.contains_key(*host);
+        let may_answer =
+            |host: &&Text| **host == self.host || view.is_available(host) || view.leases.contains_key(*host);
         join_all(hosts.into_iter().filter(may_answer).map(ask)).await.into_iter().flatten().collect()
     }
 }
@@ -100,7 +109,8 @@ fn describe(view: &ClusterView, name: &Text, flow: &FlowSpec, reports: &HostRepo
         let report = of_owner.and_then(|reports| reports.iter().find(|report| report.id == id));
         let (status, error) = match (assignment, report.map(|report| &report.activity)) {
             (None, _) => {
-                let decisions = unplaced.get_or_insert_with(|| place_flow(view, name, flow).unwrap_or_default());
+                let decisions =
+                    unplaced.get_or_insert_with(|| place_flow(view, name, flow).unwrap_or_default());
                 match decisions.get(part).and_then(|decision| decision.require().err()) {
                     Some(error) => (PartStatus::Pending, Some(error)),
                     None => (PartStatus::Starting, None),
@@ -108,7 +118,10 @@ fn describe(view: &ClusterView, name: &Text, flow: &FlowSpec, reports: &HostRepo
             }
             (Some(assignment), _) if of_owner.is_none() => {
                 let message = format!("its host `{}` does not answer", assignment.owner);
-                (PartStatus::Unreachable, Some(Error::new(kailash_core::ErrorKind::Unavailable, "place.unreachable", message)))
+                (
+                    PartStatus::Unreachable,
+                    Some(Error::new(kailash_core::ErrorKind::Unavailable, "place.unreachable", message)),
+                )
             }
             (Some(assignment), Some(PartActivity::Stopped)) => match &assignment.suspended {
                 Some(reason) => (PartStatus::Pending, Some(conflict("place.unsatisfiable", reason.as_str()))),
@@ -124,7 +137,11 @@ fn describe(view: &ClusterView, name: &Text, flow: &FlowSpec, reports: &HostRepo
             results.extend(report.results.iter().map(|(node, outputs)| (node.clone(), outputs.clone())));
             restarts += report.restarts;
         }
-        hosts.extend(assignment.iter().flat_map(|part| spec.nodes.iter().map(|node| (node.clone(), part.owner.to_string()))));
+        hosts.extend(
+            assignment
+                .iter()
+                .flat_map(|part| spec.nodes.iter().map(|node| (node.clone(), part.owner.to_string()))),
+        );
         parts.push(PartState {
             name: part.clone(),
             nodes: spec.nodes.clone(),
@@ -141,12 +158,24 @@ fn describe(view: &ClusterView, name: &Text, flow: &FlowSpec, reports: &HostRepo
     let notes = log_of(name, flow, reports);
     let since = notes.last().map_or(Timestamp::from_unix_micros(0), |note| note.at);
     let standing = overall_status(flow, &parts);
-    let flow = FlowState { name: name.clone(), version: flow.version, hosts, standing, since, restarts, results, nodes, notes };
+    let flow = FlowState {
+        name: name.clone(),
+        version: flow.version,
+        hosts,
+        standing,
+        since,
+        restarts,
+        results,
+        nodes,
+        notes,
+    };
     PlacedFlow { flow, parts }
 }
 
 fn overall_status(flow: &FlowSpec, parts: &[PartState]) -> FlowStatus {
-    let is_down = |part: &PartState| matches!(part.status, PartStatus::Failed | PartStatus::Unreachable | PartStatus::Pending);
+    let is_down = |part: &PartState| {
+        matches!(part.status, PartStatus::Failed | PartStatus::Unreachable | PartStatus::Pending)
+    };
     if parts.iter().all(|part| part.status == PartStatus::Ended) {
         FlowStatus::Ended
     } else if flow.is_stopped {
@@ -160,9 +189,15 @@ fn overall_status(flow: &FlowSpec, parts: &[PartState]) -> FlowStatus {
 
 /// Merges the events of the flow's parts on all hosts.
 fn log_of(name: &Text, flow: &FlowSpec, reports: &HostReports) -> Vec<FlowLogEntry> {
-    let reports = reports.values().flatten().filter(|report| report.id.flow == *name && report.id.deployment == flow.id);
+    let reports = reports
+        .values()
+        .flatten()
+        .filter(|report| report.id.flow == *name && report.id.deployment == flow.id);
     let entries = reports.flat_map(|report| {
-        report.log.iter().map(|(at, event)| FlowLogEntry { at: Timestamp::from_unix_micros(*at), what: format!("{}: {event}", report.id.part) })
+        report.log.iter().map(|(at, event)| FlowLogEntry {
+            at: Timestamp::from_unix_micros(*at),
+            what: format!("{}: {event}", report.id.part),
+        })
     });
     let mut entries: Vec<_> = entries.collect();
     entries.sort_by_key(|entry| entry.at);

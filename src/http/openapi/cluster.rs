@@ -261,7 +261,7 @@ fn response_schemas() -> Json {
     let id = || json!({ "type": "string", "pattern": "^[0-9a-f]{16}$" });
     let entry = json!({
         "key": text(),
-        "value": { "description": "Any value. Always null for keys that start with `desired/`, which may hold secrets." },
+        "value": { "description": "Any value. Always null for keys that start with `lifecycle/desired/`, which may hold secrets." },
         "version": count("The number of writes to the entry since it was created, from 1."),
         "created": count("The log index of the command that created the entry."),
         "modified": count("The log index of the command that last changed the entry."),

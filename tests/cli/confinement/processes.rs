@@ -12,6 +12,15 @@ use crate::{
 };
 
 #[tokio::test]
+async fn migrations_must_be_listed_under_a_policy() {
+    let document = single_node("EdgeMigration", &json!({"operation": "get_metrics"}));
+    let host = ConfinedHost::with("[nodes]");
+    assert_denied(host.register("w", &document).await, "policy.type", "`EdgeMigration` is not listed");
+    let host = ConfinedHost::with("[nodes]\ntypes = ['EdgeMigration']");
+    assert_eq!(host.register("w", &document).await.0, 201);
+}
+
+#[tokio::test]
 async fn unlisted_type_is_rejected_at_any_nesting_level() {
     let host =
         ConfinedHost::with("[nodes]\ntypes = ['Expression', 'WorkflowNode', 'ForEach', 'SagaCoordinator']");

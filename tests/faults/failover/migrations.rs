@@ -104,7 +104,7 @@ impl FlowScenario {
     /// Returns how many writes to the migration `host` has applied after its plan: an index of [`PHASE_OF_WRITE`].
     /// Unlike `GET /migrations/{id}`, this asks no other host, so delayed links do not slow it down.
     pub(super) async fn applied_writes(&self, host: usize, plan: &PlannedMove) -> usize {
-        let path = format!("/cluster/map?stale_ok=true&prefix=desired/migration/{}", plan.id);
+        let path = format!("/cluster/map?stale_ok=true&prefix=lifecycle/desired/migration/{}", plan.id);
         let page = self.request(host, Method::GET, &path, None).await.unwrap();
         page["entries"][0]["version"].as_u64().map_or(0, |version| version as usize - 1)
     }

@@ -2,7 +2,9 @@
 
 import json
 
-from kx import Host, complaints, damage, kailash, logged, need, same
+from contextlib import ExitStack
+
+from kx import Host, complaints, damage, free_port, kailash, logged, need, same, until
 
 
 def keyed_host(program, root, wanted):
@@ -81,4 +83,36 @@ def stages(program, root, wanted):
     return f"distinct, Delay, Window and Aggregate over {len(ticks)} ticks"
 
 
-KINDS = {"keyed_host": keyed_host, "rotated_readers": rotated_readers, "stages": stages, "signature": signature}
+def placing_hosts(program, root, stack, numbers=(1, 2, 3), is_new=False):
+    """Starts these members of a cluster of three, each at a new address."""
+    peers, hosts = {number: f"127.0.0.1:{free_port()}" for number in numbers}, []
+    for number in numbers:
+        settings = [f"cluster.listen={peers[number]}", f"identity.id=edge-{number}", "placement.rebalance=false", "host.folder=work"]
+        if number > 1 or not is_new:
+            settings.append(f"cluster.join={json.dumps([peer for other, peer in peers.items() if other != number])}")
+        arguments = [word for setting in settings for word in ("--set", setting)]
+        hosts.append(stack.enter_context(Host(program, root, "--data", f"edge-{number}", *arguments, log=f"edge-{number}.log", ready=False)))
+    for host in hosts:
+        host.ready()
+    return hosts
+
+
+def placed(program, root, wanted):
+    ticks = wanted["ticks"]
+    with ExitStack() as stack:
+        # Without the owner of the counter, only the copy of its standby leads to the right counts.
+        hosts = placing_hosts(program, root, stack, (1, 2))
+
+        def flow():
+            status, state = hosts[0].ask("GET", "/flows/counter")
+            return state if status == 200 else {}
+
+        until("the placed flow has ended", lambda: flow().get("status") == "ended", 120)
+        same(flow()["hosts"], {"count": "edge-2"}, "the host of the counter")
+        same(hosts[0].get(f"/migrations/{wanted['migration']}"), {"phase": "completed", "target": "edge-3"}, "the migration")
+        need(not damage(root), f"damage: {damage(root)}")
+    same([[item["tick"], item["count"]] for item in logged(root / "work/counts")], [[n, n] for n in range(1, ticks + 1)], "the counts")
+    return f"a placed flow of {ticks} ticks, resumed on a standby"
+
+
+KINDS = {"placed": placed, "keyed_host": keyed_host, "rotated_readers": rotated_readers, "stages": stages, "signature": signature}

@@ -6,14 +6,17 @@ They are written to ../data, or to the folder in DATA."""
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
 import time
+from contextlib import ExitStack
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "lib"))
+from check_0_2 import placing_hosts  # noqa: E402
 from kx import Host, clean_environment, kailash, logged, until  # noqa: E402
 
 PROGRAM = os.path.abspath(sys.argv[1])
@@ -152,13 +155,35 @@ def stages(root):
     return {"kind": "stages", "ticks": ticks, "keys": keys, "size": size}
 
 
+def placed(root):
+    """Three hosts with a placed flow that has moved once, and the local store that the ignored test `write_frozen_store` writes to DESIRED_STORE."""
+    ticks, local = 600, {"hosts": ["edge-1"], "standbys": 0}
+    nodes = {"clock": node("Timer", every=0.01, count=ticks), "count": node("Counter"), "log": node("JSONLinesLog", folder="counts")}
+    flow = document("counter", nodes, ("clock.ticks", "count.data", "durable"), ("count.counts", "log.data", "durable"), format="1.1",
+                    place={"clock": local, "log": local, "count": {"hosts": ["edge-2", "edge-3"], "prefer": ["edge-2"]}})
+    with ExitStack() as stack:
+        host = placing_hosts(PROGRAM, root, stack, is_new=True)[0]
+        until("three hosts vote", lambda: [(m["voter"], m["lifecycle"]) for m in host.get("/cluster")["members"]] == [(True, "active")] * 3)
+        host.do("PUT", "/workflows/counter", flow)
+        until("the flow is deployed", lambda: host.ask("PUT", "/flows/counter", {})[0] == 200)
+        until("the counter has counted", lambda: len(logged(root / "work/counts")) > 50)
+        migration = host.do("POST", "/migrations", {"workloads": ["counter/count"], "target": "edge-3"})["id"]
+        assert host.get(f"/migrations/{migration}?wait=true")["phase"] == "completed"
+        counted = len(logged(root / "work/counts"))
+        until("the counter counts on the target", lambda: len(logged(root / "work/counts")) > counted + 50)
+        assert next(part for part in host.get("/flows/counter")["parts"] if part["name"] == "count")["standbys"] == {"edge-2": "in_sync"}
+    assert len(logged(root / "work/counts")) < ticks - 100
+    shutil.copytree(os.environ["DESIRED_STORE"], root / "desired")
+    return {"kind": "placed", "ticks": ticks, "migration": migration}
+
+
 def formats_of(name):
     """The present numbers of the formats for which guides/formats.md names the data set."""
     rows = re.findall(r"^\| `(\S+)` \|.*\| \[(\d+\.\d+)\]\(.*?\) \| (.*?) \|", (HERE.parents[2] / "guides/formats.md").read_text(), re.MULTILINE)
     return {format: number for format, number, sets in rows if f"`{name}`" in sets}
 
 
-SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages, "signature-0.2": signature}
+SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages, "signature-0.2": signature, "placed-0.2": placed}
 for name in sys.argv[2:] or SETS:
     with tempfile.TemporaryDirectory() as folder:
         root = Path(folder) / name

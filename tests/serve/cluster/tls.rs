@@ -80,6 +80,11 @@ async fn three_hosts_form_a_cluster_over_tls_and_survive_the_loss_of_their_leade
     }
     let (status, body) = members[0].put("/map/forwarded", json!({"value": 1})).await;
     assert_eq!(status, StatusCode::OK, "{body}");
+    // Round trips are measured over streams, which negotiate another protocol.
+    let orchestrator = members[0].host.as_ref().unwrap().placement.orchestrator();
+    while orchestrator.view(true).await.unwrap().hosts["edge-3"].load.round_trips_ms.is_empty() {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
     leader_runtime.shutdown_background();
     members[0]
         .wait_for_cluster(|cluster_status| {

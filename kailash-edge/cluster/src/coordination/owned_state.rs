@@ -20,8 +20,8 @@ use super::{
 };
 
 /// The prefixes of the entry and lease names that Kailash reserves.
-const RESERVED_PREFIXES: [&str; 8] =
-    ["state/", "owner/", "lock/", "schedule/", LIFECYCLE_PREFIX, GROUP, DRIVER, crate::desired::DESIRED_PREFIX];
+const RESERVED_PREFIXES: [&str; 7] =
+    ["state/", "owner/", "lock/", "schedule/", LIFECYCLE_PREFIX, GROUP, DRIVER];
 
 /// Returns whether an entry or lease name is reserved. Clients may read it, but change it only through the feature that
 /// owns it.

@@ -11,7 +11,9 @@ use crate::coordination::{
 };
 
 /// The key prefix of the map entries. Records may contain secrets, so clients of the map must not see their values.
-pub const DESIRED_PREFIX: &str = "desired/";
+///
+/// It lies within a prefix that every release reserves, so that no client can write a record through an older member.
+pub const DESIRED_PREFIX: &str = "lifecycle/desired/";
 
 /// The number of entries that one read returns.
 const PAGE_ENTRIES: usize = 1000;
@@ -94,8 +96,9 @@ impl DesiredStore for ClusterStore {
     }
 
     async fn put(&self, record: &DesiredRecord, expected: Option<u64>) -> Result<u64> {
-        let (key, value) = (kailash_core::Text::from(entry_key(&record.key)), Encoded::of(&to_value(record)?)?);
-        // Every reader would skip such a record.
+        let (key, value) =
+            (kailash_core::Text::from(entry_key(&record.key)), Encoded::of(&to_value(record)?)?);
+        // No reader could decode such a record.
         if record.key.kind.contains('/') || value.value().is_err() {
             let message = format!("`{}` has a `/` in its kind, or is nested too deeply", record.key);
             return Err(Error::invalid("desired.record", message));
@@ -122,14 +125,17 @@ fn record_key(entry_key: &str) -> Option<RecordKey> {
     Some(RecordKey::new(kind, name))
 }
 
-/// Decodes an entry. Skips one that is no record: clients of earlier releases could write any key.
+/// Decodes an entry. A record that this release cannot read gets null parameters, because it must not look deleted.
 fn decode(entry_key: &str, revision: u64, value: &Encoded) -> Option<RecordChange> {
     let key = record_key(entry_key)?;
     match value.value().and_then(|value| from_value::<DesiredRecord>(&value)) {
         Ok(record) if record.key == key => Some((key, Some(Revised::new(revision, record)))),
         _ => {
-            tracing::warn!(target: "kailash_edge::desired", entry = entry_key, "skipping an entry that is no record of the desired state");
-            None
+            tracing::warn!(target: "kailash_edge::desired", entry = entry_key, "cannot read a record of the desired state");
+            Some((
+                key.clone(),
+                Some(Revised::new(revision, DesiredRecord::new(key, kailash_core::Value::Null))),
+            ))
         }
     }
 }

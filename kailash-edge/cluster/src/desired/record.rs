@@ -80,7 +80,7 @@ impl DesiredRecord {
 }
 
 /// A stored value with its revision, which is 1 after its creation and increases with each write.
-#[derive(Debug, PartialEq)]
+#[derive(Debug)]
 pub struct Revised<T> {
     /// The revision.
     pub revision: u64,
@@ -92,6 +92,14 @@ impl<T> Revised<T> {
     /// Pairs `value` with its revision.
     pub fn new(revision: u64, value: T) -> Self {
         Self { revision, value: Arc::new(value) }
+    }
+}
+
+impl<T: PartialEq> PartialEq for Revised<T> {
+    fn eq(&self, other: &Self) -> bool {
+        // Views share their unchanged records, and are compared after every write.
+        self.revision == other.revision
+            && (Arc::ptr_eq(&self.value, &other.value) || self.value == other.value)
     }
 }
 

@@ -134,7 +134,8 @@ impl Assignment {
     /// `owner` must have every checkpoint that was released.
     #[must_use]
     pub fn next_epoch(&self, owner: &Text, lease: Option<Token>, previous: CopyState) -> Self {
-        let mut next = Self { owner: owner.clone(), epoch: self.epoch + 1, lease, running: None, ..self.clone() };
+        let mut next =
+            Self { owner: owner.clone(), epoch: self.epoch + 1, lease, running: None, ..self.clone() };
         if self.owner != *owner {
             next.standbys.remove(owner);
             next.standbys.insert(self.owner.clone(), previous);

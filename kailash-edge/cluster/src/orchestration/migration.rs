@@ -82,7 +82,12 @@ pub struct TransferOptions {
 
 impl Default for TransferOptions {
     fn default() -> Self {
-        Self { bandwidth_limit_mbps: None, enable_compression: true, sync_batch_size: 1000, checkpoint_interval: 60 }
+        Self {
+            bandwidth_limit_mbps: None,
+            enable_compression: true,
+            sync_batch_size: 1000,
+            checkpoint_interval: 60,
+        }
     }
 }
 
@@ -127,7 +132,9 @@ impl MigrationRequest {
             format!("the source and the target are both `{}`", self.source)
         } else if !(1..=10).contains(&self.priority) {
             format!("the priority must be from 1 to 10, not {}", self.priority)
-        } else if let Some(limit) = transfer.bandwidth_limit_mbps.filter(|limit| !(0.01..=1e7).contains(limit)) {
+        } else if let Some(limit) =
+            transfer.bandwidth_limit_mbps.filter(|limit| !(0.01..=1e7).contains(limit))
+        {
             format!("the bandwidth limit must be at least 0.01 Mbit/s, not {limit}; omit it for no limit")
         } else if transfer.sync_batch_size == 0 || transfer.checkpoint_interval == 0 {
             "`sync_batch_size` and `checkpoint_interval` must be at least 1".to_owned()
@@ -249,7 +256,9 @@ pub struct Failure {
 
 impl From<&Error> for Failure {
     fn from(error: &Error) -> Self {
-        let message = error.place().map_or_else(|| error.message().into(), |at| format!("{at}: {}", error.message()).into());
+        let message = error
+            .place()
+            .map_or_else(|| error.message().into(), |at| format!("{at}: {}", error.message()).into());
         Self { kind: error.kind(), code: error.code().into(), message, hint: error.hint().map(Text::from) }
     }
 }

@@ -21,7 +21,9 @@ mod view;
 mod workload;
 
 pub use assignment::{Assignment, CopyState, MoveTarget};
-pub use controller::{Controller, ControllerSettings, candidates, part_request, place_flow};
+pub use controller::{
+    Controller, ControllerSettings, candidates, explain_leniently, part_request, place_flow,
+};
 pub use migration::{
     Failure, Migration, MigrationCheckpoint, MigrationControl, MigrationPhase, MigrationRequest,
     MigrationStrategy, MovedWorkload, TransferOptions,

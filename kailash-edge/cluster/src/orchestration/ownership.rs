@@ -87,9 +87,15 @@ impl OwnershipMachine {
     }
 
     /// Returns the next step for the assignment at `revision`. Revisions must not decrease between calls.
-    pub fn decide(&mut self, assignment: &Assignment, revision: u64, facts: &LocalFacts<'_>) -> OwnershipStep {
+    pub fn decide(
+        &mut self,
+        assignment: &Assignment,
+        revision: u64,
+        facts: &LocalFacts<'_>,
+    ) -> OwnershipStep {
         self.unsettled = self.unsettled.filter(|unsettled| *unsettled == revision);
-        let step = if self.is_leading { self.as_owner(assignment, facts) } else { self.as_copy(assignment, facts) };
+        let step =
+            if self.is_leading { self.as_owner(assignment, facts) } else { self.as_copy(assignment, facts) };
         match &step {
             OwnershipStep::Write(_) => self.unsettled = Some(revision),
             OwnershipStep::Lead(epoch) => {

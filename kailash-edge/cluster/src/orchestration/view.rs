@@ -5,7 +5,9 @@ use std::{
     fmt,
 };
 
-use kailash_core::{Map, Result, RunId, Text, Value, exec::Token, from_value, to_value, workflow::PlaceRules};
+use kailash_core::{
+    Map, Result, RunId, Text, Value, exec::Token, from_value, to_value, workflow::PlaceRules,
+};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{Assignment, Migration};
@@ -71,7 +73,11 @@ impl PartId {
 
     fn from_record_name(name: &str) -> Option<Self> {
         let mut pieces = name.splitn(3, '/');
-        Some(Self { flow: pieces.next()?.into(), deployment: pieces.next()?.parse().ok()?, part: pieces.next()?.into() })
+        Some(Self {
+            flow: pieces.next()?.into(),
+            deployment: pieces.next()?.parse().ok()?,
+            part: pieces.next()?.into(),
+        })
     }
 }
 
@@ -153,9 +159,13 @@ impl ViewChange {
             Self::Flow { value, .. } => record(&key, value.as_ref())?
                 .zip(value.as_ref())
                 .map(|(record, flow)| record.with_version(flow.version.to_string())),
-            Self::Part { value, .. } => record(&key, value.as_ref())?.zip(value.as_ref()).map(|(record, part)| {
-                record.with_version(part.version.to_string()).with_target(DesiredTarget::Host(part.owner.clone()))
-            }),
+            Self::Part { value, .. } => {
+                record(&key, value.as_ref())?.zip(value.as_ref()).map(|(record, part)| {
+                    record
+                        .with_version(part.version.to_string())
+                        .with_target(DesiredTarget::Host(part.owner.clone()))
+                })
+            }
             Self::Migration { value, .. } => record(&key, value.as_ref())?,
             Self::Migrator { value, .. } => record(&key, Some(value))?,
         };
@@ -175,7 +185,8 @@ impl ClusterView {
         let migrations = std::mem::take(&mut self.migrations);
         self.migrator = None;
         for (key, record) in state {
-            let is_same = previous.get(key).is_some_and(|old| std::sync::Arc::ptr_eq(&old.value, &record.value));
+            let is_same =
+                previous.get(key).is_some_and(|old| std::sync::Arc::ptr_eq(&old.value, &record.value));
             let name = &key.name;
             match key.kind.as_str() {
                 HOST => {
@@ -225,8 +236,13 @@ impl ClusterView {
     /// Returns the host that runs the controller: the leader, unless its release has none.
     #[must_use]
     pub fn controller<'a>(&'a self, leader: &'a Text) -> Option<&'a Text> {
-        let has_controller = self.hosts.get(leader).is_some_and(|host| host.profile.is_some());
-        if has_controller { Some(leader) } else { self.hosts.keys().find(|host| self.is_available(host)) }
+        // A host that was rolled back to such a release keeps its profile, but takes no lease.
+        let has_controller = |host: &&Text| {
+            self.hosts.get(*host).is_some_and(|host| host.profile.is_some())
+                && (!self.needs_leases() || self.leases.contains_key(*host))
+        };
+        let others = self.hosts.keys().filter(|host| self.is_available(host));
+        std::iter::once(leader).chain(others).find(has_controller)
     }
 
     /// Returns the flow of a part, unless its deployment was removed.
@@ -244,13 +260,19 @@ impl ClusterView {
     }
 
     /// Iterates over the assigned parts of `flow`.
-    pub fn parts_of<'a>(&'a self, flow: &'a str) -> impl Iterator<Item = (&'a PartId, &'a Revised<Assignment>)> {
+    pub fn parts_of<'a>(
+        &'a self,
+        flow: &'a str,
+    ) -> impl Iterator<Item = (&'a PartId, &'a Revised<Assignment>)> {
         self.parts.iter().filter(move |(id, _)| id.flow == flow && self.flow_of(id).is_some())
     }
 }
 
 /// Decodes the parameters of a record, unless the `known` value is still valid.
-fn decode<T: DeserializeOwned>(record: &Revised<DesiredRecord>, known: Option<&Revised<T>>) -> Option<Revised<T>> {
+fn decode<T: DeserializeOwned>(
+    record: &Revised<DesiredRecord>,
+    known: Option<&Revised<T>>,
+) -> Option<Revised<T>> {
     known.cloned().or_else(|| match from_value(&record.value.parameters) {
         Ok(value) => Some(Revised::new(record.revision, value)),
         Err(error) => {

@@ -43,13 +43,17 @@ impl FromStr for Workload {
 
     fn from_str(text: &str) -> Result<Self> {
         let invalid = || {
-            Error::invalid("migration.workload", format!("`{}` is not the name of a workload", text.escape_debug()))
-                .with_hint("use FLOW, FLOW/NODE, run:ID, data:NAME or model:NAME")
+            Error::invalid(
+                "migration.workload",
+                format!("`{}` is not the name of a workload", text.escape_debug()),
+            )
+            .with_hint("use FLOW, FLOW/NODE, run:ID, data:NAME or model:NAME")
         };
         // The name becomes part of a path.
         let file_name = |name: &str| {
             let is_allowed = |character: char| character.is_alphanumeric() || "-_.+@ ".contains(character);
-            let is_valid = (1..=200).contains(&name.len()) && !name.starts_with('.') && name.chars().all(is_allowed);
+            let is_valid =
+                (1..=200).contains(&name.len()) && !name.starts_with('.') && name.chars().all(is_allowed);
             is_valid.then(|| Text::from(name)).ok_or_else(invalid)
         };
         match (text.split_once(':'), text.split_once('/')) {
@@ -101,7 +105,9 @@ mod tests {
         for name in ["ticks", "ticks/count", "ticks/a:b", "data:readings.csv", "model:faces", &run] {
             assert_eq!(name.parse::<Workload>().unwrap().to_string(), name);
         }
-        for name in ["", "ticks/", "/count", "run:7", "data:", "data:..", "data:../keys.json", "model:a/b", "file:a"] {
+        for name in
+            ["", "ticks/", "/count", "run:7", "data:", "data:..", "data:../keys.json", "model:a/b", "file:a"]
+        {
             assert_eq!(name.parse::<Workload>().unwrap_err().code(), "migration.workload", "{name}");
         }
     }

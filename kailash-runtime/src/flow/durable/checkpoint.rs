@@ -88,6 +88,7 @@ impl CheckpointWriter {
             bytes_since_snapshot,
             final_outputs,
             inputs_hash: _,
+            last_epoch: _,
             emitted,
             next_record,
         } = recovered;

@@ -45,8 +45,12 @@ pub(in crate::flow) struct Ledger {
 /// # Errors
 /// A corrupt record, a newer format, storage errors.
 pub(in crate::flow) fn open_log(disk: impl Disk + 'static) -> Result<SegmentLog> {
-    let settings =
-        LogSettings { wait_for_room: true, patience: Duration::ZERO, without_gaps: true, ..LogSettings::default() };
+    let settings = LogSettings {
+        wait_for_room: true,
+        patience: Duration::ZERO,
+        without_gaps: true,
+        ..LogSettings::default()
+    };
     SegmentLog::open(disk, settings)
 }
 
@@ -140,7 +144,12 @@ impl Ledger {
     /// Returns the [start offset](Self::start_offset) for a remote reader that has not reported its offset yet, and may
     /// have consumed all items.
     pub(in crate::flow) fn start_offset_for_remote(&self, output: usize) -> LedgerOffset {
-        LedgerOffset { flow: Some(self.flow), record: self.log.first(), item: 0, consumed: self.index.emitted(output) }
+        LedgerOffset {
+            flow: Some(self.flow),
+            record: self.log.first(),
+            item: 0,
+            consumed: self.index.emitted(output),
+        }
     }
 
     /// Returns the offset before the oldest retained item of `output`.

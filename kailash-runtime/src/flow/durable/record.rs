@@ -107,6 +107,7 @@ pub(super) struct StateChanges {
     pub(super) admitted: Vec<DedupEntry>,
     /// Whether the checkpoint continues in the next record.
     pub(super) is_continued: bool,
+    pub(super) epoch: u64,
 }
 
 impl RecordHeader {
@@ -259,7 +260,12 @@ pub(super) fn decode_state(bytes: &[u8]) -> Result<StateChanges> {
     let entry =
         |_| codec::decode::<(Text, OptionalValue)>(&mut rest).map(|(key, mut slot)| (key, slot.pop()));
     let entries = (0..header.entries).map(entry).collect::<Result<_>>()?;
-    Ok(StateChanges { entries, admitted: header.admitted, is_continued: header.is_continued })
+    Ok(StateChanges {
+        entries,
+        admitted: header.admitted,
+        is_continued: header.is_continued,
+        epoch: header.epoch,
+    })
 }
 
 /// Decodes the header and items of a record, and skips its state entries.

@@ -40,6 +40,8 @@ pub(in crate::flow) struct RecoveredCheckpoint {
     pub(super) emitted: Vec<u64>,
     /// The index of the next record.
     pub(super) next_record: u64,
+    /// The epoch of the record before it.
+    pub(super) last_epoch: u64,
 }
 
 impl RecoveredCheckpoint {
@@ -54,6 +56,12 @@ impl RecoveredCheckpoint {
     /// A corrupt record or a newer format. The value is then unusable.
     pub(in crate::flow) fn advance(&mut self, log: &SegmentLog) -> Result<()> {
         let (first, end) = (log.first(), last_checkpoint_end(log)?);
+        // The log of a standby may have been truncated and rewritten since.
+        let is_rewritten = self.next_record > end
+            || self.next_record > first && epoch_at(log, self.next_record - 1)? != self.last_epoch;
+        if is_rewritten || end == first {
+            *self = self.cleared();
+        }
         if end == first || end == self.next_record {
             self.next_record = end;
             return Ok(());
@@ -62,8 +70,7 @@ impl RecoveredCheckpoint {
         let snapshot_record = last.header.snapshot_record;
         // A snapshot does not list the entries that were removed.
         if snapshot_record >= self.next_record {
-            let stage_state = self.stage_state.as_ref().map(|_| StageState::default());
-            *self = Self { stage_state, snapshot_record, next_record: snapshot_record.max(first), ..Self::default() };
+            *self = Self { snapshot_record, next_record: snapshot_record.max(first), ..self.cleared() };
         }
         if end - self.next_record <= MAX_SINGLE_READS {
             (self.next_record..end).try_for_each(|index| self.apply(&read_record(log, index)?))?;
@@ -83,9 +90,13 @@ impl RecoveredCheckpoint {
         Ok(())
     }
 
+    fn cleared(&self) -> Self {
+        if self.stage_state.is_some() { Self::with_stage_state() } else { Self::default() }
+    }
+
     fn apply(&mut self, bytes: &[u8]) -> Result<()> {
         let changes = record::decode_state(bytes)?;
-        self.next_record += 1;
+        (self.next_record, self.last_epoch) = (self.next_record + 1, changes.epoch);
         self.bytes_since_snapshot += bytes.len();
         if self.snapshot_bytes == 0 && !changes.is_continued {
             self.snapshot_bytes = self.bytes_since_snapshot;
@@ -120,7 +131,11 @@ pub(in crate::flow) fn epoch_at(log: &SegmentLog, index: u64) -> Result<u64> {
 }
 
 /// Reads the records in `range` until they have `max_bytes`. Blocks.
-pub(in crate::flow) fn read_records(log: &SegmentLog, range: Range<u64>, max_bytes: usize) -> Result<Vec<Bytes>> {
+pub(in crate::flow) fn read_records(
+    log: &SegmentLog,
+    range: Range<u64>,
+    max_bytes: usize,
+) -> Result<Vec<Bytes>> {
     let (mut records, mut bytes) = (Vec::new(), 0);
     for index in range {
         let record = read_record(log, index)?;

@@ -84,7 +84,9 @@ impl LinkServer {
     /// them. Unlike [`drain`](Self::drain), it waits for a client that is not connected.
     pub(in crate::flow) async fn deliver(&self) {
         // A session holds the lock until its client has disconnected.
-        while self.is_blocking && matches!(&*self.sender.lock().await, LinkSender::Memory(link) if link.has_items()) {
+        while self.is_blocking
+            && matches!(&*self.sender.lock().await, LinkSender::Memory(link) if link.has_items())
+        {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }

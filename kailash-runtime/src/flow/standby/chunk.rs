@@ -111,7 +111,8 @@ fn hash_of(header: &[u8], body: &[u8]) -> blake3::Hash {
 
 /// Compresses `body`, unless a sample from its middle shows that this saves less than a tenth.
 fn compress(body: &[u8]) -> Option<Vec<u8>> {
-    let shrink = |bytes: &[u8]| Some(lz4_flex::compress(bytes)).filter(|small| small.len() < bytes.len() / 10 * 9);
+    let shrink =
+        |bytes: &[u8]| Some(lz4_flex::compress(bytes)).filter(|small| small.len() < bytes.len() / 10 * 9);
     if body.len() > 2 * SMALL_BODY_BYTES {
         shrink(&body[body.len() / 2..][..SMALL_BODY_BYTES])?;
     }
@@ -153,14 +154,19 @@ pub async fn read_chunk<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpi
             is_intact.then_some(body).ok_or_else(damaged)
         }
     };
-    let body = if body_bytes.max(original) <= SMALL_BODY_BYTES { verify()? } else { blocking(verify).await? };
+    let body =
+        if body_bytes.max(original) <= SMALL_BODY_BYTES { verify()? } else { blocking(verify).await? };
     let header = codec::decoder(&header)()?;
     Ok((header, body))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
 fn broken(error: io::Error) -> Error {
-    Error::new(ErrorKind::Unavailable, "link.broken", format!("the connection to another host failed: {error}"))
+    Error::new(
+        ErrorKind::Unavailable,
+        "link.broken",
+        format!("the connection to another host failed: {error}"),
+    )
 }
 
 fn damaged() -> Error {
@@ -183,7 +189,9 @@ mod tests {
         for compresses in [false, true] {
             let (mut sent, body) = (Vec::new(), Bytes::from("abcdefgh".repeat(40)));
             let meter = TransferMeter::new(None, compresses);
-            write_chunk(&mut sent, &"head", vec![body.slice(..9), body.slice(9..)], Some(&meter)).await.unwrap();
+            write_chunk(&mut sent, &"head", vec![body.slice(..9), body.slice(9..)], Some(&meter))
+                .await
+                .unwrap();
             assert_eq!((meter.content_bytes(), meter.wire_bytes()), (320, sent.len() as u64));
             assert_eq!(sent.len() < 320, compresses);
             assert_eq!(read_chunk::<String>(&mut &*sent).await.unwrap(), ("head".into(), body.clone()));
@@ -195,7 +203,10 @@ mod tests {
                     Ok(chunk) => assert_eq!((compresses, chunk), (true, ("head".into(), body.clone()))),
                     Err(error) => assert_eq!(error.code(), "transfer.damaged", "byte {position}"),
                 }
-                assert_eq!(read_chunk::<String>(&mut &sent[..position]).await.unwrap_err().code(), "link.broken");
+                assert_eq!(
+                    read_chunk::<String>(&mut &sent[..position]).await.unwrap_err().code(),
+                    "link.broken"
+                );
             }
         }
     }

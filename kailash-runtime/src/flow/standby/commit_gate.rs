@@ -68,7 +68,9 @@ pub(super) struct StandbyProgress {
 impl StandbyProgress {
     /// Whether the standby is connected, and has a complete copy with all records before `ends`.
     pub(super) fn has(&self, ends: impl IntoIterator<Item = u64>) -> bool {
-        self.is_connected && self.is_complete && self.stored.iter().zip(ends).all(|(stored, end)| *stored >= end)
+        self.is_connected
+            && self.is_complete
+            && self.stored.iter().zip(ends).all(|(stored, end)| *stored >= end)
     }
 }
 
@@ -85,7 +87,8 @@ impl CommitGate {
             tail_bytes: 0,
             pending: VecDeque::new(),
         });
-        let state = GateState { ledgers: ledgers.collect(), standbys: BTreeMap::new(), purge_holds: 0, error: None };
+        let state =
+            GateState { ledgers: ledgers.collect(), standbys: BTreeMap::new(), purge_holds: 0, error: None };
         let (appended, stored) = (Notify::new(), Notify::new());
         Arc::new(Self { state: Mutex::new(state), releasing: Mutex::new(()), appended, stored })
     }
@@ -130,13 +133,16 @@ impl GateState {
         let mut released = Vec::new();
         for (number, ledger) in self.ledgers.iter_mut().enumerate() {
             if let Some(error) = &self.error {
-                released.extend(ledger.pending.drain(..).map(|(.., callback)| (Err(error.clone()), callback)));
+                released
+                    .extend(ledger.pending.drain(..).map(|(.., callback)| (Err(error.clone()), callback)));
                 continue;
             }
             let stored = |standby: &StandbyProgress| standby.stored.get(number).copied().unwrap_or(0);
             let awaited = self.standbys.values().filter(|standby| standby.is_awaited);
             let everywhere = awaited.map(stored).fold(ledger.durable, u64::min);
-            while let Some((first, end, callback)) = ledger.pending.pop_front_if(|(_, end, _)| *end <= everywhere) {
+            while let Some((first, end, callback)) =
+                ledger.pending.pop_front_if(|(_, end, _)| *end <= everywhere)
+            {
                 (ledger.released, ledger.confirmed) = (end, end);
                 released.push((Ok(first), callback));
             }
@@ -195,7 +201,12 @@ impl GatedLedger {
     ///
     /// # Errors
     /// The gate is closed, or the log rejects the records.
-    pub(in crate::flow) fn append(&self, log: &SegmentLog, records: Vec<Bytes>, on_released: OnReleased) -> Result<()> {
+    pub(in crate::flow) fn append(
+        &self,
+        log: &SegmentLog,
+        records: Vec<Bytes>,
+        on_released: OnReleased,
+    ) -> Result<()> {
         let mut state = self.gate.lock();
         if let Some(error) = &state.error {
             return Err(error.clone());

@@ -116,7 +116,12 @@ impl PartCopy {
                 if is_complete {
                     folder.create(COMPLETE)?.sync()?;
                     // The folder itself may be new.
-                    folder.path().ancestors().skip(1).take(2).try_for_each(|parent| fs::File::open(parent)?.sync_all())?;
+                    folder
+                        .path()
+                        .ancestors()
+                        .skip(1)
+                        .take(2)
+                        .try_for_each(|parent| fs::File::open(parent)?.sync_all())?;
                 }
                 Ok(())
             };
@@ -200,7 +205,9 @@ impl PartCopy {
 
     pub(super) fn ledger(&self, name: &str) -> Result<(usize, &LedgerCopy)> {
         let found = self.0.ledgers.iter().enumerate().find(|(_, ledger)| ledger.name == name);
-        found.ok_or_else(|| Error::new(ErrorKind::Conflict, "flow.changed", format!("the copy has no ledger for `{name}`")))
+        found.ok_or_else(|| {
+            Error::new(ErrorKind::Conflict, "flow.changed", format!("the copy has no ledger for `{name}`"))
+        })
     }
 }
 

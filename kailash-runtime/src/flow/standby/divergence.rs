@@ -43,7 +43,11 @@ impl EpochSequence for SegmentLog {
 }
 
 /// Returns how the standby at `position` must change. The owner still needs its records from `first_needed` on.
-pub(super) fn adjustment(owner: &impl EpochSequence, first_needed: u64, position: LedgerPosition) -> Result<Adjustment> {
+pub(super) fn adjustment(
+    owner: &impl EpochSequence,
+    first_needed: u64,
+    position: LedgerPosition,
+) -> Result<Adjustment> {
     let restart = Adjustment::Restart(first_needed);
     let Some(last_epoch) = position.last_epoch else {
         return Ok(if position.next == first_needed { Adjustment::Keep } else { restart });
@@ -57,7 +61,11 @@ pub(super) fn adjustment(owner: &impl EpochSequence, first_needed: u64, position
         return Ok(Adjustment::Keep);
     }
     let next = shared.min(owner.end_of_epoch(last_epoch)?);
-    Ok(if next <= range.start { restart } else { Adjustment::Truncate { next, epoch: owner.epoch(next - 1)? } })
+    Ok(if next <= range.start {
+        restart
+    } else {
+        Adjustment::Truncate { next, epoch: owner.epoch(next - 1)? }
+    })
 }
 
 #[cfg(test)]

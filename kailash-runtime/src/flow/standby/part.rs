@@ -6,12 +6,7 @@ use kailash_core::{RunId, Text, Workflow, validate::Issues, workflow::Params};
 
 use super::Primary;
 use crate::{
-    flow::{
-        Flow, FlowRuntime, PeerConnector,
-        durable::hash_of,
-        runtime::Launch,
-        wiring::has_ledger,
-    },
+    flow::{Flow, FlowRuntime, PeerConnector, durable::hash_of, runtime::Launch},
     plan::FlowPlan,
 };
 
@@ -28,7 +23,12 @@ impl FlowRuntime {
     ///
     /// # Errors
     /// As [`FlowRuntime::check`].
-    pub fn plan_part(&self, workflow: &Workflow, params: &Params, nodes: &[Text]) -> Result<MovablePart, Issues> {
+    pub fn plan_part(
+        &self,
+        workflow: &Workflow,
+        params: &Params,
+        nodes: &[Text],
+    ) -> Result<MovablePart, Issues> {
         let plan = FlowPlan::new(workflow, self.services(), params, |node| nodes.contains(node))?;
         Ok(MovablePart { runtime: self.clone(), plan, nodes: nodes.to_vec() })
     }
@@ -38,22 +38,25 @@ impl MovablePart {
     /// Returns the names of the part's ledgers.
     #[must_use]
     pub fn ledgers(&self) -> Vec<Text> {
-        let members = self.plan.members.iter().enumerate();
-        let local = members.filter(|(index, member)| self.nodes.contains(&member.id) && has_ledger(&self.plan, *index));
-        local.flat_map(|(_, member)| (0..member.replicas).map(|replica| member.name(replica))).collect()
+        let local = self.plan.members.iter().filter(|member| self.nodes.contains(&member.id));
+        local.flat_map(|member| (0..member.replicas).map(|replica| member.name(replica))).collect()
     }
 
     /// Returns a hash of the nodes and links of the whole flow. Parts of versions with the same hash can be connected, and
     /// can continue from each other's ledgers.
     #[must_use]
     pub fn topology(&self) -> Text {
-        let path = |path: Option<&kailash_core::Path>| path.iter().flat_map(|path| path.segments()).map(Text::as_str).collect::<Vec<_>>().join(".");
+        let path = |path: Option<&kailash_core::Path>| {
+            path.iter().flat_map(|path| path.segments()).map(Text::as_str).collect::<Vec<_>>().join(".")
+        };
         let nodes = self.plan.members.iter().map(|node| {
             format!("{:?} {} {:?}\n", node.id.as_str(), node.replicas, path(node.partition_by.as_ref()))
         });
         let links = self.plan.links.iter().map(|link| {
-            let (output, input) =
-                (&self.plan.members[link.from].outputs[link.output], &self.plan.members[link.to].input_names[link.input]);
+            let (output, input) = (
+                &self.plan.members[link.from].outputs[link.output],
+                &self.plan.members[link.to].input_names[link.input],
+            );
             let (from, to, qos) = (link.from, link.to, link.link.qos);
             format!("{from} {} {:?} {to} {:?} {qos:?}\n", link.output, output.as_str(), input.as_str())
         });
@@ -68,9 +71,15 @@ impl MovablePart {
     ///
     /// # Panics
     /// Outside of a tokio executor.
-    pub fn start(&self, flow: RunId, primary: &Primary, peers: Arc<dyn PeerConnector>) -> Result<Flow, Issues> {
+    pub fn start(
+        &self,
+        flow: RunId,
+        primary: &Primary,
+        peers: Arc<dyn PeerConnector>,
+    ) -> Result<Flow, Issues> {
         let runtime = self.runtime.clone().only(self.nodes.iter().cloned(), peers).standalone();
-        let launch = Launch { fingerprint: flow.to_string().into(), durable_id: Some(flow), is_movable: true };
+        let launch =
+            Launch { fingerprint: flow.to_string().into(), durable_id: Some(flow), is_movable: true };
         runtime.launch(self.plan.clone(), launch, Some(primary))
     }
 }

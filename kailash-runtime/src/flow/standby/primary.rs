@@ -7,10 +7,10 @@ use std::sync::{
 
 use kailash_core::{Result, Text};
 
-use super::{
-    GatedLedger, PartCopy, Standby, blocking, commit_gate::CommitGate, copy::WriterTurn, fenced,
+use super::{GatedLedger, PartCopy, Standby, blocking, commit_gate::CommitGate, copy::WriterTurn, fenced};
+use crate::flow::durable::{
+    CheckpointStore, CheckpointWriter, Ledger, RecoveredCheckpoint, last_checkpoint_end,
 };
-use crate::flow::durable::{CheckpointStore, CheckpointWriter, Ledger, RecoveredCheckpoint, last_checkpoint_end};
 
 /// The right to write the ledgers of a part during one epoch. Dropping it fails the checkpoints that were not released.
 pub struct Primary {
@@ -39,7 +39,8 @@ impl PartCopy {
                 self.finish(ledger.log.truncate(end)?).await?;
             }
         }
-        let gate = CommitGate::new(self.0.ledgers.iter().map(|ledger| (ledger.log.first(), ledger.log.next())));
+        let gate =
+            CommitGate::new(self.0.ledgers.iter().map(|ledger| (ledger.log.first(), ledger.log.next())));
         Ok(Primary { copy: self.clone(), epoch, gate, next_standby: AtomicU64::new(0), _turn: turn })
     }
 }
@@ -69,7 +70,8 @@ impl CheckpointStore for Primary {
         let mut recovered = copy.take_loaded().unwrap_or_else(RecoveredCheckpoint::default);
         recovered.advance(&copy.log)?;
         let gate = GatedLedger { gate: Arc::clone(&self.gate), number, epoch: self.epoch };
-        let ledger = Ledger::new(Arc::clone(&copy.log), self.copy.0.flow, &mut recovered, outputs, Some(gate));
+        let ledger =
+            Ledger::new(Arc::clone(&copy.log), self.copy.0.flow, &mut recovered, outputs, Some(gate));
         CheckpointWriter::resume(ledger, recovered, node, inputs)
     }
 }

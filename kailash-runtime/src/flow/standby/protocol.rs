@@ -59,7 +59,10 @@ pub(super) struct LedgerPosition {
 pub(super) enum Adjustment {
     Keep,
     /// Delete the records from `next` on, and those of epochs after `epoch`.
-    Truncate { next: u64, epoch: u64 },
+    Truncate {
+        next: u64,
+        epoch: u64,
+    },
     /// Delete all records, and continue at this index.
     Restart(u64),
 }

@@ -84,7 +84,11 @@ impl PartCopy {
         loop {
             let files = Arc::clone(&self.0);
             let positions = blocking(move || {
-                files.ledgers.iter().map(|ledger| ledger.log.position(ledger.released.load(Relaxed))).collect()
+                files
+                    .ledgers
+                    .iter()
+                    .map(|ledger| ledger.log.position(ledger.released.load(Relaxed)))
+                    .collect()
             });
             let message = StandbyMessage::Positions(FORMAT, positions.await?, self.is_complete());
             write_chunk(writer, &message, Vec::new(), None).await?;
@@ -136,18 +140,22 @@ impl PartCopy {
         // A damaged record or a full disk ends the session, so these tasks end with it.
         let mut preparations = tokio::task::JoinSet::new();
         loop {
-            let (RecordsHeader(number, first, first_needed, released, lengths), body) = match read_chunk(reader).await? {
-                (OwnerMessage::Records(header), body) if expected.get(header.0) == Some(&header.1) => (header, body),
-                (OwnerMessage::Prepare(ranges), _) => {
-                    let (copy, prepared) = (self.clone(), prepared.clone());
-                    preparations.spawn(async move { prepared.send(copy.prepare(ranges).await).is_ok() });
-                    continue;
-                }
-                _ => return Err(unexpected("records out of order")),
-            };
+            let (RecordsHeader(number, first, first_needed, released, lengths), body) =
+                match read_chunk(reader).await? {
+                    (OwnerMessage::Records(header), body) if expected.get(header.0) == Some(&header.1) => {
+                        (header, body)
+                    }
+                    (OwnerMessage::Prepare(ranges), _) => {
+                        let (copy, prepared) = (self.clone(), prepared.clone());
+                        preparations.spawn(async move { prepared.send(copy.prepare(ranges).await).is_ok() });
+                        continue;
+                    }
+                    _ => return Err(unexpected("records out of order")),
+                };
             let kib = u32::try_from(body.len() >> 10).unwrap_or(u32::MAX).clamp(1, MAX_UNWRITTEN_KIB);
             let permit = Arc::clone(&unwritten).acquire_many_owned(kib).await;
-            let (ledger, stored, end) = (&self.0.ledgers[number], Arc::clone(stored), first + lengths.len() as u64);
+            let (ledger, stored, end) =
+                (&self.0.ledgers[number], Arc::clone(stored), first + lengths.len() as u64);
             let on_written = move |written: Result<u64>| {
                 stored.send_modify(|stored| match (written, stored.as_mut()) {
                     (Ok(_), Ok(ends)) => ends[number] = end,
@@ -179,7 +187,11 @@ impl PartCopy {
         let files = Arc::clone(&self.0);
         blocking(move || {
             let mut hasher = blake3::Hasher::new();
-            files.ledgers.iter().zip(ranges).try_for_each(|(ledger, range)| ledger.hash(range, &mut hasher))?;
+            files
+                .ledgers
+                .iter()
+                .zip(ranges)
+                .try_for_each(|(ledger, range)| ledger.hash(range, &mut hasher))?;
             Ok(hasher.finalize())
         })
         .await

@@ -44,14 +44,21 @@ pub struct Standby {
     meter: Mutex<Option<Arc<TransferMeter>>>,
     /// The current session, and the first record of each ledger that its standby had at the start.
     session: Mutex<Option<(mpsc::UnboundedSender<PrepareRequest>, Vec<u64>)>>,
-    /// Counts the writes and the replies of all sessions.
+    /// Counts the replies of all sessions, and the writes of their oldest unacknowledged chunks.
     activity: AtomicU64,
 }
 
 impl Standby {
     pub(super) fn new(copy: PartCopy, gate: Arc<CommitGate>, id: u64) -> Self {
         gate.lock().standbys.insert(id, StandbyProgress::default());
-        Self { copy, gate, id, meter: Mutex::default(), session: Mutex::default(), activity: AtomicU64::new(0) }
+        Self {
+            copy,
+            gate,
+            id,
+            meter: Mutex::default(),
+            session: Mutex::default(),
+            activity: AtomicU64::new(0),
+        }
     }
 
     /// Sets whether checkpoints are released only when this standby has them.
@@ -158,6 +165,8 @@ impl Standby {
         writer: &mut (impl AsyncWrite + Unpin),
     ) -> Result<(mpsc::UnboundedReceiver<PrepareRequest>, Vec<u64>)> {
         let _hold = self.gate.hold_purges();
+        // The standby may be told to truncate, so what it has stored before must not release anything more.
+        self.update(|progress| (progress.stored, progress.is_complete) = (Vec::new(), false));
         loop {
             let (positions, is_complete) = match self.read_reply(reader).await? {
                 StandbyMessage::Positions(format, positions, is_complete) => {
@@ -177,16 +186,18 @@ impl Standby {
             let (files, reported) = (Arc::clone(&self.copy.0), positions.clone());
             let adjustments = blocking(move || {
                 let ledgers = files.ledgers.iter().zip(needed).zip(reported);
-                ledgers.map(|((ledger, needed), at)| adjustment(&*ledger.log, needed, at)).collect::<Result<Vec<_>>>()
+                ledgers
+                    .map(|((ledger, needed), at)| adjustment(&*ledger.log, needed, at))
+                    .collect::<Result<Vec<_>>>()
             });
             let adjustments = adjustments.await?;
             if adjustments.iter().any(|adjustment| *adjustment != Adjustment::Keep) {
-                self.update(|progress| (progress.stored, progress.is_complete) = (Vec::new(), false));
                 write_chunk(writer, &OwnerMessage::Rewind(adjustments), Vec::new(), None).await?;
                 continue;
             }
             write_chunk(writer, &OwnerMessage::Begin(ends), Vec::new(), None).await?;
-            let (firsts, next): (_, Vec<_>) = positions.iter().map(|position| (position.first, position.next)).unzip();
+            let (firsts, next): (_, Vec<_>) =
+                positions.iter().map(|position| (position.first, position.next)).unzip();
             let (sender, requests) = mpsc::unbounded_channel();
             *lock(&self.session) = Some((sender, firsts));
             let stored = next.clone();
@@ -239,11 +250,15 @@ impl Standby {
             let mut is_idle = true;
             for (number, next) in next.iter_mut().enumerate() {
                 let Some((header, records)) = self.next_records(number, *next).await? else { continue };
-                (*next, is_idle) = (*next + records.len() as u64, false);
+                let first = *next;
+                (*next, is_idle) = (first + records.len() as u64, false);
                 let (message, meter) = (OwnerMessage::Records(header), lock(&self.meter).clone());
                 let on_progress = || {
- self.activity.fetch_add(1, Relaxed);
-};
+                    // Later chunks only fill a socket buffer, which says nothing about the standby.
+                    if self.gate.lock().standbys[&self.id].stored[number] >= first {
+                        self.activity.fetch_add(1, Relaxed);
+                    }
+                };
                 write_with_progress(writer, &message, records, meter.as_deref(), on_progress).await?;
             }
             // One request at a time, so that each reply belongs to the last one.
@@ -295,7 +310,10 @@ impl Standby {
             checks = if has_moved || is_idle { 0 } else { checks + 1 };
             if checks >= if is_awaited { MAX_STALLED_CHECKS.0 } else { MAX_STALLED_CHECKS.1 } {
                 let seconds = (STALL_CHECK_INTERVAL * checks).as_secs();
-                return refusal("standby.stalled", &format!("the standby has stored nothing for {seconds} s"));
+                return refusal(
+                    "standby.stalled",
+                    &format!("the standby has stored nothing for {seconds} s"),
+                );
             }
         }
     }

@@ -164,7 +164,8 @@ async fn copy_without_one_of_its_ledgers_is_not_complete() {
     copy.set_complete(true).await.unwrap();
     drop(copy);
     assert!(open(&folder).is_complete());
-    let ledger = std::fs::read_dir(folder.path()).unwrap().flatten().find(|entry| entry.path().is_dir()).unwrap();
+    let ledger =
+        std::fs::read_dir(folder.path()).unwrap().flatten().find(|entry| entry.path().is_dir()).unwrap();
     std::fs::remove_dir_all(ledger.path()).unwrap();
     assert!(!open(&folder).is_complete() && !open(&folder).is_complete());
 }

@@ -160,7 +160,9 @@ async fn hosts_come_from_the_orchestrator_unless_they_are_described() {
     );
     assert_eq!(run_with(&services, json!({"hosts": [{"id": "other"}]})).await.unwrap()["host"], "other");
 
-    let outputs = run(json!({"hosts": null})).await.unwrap();
+    let outputs = run_with(&Services::builder().with(Orchestration::default()).unwrap().build(), json!({}))
+        .await
+        .unwrap();
     assert_eq!(outputs["code"], "place.no_cluster");
     assert!(outputs["hint"].as_str().unwrap().contains("`hosts`"), "{outputs}");
 }
@@ -189,7 +191,7 @@ async fn invalid_input_is_rejected_with_its_place() {
         (host("capacity", json!({"cpu": -1})), "hosts[0].capacity.cpu"),
         (host("capacity", json!({"gpu": 1e12})), "hosts[0].capacity.gpu"),
         (host("capabilities", json!({"models": [1]})), "hosts[0].capabilities"),
-        (allocate(Json::Null), "requests"),
+        (json!({"operation": "allocate"}), "requests"),
         (allocate(json!([{"rules": {}}])), "requests[0]"),
         (allocate(json!([{"workload": "a"}, {"workload": "a"}])), "requests[1].workload"),
         (json!({"operation": "allocate", "requests": [], "policy": "greedy"}), "policy"),

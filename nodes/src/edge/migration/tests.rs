@@ -221,7 +221,7 @@ async fn invalid_input_fails_and_valid_input_needs_a_cluster() {
     for (extra, code) in [
         (json!({"operation": "teleport"}), "migration.operation"),
         (json!({"operation": "execute_migration"}), "migration.input"),
-        (json!({"workloads": null}), "migration.input"),
+        (json!({"workloads": null}), "input.kind"),
         (json!({"workloads": [7]}), "migration.input"),
         (json!({"workloads": []}), "migration.request"),
         (json!({"workloads": ["data:a/b"]}), "migration.workload"),

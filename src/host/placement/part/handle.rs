@@ -23,6 +23,7 @@ use super::{
         lock,
         protocol::{PartActivity, PartReport},
     },
+    nodes::StopRequest,
     standby_link::StandbyLink,
 };
 use crate::host::flows::accumulate;
@@ -57,9 +58,9 @@ pub(super) struct HandOverRequest {
     pub(super) to: Text,
     /// The migration, which the assignment must still name. `None` if this host is stopping.
     pub(super) migration: Option<Text>,
-    /// How long the nodes may take to stop, and whether they are then cancelled and moved anyway.
-    pub(super) stop_timeout: Duration,
-    pub(super) forces: bool,
+    /// If it forces the stop, nodes that had to be cancelled are moved anyway.
+    pub(super) stop: StopRequest,
+    pub(super) made_at: Instant,
     /// Receives the time at which the nodes were told to stop. Dropping the receiver withdraws the request.
     pub(super) reply: oneshot::Sender<Result<Instant>>,
 }
@@ -142,9 +143,9 @@ impl PartHandle {
 
     /// Stops the nodes and makes `to` the owner. Returns when the nodes were told to stop.
     pub(super) async fn hand_over(&self, to: Text, migration: Option<Text>, forces: bool) -> Result<Instant> {
-        let stop_timeout = Duration::from_secs(if forces { 2 } else { 10 });
+        let stop = StopRequest { limit: Duration::from_secs(if forces { 2 } else { 10 }), forces };
         let (reply, result) = oneshot::channel();
-        *lock(&self.request) = Some(HandOverRequest { to, migration, stop_timeout, forces, reply });
+        *lock(&self.request) = Some(HandOverRequest { to, migration, stop, made_at: Instant::now(), reply });
         self.wake();
         result.await.unwrap_or_else(|_| Err(interrupted(&self.id, "its host has given it up")))
     }
@@ -152,8 +153,13 @@ impl PartHandle {
     /// Hands the part to a standby, if this host leads it and one is in sync.
     pub(in super::super) async fn hand_to_standby(&self, agent: &Agent) -> Result<()> {
         let view = agent.view();
-        let Some(assignment) = view.parts.get(&self.id).filter(|part| part.value.owner == agent.host) else { return Ok(()) };
-        let heir = assignment.value.in_sync().find(|host| view.is_available(host) && view.leases.contains_key(*host));
+        let Some(assignment) = view.parts.get(&self.id).filter(|part| part.value.owner == agent.host) else {
+            return Ok(());
+        };
+        let heir = assignment
+            .value
+            .in_sync()
+            .find(|host| view.is_available(host) && view.leases.contains_key(*host));
         let link = heir.and_then(|heir| self.snapshot.borrow().standbys.get(heir).cloned());
         let (Some(heir), Some(link)) = (heir, link) else { return Ok(()) };
         timeout(PREPARE_TIMEOUT, link.standby.prepare(false)).await.unwrap_or(Ok(None))?;

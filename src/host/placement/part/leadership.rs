@@ -4,7 +4,6 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
     sync::Arc,
-    time::Duration,
 };
 
 use kailash_core::{Error, Result, Text};
@@ -17,7 +16,7 @@ use super::{
     super::{agent::Agent, protocol::PartActivity},
     PartHandle,
     definition::PartDefinition,
-    nodes::{NodesExit, run_nodes},
+    nodes::{NodesExit, StopRequest, run_nodes},
     routes::PartRoutes,
     standby_link::StandbyLink,
 };
@@ -28,7 +27,7 @@ pub(super) enum NodesState {
     NotStarted,
     Running {
         task: AbortOnDropHandle<Result<NodesExit>>,
-        stop: watch::Sender<Option<Duration>>,
+        stop: watch::Sender<Option<StopRequest>>,
         since: Instant,
     },
     Stopped,
@@ -62,7 +61,9 @@ pub(super) struct Leadership {
 
 impl Leadership {
     pub(super) fn new(agent: &Arc<Agent>, part: &Arc<PartHandle>, epoch: u64, primary: Primary) -> Self {
-        part.snapshot.send_modify(|snapshot| (snapshot.epoch, snapshot.activity) = (Some(epoch), PartActivity::Starting));
+        part.snapshot.send_modify(|snapshot| {
+            (snapshot.epoch, snapshot.activity) = (Some(epoch), PartActivity::Starting)
+        });
         Self {
             epoch,
             nodes: NodesState::NotStarted,
@@ -85,9 +86,12 @@ impl Leadership {
 
     /// Forgets an earlier failure of the host that a new migration names, which deserves an attempt of its own.
     pub(super) fn retry_target(&mut self, assignment: &Assignment, awaited: &BTreeSet<Text>) {
-        let Some(target) = assignment.target.as_ref().filter(|target| !awaited.contains(&target.host)) else { return };
-        let is_old_failure =
-            |open: &OpenLink| open.migration.as_ref() != Some(&target.migration) && open.link.error().is_some();
+        let Some(target) = assignment.target.as_ref().filter(|target| !awaited.contains(&target.host)) else {
+            return;
+        };
+        let is_old_failure = |open: &OpenLink| {
+            open.migration.as_ref() != Some(&target.migration) && open.link.error().is_some()
+        };
         if self.links.get(&target.host).is_some_and(is_old_failure) {
             self.links.remove(&target.host);
         }
@@ -101,13 +105,15 @@ impl Leadership {
         for host in &wanted {
             let open = self.links.entry((*host).clone()).or_insert_with(|| {
                 let link = Arc::new(StandbyLink::new((*host).clone(), self.primary.add_standby()));
-                let task = Arc::clone(&link).run(self.agent.peers.clone(), Arc::clone(&self.part), self.epoch);
+                let task =
+                    Arc::clone(&link).run(self.agent.peers.clone(), Arc::clone(&self.part), self.epoch);
                 // Before the task runs, so that no record escapes the limit.
                 link.standby.set_meter(target_of(host).map(|target| self.agent.meter(target)));
                 OpenLink { link, migration: None, _task: AbortOnDropHandle::new(tokio::spawn(task)) }
             });
             // A copy that is in sync carries only new checkpoints, which a limit would stall.
-            let filling = target_of(host).filter(|_| assignment.standbys.get(*host) != Some(&CopyState::InSync));
+            let filling =
+                target_of(host).filter(|_| assignment.standbys.get(*host) != Some(&CopyState::InSync));
             open.link.standby.set_meter(filling.map(|target| self.agent.meter(target)));
             open.migration = target_of(host).map(|target| target.migration.clone());
         }
@@ -119,10 +125,15 @@ impl Leadership {
         self.links.retain(|host, _| wanted.contains(host));
         self.part.snapshot.send_if_modified(|snapshot| {
             let is_same = snapshot.revision == revision
-                && snapshot.standbys.values().map(Arc::as_ptr).eq(self.links.values().map(|open| Arc::as_ptr(&open.link)));
+                && snapshot
+                    .standbys
+                    .values()
+                    .map(Arc::as_ptr)
+                    .eq(self.links.values().map(|open| Arc::as_ptr(&open.link)));
             if !is_same {
                 snapshot.revision = revision;
-                snapshot.standbys = self.links.iter().map(|(host, open)| (host.clone(), Arc::clone(&open.link))).collect();
+                snapshot.standbys =
+                    self.links.iter().map(|(host, open)| (host.clone(), Arc::clone(&open.link))).collect();
             }
             !is_same
         });
@@ -135,27 +146,40 @@ impl Leadership {
 
     /// Starts the nodes. No awaited standby may be [lagging](Self::lagging): consumers read the whole ledger from now on.
     pub(super) fn start_nodes(&mut self, definition: &Arc<PartDefinition>) {
-        let routes = PartRoutes { agent: Arc::clone(&self.agent), consumer: self.part.id.clone(), epoch: self.epoch };
+        let routes =
+            PartRoutes { agent: Arc::clone(&self.agent), consumer: self.part.id.clone(), epoch: self.epoch };
         let (stop, stopped) = watch::channel(None);
-        let nodes = run_nodes(Arc::clone(definition), Arc::clone(&self.primary), routes, Arc::clone(&self.part), stopped);
-        self.nodes = NodesState::Running { task: AbortOnDropHandle::new(tokio::spawn(nodes)), stop, since: Instant::now() };
+        let nodes = run_nodes(
+            Arc::clone(definition),
+            Arc::clone(&self.primary),
+            routes,
+            Arc::clone(&self.part),
+            stopped,
+        );
+        self.nodes = NodesState::Running {
+            task: AbortOnDropHandle::new(tokio::spawn(nodes)),
+            stop,
+            since: Instant::now(),
+        };
         (self.version, self.stop_requested) = (Some(definition.version), None);
     }
 
-    /// Tells the nodes to stop within `limit`, unless they were told before.
-    pub(super) fn stop_nodes(&mut self, limit: Duration) {
-        if self.stop_requested.is_none() {
-            self.stop_requested = Some(Instant::now());
-            if let NodesState::Running { stop, .. } = &self.nodes {
-                stop.send_replace(Some(limit));
-            }
+    /// Tells the nodes to stop. Returns when they were first told.
+    pub(super) fn stop_nodes(&mut self, request: StopRequest) -> Instant {
+        if let NodesState::Running { stop, .. } = &self.nodes
+            && stop.borrow().is_none_or(|earlier| request.forces && !earlier.forces)
+        {
+            stop.send_replace(Some(request));
         }
+        *self.stop_requested.get_or_insert_with(Instant::now)
     }
 
     /// Waits until running nodes have exited. Cancel-safe.
     pub(super) async fn nodes_exit(&mut self) -> Result<NodesExit> {
         let NodesState::Running { task, .. } = &mut self.nodes else { return std::future::pending().await };
-        let exit = task.await.unwrap_or_else(|error| Err(Error::internal(format!("the nodes of a part failed: {error}"))));
+        let exit = task
+            .await
+            .unwrap_or_else(|error| Err(Error::internal(format!("the nodes of a part failed: {error}"))));
         // A cancelled node may still be computing. The ledger must not grow after its end was handed over.
         self.primary.fence();
         self.nodes = NodesState::Stopped;
@@ -173,7 +197,8 @@ impl Drop for Leadership {
             if let Some(control) = &control {
                 snapshot.earlier_stats = accumulate(control.stats(), &snapshot.earlier_stats);
             }
-            (snapshot.epoch, snapshot.activity, snapshot.standbys) = (None, PartActivity::Starting, BTreeMap::new());
+            (snapshot.epoch, snapshot.activity, snapshot.standbys) =
+                (None, PartActivity::Starting, BTreeMap::new());
         });
         // This also ends the sessions of its links.
         control.inspect(kailash_runtime::FlowControl::cancel);

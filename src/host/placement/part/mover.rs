@@ -4,7 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use kailash_core::{Error, Result, Text};
-use kailash_edge::orchestration::{Assignment, ClusterView, CopyState, MigrationStrategy, MoveTarget, PartId, ViewChange};
+use kailash_edge::orchestration::{
+    Assignment, ClusterView, CopyState, MigrationStrategy, MoveTarget, PartId, ViewChange,
+};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
@@ -55,22 +57,38 @@ impl PartMover {
                 let current = assignment.target.as_ref();
                 let other = current.filter(|current| {
                     current.migration != *migration
-                        && view.migrations.get(&current.migration).is_some_and(|other| other.value.is_active())
+                        && view
+                            .migrations
+                            .get(&current.migration)
+                            .is_some_and(|other| other.value.is_active())
                 });
                 let next = match (target, other) {
-                    (None, _) => current.filter(|to| to.migration == *migration).map(|_| assignment.without_target()),
+                    (None, _) => {
+                        current.filter(|to| to.migration == *migration).map(|_| assignment.without_target())
+                    }
                     _ if assignment.owner != self.agent.host => {
-                        return Err(interrupted(&self.id, &format!("`{}` has taken it over", assignment.owner)));
+                        return Err(interrupted(
+                            &self.id,
+                            &format!("`{}` has taken it over", assignment.owner),
+                        ));
                     }
                     (Some(_), Some(other)) => {
-                        return Err(conflict("migration.busy", format!("migration {} already moves `{}`", other.migration, self.id)));
+                        return Err(conflict(
+                            "migration.busy",
+                            format!("migration {} already moves `{}`", other.migration, self.id),
+                        ));
                     }
                     (Some(target), None) => {
-                        let is_set = current == Some(target) && assignment.standbys.contains_key(&target.host);
+                        let is_set =
+                            current == Some(target) && assignment.standbys.contains_key(&target.host);
                         (!is_set).then(|| assignment.with_target(target.clone()))
                     }
                 };
-                let change = |next| ViewChange::Part { id: self.id.clone(), expected: Some(revision), value: Some(next) };
+                let change = |next| ViewChange::Part {
+                    id: self.id.clone(),
+                    expected: Some(revision),
+                    value: Some(next),
+                };
                 Ok((revision, next.map(change)))
             })
             .await?;
@@ -94,7 +112,9 @@ impl PartMover {
                 error = self.taken_over() => return Err(error),
             };
             let handle = self.handle()?;
-            let is_closed = |snapshot: &PartSnapshot| link_of(snapshot).is_none_or(|now| !Arc::ptr_eq(&now, &link)).then_some(());
+            let is_closed = |snapshot: &PartSnapshot| {
+                link_of(snapshot).is_none_or(|now| !Arc::ptr_eq(&now, &link)).then_some(())
+            };
             tokio::select! {
                 biased;
                 () = handle.wait_for(is_closed) => {}
@@ -111,7 +131,9 @@ impl PartMover {
     async fn taken_over(&self) -> Error {
         let reason = |view: &ClusterView| match self.assignment(view) {
             Ok((_, assignment)) if assignment.owner == self.agent.host => None,
-            Ok((_, assignment)) => Some(interrupted(&self.id, &format!("`{}` has taken it over", assignment.owner))),
+            Ok((_, assignment)) => {
+                Some(interrupted(&self.id, &format!("`{}` has taken it over", assignment.owner)))
+            }
             Err(error) => Some(error),
         };
         self.agent.wait_for_view(reason).await
@@ -122,10 +144,15 @@ impl PartMover {
         let (handle, deadline) = (self.handle()?, Instant::now() + Duration::from_secs(1));
         loop {
             let control = handle.snapshot.borrow().control.clone();
-            let Some(node) = control.and_then(|control| control.node_with_unsaved_state()) else { return Ok(()) };
+            let Some(node) = control.and_then(|control| control.node_with_unsaved_state()) else {
+                return Ok(());
+            };
             // A node that has just started has not told yet.
             if Instant::now() > deadline {
-                let message = format!("node `{node}` of `{}` has state that it does not save, which a move would lose", self.id.flow);
+                let message = format!(
+                    "node `{node}` of `{}` has state that it does not save, which a move would lose",
+                    self.id.flow
+                );
                 return Err(conflict("migration.unsaved_state", message)
                     .with_hint("give it durable links, or accept the loss with the strategy `emergency`"));
             }
@@ -166,7 +193,8 @@ impl Movable for PartMover {
             let hash = link.standby.prepare(!cx.request.is_emergency()).await?;
             if cx.to.is_synchronous {
                 let is_in_sync = |view: &ClusterView| {
-                    (view.parts.get(&self.id)?.value.standbys.get(&cx.to.host) == Some(&CopyState::InSync)).then_some(())
+                    (view.parts.get(&self.id)?.value.standbys.get(&cx.to.host) == Some(&CopyState::InSync))
+                        .then_some(())
                 };
                 self.agent.wait_for_view(is_in_sync).await;
             }
@@ -184,16 +212,21 @@ impl Movable for PartMover {
     async fn cut_over(&self, cx: &MoveContext) -> Result<Option<Duration>> {
         let epoch = self.assignment(&self.agent.view())?.1.epoch;
         // Sent beforehand, so that the reply marks the end of the pause.
-        let mut started = cx.peers.send(&cx.to.host, &StreamRequest::Started { part: self.id.clone(), epoch }).await?;
+        let mut started =
+            cx.peers.send(&cx.to.host, &StreamRequest::Started { part: self.id.clone(), epoch }).await?;
         // The target reads now what it would otherwise read during the pause.
         self.with_link(cx, async |link| link.standby.prepare(false).await).await?;
         let (handle, migration) = (self.handle()?, Some(cx.to.migration.clone()));
-        let was_idle = matches!(handle.snapshot.borrow().activity, PartActivity::Ended | PartActivity::Failed(_));
+        let was_idle =
+            matches!(handle.snapshot.borrow().activity, PartActivity::Ended | PartActivity::Failed(_));
         let stopped = handle.hand_over(cx.to.host.clone(), migration, cx.request.is_emergency()).await?;
         // The part has moved. If it does not start, the validation says why.
-        let has_started = matches!(timeout(START_TIMEOUT, receive_reply::<()>(&mut started)).await, Ok(Ok(())));
+        let has_started =
+            matches!(timeout(START_TIMEOUT, receive_reply::<()>(&mut started)).await, Ok(Ok(())));
         let pause = stopped.elapsed();
-        let has_left = |view: &ClusterView| view.parts.get(&self.id).is_none_or(|part| part.value.epoch > epoch).then_some(());
+        let has_left = |view: &ClusterView| {
+            view.parts.get(&self.id).is_none_or(|part| part.value.epoch > epoch).then_some(())
+        };
         self.agent.wait_for_view(has_left).await;
         let is_stopped = self.agent.view().flow_of(&self.id).is_none_or(|flow| flow.value.is_stopped);
         Ok((has_started && !was_idle && !is_stopped).then_some(pause))

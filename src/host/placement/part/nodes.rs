@@ -4,7 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use kailash_core::{Error, ErrorKind, Map, Result};
 use kailash_runtime::{FlowControl, standby::Primary};
-use tokio::{sync::watch, time::timeout};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 
 use super::{
     super::{blocking, protocol::PartActivity},
@@ -21,13 +24,22 @@ pub(super) enum NodesExit {
     Ended(Map),
 }
 
-/// Starts the nodes and waits for them. `stop` receives the time within which they must stop.
+/// A request to stop the nodes of a part.
+#[derive(Clone, Copy)]
+pub(super) struct StopRequest {
+    /// The time after which they are cancelled.
+    pub(super) limit: Duration,
+    /// Whether items that their consumers have not taken are then given up, too.
+    pub(super) forces: bool,
+}
+
+/// Starts the nodes, and waits until they have exited and their reliable links are empty.
 pub(super) async fn run_nodes(
     definition: Arc<PartDefinition>,
     primary: Arc<Primary>,
     routes: PartRoutes,
     part: Arc<PartHandle>,
-    mut stop: watch::Receiver<Option<Duration>>,
+    mut stop: watch::Receiver<Option<StopRequest>>,
 ) -> Result<NodesExit> {
     let (deployment, epoch) = (part.id.deployment, routes.epoch);
     let start = move || Ok(definition.part.start(deployment, &primary, Arc::new(routes))?);
@@ -42,26 +54,39 @@ pub(super) async fn run_nodes(
         is_current
     });
     let mut completion = std::pin::pin!(flow.wait());
-    let limit = tokio::select! {
-        results = &mut completion => return Ok(exit_of(&control, results?)),
-        limit = async { stop.wait_for(Option::is_some).await.ok().and_then(|limit| *limit) } => limit.unwrap_or_default(),
+    let results = tokio::select! {
+        results = &mut completion => results?,
+        limit = requested(&mut stop, false) => {
+            control.stop();
+            timeout(limit, completion).await.unwrap_or_else(|_| Err(cancel(&control, limit)))?
+        }
     };
-    control.stop();
-    let stopped = async {
-        let results = completion.await?;
-        control.deliver().await;
-        Ok(exit_of(&control, results))
+    // The items in reliable links exist only here, so they hold up everything but a forced move.
+    let forced = async {
+        let limit = requested(&mut stop, true).await;
+        sleep(limit).await;
+        limit
     };
-    timeout(limit, stopped).await.unwrap_or_else(|_| {
-        control.cancel();
-        let message = format!("the nodes did not stop within {} s, and their work in flight was cancelled", limit.as_secs());
-        Err(Error::new(ErrorKind::Unavailable, STOP_TIMEOUT_CODE, message))
-    })
+    tokio::select! {
+        () = control.deliver() => Ok(if control.has_ended() { NodesExit::Ended(results) } else { NodesExit::Stopped }),
+        limit = forced => Err(cancel(&control, limit)),
+    }
+}
+
+/// Waits for a request to stop, or for one that `forces` it, and returns its limit.
+async fn requested(stop: &mut watch::Receiver<Option<StopRequest>>, forces: bool) -> Duration {
+    let request = stop.wait_for(|request| request.is_some_and(|request| request.forces || !forces)).await;
+    request.ok().and_then(|request| *request).map_or(Duration::ZERO, |request| request.limit)
+}
+
+fn cancel(control: &FlowControl, limit: Duration) -> Error {
+    control.cancel();
+    let message = format!(
+        "the nodes did not stop within {} s, and their work in flight was cancelled",
+        limit.as_secs()
+    );
+    Error::new(ErrorKind::Unavailable, STOP_TIMEOUT_CODE, message)
 }
 
 /// The code of the error for nodes that had to be cancelled.
 pub(super) const STOP_TIMEOUT_CODE: &str = "flow.stop_timeout";
-
-fn exit_of(control: &FlowControl, results: Map) -> NodesExit {
-    if control.has_ended() { NodesExit::Ended(results) } else { NodesExit::Stopped }
-}

@@ -67,7 +67,12 @@ impl StandbyLink {
     }
 
     /// Streams to the standby, and reconnects after each failure.
-    pub(super) async fn run(self: Arc<Self>, peers: PeerStreams, part: Arc<PartHandle>, epoch: u64) -> Infallible {
+    pub(super) async fn run(
+        self: Arc<Self>,
+        peers: PeerStreams,
+        part: Arc<PartHandle>,
+        epoch: u64,
+    ) -> Infallible {
         let (mut down_since, mut delay) = (Instant::now(), RECONNECT_DELAY.0);
         let request = StreamRequest::Standby { part: part.id.clone(), epoch };
         loop {
@@ -81,9 +86,12 @@ impl StandbyLink {
                 _ if is_disconnect && down_since.elapsed() < DISCONNECT_GRACE => StandbyHealth::Behind,
                 _ => StandbyHealth::Failed,
             };
-            let error = (health != StandbyHealth::Behind).then(|| error.at(format!("the copy on `{}`", self.host)));
+            let error =
+                (health != StandbyHealth::Behind).then(|| error.at(format!("the copy on `{}`", self.host)));
             // A standby that has taken over refuses the old owner, which is no fault.
-            if let Some(error) = error.as_ref().filter(|error| self.error().is_none() && error.code() != "flow.fenced") {
+            if let Some(error) =
+                error.as_ref().filter(|error| self.error().is_none() && error.code() != "flow.fenced")
+            {
                 part.log(format!("standby failed: {error}"));
             }
             self.state.send_replace((health, error));
@@ -93,7 +101,12 @@ impl StandbyLink {
         }
     }
 
-    async fn run_session(&self, peers: &PeerStreams, request: &StreamRequest, part: &PartHandle) -> Result<Infallible> {
+    async fn run_session(
+        &self,
+        peers: &PeerStreams,
+        request: &StreamRequest,
+        part: &PartHandle,
+    ) -> Result<Infallible> {
         let ((), stream) = peers.open(&self.host, request, ACCEPT_TIMEOUT).await?;
         let converge = async {
             for _ in 0..MAX_ROUNDS {

@@ -88,10 +88,12 @@ struct Situation<'v> {
 impl PartWorker {
     async fn run(mut self) {
         let agent = Arc::clone(&self.agent);
-        let (mut views, mut leases, mut phases) = (agent.views.subscribe(), agent.lease.subscribe(), agent.phase.subscribe());
+        let (mut views, mut leases, mut phases) =
+            (agent.views.subscribe(), agent.lease.subscribe(), agent.phase.subscribe());
         loop {
             let view = Arc::clone(&views.borrow_and_update());
-            let (Some(flow), Some(stored)) = (view.flow_of(&self.part.id), view.parts.get(&self.part.id)) else {
+            let (Some(flow), Some(stored)) = (view.flow_of(&self.part.id), view.parts.get(&self.part.id))
+            else {
                 if !view.has_unreadable_flows {
                     break;
                 }
@@ -102,7 +104,8 @@ impl PartWorker {
             };
             let newest = self.written.clone().filter(|written| written.revision > stored.revision);
             let newest = newest.unwrap_or_else(|| stored.clone());
-            let situation = Situation { view: &view, flow, assignment: &newest.value, revision: newest.revision };
+            let situation =
+                Situation { view: &view, flow, assignment: &newest.value, revision: newest.revision };
             self.timer = None;
             match self.decide(&situation).await {
                 Ok(true) => {}
@@ -147,7 +150,8 @@ impl PartWorker {
                 lead.retry_target(assignment, self.machine.awaited());
             }
             let standbys = self.lead.as_ref().map(Leadership::healths).unwrap_or_default();
-            let is_behind = assignment.in_sync().any(|host| standbys.get(host) == Some(&StandbyHealth::Ahead));
+            let is_behind =
+                assignment.in_sync().any(|host| standbys.get(host) == Some(&StandbyHealth::Ahead));
             if let Some(copy) = self.copy.as_ref().filter(|_| is_behind) {
                 self.part.log("this host has lost checkpoints, so a standby takes over".into());
                 copy.set_complete(false).await?;
@@ -167,20 +171,25 @@ impl PartWorker {
                 OwnershipStep::Write(next) => Some(next),
                 OwnershipStep::Lead(epoch) => {
                     let copy = self.copy.as_ref().ok_or_else(|| Error::internal("a part has no copy"))?;
-                    self.lead = Some(Leadership::new(&self.agent, &self.part, epoch, copy.lead(epoch).await?));
+                    self.lead =
+                        Some(Leadership::new(&self.agent, &self.part, epoch, copy.lead(epoch).await?));
                     self.part.log(format!("{} owns it in epoch {epoch}", self.agent.host));
                     continue;
                 }
                 OwnershipStep::Resign => {
                     self.lead = None;
-                    let reason = if assignment.owner == self.agent.host { "stops it" } else { "has given it up" };
+                    let reason =
+                        if assignment.owner == self.agent.host { "stops it" } else { "has given it up" };
                     self.part.log(format!("{} {reason}", self.agent.host));
                     continue;
                 }
                 OwnershipStep::Discard => return Ok(false),
                 OwnershipStep::StateLost => {
-                    let error = conflict("flow.state_lost", "the host has lost the state, and no standby has it");
-                    self.set_activity(PartActivity::Failed((&error.with_hint("remove the flow, and deploy it again")).into()));
+                    let error =
+                        conflict("flow.state_lost", "the host has lost the state, and no standby has it");
+                    self.set_activity(PartActivity::Failed(
+                        (&error.with_hint("remove the flow, and deploy it again")).into(),
+                    ));
                     None
                 }
             };
@@ -209,12 +218,16 @@ impl PartWorker {
         let (Situation { flow, assignment, .. }, id) = (*situation, self.part.id.clone());
         if self.copy.as_ref().is_some_and(PartCopy::is_broken) {
             self.copy = None;
-            return Err(kailash_core::log::disk_error(&std::io::ErrorKind::Other.into(), "writing the copy of a part"));
+            return Err(kailash_core::log::disk_error(
+                &std::io::ErrorKind::Other.into(),
+                "writing the copy of a part",
+            ));
         }
         let wanted = assignment.version.min(flow.value.version);
         if self.definition.as_ref().is_none_or(|definition| definition.version < wanted) {
             let (agent, flow, part) = (Arc::clone(&self.agent), flow.clone(), id.part.clone());
-            self.definition = Some(Arc::new(blocking(move || PartDefinition::new(&agent, &flow.value, &part)).await?));
+            self.definition =
+                Some(Arc::new(blocking(move || PartDefinition::new(&agent, &flow.value, &part)).await?));
         }
         if let (None, Some(definition)) = (&self.copy, &self.definition) {
             let (folder, ledgers) = (copy_folder(&self.agent.folder, &id), definition.part.ledgers());
@@ -224,7 +237,9 @@ impl PartWorker {
             if assignment.epoch == 0 && assignment.owner == self.agent.host {
                 copy.set_complete(true).await?;
             }
-            self.part.snapshot.send_if_modified(|snapshot| !matches!(snapshot.copy.replace(Ok(copy.clone())), Some(Ok(_))));
+            self.part
+                .snapshot
+                .send_if_modified(|snapshot| !matches!(snapshot.copy.replace(Ok(copy.clone())), Some(Ok(_))));
         }
         Ok(())
     }
@@ -234,14 +249,17 @@ impl PartWorker {
         self.resign();
         self.part.log(format!("failed on {}: {error}", self.agent.host));
         self.part.snapshot.send_modify(|snapshot| {
-            (snapshot.copy, snapshot.activity) = (Some(Err(error.clone())), PartActivity::Failed((&error).into()));
+            (snapshot.copy, snapshot.activity) =
+                (Some(Err(error.clone())), PartActivity::Failed((&error).into()));
         });
         // An invalid document would fail on every host.
         let is_disk = error.code().starts_with("log.");
         self.not_before = Instant::now() + self.backoff.next_delay(error);
         self.decide_again_at(self.not_before);
         let view = self.agent.view();
-        let Some(Revised { revision, value }) = view.parts.get(&self.part.id).filter(|_| is_disk) else { return };
+        let Some(Revised { revision, value }) = view.parts.get(&self.part.id).filter(|_| is_disk) else {
+            return;
+        };
         let heir = value.in_sync().find_map(|host| Some((host, *view.leases.get(host)?)));
         if let Some((heir, lease)) = heir.filter(|_| value.owner == self.agent.host) {
             self.start_write(value.next_epoch(heir, Some(lease), CopyState::Failed), *revision);
@@ -259,7 +277,9 @@ impl PartWorker {
     }
 
     fn set_activity(&self, activity: PartActivity) {
-        self.part.snapshot.send_if_modified(|snapshot| std::mem::replace(&mut snapshot.activity, activity.clone()) != activity);
+        self.part.snapshot.send_if_modified(|snapshot| {
+            std::mem::replace(&mut snapshot.activity, activity.clone()) != activity
+        });
     }
 
     /// Replaces `revision` of the assignment, unless a write is in flight. The worker decides again after that.
@@ -269,13 +289,16 @@ impl PartWorker {
         }
         let (agent, id) = (Arc::clone(&self.agent), self.part.id.clone());
         let write = async move {
-            let change = ViewChange::Part { id: id.clone(), expected: Some(revision), value: Some(next.clone()) };
+            let change =
+                ViewChange::Part { id: id.clone(), expected: Some(revision), value: Some(next.clone()) };
             let written = change.write(&agent.store).await;
             if let Err(error) = &written {
                 if !is_stale_write(error) {
                     tracing::debug!(part = %id, %error, "cannot update the assignment of a part");
                 }
-                let has_changed = |view: &ClusterView| view.parts.get(&id).is_none_or(|part| part.revision > revision).then_some(());
+                let has_changed = |view: &ClusterView| {
+                    view.parts.get(&id).is_none_or(|part| part.revision > revision).then_some(())
+                };
                 drop(tokio::time::timeout(WRITE_RETRY_DELAY, agent.wait_for_view(has_changed)).await);
             }
             Ok(Revised::new(written?, next))

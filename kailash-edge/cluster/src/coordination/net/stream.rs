@@ -62,12 +62,17 @@ impl Coordinator {
         // The proof covers the member id, so the host's name comes from the membership.
         let member = session.authenticated_peer()?.member;
         let known = self.metrics().membership_config.membership().get_node(&member).cloned();
-        let known = known.ok_or_else(|| Error::new(ErrorKind::Denied, "peer.unknown", "the peer is not a member"))?;
+        let known =
+            known.ok_or_else(|| Error::new(ErrorKind::Denied, "peer.unknown", "the peer is not a member"))?;
         Ok(AuthenticatedPeer { member, host: known.host })
     }
 }
 
-async fn send<T: Serialize>(transport: &mut (impl AsyncWrite + Unpin), prefix: &[u8], message: &T) -> Result<()> {
+async fn send<T: Serialize>(
+    transport: &mut (impl AsyncWrite + Unpin),
+    prefix: &[u8],
+    message: &T,
+) -> Result<()> {
     let message = encode_message(message)?;
     let length = u16::try_from(message.len()).map_err(broken)?;
     transport.write_all(&[prefix, &length.to_be_bytes(), &message].concat()).await.map_err(broken)?;

@@ -22,6 +22,7 @@ use super::{ClusterView, ViewChange};
 
 pub use admission::place_flow;
 pub use requests::{candidates, part_request};
+pub use verdicts::explain_leniently;
 
 /// The hysteresis of rebalancing.
 #[derive(Clone, Debug, PartialEq)]

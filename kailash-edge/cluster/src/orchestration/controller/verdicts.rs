@@ -16,7 +16,8 @@ const RESIDENCY: [&str; 4] = ["zones", "hosts", "labels", "regions"];
 
 /// Like [`explain`], but ignores the use of CPU and memory if that is all that keeps the workload from having a host.
 /// A busy host comes before a saturated one.
-pub(super) fn explain_leniently(candidates: &[Candidate], request: &PlacementRequest) -> Explanation {
+#[must_use]
+pub fn explain_leniently(candidates: &[Candidate], request: &PlacementRequest) -> Explanation {
     let strict = explain(candidates, request);
     if strict.chosen.is_some() {
         return strict;

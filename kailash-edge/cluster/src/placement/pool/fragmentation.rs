@@ -160,6 +160,11 @@ impl FragmentationModel {
 ///
 /// A remainder receives the best share that arrives within the horizon, and the rest of it is filled likewise.
 fn expected_fill(demands: &[Demand]) -> Vec<f64> {
+    if demands.is_empty() {
+        let mut fill = vec![0.0; usize::from(UNIT) + 1];
+        fill[usize::from(UNIT)] = UNIT.into();
+        return fill;
+    }
     let percent = |share: usize| (share + PERCENT / 2) / PERCENT;
     let mut counts = [0.0_f64; 101];
     for demand in demands {

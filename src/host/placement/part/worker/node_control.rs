@@ -12,7 +12,7 @@ use super::{
         super::{agent::AgentPhase, lock, protocol::PartActivity},
         handle::interrupted,
         leadership::NodesState,
-        nodes::{NodesExit, STOP_TIMEOUT_CODE},
+        nodes::{NodesExit, STOP_TIMEOUT_CODE, StopRequest},
         standby_link::StandbyLink,
     },
     PartWorker, Situation,
@@ -20,6 +20,11 @@ use super::{
 
 /// How long nodes may take to stop before their work in flight is cancelled.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+
+const GRACEFUL_STOP: StopRequest = StopRequest { limit: STOP_TIMEOUT, forces: false };
+
+/// The interval at which a part checks whether its producers on a host that stops have exited.
+const PRODUCER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How long nodes must run without failing before their version counts as running, and a rollout goes on.
 const HEALTHY_AFTER: Duration = Duration::from_millis(300);
@@ -38,7 +43,7 @@ impl PartWorker {
         let mut running = None;
         match lead.nodes {
             NodesState::NotStarted if is_held => {
-                lead.stop_nodes(STOP_TIMEOUT);
+                lead.stop_nodes(GRACEFUL_STOP);
                 self.set_activity(PartActivity::Stopped);
             }
             NodesState::NotStarted if lead.lagging(self.machine.awaited()).is_some() => {}
@@ -50,7 +55,7 @@ impl PartWorker {
             NodesState::Running { since, .. } => {
                 running = lead.version;
                 if is_held || is_outdated {
-                    lead.stop_nodes(STOP_TIMEOUT);
+                    lead.stop_nodes(GRACEFUL_STOP);
                 }
                 if since.elapsed() < HEALTHY_AFTER {
                     running = None;
@@ -59,7 +64,9 @@ impl PartWorker {
             }
             NodesState::Ended if !is_outdated || is_held => running = lead.version,
             _ if is_held => {}
-            NodesState::Failed { retry_at, .. } if !is_outdated && Instant::now() < retry_at => self.decide_again_at(retry_at),
+            NodesState::Failed { retry_at, .. } if !is_outdated && Instant::now() < retry_at => {
+                self.decide_again_at(retry_at)
+            }
             // Without a lease no new epoch would follow, and the links would not be served either.
             _ if self.agent.lease.borrow().is_none_or(|lease| lease.valid_token().is_none()) => {}
             NodesState::Stopped | NodesState::Ended | NodesState::Failed { .. } => {
@@ -76,25 +83,50 @@ impl PartWorker {
 
     /// Returns whether the nodes must not run.
     fn is_held(&mut self, Situation { view, flow, assignment, .. }: &Situation<'_>) -> bool {
-        let migration = assignment.target.as_ref().filter(|to| !to.is_paused).and_then(|to| view.migrations.get(&to.migration));
+        let migration = assignment
+            .target
+            .as_ref()
+            .filter(|to| !to.is_paused)
+            .and_then(|to| view.migrations.get(&to.migration));
         let is_bulk_move = migration.is_some_and(|migration| {
             let migration = &migration.value;
-            migration.request.strategy == MigrationStrategy::Bulk && migration.is_active() && migration.phase != MigrationPhase::Rollback
+            migration.request.strategy == MigrationStrategy::Bulk
+                && migration.is_active()
+                && migration.phase != MigrationPhase::Rollback
         });
-        if is_bulk_move || assignment.suspended.is_some() || *self.agent.phase.borrow() >= AgentPhase::Stopping {
+        if is_bulk_move || assignment.suspended.is_some() {
             return true;
+        }
+        let is_running_here =
+            matches!(self.lead.as_ref().map(|lead| &lead.nodes), Some(NodesState::Running { .. }));
+        let producers = self.definition.iter().flat_map(|definition| &definition.producers);
+        let producers: Vec<_> =
+            producers.map(|part| PartId { part: part.clone(), ..self.part.id.clone() }).collect();
+        // Producers stop first, so that their reliable links are emptied.
+        if *self.agent.phase.borrow() >= AgentPhase::Stopping {
+            let runs_here = |id: &PartId| {
+                self.agent
+                    .parts
+                    .borrow()
+                    .get(id)
+                    .is_some_and(|part| part.snapshot.borrow().activity == PartActivity::Running)
+            };
+            let waits = is_running_here && producers.iter().any(runs_here);
+            if waits {
+                self.decide_again_at(Instant::now() + PRODUCER_POLL_INTERVAL);
+            }
+            return !waits;
         }
         if !flow.value.is_stopped {
             self.stop_wanted_since = None;
             return false;
         }
-        // Producers stop first, so that their reliable links are emptied.
-        let is_running = |part: &kailash_core::Text| {
-            let producer = view.parts.get(&PartId { part: part.clone(), ..self.part.id.clone() });
-            producer.is_some_and(|producer| producer.value.running.is_some() && view.leases.contains_key(&producer.value.owner))
+        let is_running = |id: &PartId| {
+            view.parts.get(id).is_some_and(|part| {
+                part.value.running.is_some() && view.leases.contains_key(&part.value.owner)
+            })
         };
-        let waits = matches!(self.lead.as_ref().map(|lead| &lead.nodes), Some(NodesState::Running { .. }))
-            && self.definition.iter().flat_map(|definition| &definition.producers).any(is_running);
+        let waits = is_running_here && producers.iter().any(is_running);
         let deadline = *self.stop_wanted_since.get_or_insert_with(Instant::now) + STOP_TIMEOUT;
         if waits && Instant::now() < deadline {
             self.decide_again_at(deadline);
@@ -110,7 +142,9 @@ impl PartWorker {
         let is_withdrawn = request.migration.is_some()
             && assignment.target.as_ref().map(|target| &target.migration) != request.migration.as_ref();
         let result = match &self.lead {
-            lead if assignment.owner == request.to => Ok(lead.as_ref().and_then(|lead| lead.stop_requested).unwrap_or_else(Instant::now)),
+            lead if assignment.owner == request.to => {
+                Ok(lead.as_ref().and_then(|lead| lead.stop_requested).unwrap_or_else(Instant::now))
+            }
             Some(_) if !is_withdrawn => return,
             Some(_) => Err(interrupted(&self.part.id, "the assignment has changed")),
             None => Err(interrupted(&self.part.id, "this host no longer runs it")),
@@ -124,15 +158,29 @@ impl PartWorker {
     }
 
     /// Stops the nodes, waits until the heir has every record, and then returns the assignment that makes it the owner.
-    fn continue_hand_over(&mut self, Situation { view, assignment, .. }: &Situation<'_>) -> Option<Assignment> {
+    fn continue_hand_over(
+        &mut self,
+        Situation { view, assignment, .. }: &Situation<'_>,
+    ) -> Option<Assignment> {
         let (request, lead) = (self.hand_over.as_ref()?, self.lead.as_mut()?);
-        lead.stop_nodes(request.stop_timeout);
+        lead.stop_nodes(request.stop);
+        let deadline = request.made_at + 2 * request.stop.limit;
         let link = lead.link(&request.to);
         let error = match (&lead.nodes, link, view.leases.get(&request.to)) {
             // The write may succeed, after which the heir refuses this host.
             _ if self.write.is_some() => return None,
-            (NodesState::Running { .. }, ..) => return None,
-            (NodesState::Failed { error, .. }, ..) if error.code() == STOP_TIMEOUT_CODE && !request.forces => error.clone(),
+            (NodesState::Running { .. }, ..) if request.stop.forces || Instant::now() < deadline => {
+                self.timer = self.timer.into_iter().chain([deadline]).filter(|at| *at > Instant::now()).min();
+                return None;
+            }
+            (NodesState::Running { .. }, ..) => {
+                interrupted(&self.part.id, "a consumer does not take the items of its reliable link")
+            }
+            (NodesState::Failed { error, .. }, ..)
+                if error.code() == STOP_TIMEOUT_CODE && !request.stop.forces =>
+            {
+                error.clone()
+            }
             (_, Some(link), Some(lease)) => match link.error() {
                 Some(error) => error,
                 None => {
