@@ -4,7 +4,7 @@ import json
 
 from contextlib import ExitStack
 
-from kx import Host, complaints, damage, free_port, kailash, logged, need, same, until
+from kx import Host, complaints, damage, kailash, logged, need, same, until
 
 
 def keyed_host(program, root, wanted):
@@ -84,8 +84,8 @@ def stages(program, root, wanted):
 
 
 def placing_hosts(program, root, stack, numbers=(1, 2, 3), is_new=False):
-    """Starts these members of a cluster of three, each at a new address."""
-    peers, hosts = {number: f"127.0.0.1:{free_port()}" for number in numbers}, []
+    """Starts these members of a cluster of three, at fixed addresses: two of them could not both announce a new one."""
+    peers, hosts = {number: f"127.0.0.1:{28490 + number}" for number in numbers}, []
     for number in numbers:
         settings = [f"cluster.listen={peers[number]}", f"identity.id=edge-{number}", "placement.rebalance=false", "host.folder=work"]
         if number > 1 or not is_new:
