@@ -37,6 +37,18 @@ impl DemoCluster {
             }
         }
     }
+
+    /// Reads up to the line of a leader in a term after `term`. A split vote skips a term.
+    fn read_leader_after(&mut self, term: u64) -> (String, u64) {
+        loop {
+            let line = self.read_until(", term ").pop().unwrap();
+            let number = line.split(", term ").nth(1).unwrap().split(|c: char| !c.is_ascii_digit()).next();
+            let number = number.unwrap().parse().unwrap();
+            if number > term {
+                return (line, number);
+            }
+        }
+    }
 }
 
 impl Drop for DemoCluster {
@@ -82,13 +94,13 @@ fn demo_shows_the_new_leader_when_the_leader_is_killed() {
     assert!(killed.success());
     let lines = demo.read_until(" exited: ");
     assert!(lines.last().unwrap().starts_with(&leader), "{lines:?}");
-    let new_leader_line = demo.read_until("term 2").pop().unwrap();
+    let (new_leader_line, term) = demo.read_leader_after(json["term"].as_u64().unwrap());
     assert!(!new_leader_line.starts_with(&leader), "{new_leader_line}");
     demo.read_until("restarted, pid");
 
     let step_down = cluster(&["step-down"]);
     assert_eq!(step_down.code, 0, "{step_down:?}");
-    demo.read_until("term 3");
+    demo.read_leader_after(term);
     let (_, pid) = host(&startup_lines, other);
     signal(&demo.child, "-INT");
     assert!(demo.child.wait().unwrap().success());

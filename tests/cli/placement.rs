@@ -42,7 +42,7 @@ impl ThreeHosts {
             settings.extend(["placement.rebalance=false", "http.trust_loopback=true"].map(str::to_owned));
             settings.extend(match id {
                 "edge-1" => [format!("cluster.listen={first}"), "cluster.bootstrap_wait_ms=0".to_owned()],
-                _ => [format!("cluster.listen={}", free_address()), format!(r#"cluster.join=["{first}"]"#)],
+                _ => ["cluster.listen=127.0.0.1:0".to_owned(), format!(r#"cluster.join=["{first}"]"#)],
             });
             let mut command = folder.command(&["serve", "--data", id, "--listen", "127.0.0.1:0"]);
             command.args(settings.iter().flat_map(|setting| ["--set", setting]));

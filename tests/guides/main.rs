@@ -132,6 +132,7 @@ guides! {
     durability_works_as_written: "durability.md";
     editors_works_as_written: "editors.md";
     error_codes_works_as_written: "error-codes.md";
+    failover_works_as_written: "failover.md";
     files_works_as_written: "files.md";
     flows_in_rust_works_as_written: "flows-in-rust.md";
     flows_works_as_written: "flows.md";
@@ -148,6 +149,7 @@ guides! {
     limits_works_as_written: "limits.md";
     messaging_works_as_written: "messaging.md";
     metrics_and_traces_works_as_written: "metrics-and-traces.md";
+    migration_works_as_written: "migration.md";
     monitoring_works_as_written: "monitoring.md";
     node_catalog_works_as_written: "node-catalog.md";
     outputs_works_as_written: "outputs.md";

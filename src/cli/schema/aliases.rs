@@ -101,7 +101,9 @@ mod tests {
         let mut in_source = BTreeSet::new();
         for entry in walkdir::WalkDir::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("nodes/src")) {
             let path = entry.unwrap().into_path();
-            if path.extension().is_some_and(|extension| extension == "rs") {
+            // Those aliases are inside the value of an input, which no schema describes.
+            let is_config = !path.ends_with("affinity/hosts.rs");
+            if is_config && path.extension().is_some_and(|extension| extension == "rs") {
                 let source = fs::read_to_string(path).unwrap();
                 let names = source.split("alias = \"").skip(1).filter_map(|rest| rest.split('"').next());
                 in_source.extend(names.map(str::to_owned));

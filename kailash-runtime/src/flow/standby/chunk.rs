@@ -14,7 +14,11 @@ use kailash_core::{Error, ErrorKind, Result};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use super::{TransferMeter, blocking, meter::MAX_SLICE_BYTES};
+use super::{
+    TransferMeter, blocking,
+    compression::{compress, decompress},
+    meter::MAX_SLICE_BYTES,
+};
 use crate::flow::codec;
 
 const LENGTHS_BYTES: usize = 12;
@@ -109,16 +113,6 @@ fn hash_of(header: &[u8], body: &[u8]) -> blake3::Hash {
     blake3::Hasher::new().update(body).update(header).finalize()
 }
 
-/// Compresses `body`, unless a sample from its middle shows that this saves less than a tenth.
-fn compress(body: &[u8]) -> Option<Vec<u8>> {
-    let shrink =
-        |bytes: &[u8]| Some(lz4_flex::compress(bytes)).filter(|small| small.len() < bytes.len() / 10 * 9);
-    if body.len() > 2 * SMALL_BODY_BYTES {
-        shrink(&body[body.len() / 2..][..SMALL_BODY_BYTES])?;
-    }
-    shrink(body)
-}
-
 /// Reads a chunk, and returns its header and body. Not cancel-safe.
 ///
 /// # Errors
@@ -148,7 +142,7 @@ pub async fn read_chunk<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpi
         let header = header.clone();
         move || {
             if original > 0 {
-                body = lz4_flex::decompress(&body, original).map_err(|_| damaged())?.into();
+                body = decompress(&body, original).ok_or_else(damaged)?.into();
             }
             let is_intact = hash_of(&header, &body) == prefix[LENGTHS_BYTES + 4..];
             is_intact.then_some(body).ok_or_else(damaged)
@@ -186,7 +180,7 @@ mod tests {
 
     #[tokio::test]
     async fn damage_to_any_byte_is_noticed() {
-        for compresses in [false, true] {
+        for compresses in [false, cfg!(feature = "compression")] {
             let (mut sent, body) = (Vec::new(), Bytes::from("abcdefgh".repeat(40)));
             let meter = TransferMeter::new(None, compresses);
             write_chunk(&mut sent, &"head", vec![body.slice(..9), body.slice(9..)], Some(&meter))

@@ -13,6 +13,7 @@
 
 mod chunk;
 mod commit_gate;
+mod compression;
 mod copy;
 mod divergence;
 mod meter;

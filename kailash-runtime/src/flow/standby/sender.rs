@@ -165,7 +165,7 @@ impl Standby {
         writer: &mut (impl AsyncWrite + Unpin),
     ) -> Result<(mpsc::UnboundedReceiver<PrepareRequest>, Vec<u64>)> {
         let _hold = self.gate.hold_purges();
-        // The standby may be told to truncate, so what it has stored before must not release anything more.
+        // The standby may have to truncate, so what it has stored before must not release anything more.
         self.update(|progress| (progress.stored, progress.is_complete) = (Vec::new(), false));
         loop {
             let (positions, is_complete) = match self.read_reply(reader).await? {

@@ -61,7 +61,7 @@ pub(super) struct HandOverRequest {
     /// If it forces the stop, nodes that had to be cancelled are moved anyway.
     pub(super) stop: StopRequest,
     pub(super) made_at: Instant,
-    /// Receives the time at which the nodes were told to stop. Dropping the receiver withdraws the request.
+    /// Receives the time at which the nodes were asked to stop. Dropping the receiver withdraws the request.
     pub(super) reply: oneshot::Sender<Result<Instant>>,
 }
 
@@ -141,7 +141,7 @@ impl PartHandle {
         PartReport { id, activity, restarts: snapshot.restarts, state_bytes, nodes, results, log }
     }
 
-    /// Stops the nodes and makes `to` the owner. Returns when the nodes were told to stop.
+    /// Stops the nodes and makes `to` the owner. Returns when the nodes were asked to stop.
     pub(super) async fn hand_over(&self, to: Text, migration: Option<Text>, forces: bool) -> Result<Instant> {
         let stop = StopRequest { limit: Duration::from_secs(if forces { 2 } else { 10 }), forces };
         let (reply, result) = oneshot::channel();

@@ -51,7 +51,7 @@ pub(super) struct Leadership {
     pub(super) nodes: NodesState,
     /// The version that the nodes were started with.
     pub(super) version: Option<u32>,
-    /// When the nodes were told to stop.
+    /// When the nodes were asked to stop.
     pub(super) stop_requested: Option<Instant>,
     primary: Arc<Primary>,
     links: BTreeMap<Text, OpenLink>,
@@ -164,7 +164,7 @@ impl Leadership {
         (self.version, self.stop_requested) = (Some(definition.version), None);
     }
 
-    /// Tells the nodes to stop. Returns when they were first told.
+    /// Asks the nodes to stop. Returns the time of the first request.
     pub(super) fn stop_nodes(&mut self, request: StopRequest) -> Instant {
         if let NodesState::Running { stop, .. } = &self.nodes
             && stop.borrow().is_none_or(|earlier| request.forces && !earlier.forces)

@@ -147,7 +147,7 @@ impl PartMover {
             let Some(node) = control.and_then(|control| control.node_with_unsaved_state()) else {
                 return Ok(());
             };
-            // A node that has just started has not told yet.
+            // A node that has just started has not reported that yet.
             if Instant::now() > deadline {
                 let message = format!(
                     "node `{node}` of `{}` has state that it does not save, which a move would lose",

@@ -15,7 +15,7 @@ use super::{
     PartHandle,
 };
 
-/// How long a standby may be disconnected before the owner goes on without it.
+/// How long a standby may be disconnected before the owner continues without it.
 const DISCONNECT_GRACE: Duration = Duration::from_millis(300);
 
 /// The first and the longest delay before a reconnect.

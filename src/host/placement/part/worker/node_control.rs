@@ -26,7 +26,7 @@ const GRACEFUL_STOP: StopRequest = StopRequest { limit: STOP_TIMEOUT, forces: fa
 /// The interval at which a part checks whether its producers on a host that stops have exited.
 const PRODUCER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How long nodes must run without failing before their version counts as running, and a rollout goes on.
+/// How long nodes must run without failing before their version counts as running, and a rollout continues.
 const HEALTHY_AFTER: Duration = Duration::from_millis(300);
 
 impl PartWorker {
