@@ -66,7 +66,7 @@ pub(super) async fn listen(
                     let mut first = [0];
                     match tokio::time::timeout(FIRST_BYTE_TIMEOUT, stream.peek(&mut first)).await {
                         Ok(Ok(1)) if first[0] == STREAM_PREFACE[0] => {
-                            accept_stream(stream, &handler, &streams).await
+                            accept_stream(stream, &handler, &streams).await;
                         }
                         Ok(Ok(1)) => serve_connection(stream, handler).await,
                         _ => tracing::debug!(%peer, "a peer has sent nothing"),
@@ -74,7 +74,7 @@ pub(super) async fn listen(
                 }
                 Some(tls) => match tls.accept(stream).await {
                     Ok(stream) if PeerTls::is_stream(&stream) => {
-                        accept_stream(stream, &handler, &streams).await
+                        accept_stream(stream, &handler, &streams).await;
                     }
                     Ok(stream) => serve_connection(stream, handler).await,
                     Err(error) => tracing::debug!(%peer, %error, "TLS handshake with a peer failed"),

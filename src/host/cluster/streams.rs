@@ -47,7 +47,7 @@ pub(super) async fn accept_stream(
         match coordinator.accept_stream(&mut transport).await {
             // Sending fails only while the host stops.
             Ok(peer) => {
-                drop(streams.send(IncomingStream { host: peer.host, transport: Box::new(transport) }).await)
+                drop(streams.send(IncomingStream { host: peer.host, transport: Box::new(transport) }).await);
             }
             Err(error) => tracing::debug!(%error, "refusing a stream"),
         }

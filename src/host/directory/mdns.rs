@@ -114,7 +114,7 @@ impl BrowserState {
     fn apply(&mut self, event: ServiceEvent) {
         match event {
             ServiceEvent::ServiceResolved(service) => {
-                self.update(&service.fullname, announced_profile(&service))
+                self.update(&service.fullname, announced_profile(&service));
             }
             ServiceEvent::ServiceRemoved(_, name) => self.update(&name, None),
             _ => {}

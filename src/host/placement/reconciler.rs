@@ -112,7 +112,7 @@ impl Agent {
                 let concerns_a_host = match &change.what {
                     ChangeKind::Freed { lease, lapsed, .. } => host_of_lease(lease)
                         .inspect(|host| {
-                            lock(&self.lapsed).extend(lapsed.then(|| (Text::from(*host), Instant::now())))
+                            lock(&self.lapsed).extend(lapsed.then(|| (Text::from(*host), Instant::now())));
                         })
                         .is_some(),
                     ChangeKind::Granted { lease, .. } => host_of_lease(lease).is_some(),

@@ -62,7 +62,7 @@ pub(super) struct Leadership {
 impl Leadership {
     pub(super) fn new(agent: &Arc<Agent>, part: &Arc<PartHandle>, epoch: u64, primary: Primary) -> Self {
         part.snapshot.send_modify(|snapshot| {
-            (snapshot.epoch, snapshot.activity) = (Some(epoch), PartActivity::Starting)
+            (snapshot.epoch, snapshot.activity) = (Some(epoch), PartActivity::Starting);
         });
         Self {
             epoch,

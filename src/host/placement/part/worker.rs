@@ -187,7 +187,7 @@ impl PartWorker {
                 OwnershipStep::StateLost => {
                     let error =
                         conflict("flow.state_lost", "the host has lost the state, and no standby has it");
-                    self.set_activity(PartActivity::Failed(
+                    self.set_activity(&PartActivity::Failed(
                         (&error.with_hint("remove the flow, and deploy it again")).into(),
                     ));
                     None
@@ -276,9 +276,9 @@ impl PartWorker {
         self.timer = Some(self.timer.map_or(time, |timer| timer.min(time)));
     }
 
-    fn set_activity(&self, activity: PartActivity) {
+    fn set_activity(&self, activity: &PartActivity) {
         self.part.snapshot.send_if_modified(|snapshot| {
-            std::mem::replace(&mut snapshot.activity, activity.clone()) != activity
+            std::mem::replace(&mut snapshot.activity, activity.clone()) != *activity
         });
     }
 

@@ -44,7 +44,7 @@ impl PartWorker {
         match lead.nodes {
             NodesState::NotStarted if is_held => {
                 lead.stop_nodes(GRACEFUL_STOP);
-                self.set_activity(PartActivity::Stopped);
+                self.set_activity(&PartActivity::Stopped);
             }
             NodesState::NotStarted if lead.lagging(self.machine.awaited()).is_some() => {}
             NodesState::NotStarted => {
@@ -65,7 +65,7 @@ impl PartWorker {
             NodesState::Ended if !is_outdated || is_held => running = lead.version,
             _ if is_held => {}
             NodesState::Failed { retry_at, .. } if !is_outdated && Instant::now() < retry_at => {
-                self.decide_again_at(retry_at)
+                self.decide_again_at(retry_at);
             }
             // Without a lease no new epoch would follow, and the links would not be served either.
             _ if self.agent.lease.borrow().is_none_or(|lease| lease.valid_token().is_none()) => {}
