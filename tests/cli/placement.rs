@@ -337,7 +337,7 @@ async fn cluster_map_withholds_the_documents_of_placed_flows() {
     assert_eq!((status, &entry["value"]), (200, &Value::Null), "{entry}");
 
     let client = reqwest::Client::builder().tls_certs_only([]).build().unwrap();
-    let url = format!("{}/cluster/watch?prefix=d&from={}", cluster.url, entry["created"]);
+    let url = format!("{}/cluster/watch?from={}", cluster.url, entry["created"]);
     let (mut stream, mut events) = (client.get(url).send().await.unwrap(), String::new());
     while !events.contains(r#""open""#) {
         events += &String::from_utf8_lossy(&stream.chunk().await.unwrap().expect("more events"));
