@@ -10,12 +10,13 @@ use std::{
 use serde_json::Value;
 
 /// For each crate of the workspace, the crates of the workspace that it may depend on.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 9] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 10] = [
     ("base2histogram", &[]),
     ("kailash-core", &[]),
     ("kailash-derive", &[]),
     ("kailash-runtime", &["kailash-core"]),
-    ("kailash-cluster", &["base2histogram", "kailash-core"]),
+    ("kailash-sync", &["kailash-core"]),
+    ("kailash-cluster", &["base2histogram", "kailash-core", "kailash-sync"]),
     ("kailash-insights", &["kailash-core"]),
     ("kailash-edge", &["kailash-cluster", "kailash-insights"]),
     ("kailash-nodes", &["kailash-core", "kailash-edge"]),
@@ -26,7 +27,8 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 9] = [
 const FORBIDDEN_IN_CORE: [&str; 8] =
     ["tokio", "reqwest", "hyper", "axum", "rayon", "socket2", "mio", "async-std"];
 
-const EDGE_SOURCES: [&str; 2] = ["kailash-edge/cluster/src", "kailash-edge/insights/src"];
+const EDGE_SOURCES: [&str; 3] =
+    ["kailash-edge/cluster/src", "kailash-edge/insights/src", "kailash-edge/sync/src"];
 
 /// Returns the path and text of each Rust file below `tree`.
 fn sources(tree: &str) -> Vec<(String, String)> {
@@ -141,6 +143,15 @@ fn raft_builds_without_linfa_and_statistics_without_raft() {
     assert!(cluster.contains_key("openraft") && !cluster.contains_key("linfa"), "{cluster:?}");
     assert!(insights.contains_key("linfa") && !insights.contains_key("openraft"), "{insights:?}");
     assert!(!insights.contains_key("linfa-logistic"));
+}
+
+/// Small devices use the sync engine alone.
+#[test]
+fn sync_engine_builds_without_raft_and_without_a_network_stack() {
+    let crates = crates_of("kailash-sync", "");
+    for forbidden in ["openraft", "hyper", "mio", "socket2"] {
+        assert!(!crates.contains_key(forbidden), "kailash-sync pulls in {forbidden}");
+    }
 }
 
 /// A library user of core and the local runtime compiles few crates.

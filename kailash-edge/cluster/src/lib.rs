@@ -14,5 +14,7 @@ pub mod table;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
+pub use kailash_sync as sync;
+
 #[doc(hidden)]
 pub use crate::deprecated::root::*;

@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A hybrid logical timestamp. The timestamps of one cluster follow the order of its log.
+/// A hybrid logical timestamp. In a cluster, timestamps follow the order of its log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Hlc {
     /// The latest time that any member has reported, in milliseconds since 1970-01-01T00:00:00Z.

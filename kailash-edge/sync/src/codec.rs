@@ -1,0 +1,197 @@
+//! The bytes of records and messages.
+//!
+//! ```text
+//! envelope   major, minor (2 bytes each) │ length of the header (4) │ header: MessagePack │ deltas
+//! delta      key │ kind of field │ its name │ number of versions │ versions
+//! version    flags │ dot │ milliseconds │ logical time │ number │ value, if any │ dot of the demotion, if any
+//! ```
+//! Deltas are not MessagePack, because a catch-up spends most of its time on them. Their numbers are LEB128.
+
+use bytes::{Buf, BufMut, Bytes};
+use kailash_core::{Error, ErrorKind, FormatVersion, Result, Text};
+use serde::{Serialize, de::DeserializeOwned};
+
+use crate::{
+    Hlc,
+    cell::{Cell, Delta, Field, Status, Version},
+    lineage::{Dot, SessionId},
+};
+
+/// The format of records and messages.
+pub(crate) const FORMAT: FormatVersion = FormatVersion::new(1, 0);
+
+/// The nesting limit of a header. The decoder recurses, even into unknown fields.
+const MAX_HEADER_DEPTH: usize = 16;
+
+/// The most versions of one cell, which is the number of replicas that have written it.
+const MAX_VERSIONS: u64 = 4096;
+
+const STATUS_BITS: u8 = 0b11;
+const HAS_VALUE: u8 = 0b100;
+const IS_DEMOTED: u8 = 0b1000;
+
+pub(crate) fn damaged(message: impl Into<String>) -> Error {
+    Error::new(ErrorKind::Invalid, "sync.damaged", message)
+}
+
+/// Returns the envelope of `header` and `body`, with room for a checksum.
+pub(crate) fn seal(header: &impl Serialize, body: &[u8]) -> Result<Vec<u8>> {
+    let header = rmp_serde::to_vec_named(header).map_err(|error| Error::internal(error.to_string()))?;
+    let mut bytes = Vec::with_capacity(12 + header.len() + body.len());
+    bytes.put_u16_le(FORMAT.major);
+    bytes.put_u16_le(FORMAT.minor);
+    bytes.put_u32_le(header.len() as u32);
+    bytes.put_slice(&header);
+    bytes.put_slice(body);
+    Ok(bytes)
+}
+
+/// Returns the header and the body of an envelope.
+pub(crate) fn unseal<T: DeserializeOwned>(mut bytes: Bytes) -> Result<(T, Bytes)> {
+    let truncated = || damaged("the header is truncated");
+    if bytes.len() < 8 {
+        return Err(truncated());
+    }
+    FORMAT.check(FormatVersion::new(bytes.get_u16_le(), bytes.get_u16_le()))?;
+    let length = bytes.get_u32_le() as usize;
+    let mut reader = rmp_serde::Deserializer::from_read_ref(bytes.get(..length).ok_or_else(truncated)?);
+    reader.set_max_depth(MAX_HEADER_DEPTH);
+    let header =
+        T::deserialize(&mut reader).map_err(|error| damaged(format!("the header is malformed: {error}")))?;
+    Ok((header, bytes.slice(length..)))
+}
+
+pub(crate) fn put_delta(out: &mut Vec<u8>, key: &str, field: &Field, cell: &Cell) {
+    put_bytes(out, key.as_bytes());
+    match field {
+        Field::Whole => out.push(0),
+        Field::Member(name) => {
+            out.push(1);
+            put_bytes(out, name.as_bytes());
+        }
+        Field::Element(element) => {
+            out.push(2);
+            put_bytes(out, element);
+        }
+        Field::Share(session) => {
+            out.push(3);
+            out.put_u64_le(session.0);
+        }
+        Field::Reset(session) => {
+            out.push(4);
+            out.put_u64_le(session.0);
+        }
+    }
+    put_number(out, cell.0.len() as u64);
+    for version in &cell.0 {
+        let has_value = if version.value.is_some() { HAS_VALUE } else { 0 };
+        let is_demoted = if version.demoted_by.is_some() { IS_DEMOTED } else { 0 };
+        out.push(version.status as u8 | has_value | is_demoted);
+        put_dot(out, version.dot);
+        for number in [version.stamp.millis, version.stamp.logical.into(), version.number] {
+            put_number(out, number);
+        }
+        if let Some(value) = &version.value {
+            put_bytes(out, value);
+        }
+        if let Some(dot) = &version.demoted_by {
+            put_dot(out, **dot);
+        }
+    }
+}
+
+fn put_dot(out: &mut Vec<u8>, dot: Dot) {
+    out.extend_from_slice(&dot.session.0.to_le_bytes());
+    put_number(out, dot.counter);
+}
+
+fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    put_number(out, bytes.len() as u64);
+    out.extend_from_slice(bytes);
+}
+
+fn put_number(out: &mut Vec<u8>, mut number: u64) {
+    while number >= 0x80 {
+        out.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    out.push(number as u8);
+}
+
+pub(crate) fn decode_deltas(body: &[u8]) -> Result<Vec<Delta>> {
+    let (mut reader, mut deltas) = (Reader(body), Vec::new());
+    while !reader.0.is_empty() {
+        let delta =
+            reader.delta().ok_or_else(|| damaged(format!("delta {} is malformed", deltas.len() + 1)))?;
+        deltas.push(delta);
+    }
+    Ok(deltas)
+}
+
+struct Reader<'b>(&'b [u8]);
+
+impl<'b> Reader<'b> {
+    fn delta(&mut self) -> Option<Delta> {
+        let key = self.text()?;
+        let field = match self.byte()? {
+            0 => Field::Whole,
+            1 => Field::Member(self.text()?),
+            2 => Field::Element(self.bytes()?.into()),
+            3 => Field::Share(self.session()?),
+            4 => Field::Reset(self.session()?),
+            _ => return None,
+        };
+        let mut cell = Cell::default();
+        for _ in 0..self.number().filter(|count| (1..=MAX_VERSIONS).contains(count))? {
+            let version = self.version()?;
+            cell.0.last().is_none_or(|previous| previous.dot < version.dot).then_some(())?;
+            cell.0.push(version);
+        }
+        Some(Delta { key, field, cell })
+    }
+
+    fn version(&mut self) -> Option<Version> {
+        let flags = self.byte()?;
+        let status = *[Status::Current, Status::Displaced, Status::Superseded]
+            .get(usize::from(flags & STATUS_BITS))?;
+        let dot = self.dot()?;
+        let stamp = Hlc { millis: self.number()?, logical: self.number()?.try_into().ok()? };
+        let number = self.number()?;
+        let value = if flags & HAS_VALUE == 0 { None } else { Some(self.bytes()?.into()) };
+        let demoted_by = if flags & IS_DEMOTED == 0 { None } else { Some(Box::new(self.dot()?)) };
+        Some(Version { dot, stamp, number, status, value, demoted_by })
+    }
+
+    fn dot(&mut self) -> Option<Dot> {
+        Some(Dot { session: self.session()?, counter: self.number().filter(|counter| *counter > 0)? })
+    }
+
+    fn session(&mut self) -> Option<SessionId> {
+        self.0.try_get_u64_le().ok().map(SessionId)
+    }
+
+    fn text(&mut self) -> Option<Text> {
+        str::from_utf8(self.bytes()?).ok().map(Text::from)
+    }
+
+    fn bytes(&mut self) -> Option<&'b [u8]> {
+        let length = usize::try_from(self.number()?).ok()?;
+        self.0.split_off(..length)
+    }
+
+    fn byte(&mut self) -> Option<u8> {
+        self.0.split_off_first().copied()
+    }
+
+    fn number(&mut self) -> Option<u64> {
+        let mut number = 0;
+        for shift in (0..u64::BITS).step_by(7) {
+            let byte = self.byte()?;
+            number |= u64::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                return Some(number);
+            }
+        }
+        None
+    }
+}

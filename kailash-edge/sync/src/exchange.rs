@@ -1,0 +1,217 @@
+//! The decisions of a round: what to ask a peer for, what to send it, and what to accept.
+//!
+//! A cursor into the peer's changes makes a round resumable, and a version vector leaves out what came by another way.
+//! The vector advances only with the last batch of a round: until then, a change that was skipped because its cell had
+//! changed again may still be missing.
+
+use std::collections::{HashMap, HashSet};
+
+use bytes::Bytes;
+use indexmap::IndexSet;
+use kailash_core::{Result, Text, exec::Timestamp};
+
+use crate::{
+    Batch, Cursor, Dot, Pull, Record, Replica, SessionId, VersionVector,
+    codec::{damaged, put_delta},
+    lineage::Writer,
+    message::{self, BatchHeader, FIRST_BATCH_BYTES, MAX_BATCH_BYTES},
+    record::Origin,
+    replica::unix_millis,
+    table::Slot,
+};
+
+/// How many earlier sessions a pull names for each line, in case the peer does not know the latest ones yet.
+const NAMED_ANCESTORS: usize = 3;
+
+/// The most cells that one batch passes over, which bounds how long a reply holds up writes.
+const MAX_SCANNED_CELLS: usize = 200_000;
+
+/// A page of the keys that have changed, for a reader that follows a replica.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ChangedKeys {
+    /// The keys, including deleted ones. A key comes again if it changes again.
+    pub keys: Vec<Text>,
+    /// The position after them.
+    pub cursor: Cursor,
+    /// Whether the given cursor was not from this replica's history. The keys then start over, and the reader must
+    /// forget what it had.
+    pub has_restarted: bool,
+    /// Whether no change follows.
+    pub is_last: bool,
+}
+
+impl Replica {
+    /// Returns the request for the next changes of `peer`.
+    #[must_use]
+    pub fn pull(&self, peer: &str) -> Pull {
+        let line = |tip: &Dot| {
+            std::iter::successors(Some(*tip), |dot| self.lineage.parent(*dot)).take(1 + NAMED_ANCESTORS)
+        };
+        Pull {
+            session: self.session,
+            merge: self.settings.merge,
+            cursor: self.cursors.get(peer).copied().unwrap_or_default(),
+            merged: VersionVector(self.merged.0.iter().flat_map(line).collect()),
+            max_bytes: FIRST_BATCH_BYTES,
+        }
+    }
+
+    /// Returns the encoded [`Batch`] that answers `pull`.
+    ///
+    /// # Errors
+    /// Kind `Conflict`, code `sync.merge`, if the peer has another merge type.
+    pub fn reply(&self, pull: &Pull, now: Timestamp) -> Result<Bytes> {
+        self.check_merge(pull.merge, "the peer's replica")?;
+        let from = self.validated(pull.cursor).unwrap_or_default();
+        let max_bytes = pull.max_bytes.clamp(1, MAX_BATCH_BYTES) as usize;
+        let (mut is_lacking, mut body, mut to) = (self.lacking(&pull.merged), Vec::new(), self.head());
+        let (mut passed, mut merged) = (from.sequence, Some(self.merged.clone()));
+        for (scanned, slot) in self.table.changed_after(from.sequence).enumerate() {
+            if body.len() >= max_bytes || scanned == MAX_SCANNED_CELLS {
+                (to.sequence, merged) = (passed, None);
+                break;
+            }
+            if is_lacking(slot) {
+                put_delta(&mut body, self.table.key_of(slot), &slot.field, &slot.cell);
+            }
+            passed = slot.sequence;
+        }
+        let writers = self.lineage.writers(from.writers as usize).cloned().collect();
+        let sent_millis = unix_millis(now);
+        let header =
+            BatchHeader { requester: pull.session, from: pull.cursor, to, writers, merged, sent_millis };
+        message::encode(&header, &body)
+    }
+
+    /// Checks a batch of `peer`, and returns its record. Returns `None` if it answers a pull from before the last start,
+    /// because this replica may since have been restored from a backup.
+    ///
+    /// # Errors
+    /// Code `sync.damaged` if it contradicts itself; kind `Limit`, code `sync.full`.
+    pub fn admit(&self, peer: &str, batch: Batch, now: Timestamp) -> Result<Option<Record>> {
+        let Batch { header: BatchHeader { requester, from, to, mut writers, merged, .. }, deltas, body } =
+            batch;
+        if requester != self.session {
+            return Ok(None);
+        }
+        if !deltas.is_empty() {
+            self.check_memory(0, 2)?;
+        }
+        writers.retain(|writer| !self.lineage.contains(writer.session));
+        let mut is_known = self.known_sessions(&writers)?;
+        let (horizon, mut clock) = (self.settings.horizon(unix_millis(now)), self.clock);
+        for delta in &deltas {
+            let is_sound = delta.field.belongs_to(self.settings.merge)
+                && delta.cell.current().next().is_some()
+                && delta.cell.dots().all(&mut is_known);
+            if !is_sound {
+                return Err(damaged(format!("a delta from `{peer}` does not fit this collection")));
+            }
+            let stamps = delta.cell.0.iter().map(|version| version.stamp);
+            clock = stamps.filter(|stamp| stamp.millis <= horizon).fold(clock, Ord::max);
+        }
+        if !merged.iter().flat_map(|merged| &merged.0).copied().all(is_known) {
+            return Err(damaged(format!("`{peer}` claims writes of an unknown session")));
+        }
+        // A delayed batch is still true, but must not move the cursor back.
+        let current = self.cursors.get(peer).copied().unwrap_or_default();
+        let is_further = from == current || to.session == current.session && to.sequence > current.sequence;
+        let origin = Origin::Peer { peer: peer.into(), cursor: is_further.then_some(to), merged };
+        Ok(Some(Record { header: self.header(origin, writers, clock), deltas, body: Some(body) }))
+    }
+
+    /// Returns whether this replica has changed since the cursor of `pull`.
+    #[must_use]
+    pub fn has_news_for(&self, pull: &Pull) -> bool {
+        pull.cursor != self.head() || pull.merge != self.settings.merge
+    }
+
+    /// Returns whether the sender of `pull` had stored the write `dot`.
+    #[must_use]
+    pub fn is_acknowledged(&self, dot: Dot, pull: &Pull) -> bool {
+        self.lineage.includes(&pull.merged, dot)
+    }
+
+    /// Returns the key of each cell that the sender of `pull` lacked or that has changed since, oldest change first.
+    /// However often a cell changed, it is pending once.
+    pub fn pending<'a>(&'a self, pull: &'a Pull) -> impl Iterator<Item = &'a Text> {
+        let (from, mut is_lacking) =
+            (self.validated(pull.cursor).unwrap_or_default(), self.lacking(&pull.merged));
+        self.table
+            .changed_after(from.sequence)
+            .filter(move |slot| is_lacking(slot))
+            .map(|slot| self.table.key_of(slot))
+    }
+
+    /// Returns up to `limit` keys that changed after `cursor`, for an index or a copy in another database.
+    #[must_use]
+    pub fn changed_keys(&self, cursor: Cursor, limit: usize) -> ChangedKeys {
+        let from = self.validated(cursor);
+        let (mut keys, mut to) = (IndexSet::new(), self.head());
+        let mut passed = from.unwrap_or_default().sequence;
+        for slot in self.table.changed_after(passed) {
+            let key = self.table.key_of(slot);
+            if keys.len() >= limit && !keys.contains(key) {
+                to.sequence = passed;
+                break;
+            }
+            keys.insert(key.clone());
+            passed = slot.sequence;
+        }
+        let is_last = to == self.head();
+        ChangedKeys { keys: keys.into_iter().collect(), cursor: to, has_restarted: from.is_none(), is_last }
+    }
+
+    /// Returns the position after the last change.
+    #[must_use]
+    pub fn head(&self) -> Cursor {
+        let session = self.sessions.last().map(|(session, _)| *session).unwrap_or_default();
+        Cursor { session, head: self.sequence, sequence: self.sequence, writers: self.lineage.len() as u64 }
+    }
+
+    /// Returns `cursor` if this replica's history includes the state in which it was made.
+    fn validated(&self, cursor: Cursor) -> Option<Cursor> {
+        if cursor == Cursor::default() {
+            return Some(cursor);
+        }
+        let position = self.sessions.iter().rposition(|(session, _)| *session == cursor.session)?;
+        let end = self.sessions.get(position + 1).map_or(self.sequence, |(_, start)| *start);
+        (cursor.head <= end).then_some(cursor)
+    }
+
+    /// Returns a test for whether a replica that has `merged` lacks something in a cell.
+    fn lacking<'a>(&'a self, merged: &'a VersionVector) -> impl FnMut(&Slot) -> bool + 'a {
+        let (mut counts, mut recent) = (HashMap::new(), None);
+        move |slot| {
+            slot.cell.dots().any(|Dot { session, counter }| {
+                // Neighbours in the queue usually come from one session.
+                let count = match recent {
+                    Some((recent, count)) if recent == session => count,
+                    _ => *counts.entry(session).or_insert_with(|| self.lineage.count_in(merged, session)),
+                };
+                recent = Some((session, count));
+                counter > count
+            })
+        }
+    }
+
+    /// Checks that each of the `new` writers follows its parent, and returns a test for whether a dot has a writer.
+    fn known_sessions<'a>(&'a self, new: &[Writer]) -> Result<impl FnMut(Dot) -> bool + use<'a>> {
+        let mut added = HashSet::<SessionId>::new();
+        for writer in new {
+            let has_parent =
+                |parent: Dot| self.lineage.contains(parent.session) || added.contains(&parent.session);
+            if writer.session == self.session || !writer.parent.is_none_or(has_parent) {
+                return Err(damaged(format!("a session of `{}` has no place in its history", writer.host)));
+            }
+            added.insert(writer.session);
+        }
+        let mut recent = None;
+        Ok(move |Dot { session, .. }| {
+            recent.replace(session) == Some(session)
+                || self.lineage.contains(session)
+                || added.contains(&session)
+        })
+    }
+}

@@ -1,0 +1,92 @@
+//! Records: the changes of a replica as its storage holds them. Variant and field names are on disk.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kailash_core::{Result, Text};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Cursor, Dot, Hlc, MergeType, SessionId, VersionVector,
+    cell::Delta,
+    codec::{decode_deltas, put_delta, seal, unseal},
+    lineage::Writer,
+};
+
+/// One atomic change of a replica. Store its [bytes](Record::encode), and then [apply](crate::Replica::apply) it.
+#[derive(Debug)]
+pub struct Record {
+    pub(crate) header: RecordHeader,
+    pub(crate) deltas: Vec<Delta>,
+    /// The encoded deltas, if they arrived that way.
+    pub(crate) body: Option<Bytes>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct RecordHeader {
+    /// The session that made the record, if it is that session's first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) begins: Option<(SessionId, MergeType)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) writers: Vec<Writer>,
+    pub(crate) clock: Hlc,
+    pub(crate) origin: Origin,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Origin {
+    /// Writes of this replica, up to `last`.
+    Local { last: Dot },
+    /// A batch of `peer`, with the position after it and, if it completed a round, the writes that the peer had.
+    Peer { peer: Text, cursor: Option<Cursor>, merged: Option<VersionVector> },
+    /// The first record of a snapshot.
+    Snapshot(Box<SnapshotHead>),
+    /// Cells of a snapshot. Each number is the distance from the sequence number of the cell before, or from `after`.
+    Cells { after: u64, steps: Vec<u64> },
+}
+
+/// The state of a replica without its cells and writers.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SnapshotHead {
+    pub(crate) merge: MergeType,
+    pub(crate) sequence: u64,
+    pub(crate) sessions: Vec<(SessionId, u64)>,
+    pub(crate) last_write: Option<Dot>,
+    pub(crate) merged: VersionVector,
+    pub(crate) cursors: BTreeMap<Text, Cursor>,
+}
+
+impl Record {
+    pub(crate) fn new(header: RecordHeader, deltas: Vec<Delta>) -> Self {
+        Self { header, deltas, body: None }
+    }
+
+    /// Returns whether the record must be stored. One that only advances a position can be fetched again, so an idle
+    /// replica writes nothing.
+    #[must_use]
+    pub fn needs_storage(&self) -> bool {
+        !matches!(self.header.origin, Origin::Peer { .. })
+            || !self.deltas.is_empty()
+            || !self.header.writers.is_empty()
+    }
+
+    /// Returns the bytes to store.
+    ///
+    /// # Errors
+    /// Kind `Internal`.
+    pub fn encode(&self) -> Result<Bytes> {
+        let mut encoded = Vec::new();
+        let body = self.body.as_deref().unwrap_or_else(|| {
+            self.deltas
+                .iter()
+                .for_each(|delta| put_delta(&mut encoded, &delta.key, &delta.field, &delta.cell));
+            &encoded
+        });
+        seal(&self.header, body).map(Bytes::from)
+    }
+
+    pub(crate) fn decode(bytes: Bytes) -> Result<Self> {
+        let (header, body) = unseal(bytes)?;
+        Ok(Self::new(header, decode_deltas(&body)?))
+    }
+}

@@ -1,0 +1,279 @@
+//! [`Replica`]: the state of one copy of a collection, its reads, and the one function that changes it.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kailash_core::{
+    Error, ErrorKind, Result, Retry, Text,
+    exec::{BlobRef, Timestamp},
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Conflict, Cursor, Dot, Entry, Hlc, MergeType, Record, SessionId, Settings, VersionVector,
+    codec::put_delta,
+    entry::{Cells, View, timestamp},
+    lineage::{Lineage, Writer},
+    record::{Origin, RecordHeader},
+    table::Table,
+    value::references,
+};
+
+/// For how many sessions a cursor stays valid. With an older one, the changes are compared from the start.
+const REMEMBERED_SESSIONS: usize = 64;
+
+/// One copy of a collection. It does no I/O, and reads no clock.
+pub struct Replica {
+    pub(crate) settings: Settings,
+    pub(crate) session: SessionId,
+    pub(crate) table: Table,
+    pub(crate) lineage: Lineage,
+    pub(crate) clock: Hlc,
+    /// The number of the last change. Each new writer and each changed cell takes one.
+    pub(crate) sequence: u64,
+    /// The recent sessions that changed this replica, each with the sequence number before it.
+    pub(crate) sessions: Vec<(SessionId, u64)>,
+    pub(crate) last_write: Option<Dot>,
+    /// The writes whose effect this replica has in full. An unfinished round brings cells of others too.
+    pub(crate) merged: VersionVector,
+    /// How far the changes of each peer were fetched.
+    pub(crate) cursors: BTreeMap<Text, Cursor>,
+}
+
+/// What a record changed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Applied {
+    /// The number of cells that changed.
+    pub changed: usize,
+    /// The changed keys that now hold concurrent versions in conflict.
+    pub conflicts: Vec<Text>,
+}
+
+/// The size of a replica.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ReplicaSize {
+    /// The number of keys, including deleted ones.
+    pub keys: usize,
+    /// The number of keys with a conflict.
+    pub conflicts: usize,
+    /// An estimate of its memory.
+    pub bytes: u64,
+}
+
+impl Replica {
+    /// Creates a replica from the records that were stored, in their order. `session` must be new and random.
+    ///
+    /// # Errors
+    /// Code `sync.damaged` or `format.newer`; code `sync.merge` if they have another merge type than `settings`.
+    pub fn open(
+        settings: Settings,
+        session: SessionId,
+        records: impl IntoIterator<Item = Bytes>,
+    ) -> Result<Self> {
+        let mut replica = Self {
+            table: Table::new(settings.merge),
+            settings,
+            session,
+            lineage: Lineage::default(),
+            clock: Hlc::default(),
+            sequence: 0,
+            sessions: Vec::new(),
+            last_write: None,
+            merged: VersionVector::default(),
+            cursors: BTreeMap::new(),
+        };
+        for bytes in records {
+            let record = Record::decode(bytes)?;
+            if let RecordHeader { begins: Some((_, merge)), .. } = &record.header {
+                replica.check_merge(*merge, "the stored replica")?;
+            } else if let Origin::Snapshot(head) = &record.header.origin {
+                replica.check_merge(head.merge, "the stored replica")?;
+            }
+            replica.apply(record);
+        }
+        Ok(replica)
+    }
+
+    /// Applies the record that this replica has made last.
+    pub fn apply(&mut self, record: Record) -> Applied {
+        let needs_storage = record.needs_storage();
+        let Record { header: RecordHeader { begins, writers, clock, origin }, deltas, .. } = record;
+        if let Some((session, _)) = begins.filter(|_| needs_storage) {
+            self.sessions.drain(..self.sessions.len().saturating_sub(REMEMBERED_SESSIONS));
+            self.sessions.push((session, self.sequence));
+        }
+        self.clock = clock;
+        for writer in writers {
+            self.sequence += u64::from(self.lineage.add(writer));
+        }
+        match origin {
+            Origin::Local { last } => {
+                self.last_write = Some(last);
+                self.lineage.insert(&mut self.merged, last);
+            }
+            Origin::Peer { peer, cursor, merged } => {
+                self.cursors.extend(cursor.map(|cursor| (peer, cursor)));
+                for dot in merged.unwrap_or_default().0 {
+                    self.lineage.insert(&mut self.merged, dot);
+                }
+            }
+            Origin::Snapshot(head) => self.restore_head(*head),
+            Origin::Cells { after, steps } => {
+                self.restore_cells(after, &steps, deltas);
+                return Applied::default();
+            }
+        }
+        let mut applied = Applied::default();
+        for delta in deltas {
+            let Some(slot) = self.table.join(delta, self.sequence + 1, &self.lineage) else { continue };
+            self.sequence += 1;
+            applied.changed += 1;
+            if slot.cell.current().nth(1).is_some() && slot.cell.is_contested(self.settings.merge) {
+                let position = slot.key;
+                applied.conflicts.push(self.table.key_at(position).clone());
+            }
+        }
+        applied.conflicts.dedup();
+        applied
+    }
+
+    /// Returns the settings.
+    #[must_use]
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// Returns the entry `key`, unless it was deleted or never written.
+    ///
+    /// # Errors
+    /// The error of the merge function; code `sync.damaged`.
+    pub fn get(&self, key: &str) -> Result<Option<Entry>> {
+        let (view, (version, cells)) = (self.view(), self.table.entry(key));
+        let cells: Cells<'_> = cells.collect();
+        let (Some(value), Some(shown)) = (view.value(&cells)?, view.representative(&cells)) else {
+            return Ok(None);
+        };
+        let has_conflict = cells.iter().any(|(_, cell)| cell.is_contested(self.settings.merge));
+        let (timestamp, host) = (timestamp(shown.stamp), self.lineage.host(shown.dot));
+        Ok(Some(Entry { key: key.into(), value, version, timestamp, host, has_conflict }))
+    }
+
+    /// Returns up to `limit` entries whose keys start with `prefix` and come after `after`, in order.
+    ///
+    /// # Errors
+    /// As [`Replica::get`].
+    pub fn list(&self, prefix: &str, after: &str, limit: usize) -> Result<Vec<Entry>> {
+        self.table.with_sorted_keys(prefix, after, |keys| {
+            keys.filter_map(|key| self.get(key).transpose()).take(limit).collect()
+        })
+    }
+
+    /// Returns the conflict of `key`, if it has one.
+    ///
+    /// # Errors
+    /// Code `sync.damaged`.
+    pub fn conflict(&self, key: &str) -> Result<Option<Conflict>> {
+        self.view().conflict(&key.into(), &self.table.entry(key).1.collect())
+    }
+
+    /// Returns up to `limit` conflicts whose keys come after `after`, in order.
+    ///
+    /// # Errors
+    /// Code `sync.damaged`.
+    pub fn conflicts(&self, after: &str, limit: usize) -> Result<Vec<Conflict>> {
+        self.table
+            .contested_keys(after)
+            .filter_map(|key| self.conflict(key).transpose())
+            .take(limit)
+            .collect()
+    }
+
+    /// Returns whether this replica has merged all `writes`, and with them all that their hosts had merged before.
+    #[must_use]
+    pub fn has(&self, writes: &VersionVector) -> bool {
+        writes.0.iter().all(|dot| self.lineage.includes(&self.merged, *dot))
+    }
+
+    /// Returns all writes that this replica [has](Replica::has).
+    #[must_use]
+    pub fn merged(&self) -> &VersionVector {
+        &self.merged
+    }
+
+    /// Adds the writes that make up the entry `key` to `token`. A read is causally consistent if the replica
+    /// [has](Replica::has) the result; only an unfinished round makes it lack its own entries.
+    pub fn add_causes(&self, key: &str, token: &mut VersionVector) {
+        let versions = self.table.entry(key).1.flat_map(|(_, cell)| &cell.0);
+        versions.for_each(|version| self.lineage.insert(token, version.dot));
+    }
+
+    /// Returns the size. Its time grows with the number of conflicts.
+    #[must_use]
+    pub fn size(&self) -> ReplicaSize {
+        let conflicts = self.table.contested_keys("").count();
+        ReplicaSize { keys: self.table.key_count(), conflicts, bytes: self.table.memory_bytes() }
+    }
+
+    /// Returns the artifacts that values [refer](crate::reference()) to, including those in conflicts.
+    pub fn references(&self) -> impl Iterator<Item = BlobRef> {
+        self.table.changed_after(0).flat_map(|slot| references(&slot.cell))
+    }
+
+    /// Returns a hash of all cells. Replicas have converged if theirs are equal.
+    #[must_use]
+    pub fn digest(&self) -> blake3::Hash {
+        let (mut hasher, mut bytes) = (blake3::Hasher::new(), Vec::new());
+        self.table.with_sorted_keys("", "", |keys| {
+            for key in keys {
+                bytes.clear();
+                self.table.entry(key).1.for_each(|(field, cell)| put_delta(&mut bytes, key, field, cell));
+                hasher.update(&bytes);
+            }
+        });
+        hasher.finalize()
+    }
+
+    pub(crate) fn view(&self) -> View<'_> {
+        View { settings: &self.settings, lineage: &self.lineage }
+    }
+
+    pub(crate) fn header(&self, origin: Origin, writers: Vec<Writer>, clock: Hlc) -> RecordHeader {
+        let has_begun = self.sessions.last().is_some_and(|(session, _)| *session == self.session);
+        RecordHeader {
+            begins: (!has_begun).then_some((self.session, self.settings.merge)),
+            writers,
+            clock,
+            origin,
+        }
+    }
+
+    pub(crate) fn check_merge(&self, merge: MergeType, subject: &str) -> Result<()> {
+        if merge == self.settings.merge {
+            return Ok(());
+        }
+        let message = format!(
+            "{subject} has the merge type `{}`, not `{}`",
+            merge.as_str(),
+            self.settings.merge.as_str()
+        );
+        let error = Error::new(ErrorKind::Conflict, "sync.merge", message).with_retry(Retry::Never);
+        Err(error.with_hint("a merge type cannot change: copy the entries to a new collection"))
+    }
+
+    /// Checks that the memory, with `extra` bytes, is below `factor` times its limit.
+    pub(crate) fn check_memory(&self, extra: u64, factor: u64) -> Result<()> {
+        let (used, limit) = (self.table.memory_bytes() + extra, self.settings.max_bytes);
+        if used < limit.saturating_mul(factor) {
+            return Ok(());
+        }
+        let message = format!("the replica holds {used} bytes, and its limit is {limit}");
+        Err(Error::new(ErrorKind::Limit, "sync.full", message)
+            .with_hint("delete entries, or raise the limit"))
+    }
+}
+
+pub(crate) fn unix_millis(time: Timestamp) -> u64 {
+    u64::try_from(time.unix_millis()).unwrap_or(0)
+}

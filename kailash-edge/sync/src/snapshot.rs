@@ -1,0 +1,65 @@
+//! Snapshots: records that replace all earlier ones. They keep the sequence numbers, so the cursors of peers stay valid.
+
+use bytes::Bytes;
+use kailash_core::Result;
+
+use crate::{
+    Replica,
+    cell::Delta,
+    codec::{put_delta, seal},
+    record::{Origin, RecordHeader, SnapshotHead},
+};
+
+/// The size of a record of cells.
+const RECORD_BYTES: usize = 1 << 20;
+
+/// The bytes of outdated records that are never worth a snapshot. It exceeds what a storage needs to free any.
+const MIN_GARBAGE_BYTES: u64 = 8 << 20;
+
+impl Replica {
+    /// Returns whether a storage of `stored_bytes` should be replaced by a [snapshot](Replica::snapshot).
+    #[must_use]
+    pub fn needs_snapshot(&self, stored_bytes: u64) -> bool {
+        stored_bytes > 2 * self.table.encoded_bytes() + MIN_GARBAGE_BYTES
+    }
+
+    /// Returns the records from which [`Replica::open`] builds this state.
+    pub fn snapshot(&self) -> impl Iterator<Item = Result<Bytes>> {
+        let head = SnapshotHead {
+            merge: self.settings.merge,
+            sequence: self.sequence,
+            sessions: self.sessions.clone(),
+            last_write: self.last_write,
+            merged: self.merged.clone(),
+            cursors: self.cursors.clone(),
+        };
+        let record = |writers, origin, body: &[u8]| {
+            seal(&RecordHeader { begins: None, writers, clock: self.clock, origin }, body).map(Bytes::from)
+        };
+        let first = record(self.lineage.writers(0).cloned().collect(), Origin::Snapshot(Box::new(head)), &[]);
+        let (mut slots, mut sequence) = (self.table.changed_after(0), 0);
+        let cells = std::iter::from_fn(move || {
+            let (after, mut steps, mut body) = (sequence, Vec::new(), Vec::new());
+            while body.len() < RECORD_BYTES
+                && let Some(slot) = slots.next()
+            {
+                steps.push(slot.sequence - std::mem::replace(&mut sequence, slot.sequence));
+                put_delta(&mut body, self.table.key_of(slot), &slot.field, &slot.cell);
+            }
+            (!steps.is_empty()).then(|| record(Vec::new(), Origin::Cells { after, steps }, &body))
+        });
+        std::iter::once(first).chain(cells)
+    }
+
+    pub(crate) fn restore_head(&mut self, head: SnapshotHead) {
+        (self.sequence, self.sessions, self.last_write) = (head.sequence, head.sessions, head.last_write);
+        (self.merged, self.cursors) = (head.merged, head.cursors);
+    }
+
+    pub(crate) fn restore_cells(&mut self, mut sequence: u64, steps: &[u64], deltas: Vec<Delta>) {
+        for (step, delta) in steps.iter().zip(deltas) {
+            sequence = sequence.saturating_add(*step);
+            self.table.join(delta, sequence, &self.lineage);
+        }
+    }
+}

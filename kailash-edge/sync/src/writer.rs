@@ -1,0 +1,118 @@
+//! The thread of a [`Store`](crate::Store): the only place that changes its replica, one durable record at a time.
+
+use std::sync::{Arc, PoisonError, RwLockReadGuard, mpsc};
+
+use kailash_core::{Result, Text};
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
+
+use crate::{Applied, Batch, Receipt, Record, Replica, Storage, Write, store::StoreState};
+
+/// The size at which a group of writes takes no more.
+const MAX_GROUP_BYTES: u64 = 1 << 20;
+
+/// How much the storage must grow after a failed snapshot before the next attempt.
+const SNAPSHOT_RETRY_BYTES: u64 = 4 << 20;
+
+type Reply<T> = oneshot::Sender<Result<T>>;
+
+pub(crate) enum Job {
+    Write { writes: Vec<Write>, reply: Reply<Vec<Result<Receipt>>>, _slot: OwnedSemaphorePermit },
+    Receive { peer: Text, batch: Box<Batch>, reply: Reply<Applied> },
+    Close { reply: Reply<()> },
+}
+
+pub(crate) struct StoreWriter {
+    shared: Arc<StoreState>,
+    storage: Box<dyn Storage>,
+    /// The size of the storage below which no snapshot is tried.
+    snapshot_after: u64,
+}
+
+impl StoreWriter {
+    pub(crate) fn new(shared: Arc<StoreState>, storage: Box<dyn Storage>) -> Self {
+        Self { shared, storage, snapshot_after: 0 }
+    }
+
+    // Sending a reply fails only if its caller was cancelled.
+    pub(crate) fn run(mut self, queue: &mpsc::Receiver<Job>) {
+        let mut next = None;
+        while let Some(job) = next.take().or_else(|| queue.recv().ok()) {
+            match job {
+                Job::Write { .. } => next = self.write_group(job, queue),
+                Job::Receive { peer, batch, reply } => drop(reply.send(self.receive(&peer, *batch))),
+                Job::Close { reply } => {
+                    drop(self.storage);
+                    return drop(reply.send(Ok(())));
+                }
+            }
+            self.compact();
+        }
+    }
+
+    /// Commits the writes that wait in the queue as one record. Returns the job after them, if it has taken one.
+    fn write_group(&mut self, first: Job, queue: &mpsc::Receiver<Job>) -> Option<Job> {
+        let (mut next, mut replies) = (Some(first), Vec::new());
+        let record = {
+            let replica = self.replica();
+            let mut transaction = replica.transaction(self.shared.clock.now());
+            while let Some(Job::Write { writes, reply, .. }) =
+                next.take_if(|job| matches!(job, Job::Write { .. }) && transaction.bytes() < MAX_GROUP_BYTES)
+            {
+                replies.push((reply, writes.iter().map(|write| transaction.write(write)).collect()));
+                next = queue.try_recv().ok();
+            }
+            transaction.finish()
+        };
+        let committed = self.commit(record);
+        for (reply, receipts) in replies {
+            drop(reply.send(committed.as_ref().map(|_| receipts).map_err(Clone::clone)));
+        }
+        next
+    }
+
+    fn receive(&mut self, peer: &str, batch: Batch) -> Result<Applied> {
+        let now = self.shared.clock.now();
+        let record = self.replica().admit(peer, batch, now)?;
+        let applied = self.commit(record)?;
+        if !applied.conflicts.is_empty() {
+            let conflicts = applied.conflicts.len();
+            tracing::info!(target: "kailash_edge::sync", peer, conflicts, "concurrent writes are kept as conflicts");
+            let demotions = {
+                let replica = self.replica();
+                let mut transaction = replica.transaction(now);
+                applied.conflicts.iter().for_each(|key| transaction.demote_future_versions(key));
+                transaction.finish()
+            };
+            self.commit(demotions)?;
+        }
+        Ok(applied)
+    }
+
+    fn commit(&mut self, record: Option<Record>) -> Result<Applied> {
+        let Some(record) = record else { return Ok(Applied::default()) };
+        if record.needs_storage() {
+            self.storage.append(record.encode()?)?;
+        }
+        let applied = self.shared.replica.write().unwrap_or_else(PoisonError::into_inner).apply(record);
+        self.shared.changed.send_replace(());
+        Ok(applied)
+    }
+
+    /// Replaces the records with a snapshot once most of them are outdated. Reads continue meanwhile.
+    fn compact(&mut self) {
+        let (replica, bytes) =
+            (self.shared.replica.read().unwrap_or_else(PoisonError::into_inner), self.storage.bytes());
+        if bytes < self.snapshot_after || !replica.needs_snapshot(bytes) {
+            return;
+        }
+        if let Err(error) = self.storage.replace(&mut replica.snapshot()) {
+            tracing::warn!(target: "kailash_edge::sync", %error, "cannot compact a replica; its records are kept");
+        }
+        // After a success this guards against an estimate that is too low.
+        self.snapshot_after = self.storage.bytes().saturating_add(SNAPSHOT_RETRY_BYTES);
+    }
+
+    fn replica(&self) -> RwLockReadGuard<'_, Replica> {
+        self.shared.replica.read().unwrap_or_else(PoisonError::into_inner)
+    }
+}
