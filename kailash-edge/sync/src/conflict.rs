@@ -109,12 +109,22 @@ impl View<'_> {
 
     /// Describes the entry as it would be if the writes up to `tip` won.
     fn side<'c>(self, tip: &'c Version, cells: &Cells<'c>) -> Result<ConflictVersion> {
+        let own =
+            |cell: &'c Cell| cell.retained().find(|version| self.lineage.leads_to(version.dot, tip.dot));
         let pick = |field: &'c Field, cell: &'c Cell| {
-            let own = cell.retained().find(|version| self.lineage.leads_to(version.dot, tip.dot));
-            own.or_else(|| self.winner(field, cell))?.value.as_deref()
+            own(cell).or_else(|| self.winner(field, cell))?.value.as_deref()
         };
         let (value, is_shown) = if self.settings.merge == MergeType::Map {
-            let value = map_of(cells, pick)?;
+            let marker = cells.first().filter(|(field, _)| **field == Field::Whole);
+            // The marker of this side may be superseded or still in transit. Its members must be shown all the same,
+            // unless it has deleted the map after them.
+            let own_marker = marker.and_then(|(_, cell)| own(cell));
+            let has_members = cells.iter().filter_map(|(_, cell)| own(cell)).any(|member| {
+                member.value.is_some()
+                    && own_marker.is_none_or(|marker| !self.lineage.leads_to(member.dot, marker.dot))
+            });
+            let exists = has_members || marker.is_some_and(|(field, cell)| pick(field, cell).is_some());
+            let value = exists.then(|| map_of(cells, pick)).transpose()?;
             let is_shown = value == self.value(cells)?;
             (value, is_shown)
         } else {

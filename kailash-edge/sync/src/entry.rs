@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use crate::{
-    ConflictStrategy, Hlc, MergeType, Settings,
+    ConflictStrategy, Hlc, MergeType, SessionId, Settings,
     cell::{Cell, Field, Version},
     lineage::Lineage,
     value::{Tally, decode},
@@ -94,7 +94,9 @@ impl View<'_> {
         let Some((field, first)) = cells.first() else { return Ok(None) };
         match self.settings.merge {
             MergeType::LastWrite => self.shown(field, first).map(decode).transpose(),
-            MergeType::Map => map_of(cells, |field, cell| self.shown(field, cell)),
+            MergeType::Map => {
+                self.exists(cells).then(|| map_of(cells, |field, cell| self.shown(field, cell))).transpose()
+            }
             MergeType::Counter => {
                 Ok(total(cells).map(|sum| i64::try_from(sum).map_or(Value::Float(sum as f64), Value::Int)))
             }
@@ -135,17 +137,14 @@ impl View<'_> {
 pub(crate) fn map_of<'c>(
     cells: &Cells<'c>,
     pick: impl Fn(&'c Field, &'c Cell) -> Option<&'c [u8]>,
-) -> Result<Option<Value>> {
-    if !matches!(cells.first(), Some((field @ Field::Whole, cell)) if pick(field, cell).is_some()) {
-        return Ok(None);
-    }
-    let mut map = Map::with_capacity(cells.len() - 1);
+) -> Result<Value> {
+    let mut map = Map::with_capacity(cells.len());
     for (field, cell) in cells {
         if let (Field::Member(name), Some(value)) = (field, pick(field, cell)) {
             map.insert(name.clone(), decode(value)?);
         }
     }
-    Ok(Some(map.into()))
+    Ok(map.into())
 }
 
 /// Returns the concurrent values of a cell, oldest first. Equal ones all count, because a function may add them.
@@ -157,11 +156,16 @@ fn concurrent(cell: &Cell) -> Result<Vec<Value>> {
 
 /// Returns the value of a counter, or `None` if all additions were deleted.
 pub(crate) fn total(cells: &Cells<'_>) -> Option<i128> {
-    let live = cells.iter().filter_map(|(field, cell)| {
-        let Field::Share(session) = field else { return None };
-        let reset = cells.binary_search_by(|(field, _)| (*field).cmp(&Field::Reset(*session))).ok();
-        let (share, reset) = (Tally::of(Some(cell)), Tally::of(reset.map(|position| cells[position].1)));
-        (share.counter > reset.counter).then(|| i128::from(share.sum) - i128::from(reset.sum))
+    let live = cells.iter().filter_map(|(field, cell)| match field {
+        Field::Share(session) => live_share(cells, *session, cell),
+        _ => None,
     });
     live.reduce(|sum, share| sum + share)
+}
+
+/// Returns what the `share` of `session` adds to a counter, or `None` if all of it was deleted.
+pub(crate) fn live_share(cells: &Cells<'_>, session: SessionId, share: &Cell) -> Option<i128> {
+    let reset = cells.binary_search_by(|(field, _)| (*field).cmp(&Field::Reset(session))).ok();
+    let (share, reset) = (Tally::of(Some(share)), Tally::of(reset.map(|position| cells[position].1)));
+    (share.counter > reset.counter).then(|| i128::from(share.sum) - i128::from(reset.sum))
 }

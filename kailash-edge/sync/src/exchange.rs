@@ -117,6 +117,7 @@ impl Replica {
         // A delayed batch is still true, but must not move the cursor back.
         let current = self.cursors.get(peer).copied().unwrap_or_default();
         let is_further = from == current || to.session == current.session && to.sequence > current.sequence;
+        let merged = merged.filter(|merged| !self.has(merged));
         let origin = Origin::Peer { peer: peer.into(), cursor: is_further.then_some(to), merged };
         Ok(Some(Record { header: self.header(origin, writers, clock), deltas, body: Some(body) }))
     }

@@ -37,7 +37,8 @@ pub(crate) struct RecordHeader {
 pub(crate) enum Origin {
     /// Writes of this replica, up to `last`.
     Local { last: Dot },
-    /// A batch of `peer`, with the position after it and, if it completed a round, the writes that the peer had.
+    /// A batch of `peer`, with the position after it and, if it completed a round that brought new
+    /// writes, all that the peer had.
     Peer { peer: Text, cursor: Option<Cursor>, merged: Option<VersionVector> },
     /// The first record of a snapshot.
     Snapshot(Box<SnapshotHead>),
@@ -65,7 +66,7 @@ impl Record {
     /// replica writes nothing.
     #[must_use]
     pub fn needs_storage(&self) -> bool {
-        !matches!(self.header.origin, Origin::Peer { .. })
+        !matches!(self.header.origin, Origin::Peer { merged: None, .. })
             || !self.deltas.is_empty()
             || !self.header.writers.is_empty()
     }

@@ -11,8 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Conflict, Cursor, Dot, Entry, Hlc, MergeType, Record, SessionId, Settings, VersionVector,
+    cell::Field,
     codec::put_delta,
-    entry::{Cells, View, timestamp},
+    entry::{Cells, View, live_share, timestamp},
     lineage::{Lineage, Writer},
     record::{Origin, RecordHeader},
     table::Table,
@@ -29,7 +30,7 @@ pub struct Replica {
     pub(crate) table: Table,
     pub(crate) lineage: Lineage,
     pub(crate) clock: Hlc,
-    /// The number of the last change. Each new writer and each changed cell takes one.
+    /// The number of the last change. Each new writer, each changed cell and each advance of `merged` takes one.
     pub(crate) sequence: u64,
     /// The recent sessions that changed this replica, each with the sequence number before it.
     pub(crate) sessions: Vec<(SessionId, u64)>,
@@ -86,11 +87,10 @@ impl Replica {
         };
         for bytes in records {
             let record = Record::decode(bytes)?;
-            if let RecordHeader { begins: Some((_, merge)), .. } = &record.header {
-                replica.check_merge(*merge, "the stored replica")?;
-            } else if let Origin::Snapshot(head) = &record.header.origin {
-                replica.check_merge(head.merge, "the stored replica")?;
+            if let Some((_, merge)) = record.header.begins {
+                replica.check_merge(merge, "the stored replica")?;
             }
+            replica.check_snapshot(&record.header.origin)?;
             replica.apply(record);
         }
         Ok(replica)
@@ -110,10 +110,12 @@ impl Replica {
         }
         match origin {
             Origin::Local { last } => {
+                self.sequence += 1;
                 self.last_write = Some(last);
                 self.lineage.insert(&mut self.merged, last);
             }
             Origin::Peer { peer, cursor, merged } => {
+                self.sequence += u64::from(merged.is_some());
                 self.cursors.extend(cursor.map(|cursor| (peer, cursor)));
                 for dot in merged.unwrap_or_default().0 {
                     self.lineage.insert(&mut self.merged, dot);
@@ -130,9 +132,12 @@ impl Replica {
             let Some(slot) = self.table.join(delta, self.sequence + 1, &self.lineage) else { continue };
             self.sequence += 1;
             applied.changed += 1;
+            let (key, is_member) = (slot.key, matches!(slot.field, Field::Member(_)));
             if slot.cell.current().nth(1).is_some() && slot.cell.is_contested(self.settings.merge) {
-                let position = slot.key;
-                applied.conflicts.push(self.table.key_at(position).clone());
+                applied.conflicts.push(self.table.key_at(key).clone());
+            }
+            if is_member && self.table.requeue_marker(key, self.sequence + 1) {
+                self.sequence += 1;
             }
         }
         applied.conflicts.dedup();
@@ -183,11 +188,17 @@ impl Replica {
     /// # Errors
     /// Code `sync.damaged`.
     pub fn conflicts(&self, after: &str, limit: usize) -> Result<Vec<Conflict>> {
-        self.table
-            .contested_keys(after)
-            .filter_map(|key| self.conflict(key).transpose())
-            .take(limit)
-            .collect()
+        self.conflicts_within("", after, limit)
+    }
+
+    /// Like [`Replica::conflicts`], for the keys that start with `prefix`.
+    ///
+    /// # Errors
+    /// Code `sync.damaged`.
+    pub fn conflicts_within(&self, prefix: &str, after: &str, limit: usize) -> Result<Vec<Conflict>> {
+        let keys = self.table.contested_keys(after).skip_while(|key| key.as_str() < prefix);
+        let keys = keys.take_while(|key| key.starts_with(prefix));
+        keys.filter_map(|key| self.conflict(key).transpose()).take(limit).collect()
     }
 
     /// Returns whether this replica has merged all `writes`, and with them all that their hosts had merged before.
@@ -203,9 +214,15 @@ impl Replica {
     }
 
     /// Adds the writes that make up the entry `key` to `token`. A read is causally consistent if the replica
-    /// [has](Replica::has) the result; only an unfinished round makes it lack its own entries.
+    /// [has](Replica::has) the result; only an unfinished round makes it lack its own entries. If that round can never
+    /// finish, because its sender has lost the writes, the entry must be replaced or deleted.
     pub fn add_causes(&self, key: &str, token: &mut VersionVector) {
-        let versions = self.table.entry(key).1.flat_map(|(_, cell)| &cell.0);
+        let cells: Cells<'_> = self.table.entry(key).1.collect();
+        let live = cells.iter().filter(|(field, cell)| match field {
+            Field::Share(session) => live_share(&cells, *session, cell).is_some(),
+            _ => true,
+        });
+        let versions = live.flat_map(|(_, cell)| cell.retained());
         versions.for_each(|version| self.lineage.insert(token, version.dot));
     }
 

@@ -6,7 +6,7 @@ use kailash_core::Result;
 use crate::{
     Replica,
     cell::Delta,
-    codec::{put_delta, seal},
+    codec::{damaged, put_delta, seal},
     record::{Origin, RecordHeader, SnapshotHead},
 };
 
@@ -15,6 +15,9 @@ const RECORD_BYTES: usize = 1 << 20;
 
 /// The bytes of outdated records that are never worth a snapshot. It exceeds what a storage needs to free any.
 const MIN_GARBAGE_BYTES: u64 = 8 << 20;
+
+/// No replica makes this many changes, and counting on from it cannot overflow.
+const MAX_SEQUENCE: u64 = u64::MAX / 2;
 
 impl Replica {
     /// Returns whether a storage of `stored_bytes` should be replaced by a [snapshot](Replica::snapshot).
@@ -49,6 +52,24 @@ impl Replica {
             (!steps.is_empty()).then(|| record(Vec::new(), Origin::Cells { after, steps }, &body))
         });
         std::iter::once(first).chain(cells)
+    }
+
+    /// Checks that a stored record, if it is part of a snapshot, keeps the sequence numbers in order.
+    pub(crate) fn check_snapshot(&self, origin: &Origin) -> Result<()> {
+        let is_in_order = match origin {
+            Origin::Snapshot(head) => {
+                self.check_merge(head.merge, "the stored replica")?;
+                (self.sequence..MAX_SEQUENCE).contains(&head.sequence)
+            }
+            Origin::Cells { after, steps } => {
+                let last = steps.iter().fold(*after, |sequence, step| sequence.saturating_add(*step));
+                last <= self.sequence
+                    && !steps.contains(&0)
+                    && self.table.changed_after(*after).next().is_none()
+            }
+            Origin::Local { .. } | Origin::Peer { .. } => true,
+        };
+        if is_in_order { Ok(()) } else { Err(damaged("the records of a snapshot are out of order")) }
     }
 
     pub(crate) fn restore_head(&mut self, head: SnapshotHead) {

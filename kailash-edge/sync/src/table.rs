@@ -138,6 +138,17 @@ impl Table {
         Some(&self.slots[position as usize])
     }
 
+    /// Gives the marker of a map the number `sequence`, after one of its members changed. Returns whether it has one.
+    ///
+    /// A peer then gets a marker only after its members. Otherwise it could delete the map in mid-round, and hide the
+    /// members that arrive later without a conflict.
+    pub(crate) fn requeue_marker(&mut self, key: u32, sequence: u64) -> bool {
+        let Some(marker) = self.keys[key as usize].whole else { return false };
+        self.slots[marker as usize].sequence = sequence;
+        self.enqueue(sequence, marker);
+        true
+    }
+
     fn enqueue(&mut self, sequence: u64, slot: u32) {
         if self.queue.len() > 2 * self.slots.len() {
             self.queue.retain(|(sequence, slot)| self.slots[*slot as usize].sequence == *sequence);
