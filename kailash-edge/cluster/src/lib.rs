@@ -3,6 +3,7 @@
 //! Log targets start with `kailash_edge`, the crate that re-exports this one.
 
 pub mod coordination;
+pub mod data;
 mod deprecated;
 pub mod desired;
 pub mod directory;

@@ -10,6 +10,7 @@ use std::{
 use kailash_core::{Error, ErrorKind, Result, Text, exec::Timestamp};
 use kailash_edge::{
     coordination::Coordinator,
+    data::DataService,
     desired::{ClusterStore, is_stale_write},
     directory::HostProfile,
     orchestration::{ClusterView, ControllerSettings, PartId, ViewChange},
@@ -65,6 +66,7 @@ pub(super) struct Agent {
     pub(super) settings: ControllerSettings,
     pub(super) files: FileStore,
     pub(super) runs: RunMover,
+    pub(super) data: DataService,
     pub(super) probe: LoadProbe,
     pub(super) round_trips: RoundTrips,
     /// The cluster as this host has applied it. It is empty until the host has caught up once, and never goes back.
@@ -103,6 +105,7 @@ impl Agent {
             settings: host.config.placement.controller(),
             files: FileStore::new(data),
             runs: RunMover::new(host.runs.clone()),
+            data: host.data.clone(),
             probe,
             round_trips: RoundTrips::default(),
             views: watch::Sender::default(),

@@ -11,6 +11,7 @@
 
 mod agent;
 mod controller;
+mod data_links;
 mod deploy;
 mod files;
 mod lease;
@@ -33,16 +34,18 @@ use std::{sync::Arc, time::Duration};
 
 use kailash_core::{Error, ErrorKind, Result, Retry, Services};
 use kailash_edge::{
+    data::DataService,
     directory::HostProfile,
     orchestration::{Orchestration, Orchestrator},
 };
 
 use self::agent::Agent;
+pub(super) use self::data_links::DataLinks;
 pub use self::state::{PartState, PartStatus, PlacedFlow};
 use super::{
     Cluster,
     config::Config,
-    directory::{self, Discovery, LoadProbe},
+    directory::{Discovery, LoadProbe},
     flows::Flows,
     runs::Runs,
     supervisor::{FailurePolicy, Supervisor},
@@ -64,22 +67,27 @@ struct PlacementService {
 /// The parts of a host that placement uses.
 pub(super) struct HostParts<'h> {
     pub(super) config: &'h Config,
-    pub(super) id: &'h str,
+    pub(super) profile: HostProfile,
     pub(super) cluster: &'h Cluster,
     pub(super) workflows: &'h Workflows,
     pub(super) services: &'h Services,
     pub(super) runs: &'h Runs,
     pub(super) flows: &'h Flows,
+    pub(super) data: &'h DataService,
+    pub(super) data_links: Option<&'h DataLinks>,
 }
 
 impl Placement {
     /// Starts discovery and, in a cluster, the tasks that follow the desired state.
     pub(super) fn start(host: &HostParts<'_>, supervisor: &mut Supervisor) -> Result<Self> {
-        let profile = directory::profile(host.config, host.id, host.workflows.registry());
+        let profile = host.profile.clone();
         let (probe, discovery) = (LoadProbe::new(host.config), Discovery::start(host.config, &profile)?);
         let agent =
             host.cluster.streams().map(|streams| Agent::new(host, streams, profile.clone(), probe.clone()));
         if let Some(agent) = agent.clone() {
+            if let Some(links) = host.data_links {
+                links.views.get_or_init(|| agent.views.subscribe());
+            }
             let weak = Arc::downgrade(&agent);
             host.flows
                 .include_stats(move || weak.upgrade().map(|agent| agent.flow_stats()).unwrap_or_default());

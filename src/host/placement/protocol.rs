@@ -31,6 +31,8 @@ pub(super) enum StreamRequest {
     Files(FilesRequest),
     /// Transfers a run.
     Run(RunMoveRequest),
+    /// Continues with requests to the data service, and their replies.
+    Data,
 }
 
 /// What the owner of a part reports about it.

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration}
 use kailash_core::{Error, Result, Text};
 use kailash_edge::{
     coordination::{Consistency, state::ChangeKind},
+    data::STRONG_PREFIX,
     desired::{DESIRED_PREFIX, DesiredState, Reconciler, reconcile},
     orchestration::{ClusterView, HostView, ViewChange},
 };
@@ -117,7 +118,8 @@ impl Agent {
                         .is_some(),
                     ChangeKind::Granted { lease, .. } => host_of_lease(lease).is_some(),
                     ChangeKind::Put { key, .. } | ChangeKind::Deleted { key, .. } => {
-                        key.starts_with("lifecycle/") && !key.starts_with(DESIRED_PREFIX)
+                        key.starts_with("lifecycle/")
+                            && ![DESIRED_PREFIX, STRONG_PREFIX].iter().any(|prefix| key.starts_with(prefix))
                     }
                     _ => false,
                 };

@@ -10,6 +10,7 @@ use tokio::{task::JoinSet, time::timeout};
 
 use super::{
     agent::Agent,
+    data_links::serve_data,
     lock,
     measure::echo,
     part::PartSnapshot,
@@ -96,6 +97,7 @@ impl Agent {
             }
             StreamRequest::Files(request) => self.files.serve(request, stream).await,
             StreamRequest::Run(request) => self.runs.serve(request, stream).await,
+            StreamRequest::Data => serve_data(&self.data, peer, stream).await,
         }
     }
 

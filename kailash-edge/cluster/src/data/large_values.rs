@@ -1,0 +1,154 @@
+//! Large values: the content is an artifact in the replica's folder, and the entry holds a reference to it.
+//!
+//! A replica fetches the content before it merges a reference, so it never has an entry that it cannot read.
+
+use std::{collections::BTreeSet, io::Read, path::PathBuf, sync::Arc};
+
+use bytes::Bytes;
+use kailash_core::{
+    Error, ErrorKind, Result, Value,
+    artifact::{ArtifactHash, ArtifactLimits, ArtifactStore, FolderArtifactStore},
+    exec::BlobRef,
+    log::disk_error,
+};
+use kailash_sync::{Store, as_reference, reference};
+use tempfile::TempDir;
+use tokio::sync::{Mutex, OnceCell, OwnedRwLockReadGuard, RwLock};
+
+use super::blocking;
+use crate::coordination::state::Encoded;
+
+/// The size above which a value becomes an artifact.
+const MAX_INLINE_BYTES: usize = 256 << 10;
+
+/// The maximum size of a value. Reads hold it in memory, and forward it in one message.
+pub(super) const MAX_LARGE_BYTES: usize = 16 << 20;
+
+/// The size of one piece of a transfer.
+const PIECE_BYTES: u64 = 256 << 10;
+
+const MEDIA_TYPE: &str = "application/vnd.msgpack";
+
+/// Keeps the sweep from deleting content whose reference is not merged yet, or is being read.
+pub(super) type ContentGuard = OwnedRwLockReadGuard<()>;
+
+pub(super) struct LargeValues {
+    /// `None` for a replica in memory, which gets a temporary folder.
+    folder: Option<PathBuf>,
+    store: OnceCell<(Arc<FolderArtifactStore>, Option<TempDir>)>,
+    in_use: Arc<RwLock<()>>,
+    /// An artifact has one writer at a time. A slow transfer must not hold up local writes, so each has its lock.
+    storing: Mutex<()>,
+    fetching: Mutex<()>,
+}
+
+impl LargeValues {
+    pub(super) fn new(folder: Option<PathBuf>) -> Self {
+        let (store, in_use, storing, fetching) = Default::default();
+        Self { folder, store, in_use, storing, fetching }
+    }
+
+    pub(super) async fn guard(&self) -> ContentGuard {
+        Arc::clone(&self.in_use).read_owned().await
+    }
+
+    /// Opens the store on first use, because most collections have no large values.
+    async fn store(&self) -> Result<Arc<FolderArtifactStore>> {
+        let folder = self.folder.clone();
+        let open = move || {
+            let (path, temporary) = match folder {
+                Some(folder) => (folder, None),
+                None => {
+                    let temporary =
+                        TempDir::new().map_err(|error| disk_error(&error, "a temporary folder"))?;
+                    (temporary.path().to_owned(), Some(temporary))
+                }
+            };
+            Ok((Arc::new(FolderArtifactStore::open(path, ArtifactLimits::default())?), temporary))
+        };
+        Ok(Arc::clone(&self.store.get_or_try_init(|| blocking(open)).await?.0))
+    }
+
+    /// Replaces `value` with a reference if it is large, or if it looks like one itself. The caller holds a guard.
+    pub(super) async fn offload(&self, value: &mut Value) -> Result<()> {
+        if value.is_deeper(kailash_core::MAX_DEPTH) {
+            // The engine refuses it.
+            return Ok(());
+        }
+        let Encoded(content) = Encoded::of(value)?;
+        if content.len() <= MAX_INLINE_BYTES && as_reference(value).is_none() {
+            return Ok(());
+        }
+        if content.len() > MAX_LARGE_BYTES {
+            let message =
+                format!("the value has {} bytes, and the limit is {MAX_LARGE_BYTES}", content.len());
+            let error = Error::new(ErrorKind::Limit, "data.value", message);
+            return Err(error.with_hint("store it with `kailash artifact put`, and its hash as the value"));
+        }
+        let (store, _only_writer) = (self.store().await?, self.storing.lock().await);
+        let stored = blocking(move || store.put(&content)).await?;
+        *value = reference(&BlobRef {
+            hash: stored.hash.to_string().into(),
+            len: stored.len,
+            media: MEDIA_TYPE.into(),
+        });
+        Ok(())
+    }
+
+    /// Returns the content of `blob`. The caller has held a guard since it read the reference.
+    pub(super) async fn load(&self, blob: &BlobRef) -> Result<Value> {
+        let (store, hash) = (self.store().await?, blob.hash.parse()?);
+        blocking(move || Encoded(store.get(&hash)?).value()).await
+    }
+
+    pub(super) async fn piece(&self, hash: ArtifactHash, offset: u64) -> Result<Bytes> {
+        let store = self.store().await?;
+        blocking(move || {
+            let mut piece = Vec::new();
+            let read = store.read(&hash, offset)?.take(PIECE_BYTES).read_to_end(&mut piece);
+            read.map(|_| piece.into()).map_err(|error| disk_error(&error, "reading a large value"))
+        })
+        .await
+    }
+
+    /// Fetches the content of `blob`, from where an earlier attempt stopped. The caller holds a guard.
+    pub(super) async fn fetch<F>(&self, blob: &BlobRef, piece: impl Fn(ArtifactHash, u64) -> F) -> Result<()>
+    where
+        F: Future<Output = Result<Bytes>>,
+    {
+        let (store, hash, len) = (self.store().await?, blob.hash.parse()?, blob.len);
+        let _only_writer = self.fetching.lock().await;
+        let open = move || store.info(&hash)?.is_none().then(|| store.open_part(&hash, len)).transpose();
+        let Some(mut part) = blocking(open).await? else { return Ok(()) };
+        while part.offset() < len {
+            let bytes = piece(hash, part.offset()).await?;
+            if bytes.is_empty() {
+                return Err(Error::invalid("data.protocol", format!("the large value {hash} ends early")));
+            }
+            part = blocking(move || part.append(&bytes).map(|()| part)).await?;
+        }
+        blocking(move || part.finish().map(drop)).await
+    }
+
+    /// Deletes the content that no entry of `entries` refers to. Does nothing while any is in use.
+    pub(super) async fn sweep(&self, entries: &Store) -> Result<()> {
+        if !self.store.initialized() && !self.folder.as_ref().is_some_and(|folder| folder.exists()) {
+            return Ok(());
+        }
+        let Ok(exclusive) = Arc::clone(&self.in_use).try_write_owned() else { return Ok(()) };
+        // A cancelled call has dropped its guard, but its write may still be queued.
+        entries.write_all(Vec::new()).await?;
+        let (store, entries) = (self.store().await?, entries.clone());
+        blocking(move || {
+            let needed: BTreeSet<_> = entries.replica().references().map(|blob| blob.hash).collect();
+            for artifact in store.list()? {
+                if !needed.contains(artifact.hash.to_string().as_str()) {
+                    store.remove(&artifact.hash)?;
+                }
+            }
+            drop(exclusive);
+            Ok(())
+        })
+        .await
+    }
+}

@@ -1,0 +1,94 @@
+//! [`PeerLink`]: the rounds between this host's replica and one other.
+
+use std::{sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use kailash_core::{Result, Text};
+use kailash_sync::{Batch, Pull, Round, Transport};
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, timeout_at};
+
+use super::{
+    Collection,
+    large_values::ContentGuard,
+    local_replica::LocalReplica,
+    protocol::{DataQuery, PeerClient, unreachable},
+};
+
+/// How long one batch may take. On a link that is too slow for the large batches of a backlog, the next round continues
+/// with small ones.
+const BATCH_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The longest time for which a peer holds a pull without changes.
+pub(super) const MAX_POLL_TIME: Duration = Duration::from_secs(30);
+
+pub(super) struct PeerLink {
+    client: Arc<PeerClient>,
+    replica: Arc<LocalReplica>,
+    pub(super) collection: Arc<Collection>,
+    peer: Text,
+}
+
+impl PeerLink {
+    pub(super) fn new(
+        client: &Arc<PeerClient>,
+        replica: &Arc<LocalReplica>,
+        collection: &Arc<Collection>,
+        peer: &Text,
+    ) -> Self {
+        let (client, replica, collection) = (Arc::clone(client), Arc::clone(replica), Arc::clone(collection));
+        Self { client, replica, collection, peer: peer.clone() }
+    }
+
+    /// Fetches all changes of the peer. With `waits`, the peer replies at its next change or after the sync interval.
+    pub(super) async fn pull(&self, waits: bool) -> Result<Round> {
+        let mut transport = LinkTransport { link: self, waits, content: None };
+        let round = self.replica.store.pull_from(&self.peer, &mut transport).await;
+        self.replica.note_round(&self.collection.name, &self.peer, &round);
+        round
+    }
+
+    /// Fetches all changes of the peer before `deadline`.
+    pub(super) async fn pull_until(&self, deadline: Instant) -> Result<Round> {
+        let round = timeout_at(deadline, self.pull(false)).await;
+        round.unwrap_or_else(|_| Err(unreachable(&self.peer, "the round did not finish in time")))
+    }
+
+    /// Makes the peer fetch all changes of this replica before `deadline`.
+    pub(super) async fn push_until(&self, deadline: Instant) -> Result<()> {
+        self.query(DataQuery::CatchUp, deadline.saturating_duration_since(Instant::now())).await
+    }
+
+    async fn query<T: DeserializeOwned>(&self, query: DataQuery, limit: Duration) -> Result<T> {
+        self.client.query(&self.peer, &self.collection, query, limit).await
+    }
+}
+
+struct LinkTransport<'l> {
+    link: &'l PeerLink,
+    waits: bool,
+    /// Held from the first large value to the end of the round.
+    content: Option<ContentGuard>,
+}
+
+#[async_trait]
+impl Transport for LinkTransport<'_> {
+    async fn exchange(&mut self, pull: &Pull) -> Result<Batch> {
+        let (link, waits) = (self.link, std::mem::take(&mut self.waits));
+        let poll_time =
+            if waits { link.collection.spec.sync_interval().min(MAX_POLL_TIME) } else { Duration::ZERO };
+        let query = DataQuery::Pull { pull: pull.encode()?, waits };
+        let batch = Batch::decode(link.query::<Bytes>(query, poll_time + BATCH_TIMEOUT).await?)?;
+        if let Some(values) = &link.replica.large_values {
+            for blob in batch.references().collect::<Vec<_>>() {
+                if self.content.is_none() {
+                    self.content = Some(values.guard().await);
+                }
+                let piece = |hash, offset| link.query(DataQuery::Artifact { hash, offset }, BATCH_TIMEOUT);
+                values.fetch(&blob, piece).await?;
+            }
+        }
+        Ok(batch)
+    }
+}

@@ -1,0 +1,53 @@
+//! Edge data: collections whose replicas take writes on every host, also offline.
+//!
+//! ```text
+//! desired state ──reconciler──> catalog, on disk ──> a replica for each collection here <── reads, writes
+//!       ^ the placer fills up the replicas                │ one long poll for each peer
+//!                                                    other hosts' replicas
+//! ```
+//! The [sync engine](crate::sync) merges the entries. This module decides which hosts hold them, connects those, and
+//! gives each read its [guarantee](DataConsistency). Only definitions and strong collections need a majority.
+
+mod access;
+mod catalog;
+mod collection;
+mod definitions;
+mod large_values;
+mod link;
+mod local_replica;
+mod placing;
+mod protocol;
+mod reads;
+mod reconciler;
+mod server;
+mod service;
+mod site;
+mod status;
+mod strong;
+mod writes;
+
+use kailash_core::{Error, Result};
+
+pub use self::{
+    access::{
+        AccessOptions, DataConsistency, DataPage, KeyRange, ReadOutcome, Replication, SyncOutcome,
+        WriteOutcome,
+    },
+    collection::{Collection, CollectionSpec, check_name},
+    protocol::{DataLink, DataPeers},
+    service::DataService,
+    site::DataHost,
+    status::{CollectionStatus, PeerReport},
+    strong::STRONG_PREFIX,
+    writes::MAX_WRITES,
+};
+
+/// Runs disk or CPU work off the executor.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    let result = tokio::task::spawn_blocking(work).await;
+    result.unwrap_or_else(|error| Err(Error::internal(format!("a task of the data service failed: {error}"))))
+}
+
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}

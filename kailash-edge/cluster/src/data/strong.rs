@@ -1,0 +1,189 @@
+//! Strong collections: each entry is an entry of the cluster's replicated map, written by compare-and-set.
+
+use kailash_core::{Error, ErrorKind, Map, Result, Text, Value, exec::Timestamp, from_value};
+use kailash_sync::{Change, Entry, MergeType, Write};
+
+use super::{
+    AccessOptions, Collection, DataConsistency, DataPage, KeyRange, ReadOutcome, Replication, WriteOutcome,
+    reads::deadline, site::Site,
+};
+use crate::coordination::{
+    Consistency, Coordinator,
+    state::{Command, CommandResponse, Encoded, Entry as MapEntry, Expect},
+};
+
+/// The key prefix of strong entries in the replicated map. It lies within a prefix that every release reserves.
+pub const STRONG_PREFIX: &str = "lifecycle/data/";
+
+/// The maximum size of a strong value. Every member stores it, and it delays the commands behind it.
+const MAX_VALUE_BYTES: usize = 64 << 10;
+
+pub(super) struct StrongCollection<'s> {
+    cluster: &'s Coordinator,
+    host: &'s Text,
+    merge: MergeType,
+    prefix: String,
+}
+
+impl Site {
+    pub(super) async fn strong(&self, collection: &Collection) -> Result<StrongCollection<'_>> {
+        Ok(StrongCollection {
+            cluster: self.host.coordination.coordinator().await?,
+            host: self.id(),
+            merge: collection.spec.merge,
+            prefix: format!("{STRONG_PREFIX}{}/", collection.name),
+        })
+    }
+}
+
+/// The log orders all writes, so only `eventual` is cheaper than linearizable.
+fn consistency(options: &AccessOptions) -> Consistency {
+    match options.consistency {
+        DataConsistency::Eventual => Consistency::StaleOk,
+        _ => Consistency::Linearizable,
+    }
+}
+
+/// Decodes a map entry: the list of the value, its time and its host, or null for a deleted entry.
+///
+/// A deleted entry stays for its version. Otherwise a new one could reach the version that a slow writer expects.
+fn decode(key: &str, stored: &MapEntry) -> Result<Option<Entry>> {
+    let parts = stored.value.value()?;
+    let Some([value, millis, host]) = parts.as_list() else { return Ok(None) };
+    let timestamp = Timestamp::from_unix_millis(from_value(millis)?);
+    Ok(Some(Entry::new(key.into(), value.clone(), stored.version, timestamp, from_value(host)?)))
+}
+
+impl StrongCollection<'_> {
+    fn map_key(&self, key: &str) -> Text {
+        format!("{}{key}", self.prefix).into()
+    }
+
+    pub(super) async fn read(&self, key: &str, options: &AccessOptions) -> Result<ReadOutcome> {
+        let stored = self.cluster.get(&self.map_key(key), consistency(options)).await?.value;
+        let entry = stored.map_or(Ok(None), |stored| decode(key, &stored))?;
+        Ok(ReadOutcome { entry, conflict: None, replica: self.host.clone(), token: Text::default() })
+    }
+
+    pub(super) async fn list(&self, range: &KeyRange, options: &AccessOptions) -> Result<DataPage<Entry>> {
+        let (prefix, after) = (self.map_key(&range.prefix), self.map_key(&range.after));
+        let stored = self.cluster.list(&prefix, &after, range.page_size(), consistency(options)).await?.value;
+        let stored: Vec<_> =
+            stored.iter().map(|(key, stored)| (Text::from(&key[self.prefix.len()..]), stored)).collect();
+        let page = DataPage::of(stored, range, |(key, _)| key, |(_, stored)| stored.value.len() as u64);
+        let items = page.items.iter().filter_map(|(key, stored)| decode(key, stored).transpose());
+        Ok(DataPage { items: items.collect::<Result<_>>()?, next: page.next })
+    }
+
+    /// Commits the writes one by one. After the cluster has failed one, the others are not tried.
+    pub(super) async fn write(&self, writes: &[Write], options: &AccessOptions) -> Result<WriteOutcome> {
+        let mut versions: Vec<Result<u64>> = Vec::with_capacity(writes.len());
+        for write in writes {
+            match self.commit(write, options).await {
+                Err(error) if matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Timeout) => {
+                    if versions.is_empty() {
+                        return Err(error);
+                    }
+                    versions.resize(writes.len(), Err(error));
+                    break;
+                }
+                version => versions.push(version),
+            }
+        }
+        // A commit proves only that a majority has the write.
+        let members = self.cluster.status().members;
+        let completed = members.iter().filter(|member| member.voter).count() / 2;
+        let replication =
+            Replication { completed, pending: members.len().saturating_sub(completed + 1), failed: 0 };
+        Ok(WriteOutcome { versions, token: Text::default(), replication })
+    }
+
+    async fn commit(&self, write: &Write, options: &AccessOptions) -> Result<u64> {
+        write.check_key()?;
+        let (key, deadline) = (self.map_key(&write.key), deadline(options.timeout));
+        let is_blind = matches!(write.change, Change::Put(_)) && write.expect == kailash_sync::Expect::Any;
+        loop {
+            let stored =
+                if is_blind { None } else { self.cluster.get(&key, Consistency::Linearizable).await?.value };
+            let old = stored.as_ref().map_or(Ok(None), |stored| decode(&write.key, stored))?;
+            write.expect.check(&write.key, old.is_some())?;
+            let expect = match &stored {
+                _ if is_blind => Expect::Any,
+                Some(stored) => Expect::Version(stored.version),
+                None => Expect::Absent,
+            };
+            let value = match (self.changed(write, old.map(|old| old.value))?, &stored) {
+                (Some(value), _) => self.encode(value)?,
+                (None, Some(_)) => Encoded::of(&Value::Null)?,
+                (None, None) => return Ok(0),
+            };
+            let command = Command::Put { key: key.clone(), value, expect, ttl: None, fence: None };
+            match self.cluster.propose(command).await.map(|applied| applied.answer) {
+                Ok(CommandResponse::Written { version, .. }) => return Ok(version),
+                Ok(_) => return Err(Error::internal("unexpected response to a write")),
+                Err(error)
+                    if error.kind() == ErrorKind::Conflict && tokio::time::Instant::now() < deadline => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Returns the value after `write`, or `None` for a deletion.
+    fn changed(&self, Write { key, change, .. }: &Write, old: Option<Value>) -> Result<Option<Value>> {
+        let mismatch =
+            |expected: &str| Error::invalid("sync.type", format!("the value of `{key}` must be {expected}"));
+        match (change, self.merge) {
+            (Change::Delete, _) => Ok(None),
+            (Change::Put(value), MergeType::Counter) => {
+                value.as_i64().map(|count| Some(count.into())).ok_or_else(|| mismatch("an integer"))
+            }
+            (Change::Put(value), _) => Ok(Some(value.clone())),
+            (Change::Add(amount), MergeType::Counter) => {
+                let sum = old.and_then(|old| old.as_i64()).unwrap_or(0).checked_add(*amount);
+                sum.map(|sum| Some(sum.into())).ok_or_else(|| mismatch("an integer of 64 bits"))
+            }
+            (Change::Update(members), MergeType::LastWrite) => {
+                let mut map =
+                    old.map_or_else(|| Ok(Map::new()), Value::into_map).map_err(|_| mismatch("a map"))?;
+                for (name, value) in members.iter() {
+                    map.insert(name.clone(), value.clone());
+                }
+                Ok(Some(map.into()))
+            }
+            (Change::Resolve { .. }, _) => Err(Error::missing(
+                "sync.no_conflict",
+                format!("the strong entry `{key}` cannot have a conflict"),
+            )),
+            _ => Err(change.unsupported(self.merge)),
+        }
+    }
+
+    fn encode(&self, value: Value) -> Result<Encoded> {
+        let parts = vec![value, self.cluster.record_time().unix_millis().into(), self.host.clone().into()];
+        let encoded = Encoded::of(&Value::list(parts))?;
+        // No member could read a value that is nested too deeply.
+        if encoded.len() <= MAX_VALUE_BYTES && encoded.value().is_ok() {
+            return Ok(encoded);
+        }
+        let message = format!(
+            "the value has {} bytes or too many levels; a strong one may have {MAX_VALUE_BYTES} bytes",
+            encoded.len()
+        );
+        Err(Error::new(ErrorKind::Limit, "data.value", message)
+            .with_hint("write it with `causal` or `eventual` consistency"))
+    }
+
+    /// Deletes all entries.
+    pub(super) async fn clear(&self) -> Result<()> {
+        loop {
+            let page = self.cluster.list(&self.prefix, "", 64, Consistency::Linearizable).await?.value;
+            if page.is_empty() {
+                return Ok(());
+            }
+            let delete = |(key, _): (String, _)| {
+                self.cluster.propose(Command::Delete { key: key.into(), expect: Expect::Any, fence: None })
+            };
+            futures_util::future::try_join_all(page.into_iter().map(delete)).await?;
+        }
+    }
+}
