@@ -8,6 +8,7 @@
 //!                            └── registry: node types ──┘
 //! ```
 
+pub mod artifact;
 pub mod columns;
 mod deprecated;
 pub mod error;

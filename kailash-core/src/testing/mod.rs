@@ -15,6 +15,8 @@
 //! ```
 
 #[expect(clippy::expect_used, reason = "a check panics with the violated rule")]
+pub mod artifact_store;
+#[expect(clippy::expect_used, reason = "a check panics with the violated rule")]
 pub mod blob_store;
 mod checks;
 #[expect(clippy::expect_used, reason = "a check panics with the violated rule")]

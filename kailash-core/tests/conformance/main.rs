@@ -1,4 +1,4 @@
-//! Runs the conformance suites against this crate's run logs, blob stores, leases and clocks.
+//! Runs the conformance suites against this crate's run logs, blob and artifact stores, leases and clocks.
 
 #![expect(clippy::expect_used, reason = "a test panics when its setup fails")]
 
@@ -7,9 +7,10 @@ mod run_log_model;
 use std::sync::Arc;
 
 use kailash_core::{
+    artifact::{ArtifactLimits, FolderArtifactStore},
     exec::{BlobRef, BlobStore, ManualClock, MemoryBlobStore, MemoryLease, MemoryRunLog, SystemClock},
     log::{FolderBlobStore, LogSettings, SegmentRunLog},
-    testing::{SimulatedDisk, blob_store, clock, lease, run_log},
+    testing::{SimulatedDisk, artifact_store, blob_store, clock, lease, run_log},
 };
 use pollster::block_on;
 
@@ -92,6 +93,16 @@ fn keep_only_frees_blobs_of_other_holders() {
     assert_eq!(store.keep_only([]).expect("swept"), 1, "the last holder is released too");
     assert_eq!(std::fs::read_dir(content).expect("a folder").count(), 0);
     std::fs::remove_dir_all(folder).expect("the folder is removed");
+}
+
+#[test]
+fn folder_artifact_store_conforms() {
+    for (name, check) in artifact_store::CHECKS {
+        println!("{name}");
+        let folder = std::env::temp_dir().join(format!("kailash-artifacts-{}-{name}", std::process::id()));
+        check(&FolderArtifactStore::open(&folder, ArtifactLimits::default()).expect("a folder"));
+        std::fs::remove_dir_all(folder).expect("the folder is removed");
+    }
 }
 
 fn lease_fixture() -> lease::LeaseFixture {

@@ -1,0 +1,137 @@
+//! The writer of one part in a folder.
+//!
+//! A power loss can leave any bytes after the last sync, even if the file has the right size. So the name of the file
+//! records how many bytes were synced, and a resume cuts off the rest.
+
+use std::{
+    fs::{self, File},
+    io::{self, Seek},
+    os::unix::fs::FileExt,
+};
+
+use super::{
+    ArtifactHash, ArtifactHasher, ArtifactInfo, ArtifactPart, ArtifactSignature, ArtifactStore,
+    FolderArtifactStore, PartInfo, missing_error,
+};
+use crate::{Error, Result};
+
+/// The number of unsynced bytes that causes a checkpoint. A crash loses fewer than these.
+pub(super) const CHECKPOINT_BYTES: u64 = 16 << 20;
+
+pub(super) struct FolderPart {
+    store: FolderArtifactStore,
+    /// Locked for as long as the part is open.
+    pub(super) file: File,
+    /// The last checkpoint, which is also the name of the file.
+    durable: PartInfo,
+    offset: u64,
+    /// The hash of the first `offset` bytes. A resumed part has none and is read once at its end, so that many resumes
+    /// do not cost quadratic time.
+    hasher: Option<ArtifactHasher>,
+    signature: Option<ArtifactSignature>,
+}
+
+impl FolderPart {
+    /// Continues the locked `file` at its last checkpoint.
+    pub(super) fn resume(store: FolderArtifactStore, file: File, durable: PartInfo) -> io::Result<Self> {
+        // The file is shorter than its name says only if it was damaged or copied while it was written.
+        let offset = durable.offset.min(file.metadata()?.len());
+        file.set_len(offset)?;
+        let hasher = (offset == 0).then(ArtifactHasher::default);
+        let mut part = Self { store, file, durable, offset, hasher, signature: None };
+        part.checkpoint()?;
+        Ok(part)
+    }
+
+    fn checkpoint(&mut self) -> io::Result<()> {
+        if self.offset == self.durable.offset {
+            return Ok(());
+        }
+        if let Err(error) = self.file.sync_data() {
+            // The unsynced bytes may be lost even if a later sync succeeds, so they must be written again.
+            (self.offset, self.hasher) = (self.offset.min(self.durable.offset), None);
+            return Err(error);
+        }
+        // The folder needs no sync: an earlier name only means an earlier checkpoint.
+        let next = PartInfo { offset: self.offset, ..self.durable };
+        let _changing = self.store.lock();
+        fs::rename(self.store.files.part_path(&self.durable), self.store.files.part_path(&next))?;
+        self.durable = next;
+        Ok(())
+    }
+
+    fn content_hash(&mut self) -> io::Result<ArtifactHash> {
+        if let Some(hasher) = &self.hasher {
+            return Ok(hasher.hash());
+        }
+        self.file.rewind()?;
+        Ok(ArtifactHash::of_reader(&self.file)?.0)
+    }
+
+    fn length_error(&self, actual: u64) -> Error {
+        let PartInfo { hash, len, .. } = self.durable;
+        let message = format!("the artifact {hash} was announced with {len} bytes, but has {actual}");
+        Error::invalid("artifact.length", message).with_hint("send exactly the announced bytes")
+    }
+}
+
+impl ArtifactPart for FolderPart {
+    fn offset(&self) -> u64 {
+        self.offset
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> Result<()> {
+        let end = self.offset.saturating_add(bytes.len() as u64);
+        if end > self.durable.len {
+            return Err(self.length_error(end));
+        }
+        // What a failed write leaves behind is overwritten by the next one.
+        self.file.write_all_at(bytes, self.offset).map_err(|error| self.store.error(&error))?;
+        self.offset = end;
+        if let Some(hasher) = &mut self.hasher {
+            hasher.update(bytes);
+        }
+        if end.saturating_sub(self.durable.offset) >= CHECKPOINT_BYTES {
+            self.checkpoint().map_err(|error| self.store.error(&error))?;
+        }
+        Ok(())
+    }
+
+    fn set_signature(&mut self, signature: ArtifactSignature) {
+        self.signature = Some(signature);
+    }
+
+    fn finish(mut self: Box<Self>) -> Result<ArtifactInfo> {
+        let (store, PartInfo { hash, len, .. }) = (self.store.clone(), self.durable);
+        let io_error = |error| store.error(&error);
+        if self.offset < len {
+            return Err(self.length_error(self.offset));
+        }
+        let actual = self.content_hash().map_err(io_error)?;
+        if actual != hash {
+            self.discard()?;
+            let message = format!("the content has the hash {actual}, but was announced as {hash}");
+            return Err(Error::invalid("artifact.checksum", message)
+                .with_hint("the received bytes were discarded: check the hash, and send the content again"));
+        }
+        self.checkpoint().map_err(io_error)?;
+        store.publish(&self.durable, self.signature.as_ref()).map_err(io_error)?;
+        store.info(&hash)?.ok_or_else(|| missing_error(&hash))
+    }
+
+    fn discard(mut self: Box<Self>) -> Result<()> {
+        // Leaves `drop` nothing to sync.
+        self.offset = self.durable.offset;
+        let _changing = self.store.lock();
+        fs::remove_file(self.store.files.part_path(&self.durable)).map_err(|error| self.store.error(&error))
+    }
+}
+
+impl Drop for FolderPart {
+    fn drop(&mut self) {
+        // After a failure, a resume starts at the previous checkpoint.
+        drop(self.checkpoint());
+        // Closing is not enough: a child process shares the lock between its fork and its exec.
+        drop(self.file.unlock());
+    }
+}
