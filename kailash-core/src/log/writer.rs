@@ -233,7 +233,14 @@ impl LogWriter {
         let written = file.write(target.size, &self.buffer).and_then(|()| self.preallocate(&target, end));
         let file_len = match written.and_then(|file_len| file.sync().map(|()| file_len)) {
             Ok(file_len) => file_len,
-            Err(error) => return Err(self.roll_back(&**file, target.size, &error)),
+            Err(error) => {
+                let error = self.roll_back(&**file, target.size, &error);
+                // After a truncation, the empty file would look like a segment behind a gap.
+                if target.is_new && self.shared.disk.remove(&segment_name(write)).is_err() {
+                    self.shared.lock().broken.get_or_insert_with(|| broken_error(&error));
+                }
+                return Err(error);
+            }
         };
         let mut state = self.shared.lock();
         if target.is_new {
