@@ -118,6 +118,7 @@ macro_rules! guides {
 guides! {
     allocation_works_as_written: "allocation.md";
     architecture_works_as_written: "architecture.md";
+    artifacts_works_as_written: "artifacts.md";
     capacity_works_as_written: "capacity.md";
     cli_works_as_written: "cli.md";
     cluster_guarantees_works_as_written: "cluster-guarantees.md";
@@ -130,6 +131,8 @@ guides! {
     deploying_flows_works_as_written: "deploying-flows.md";
     design_decisions_works_as_written: "design-decisions.md";
     durability_works_as_written: "durability.md";
+    edge_data_works_as_written: "edge-data.md";
+    edge_models_works_as_written: "edge-models.md";
     editors_works_as_written: "editors.md";
     error_codes_works_as_written: "error-codes.md";
     failover_works_as_written: "failover.md";

@@ -1,2 +1,74 @@
-//! x
-fn main(){}
+//! The speed of the sync engine, each figure beside its floor and its peers: `cargo bench -p kailash-sync [PART]`.
+//!
+//! The parts are `merge`, `durable`, `read` and `catch-up`. Files go to `target/tmp`, which must be a real disk.
+
+#![expect(clippy::print_stdout, reason = "a bench prints its figures")]
+
+mod catch_up;
+mod merge;
+mod read;
+
+use std::{path::Path, sync::Arc};
+
+use kailash_core::{Text, Value, exec::SystemClock, log::Folder, value};
+use kailash_sync::{Change, LogStorage, MemoryStorage, MergeType, Settings, Store, Write};
+use tempfile::TempDir;
+
+type Outcome<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+#[tokio::main(worker_threads = 2)]
+async fn main() -> Outcome {
+    let parts: Vec<_> = std::env::args().skip(1).filter(|argument| !argument.starts_with('-')).collect();
+    let is_chosen = |part: &str| parts.is_empty() || parts.iter().any(|chosen| chosen == part);
+    if is_chosen("merge") {
+        merge::in_memory().await?;
+    }
+    if is_chosen("durable") {
+        merge::durable().await?;
+    }
+    if is_chosen("read") {
+        read::run().await?;
+    }
+    if is_chosen("catch-up") {
+        catch_up::run().await?;
+    }
+    Ok(())
+}
+
+/// Returns the key of entry `index`. Neighbours are not in alphabetical order.
+fn key(index: u64) -> Text {
+    format!("sku-{:010}", index.wrapping_mul(2_654_435_761) % (1 << 32)).into()
+}
+
+/// Returns a record of five members, about 90 bytes as JSON.
+fn record(index: u64, revision: u64) -> Value {
+    let name = format!("hexagon bolt M8 x {}", index % 200);
+    value!({"name": name, "price": (0.35 + revision as f64), "stock": (index % 1000), "shelf": "B-17", "active": true})
+}
+
+fn folder() -> Outcome<TempDir> {
+    Ok(TempDir::new_in(env!("CARGO_TARGET_TMPDIR"))?)
+}
+
+/// Opens a store in `folder`, or in memory.
+fn open(host: &str, merge: MergeType, folder: Option<&Path>) -> Outcome<Store> {
+    let (settings, clock) = (Settings::new(host, merge), Arc::new(SystemClock::default()));
+    Ok(match folder {
+        Some(folder) => Store::open(settings, LogStorage::open(Folder::open(folder.join(host))?)?, clock)?,
+        None => Store::open(settings, MemoryStorage::default(), clock)?,
+    })
+}
+
+/// Writes `change` to the first `count` entries.
+async fn fill(store: &Store, count: u64, change: impl Fn(u64) -> Change) -> Outcome {
+    for start in (0..count).step_by(5000) {
+        let writes = (start..count.min(start + 5000)).map(|index| Write::new(key(index), change(index)));
+        store.write_all(writes.collect()).await?.into_iter().try_for_each(|receipt| receipt.map(drop))?;
+    }
+    Ok(())
+}
+
+fn median(mut samples: Vec<f64>) -> f64 {
+    samples.sort_by(f64::total_cmp);
+    samples[samples.len() / 2]
+}
