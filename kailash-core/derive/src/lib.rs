@@ -1,4 +1,7 @@
-//! The attribute `#[kailash::data]`. Use it through the crate `kailash`.
+//! The attribute `#[kailash::data]` and the derive `EdgeModel`. Use them through the crate `kailash`.
+
+mod edge_model;
+mod model_attributes;
 
 use proc_macro::TokenStream;
 
@@ -20,4 +23,17 @@ pub fn data(arguments: TokenStream, item: TokenStream) -> TokenStream {
     let mut tokens: TokenStream = prefix.parse().unwrap_or_default();
     tokens.extend(item);
     tokens
+}
+
+/// Makes a struct an edge model, and declares a constant for each field, such as `Product::PRICE`.
+///
+/// `#[edge_model(..)]` on the struct takes `name = ".."`, `version = N`, `edge_enabled`, `edge_strategy = "geographic"`,
+/// `replication_factor = N`, `near = [LATITUDE, LONGITUDE]`, `zones = [".."]` and `regions = [".."]`. On a field it takes
+/// `key`, `index`, `default`, `default = VALUE`, `renamed_from = ".."` and `json`. One field must be the key.
+#[proc_macro_derive(EdgeModel, attributes(edge_model))]
+pub fn derive_edge_model(item: TokenStream) -> TokenStream {
+    syn::parse(item)
+        .and_then(|input| edge_model::expand(&input))
+        .unwrap_or_else(syn::Error::into_compile_error)
+        .into()
 }

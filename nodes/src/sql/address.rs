@@ -30,8 +30,13 @@ pub enum Address {
 
 impl<'de> Deserialize<'de> for Address {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        Ok(SecretRef::parse(&text).map_or(Self::Plain(text), Self::Secret))
+        Ok(String::deserialize(deserializer)?.as_str().into())
+    }
+}
+
+impl From<&str> for Address {
+    fn from(text: &str) -> Self {
+        SecretRef::parse(text).map_or_else(|| Self::Plain(text.to_owned()), Self::Secret)
     }
 }
 
@@ -50,7 +55,7 @@ impl Address {
     ///
     /// # Errors
     /// Kind `Invalid`: code `sql.password` if it contains a password, `sql.address` if it is malformed.
-    pub(super) fn validate(&self) -> Result<()> {
+    pub fn validate(&self) -> Result<()> {
         let Self::Plain(text) = self else { return Ok(()) };
         if has_password(text) {
             return Err(Error::invalid(

@@ -18,8 +18,10 @@ mod session;
 mod sqlite;
 mod statement;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod tokens;
+#[cfg(feature = "edge")]
+mod transaction;
 mod upsert;
 mod verbs;
 
@@ -30,6 +32,11 @@ pub(crate) use confinement::check_configured;
 pub use database::{ResultFormat, SqlDatabase};
 use kailash_core::{Registry, Result};
 pub use pool_registry::SqlPools;
+#[cfg(feature = "edge")]
+pub(crate) use {
+    tokens::SqlDialect,
+    transaction::{PooledDatabase, SqlTransaction},
+};
 
 /// Registers the SQL node types.
 ///

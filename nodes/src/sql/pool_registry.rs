@@ -45,24 +45,43 @@ impl SqlPools {
     /// # Errors
     /// An invalid or unresolvable address; kind `Limit`, code `sql.pools`.
     pub(super) async fn get(&self, config: &PoolConfig, cx: &Context) -> Result<Arc<ConnectionPool>> {
-        let policy = config.files.policy.clone();
         if let Address::Secret(secret) = &config.address {
-            policy.check_secret(secret)?;
+            config.files.policy.check_secret(secret)?;
         }
         let location = DatabaseLocation::parse(&config.address.resolve(cx).await?)?;
-        let (key, path) = config.key(&location)?;
-        if let Some(entry) = self.entries().get_mut(&key) {
-            entry.last_used = Instant::now();
-            return Ok(Arc::clone(&entry.pool));
+        let (key, path) = pool_key(&location, config.size, config.read_only, &config.files)?;
+        if let Some(pool) = self.find(key) {
+            return Ok(pool);
         }
-        let read_only = config.read_only;
+        let (read_only, policy) = (config.read_only, config.files.policy.clone());
         let target = cx.blocking(move || DatabaseTarget::new(&location, path, read_only, policy)).await?;
+        self.insert(key, target, config.size)
+    }
+
+    /// Returns the pool `key`, if it exists.
+    pub(super) fn find(&self, key: blake3::Hash) -> Option<Arc<ConnectionPool>> {
+        let mut entries = self.entries();
+        let entry = entries.get_mut(&key)?;
+        entry.last_used = Instant::now();
+        Some(Arc::clone(&entry.pool))
+    }
+
+    /// Creates the pool `key`, unless another task was faster, and returns it.
+    ///
+    /// # Errors
+    /// Kind `Limit`, code `sql.pools`.
+    pub(super) fn insert(
+        &self,
+        key: blake3::Hash,
+        target: DatabaseTarget,
+        size: usize,
+    ) -> Result<Arc<ConnectionPool>> {
         let mut entries = self.entries();
         if !entries.contains_key(&key) && entries.len() >= MAX_POOLS {
             evict_idle_pool(&mut entries)?;
         }
         let entry = entries.entry(key).or_insert_with(|| PoolEntry {
-            pool: Arc::new(ConnectionPool::new(target, config.size)),
+            pool: Arc::new(ConnectionPool::new(target, size)),
             last_used: Instant::now(),
         });
         Ok(Arc::clone(&entry.pool))
@@ -114,28 +133,33 @@ impl PoolConfig {
         let read_only = if self.read_only { "read-only " } else { "" };
         format!("1 of at most {} {read_only}connections to {}", self.size, self.address.display_name())
     }
+}
 
-    /// Returns the key of the pool and the path of its file. The key is a hash, so that the map holds no password.
-    fn key(&self, location: &DatabaseLocation) -> Result<(blake3::Hash, std::path::PathBuf)> {
-        let mut hasher = blake3::Hasher::new();
-        hasher.update(&self.size.to_le_bytes());
-        let path = match location {
-            DatabaseLocation::Memory => {
-                hasher.update(b"memory");
-                std::path::PathBuf::new()
-            }
-            DatabaseLocation::File(path) => {
-                let path = database_file(path, self.read_only, &self.files)?;
-                hasher.update(if self.read_only { b"read" } else { b"file" });
-                hasher.update(path.as_os_str().as_encoded_bytes());
-                path
-            }
-            DatabaseLocation::Server(text) => {
-                hasher.update(b"server");
-                hasher.update(text.as_bytes());
-                std::path::PathBuf::new()
-            }
-        };
-        Ok((hasher.finalize(), path))
-    }
+/// Returns the key of a pool and the path of its file. The key is a hash, so that the map holds no password.
+pub(super) fn pool_key(
+    location: &DatabaseLocation,
+    size: usize,
+    read_only: bool,
+    files: &FileAccess,
+) -> Result<(blake3::Hash, std::path::PathBuf)> {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(&size.to_le_bytes());
+    let path = match location {
+        DatabaseLocation::Memory => {
+            hasher.update(b"memory");
+            std::path::PathBuf::new()
+        }
+        DatabaseLocation::File(path) => {
+            let path = database_file(path, read_only, files)?;
+            hasher.update(if read_only { b"read" } else { b"file" });
+            hasher.update(path.as_os_str().as_encoded_bytes());
+            path
+        }
+        DatabaseLocation::Server(text) => {
+            hasher.update(b"server");
+            hasher.update(text.as_bytes());
+            std::path::PathBuf::new()
+        }
+    };
+    Ok((hasher.finalize(), path))
 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 /// The SQL dialect of a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SqlDialect {
+pub(crate) enum SqlDialect {
     Sqlite,
     Postgres,
 }

@@ -142,7 +142,12 @@ impl PostgresConnection {
 
     /// Begins a transaction.
     pub(super) async fn begin(&mut self, read_only: bool) -> SqlResult<()> {
-        let mut sql = String::from(if read_only { "BEGIN READ ONLY" } else { "BEGIN" });
+        self.begin_with(if read_only { "BEGIN READ ONLY" } else { "BEGIN" }).await
+    }
+
+    /// Begins a transaction with the statement `begin`.
+    pub(super) async fn begin_with(&mut self, begin: &str) -> SqlResult<()> {
+        let mut sql = String::from(begin);
         if self.pooled && self.checks_client {
             sql.push_str("; SET LOCAL client_connection_check_interval = '1s'");
         }
@@ -157,7 +162,12 @@ impl PostgresConnection {
         self.connection.execute(sql).await.map(drop).map_err(|error| to_failure(&error, None))
     }
 
-    async fn fetch(&mut self, statement: &SqlStatement, batcher: &mut RowBatcher<'_>) -> SqlResult<u64> {
+    /// Runs `statement` once, within the current transaction if there is one.
+    pub(super) async fn fetch(
+        &mut self,
+        statement: &SqlStatement,
+        batcher: &mut RowBatcher<'_>,
+    ) -> SqlResult<u64> {
         let (rendered, arguments) = self.prepare(statement).await?;
         let query = sqlx::query_with(AssertSqlSafe(rendered.sql.clone()), arguments);
         let mut changed = 0;

@@ -10,7 +10,7 @@ mod pgbouncer;
 mod pooler;
 mod pools;
 mod queries;
-mod server;
+pub(crate) mod server;
 mod spec;
 mod types;
 

@@ -39,7 +39,7 @@ rm -rf "$DIR"
 "#;
 
 /// A PostgreSQL server that the test controls.
-pub(super) struct TestServer {
+pub(crate) struct TestServer {
     pub(super) port: u16,
     pipes: Mutex<(ChildStdin, BufReader<ChildStdout>)>,
     _shell: Child,
@@ -47,13 +47,13 @@ pub(super) struct TestServer {
 
 impl TestServer {
     /// Returns the server that the tests of this process share.
-    pub(super) fn shared() -> &'static Self {
+    pub(crate) fn shared() -> &'static Self {
         static SHARED: OnceLock<TestServer> = OnceLock::new();
         SHARED.get_or_init(Self::start)
     }
 
     /// Starts a server for one test.
-    pub(super) fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let port = free_port();
         let mut command = shell(SCRIPT);
         command.env("PORT", port.to_string()).env("PASSWORD", PASSWORD);
@@ -66,13 +66,13 @@ impl TestServer {
     }
 
     /// Runs `start`, `stop`, `standby` (effective at the next start) or `promote`, and waits for it to finish.
-    pub(super) fn control(&self, command: &str) {
+    pub(crate) fn control(&self, command: &str) {
         writeln!(self.pipes.lock().unwrap().0, "{command}").unwrap();
         assert_eq!(self.read_line().trim(), "done");
     }
 
     /// The address of `database`, password included.
-    pub(super) fn address(&self, database: &str) -> String {
+    pub(crate) fn address(&self, database: &str) -> String {
         format!("postgres://kailash:{PASSWORD}@127.0.0.1:{}/{database}", self.port)
     }
 

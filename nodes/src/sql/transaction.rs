@@ -1,0 +1,165 @@
+//! Transactions of several statements on the pools of the SQL nodes, for code that runs outside a node too.
+
+use std::{path::Path, sync::Arc, time::Duration};
+
+use kailash_core::{Error, Result, Value, path_text};
+use tokio::time::timeout;
+
+use super::{
+    Address, ResultFormat, SqlPools,
+    address::DatabaseLocation,
+    connection::{DatabaseTarget, SqlConnection},
+    database::default_pool_size,
+    error::{self, SqlResult},
+    pool::{ConnectionPool, PooledConnection},
+    pool_registry::pool_key,
+    row_batcher::{RowBatcher, RowCollector},
+    statement::SqlStatement,
+    tokens::SqlDialect,
+};
+use crate::policy::FileAccess;
+
+/// The time allowed for getting a connection, and again for each statement.
+const TIMEOUT: Duration = Duration::from_secs(30);
+const MAX_RESULT_BYTES: usize = 256 << 20;
+
+/// A database, reached through the pool that SQL nodes with the default `pool_size` use for it.
+#[derive(Clone, Debug)]
+pub(crate) struct PooledDatabase {
+    pools: SqlPools,
+    source: DatabaseSource,
+    files: FileAccess,
+}
+
+#[derive(Clone, Debug)]
+enum DatabaseSource {
+    Address(Address),
+    /// A path is not parsed as an address, so it may contain any character.
+    File(String),
+}
+
+impl PooledDatabase {
+    /// Refers to the database at `address`, under the policy of `files`. Opens nothing.
+    pub(crate) fn new(pools: SqlPools, address: Address, files: FileAccess) -> Self {
+        Self { pools, source: DatabaseSource::Address(address), files }
+    }
+
+    /// Refers to a SQLite file of the host itself, to which no node policy applies. Opens nothing.
+    pub(crate) fn host_file(pools: SqlPools, path: &Path) -> Self {
+        let source = DatabaseSource::File(path_text::encode(path).to_string());
+        Self { pools, source, files: FileAccess::default() }
+    }
+
+    /// Returns whether the database is a file that does not exist yet.
+    pub(crate) async fn is_absent(&self) -> Result<bool> {
+        let Some(file) = self.pool().await?.target.file().map(Path::to_owned) else { return Ok(false) };
+        blocking(move || Ok(!file.exists())).await
+    }
+
+    /// Begins a transaction. In SQLite, one that `writes` excludes other writers from its start.
+    ///
+    /// # Errors
+    /// The errors of the address, the policy and the connection.
+    pub(crate) async fn begin(&self, writes: bool) -> Result<SqlTransaction> {
+        let pool = self.pool().await?;
+        let mut pooled = pool.acquire(TIMEOUT).await?;
+        let begin = async {
+            match &mut pooled.connection {
+                SqlConnection::Sqlite(sqlite) => {
+                    sqlite.control(if writes { "BEGIN IMMEDIATE" } else { "BEGIN" }).await
+                }
+                // Whatever the server's default is, a statement must see what was committed while it waited for a lock.
+                SqlConnection::Postgres(postgres) => {
+                    postgres.begin_with("BEGIN ISOLATION LEVEL READ COMMITTED").await
+                }
+            }
+        };
+        limited(begin).await.map_err(|failure| pool.target.locate(failure.error))?;
+        Ok(SqlTransaction { pooled, pool, is_reusable: true })
+    }
+
+    async fn pool(&self) -> Result<Arc<ConnectionPool>> {
+        let location = match &self.source {
+            DatabaseSource::File(path) => DatabaseLocation::File(path.clone()),
+            DatabaseSource::Address(Address::Plain(text)) => DatabaseLocation::parse(text)?,
+            DatabaseSource::Address(Address::Secret(secret)) => {
+                self.files.policy.check_secret(secret)?;
+                let secret = secret.clone();
+                DatabaseLocation::parse(&blocking(move || secret.read_blocking("sql.secret")).await?)?
+            }
+        };
+        let (key, path) = pool_key(&location, default_pool_size(), false, &self.files)?;
+        if let Some(pool) = self.pools.find(key) {
+            return Ok(pool);
+        }
+        let policy = self.files.policy.clone();
+        let target = blocking(move || DatabaseTarget::new(&location, path, false, policy)).await?;
+        self.pools.insert(key, target, default_pool_size())
+    }
+}
+
+/// An open transaction. Dropping it closes its connection, which rolls it back.
+pub(crate) struct SqlTransaction {
+    pooled: PooledConnection,
+    pool: Arc<ConnectionPool>,
+    is_reusable: bool,
+}
+
+impl SqlTransaction {
+    pub(crate) fn dialect(&self) -> SqlDialect {
+        self.pool.target.dialect()
+    }
+
+    /// Runs one statement with a value for each `?`, and returns its rows.
+    ///
+    /// # Errors
+    /// The errors of the database. The transaction must then be finished with an error.
+    pub(crate) async fn run(&mut self, sql: &str, values: Vec<Value>) -> Result<Vec<Vec<Value>>> {
+        let statement = SqlStatement::new(sql.into(), values.into(), self.dialect())?;
+        let mut sink = RowCollector::new(usize::MAX, MAX_RESULT_BYTES);
+        let mut batcher = RowBatcher::new(ResultFormat::List, MAX_RESULT_BYTES, &mut sink);
+        let outcome = match &mut self.pooled.connection {
+            SqlConnection::Sqlite(sqlite) => {
+                self.is_reusable &= !statement.changes_session;
+                limited(sqlite.run(&statement, &mut batcher)).await
+            }
+            SqlConnection::Postgres(postgres) => limited(postgres.fetch(&statement, &mut batcher)).await,
+        };
+        if let Err(failure) = outcome {
+            self.pooled.report_failure(&failure);
+            // PostgreSQL's cached statements may be out of date.
+            self.is_reusable &= failure.usable && self.dialect() == SqlDialect::Sqlite;
+            // The caller has generated the statement, so a position in it would not help the user.
+            return Err(failure.error.at(self.pool.target.display_name()));
+        }
+        batcher.finish().await?;
+        Ok(sink.rows.into_iter().filter_map(|row| row.into_list().ok()).collect())
+    }
+
+    /// Commits if `result` is a success, and rolls back otherwise.
+    ///
+    /// # Errors
+    /// The error in `result`, or that of the commit.
+    pub(crate) async fn finish<T>(mut self, result: Result<T>) -> Result<T> {
+        if result.is_ok() {
+            let committed = limited(self.pooled.connection.end("COMMIT")).await;
+            committed.map_err(|failure| self.pool.target.locate(error::in_doubt(failure.error)))?;
+        } else if self.is_reusable {
+            self.is_reusable = limited(self.pooled.connection.end("ROLLBACK")).await.is_ok();
+        }
+        if self.is_reusable {
+            self.pooled.release();
+        }
+        result
+    }
+}
+
+async fn limited<T>(operation: impl Future<Output = SqlResult<T>>) -> SqlResult<T> {
+    let expired = || error::timeout(TIMEOUT).with_hint("check the load and the locks of the database").into();
+    timeout(TIMEOUT, operation).await.unwrap_or_else(|_| Err(expired()))
+}
+
+async fn blocking<T: Send + 'static>(job: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    let joined = tokio::task::spawn_blocking(job).await;
+    joined.map_err(|error| Error::internal(format!("a blocking task did not complete: {error}")))?
+}

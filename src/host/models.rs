@@ -1,0 +1,65 @@
+//! Gives edge models the host's database, and runs the task that maintains their tables.
+
+use std::sync::Arc;
+
+use kailash_core::{Result, Services};
+use kailash_edge::data::DataService;
+use kailash_nodes::sql::Address;
+
+use super::{
+    Host,
+    config::Config,
+    supervisor::{FailurePolicy, Supervisor},
+};
+use crate::model::{ModelService, ModelSource};
+
+/// The default database, in the data folder.
+const FILE: &str = "models.sqlite";
+
+/// Sets the database of the nodes, so it must precede the first run. Connects to nothing: a host also starts while its
+/// database is down.
+pub(super) fn open(config: &Config, data: &DataService, services: &Services) -> ModelService {
+    let address = config.models.database.as_deref().map(Address::from);
+    ModelService::for_host(data.clone(), services, address, &config.host.data.join(FILE))
+}
+
+/// Starts the task. The collections must be loaded, or it would erase the tables of all models.
+pub(super) fn spawn(models: &ModelService, config: &Config, supervisor: &mut Supervisor) {
+    let (service, follows) = (models.clone(), config.models.follow);
+    supervisor.start("models", FailurePolicy::Restart, move |stop| {
+        let service = service.clone();
+        async move {
+            tokio::select! {
+                () = stop.cancelled() => Ok(()),
+                never = service.erase_withdrawn() => match never {},
+                never = service.follow_all(), if follows => match never {},
+            }
+        }
+    });
+}
+
+impl ModelSource for Host {
+    fn model_service(&self) -> Result<ModelService> {
+        Ok(self.models.clone())
+    }
+}
+
+impl ModelSource for Arc<Host> {
+    fn model_service(&self) -> Result<ModelService> {
+        Ok(self.models.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::host::config::Layers;
+
+    #[test]
+    fn database_with_a_password_is_rejected_and_not_shown() {
+        let layers =
+            Layers::new().text("[models]\ndatabase = 'postgres://app:hunter2@127.0.0.1/shop'").unwrap();
+        let error = layers.config().unwrap_err();
+        assert_eq!((error.code(), error.place()), ("sql.password", Some("models.database")));
+        assert!(!format!("{error:?}").contains("hunter2"));
+    }
+}
