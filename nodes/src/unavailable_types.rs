@@ -9,6 +9,7 @@ const BY_FEATURE: &[(&str, &[&str])] = &[
         &[
             "EdgeAffinity",
             "EdgeCoordination",
+            "EdgeData",
             "EdgeMigration",
             "EdgeMonitoring",
             "EdgeStateMachine",
@@ -18,6 +19,7 @@ const BY_FEATURE: &[(&str, &[&str])] = &[
             "ResourceOptimizer",
         ],
     ),
+    ("edge,sql", &["EdgeModel"]),
     ("gateway", &["Gateway"]),
     ("gateway,http", &["HTTPRequests", "HTTPReply"]),
     ("http", &["HTTPRequest", "RESTClient", "RateLimitedAPI", "GraphQL", "WebSocket"]),
@@ -29,7 +31,6 @@ const BY_FEATURE: &[(&str, &[&str])] = &[
 
 /// The node types of each family that is not implemented yet.
 const PLANNED: &[(&str, &[&str])] = &[
-    ("coordination", &["EdgeData"]),
     ("resources", &["Kubernetes", "Docker", "Cloud", "Platform"]),
     ("llm", &["LLMAgent", "Embedding"]),
 ];
@@ -66,9 +67,9 @@ mod tests {
         ] {
             assert!(registry.get(name).is_ok(), "{name}");
         }
-        let error = registry.get("EdgeDataNode").err().unwrap();
+        let error = registry.get("KubernetesNode").err().unwrap();
         assert_eq!(error.code(), "node.type.not_built");
-        assert_eq!(error.hint(), Some("the family `coordination` is not implemented yet"));
+        assert_eq!(error.hint(), Some("the family `resources` is not implemented yet"));
         for (_, names) in super::PLANNED {
             for name in *names {
                 assert_eq!(registry.get(name).err().unwrap().code(), "node.type.not_built", "{name}");
@@ -91,6 +92,7 @@ mod tests {
         for (feature, names) in super::BY_FEATURE {
             let enabled = match *feature {
                 "edge" => cfg!(feature = "edge"),
+                "edge,sql" => cfg!(all(feature = "edge", feature = "sql")),
                 "gateway" => cfg!(feature = "gateway"),
                 "gateway,http" => cfg!(all(feature = "gateway", feature = "http")),
                 "http" => cfg!(feature = "http"),

@@ -38,7 +38,7 @@ fn each_kind_of_invalid_document_has_its_error_code() {
     assert_eq!(codes("f.yaml", b"a: [1"), ["document.syntax"]);
     assert_eq!(codes("f.json", br#"{"format": "1.0", "nodes": {}}"#), ["workflow.empty"]);
     assert_eq!(codes_for_nodes(r#"{"a": {"type": "CSVRaeder"}}"#), ["node.type.unknown"]);
-    assert_eq!(codes_for_nodes(r#"{"a": {"type": "EdgeDataNode"}}"#), ["node.type.not_built"]);
+    assert_eq!(codes_for_nodes(r#"{"a": {"type": "KubernetesNode"}}"#), ["node.type.not_built"]);
     assert_eq!(codes_for_nodes(r#"{"a": {"type": "TextReader"}}"#), ["input.missing"]);
     assert_eq!(
         codes_for_nodes(r#"{"a": {"type": "TextReader", "config": {"file_path": 1}}}"#),

@@ -138,12 +138,12 @@ fn missing_required_input_is_rejected_as_in_the_sdk() {
 
 #[test]
 fn unimplemented_node_type_is_rejected_by_name() {
-    let text = r#"{"format": "1.0", "name": "storing", "nodes": [{"id": "n", "type": "EdgeDataNode"}]}"#;
+    let text = r#"{"format": "1.0", "name": "deploy", "nodes": [{"id": "n", "type": "KubernetesNode"}]}"#;
     let document = read(text, Syntax::Json).expect("a document");
     let issues = WorkflowBuilder::from(document).build(&registry()).expect_err("the type is not implemented");
     let issue = issues.errors().next().expect("an issue");
     assert_eq!(issue.code, "node.type.not_built", "{issue}");
-    assert!(issue.message.contains("EdgeDataNode"), "{issue}");
+    assert!(issue.message.contains("KubernetesNode"), "{issue}");
 }
 
 #[test]

@@ -1,7 +1,8 @@
-//! Edge platform nodes: coordination, replicated state, monitoring, resources, warming, placement and migration.
+//! Edge platform nodes: coordination, replicated state and data, monitoring, resources, warming, placement and migration.
 
 mod affinity;
 mod coordination;
+mod data;
 mod events;
 mod migration;
 mod monitoring;
@@ -20,6 +21,7 @@ mod warming;
 
 pub use affinity::EdgeAffinity;
 pub use coordination::EdgeCoordination;
+pub use data::EdgeData;
 use kailash_core::{Registry, Result};
 pub use migration::EdgeMigration;
 pub use monitoring::EdgeMonitoring;
@@ -35,6 +37,7 @@ pub use warming::EdgeWarming;
 pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<EdgeAffinity>()?;
     registry.register::<EdgeCoordination>()?;
+    registry.register::<EdgeData>()?;
     registry.register::<EdgeMigration>()?;
     registry.register::<EdgeMonitoring>()?;
     registry.register::<EdgeStateMachine>()?;

@@ -44,6 +44,14 @@ impl ClusterMember {
         Self { host: Some(host), http, client, stop }
     }
 
+    /// Stops the host, which stays a member of its cluster.
+    pub(crate) async fn stop_host(self) {
+        self.stop.cancel();
+        let host = self.host.unwrap();
+        host.shutdown().await;
+        stop(host).await;
+    }
+
     async fn coordinate(&self, config: Json) -> Json {
         self.run("EdgeCoordinationNode", config).await
     }
