@@ -15,7 +15,7 @@ use super::{
 const MAX_RECOVERY_TIME: Duration = Duration::from_secs(3 * 10);
 
 /// Launches a host with a small private file system as its data folder.
-fn on_small_disk(root: &Path, index: usize) -> Launcher {
+pub(super) fn on_small_disk(root: &Path, index: usize) -> Launcher {
     let data = root.join(format!("edge-{}", index + 1));
     let script = format!("mount -t tmpfs -o size=8m none {} && exec \"$@\"", data.display());
     let is_root = rustix::process::getuid().is_root();
@@ -26,7 +26,7 @@ fn on_small_disk(root: &Path, index: usize) -> Launcher {
 }
 
 /// Returns the path of a host's data folder inside its mount namespace.
-fn data_path_in_namespace(host: &HostProcess) -> PathBuf {
+pub(super) fn data_path_in_namespace(host: &HostProcess) -> PathBuf {
     let data = host.data.strip_prefix("/").unwrap();
     PathBuf::from(format!("/proc/{}/root", host.pid())).join(data)
 }

@@ -14,6 +14,7 @@ mod clocks;
 mod damage;
 mod data_moves;
 mod disks;
+mod edge_data;
 mod failover;
 mod harness;
 mod killed;

@@ -1,0 +1,10 @@
+//! Collections on host processes that are killed, cut off, short of disk space, restored or wrong about the time.
+
+mod backup;
+mod clock;
+mod full_disk;
+mod kills;
+mod partition;
+mod scenario;
+mod writers;
+mod zones;
