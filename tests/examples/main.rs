@@ -167,13 +167,20 @@ fn host_accepts_every_example_price_table() {
     assert!(!accepted && stderr.contains("resources.prices"), "{stderr}");
 }
 
+/// Returns the command for a script that finds the program under test on its `PATH`.
+fn script(file: &Path) -> Command {
+    let program = Path::new(env!("CARGO_BIN_EXE_kailash")).parent().expect("its folder");
+    let path = format!("{}:{}", program.display(), std::env::var("PATH").unwrap_or_default());
+    let mut command = Command::new(file);
+    command.env("PATH", path);
+    command
+}
+
 /// The script starts Redis and the workers, and stops them all again.
 #[cfg(feature = "redis")]
 #[test]
 fn distributed_script_runs_a_workflow_on_three_workers() {
-    let program = Path::new(env!("CARGO_BIN_EXE_kailash")).parent().expect("its folder");
-    let path = format!("{}:{}", program.display(), std::env::var("PATH").unwrap_or_default());
-    let script = Command::new(examples().join("distributed/run")).arg("--json").env("PATH", path).output();
+    let script = script(&examples().join("distributed/run")).arg("--json").output();
     let script = script.expect("the script runs");
     assert!(script.status.success(), "{}", String::from_utf8_lossy(&script.stderr));
     let actual: Value = serde_json::from_slice(&script.stdout).expect("one JSON object");
@@ -201,13 +208,32 @@ fn failover_script_moves_the_counter_kills_its_host_and_loses_no_tick() {
             std::fs::write(copy, text).expect("a config");
         }
     }
-    let program = Path::new(env!("CARGO_BIN_EXE_kailash")).parent().expect("its folder");
-    let path = format!("{}:{}", program.display(), std::env::var("PATH").unwrap_or_default());
-    let script = Command::new(folder.path().join("run")).env("PATH", path).output().expect("the script runs");
+    let script = script(&folder.path().join("run")).output().expect("the script runs");
     let text = String::from_utf8_lossy(&script.stdout);
     assert!(script.status.success(), "{text}\n{}", String::from_utf8_lossy(&script.stderr));
     assert_eq!(text.matches("the counter paused for").count(), 4, "{text}");
     assert!(text.contains("after the kill") && text.contains("none lost, none doubled"), "{text}");
+}
+
+/// The script starts three hosts on free ports, and stops them again.
+#[test]
+fn stock_script_counts_offline_and_settles_the_conflict_with_one_command() {
+    let output = script(&examples().join("stock/run")).output().expect("the script runs");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{text}\n{}", String::from_utf8_lossy(&output.stderr));
+    let stock: Vec<_> = text.lines().filter_map(|line| line.strip_prefix("bolts in stock: ")).collect();
+    assert_eq!(
+        stock,
+        ["depot 100, shop 100, van 100", "depot 138, shop 138, van 65", "depot 103, shop 103, van 103"]
+    );
+    let (_, rest) = text.split_once("kailash data conflicts products").expect("the command is printed");
+    let (conflict, rest) = rest.split_once("kailash data resolve").expect("the command is printed");
+    let cells = |label: &str| -> Vec<&str> {
+        let row = conflict.lines().find_map(|line| line.trim_start().strip_prefix(label));
+        row.unwrap_or_default().split_whitespace().collect()
+    };
+    assert_eq!([cells("host"), cells(".cents")], [["shop", "van"], ["25", "18"]], "{conflict}");
+    assert!(rest.ends_with("price in cents: depot 25, shop 25, van 25\n"), "{rest}");
 }
 
 /// The gateway serves the latest frame while the flow runs, and the detections are written to disk.
