@@ -115,4 +115,87 @@ def placed(program, root, wanted):
     return f"a placed flow of {ticks} ticks, resumed on a standby"
 
 
-KINDS = {"placed": placed, "keyed_host": keyed_host, "rotated_readers": rotated_readers, "stages": stages, "signature": signature}
+def data_host(program, root, number, is_founder=False):
+    """Starts one of two members, at a fixed address."""
+    settings = [f"cluster.listen=127.0.0.1:{28500 + number}", f"identity.id=edge-{number}", f"artifacts.part_expiry_s={100 * 365 * 86400}"]
+    settings.append("cluster.bootstrap_wait_ms=0" if is_founder else f'cluster.join=["127.0.0.1:{28503 - number}"]')
+    return Host(program, root, "--data", f"edge-{number}", *[word for setting in settings for word in ("--set", setting)], log=f"edge-{number}.log")
+
+
+def replicas_of(host):
+    """The definition, the entries and the conflicts of each collection that needs no majority."""
+    collections = [status for status in host.get("/data")["collections"] if not status["spec"]["strong"]]
+    return {
+        status["name"]: {field: status[field] for field in ("spec", "home", "replicas")}
+        | {kind: host.get(f"/data/{status['name']}/{kind}")[kind] for kind in ("entries", "conflicts")}
+        for status in collections
+    }
+
+
+def converge(hosts, names):
+    def digests(name):
+        return {host.get(f"/data/{name}?digest=true").get("digest") for host in hosts}
+
+    for name in names:
+        until(f"the replicas of `{name}` are equal", lambda: len(found := digests(name)) == 1 and None not in found)
+
+
+def run_model(host, model, **inputs):
+    """Returns the outputs of one `EdgeModel` node."""
+    workflow = {"format": "1.0", "name": "model", "nodes": {"model": {"type": "EdgeModel", "config": {"model": model} | inputs}}, "connections": []}
+    run = host.do("POST", "/execute", {"workflow": workflow})
+    need(run["status"] == "completed", f"the model: {run}")
+    return run["outputs"]["model"]
+
+
+def artifact_command(program, root, host, *arguments):
+    return json.loads(kailash(program, "artifact", *arguments, "--url", f"http://127.0.0.1:{host.port}", "--json", cwd=root).stdout)
+
+
+def upload_piece(host, upload, index):
+    """Sends one of the JSON texts that make up an artifact, and returns the status."""
+    sizes = [len(json.dumps(piece)) for piece in upload["pieces"]]
+    span = f"bytes {sum(sizes[:index])}-{sum(sizes[:index + 1]) - 1}/{sum(sizes)}"
+    return host.ask("PUT", f"/artifacts/{upload['hash']}", upload["pieces"][index], {"content-range": span})[0]
+
+
+def check_artifacts(program, root, host, wanted):
+    artifact_command(program, root, host, "get", wanted["hash"], "work/copy", "--trust", wanted["signer"])
+    copy = root / "work/copy"
+    files = {str(file.relative_to(copy)): file.read_text() for file in copy.rglob("*") if file.is_file()}
+    need(files == wanted["files"], f"the signed data set has other files or contents: {sorted(files)}")
+    same(upload_piece(host, wanted["upload"], 1), 201, "the status after the rest of the unfinished upload")
+
+
+def edge_data(program, root, wanted):
+    replicas = wanted["replicas"]
+
+    def stop(*hosts):
+        for host in hosts:
+            host.stop()
+            need(not damage(root) and not complaints(host.told()), f"damage: {damage(root)} {complaints(host.told())[:3]}")
+
+    # Each host is alone first, so that its peer cannot supply what it fails to read.
+    for number in (1, 2):
+        with data_host(program, root, number) as host:
+            same(replicas_of(host), replicas[f"edge-{number}"], f"the replicas of edge-{number}")
+            same(run_model(host, wanted["model"], operation="query", order_by=["id"])["records"], wanted["records"], "the records of the model")
+            stop(host)
+    with data_host(program, root, 1) as one, data_host(program, root, 2) as two:
+        converge([one, two], replicas["edge-1"])
+        same(replicas_of(two), replicas["edge-1"], "edge-2 with the writes that were pending")
+        until("a majority", lambda: two.get("/cluster")["quorum"])
+        same(two.get("/data/invoices/entries?consistency=strong")["entries"], wanted["strong"], "the strong entries")
+        check_artifacts(program, root, one, wanted["artifacts"])
+
+        one.do("PATCH", "/data/stock/entries/bolt", {"add": 1})
+        two.do("POST", "/data/products/conflicts/bolt", {"keep": "edge-1"})
+        converge([one, two], ["stock", "products"])
+        same(two.get("/data/stock/entries/bolt")["value"], wanted["bolts"] + 1, "the counter after an addition")
+        same(one.get("/data/products/entries/bolt"), {"value": "edge-1", "has_conflict": False}, "the settled conflict")
+        stop(one, two)
+    conflicts = sum(len(replica["conflicts"]) for replica in replicas["edge-1"].values())
+    return f"{len(replicas['edge-1'])} collections on two hosts with {conflicts} conflicts, strong entries, artifacts and a model"
+
+
+KINDS = {"edge_data": edge_data, "placed": placed, "keyed_host": keyed_host, "rotated_readers": rotated_readers, "stages": stages, "signature": signature}

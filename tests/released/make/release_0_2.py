@@ -16,7 +16,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "lib"))
-from check_0_2 import placing_hosts  # noqa: E402
+from check_0_2 import artifact_command, converge, data_host, placing_hosts, replicas_of, run_model, upload_piece  # noqa: E402
 from kx import Host, clean_environment, kailash, logged, until  # noqa: E402
 
 PROGRAM = os.path.abspath(sys.argv[1])
@@ -177,13 +177,98 @@ def placed(root):
     return {"kind": "placed", "ticks": ticks, "migration": migration}
 
 
+def store_artifacts(root, host):
+    """Stores a signed data set, and the first half of another artifact."""
+    files = {"about.txt": "readings\n", "2026/march.csv": "".join(f"{number},21.5\n" for number in range(2000))}
+    pieces = ["the first half " * 100, "the second half " * 100]
+    with tempfile.TemporaryDirectory() as scratch:
+        folder, key, whole = (Path(scratch) / name for name in ("readings", "release.key", "whole"))
+        for name, content in files.items():
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
+            (folder / name).write_text(content)
+        signer = kailash(PROGRAM, "artifact", "keygen", key, cwd=root).stdout.strip()
+        stored = artifact_command(PROGRAM, root, host, "put", folder, "--sign", key)
+        # Python has no BLAKE3, so the program computes the hash of the unfinished upload.
+        whole.write_text("".join(map(json.dumps, pieces)))
+        upload = {"hash": artifact_command(PROGRAM, root, host, "put", whole)["hash"], "pieces": pieces}
+    host.do("DELETE", f"/artifacts/{upload['hash']}")
+    assert upload_piece(host, upload, 0) == 202
+    return {"hash": stored["hash"], "signer": signer, "files": files, "upload": upload}
+
+
+def edge_data(root):
+    """Two hosts with a collection of each merge type, conflicts, deletions, pending writes, strong entries, artifacts and a model."""
+    specs = {"products": {}, "stock": {"merge": "counter"}, "tags": {"merge": "set"}, "shelves": {"merge": "map"},
+             "offers": {"merge": "register"}, "peaks": {"merge": "function", "function": "values | max"}}
+    first = {"products": "first", "stock": 100, "tags": ["metric", "sale"], "shelves": {"row": 1, "bin": 1}, "offers": "first", "peaks": 1}
+    fields = [{"name": "id", "type": "text"}, {"name": "celsius", "type": "float", "index": True}, {"name": "note", "type": "text", "optional": True}]
+    model = {"name": "sensor", "key": "id", "fields": fields, "edge_enabled": True}
+    records = [{"id": "a", "celsius": 20.5, "note": "roof"}, {"id": "b", "celsius": -3.25, "note": None}]
+    names = [*specs, "model.sensor"]
+
+    def write(host, name, *writes):
+        results = host.do("POST", f"/data/{name}/entries", {"writes": writes})["results"]
+        assert all("version" in result for result in results), results
+
+    def write_alone(host, number):
+        """Changes `bolt` in each collection. The first host also deletes `nut`, which the second one changes."""
+        changes = {"products": {"put": f"edge-{number}"}, "stock": {"add": -number}, "tags": [{"remove": ["sale"]}, {"insert": ["zinc"]}][number - 1],
+                   "shelves": {"update": {"row": 1 + number}}, "offers": {"put": f"edge-{number}"}, "peaks": {"put": 10 // number}}
+        for name, change in changes.items():
+            write(host, name, {"key": "bolt"} | change, {"key": "nut"} | ({"delete": True} if number == 1 else change))
+
+    with data_host(PROGRAM, root, 1, is_founder=True) as one:
+        with data_host(PROGRAM, root, 2) as two:
+            until("two hosts vote", lambda: [(m["voter"], m["lifecycle"]) for m in one.get("/cluster")["members"]] == [(True, "active")] * 2)
+            for name, spec in specs.items():
+                one.do("PUT", f"/data/{name}", spec)
+                write(one, name, *[{"key": key, "put": first[name]} for key in ("bolt", "nut", "rivet")], {"key": "rivet", "delete": True})
+            write(one, "products", {"key": "manual", "put": "a large value " * 25_000})
+            one.do("PUT", "/data/invoices", {"strong": True})
+            write(one, "invoices", {"key": "1", "put": {"cents": 250}}, {"key": "2", "put": {"cents": 1}}, {"key": "2", "delete": True})
+            strong = one.get("/data/invoices/entries?consistency=strong")["entries"]
+            for record in records:
+                run_model(one, model, operation="create", record=record)
+            artifacts = store_artifacts(root, one)
+            until("both hosts have each replica", lambda: all(two.ask("GET", f"/data/{name}")[1].get("size") for name in names))
+            converge([one, two], names)
+            assert run_model(two, model, operation="query", order_by=["id"])["records"] == records
+        write_alone(one, 1)
+    with data_host(PROGRAM, root, 2) as two:
+        write_alone(two, 2)
+        with data_host(PROGRAM, root, 1) as one:
+            converge([one, two], names)
+            replicas = {"edge-2": replicas_of(two)}
+            two.kill()
+            # These writes stay pending. They make edge-1 replace its records of `products` with a snapshot.
+            write(one, "stock", {"key": "bolt", "add": 1000})
+            segment = min((root / "edge-1/collections/replicas/products/log").glob("*.log"))
+            for number in range(200):
+                if not segment.exists():
+                    break
+                write(one, "products", {"key": "draft", "put": f"{number:4}" * 50_000})
+            assert not segment.exists(), "there is no snapshot"
+            write(one, "products", {"key": "draft", "delete": True})
+            replicas["edge-1"] = replicas_of(one)
+
+    values = {name: {entry["key"]: entry["value"] for entry in replica["entries"]} for name, replica in replicas["edge-1"].items()}
+    bolts = {name: values[name]["bolt"] for name in specs} | {"tags": sorted(values["tags"]["bolt"])}
+    assert bolts == {"products": "edge-2", "stock": 1097, "tags": ["metric", "zinc"], "shelves": {"row": 3, "bin": 1}, "offers": ["edge-1", "edge-2"], "peaks": 10}, bolts
+    assert not any("rivet" in values[name] for name in specs) and [entry["key"] for entry in strong] == ["1"]
+    # Counters and sets have no conflicts. A register or a function has one only with a deletion.
+    conflicts = {name: [conflict["key"] for conflict in replicas["edge-1"][name]["conflicts"]] for name in specs}
+    assert conflicts == {"products": ["bolt", "nut"], "stock": [], "tags": [], "shelves": ["bolt", "nut"], "offers": ["nut"], "peaks": ["nut"]}, conflicts
+    assert all(any((root / host / "collections/replicas/products/values").rglob("*")) for host in replicas)
+    return {"kind": "edge_data", "replicas": replicas, "bolts": bolts["stock"], "strong": strong, "artifacts": artifacts, "model": model, "records": records}
+
+
 def formats_of(name):
     """The present numbers of the formats for which guides/formats.md names the data set."""
     rows = re.findall(r"^\| `(\S+)` \|.*\| \[(\d+\.\d+)\]\(.*?\) \| (.*?) \|", (HERE.parents[2] / "guides/formats.md").read_text(), re.MULTILINE)
     return {format: number for format, number, sets in rows if f"`{name}`" in sets}
 
 
-SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages, "signature-0.2": signature, "placed-0.2": placed}
+SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages, "signature-0.2": signature, "placed-0.2": placed, "data-0.2": edge_data}
 for name in sys.argv[2:] or SETS:
     with tempfile.TemporaryDirectory() as folder:
         root = Path(folder) / name
