@@ -1,0 +1,62 @@
+//! `kailash artifact put`: uploads a file, or the files of a folder and then their manifest.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    path::Path,
+};
+
+use kailash_core::{
+    Error,
+    artifact::{ArtifactHash, ArtifactInfo},
+};
+
+use super::{
+    TransferReport,
+    manifest::{DatasetManifest, hash_file},
+    transfer::{ArtifactClient, UploadSource},
+};
+use crate::{cli::remote::ClientError, host::artifacts::SigningKey};
+
+pub(super) async fn put(
+    client: &mut ArtifactClient,
+    path: &Path,
+    key: Option<&SigningKey>,
+) -> Result<TransferReport, ClientError> {
+    let describe = |hash: ArtifactHash, len: u64| {
+        let mut info = ArtifactInfo::new(hash, len);
+        info.signature = key.map(|key| key.sign(&hash, len));
+        info
+    };
+    let metadata = fs::metadata(path).map_err(|error| Error::io(path, error))?;
+    if !metadata.is_dir() {
+        let (hash, len) = hash_file(path, &metadata)?;
+        let info = describe(hash, len);
+        client.progress.add_to_total(len);
+        put_file(client, &info, path).await?;
+        return Ok(TransferReport { info, manifest: None });
+    }
+    let manifest = DatasetManifest::scan(path)?;
+    let content = manifest.encode(path)?;
+    let info = describe(ArtifactHash::of(&content), content.len() as u64);
+    let distinct: BTreeMap<_, _> = manifest.files.iter().map(|file| (file.hash, file)).collect();
+    client
+        .progress
+        .add_to_total(distinct.values().fold(info.len, |total, file| total.saturating_add(file.len)));
+    for file in distinct.into_values() {
+        put_file(client, &describe(file.hash, file.len), &path.join(&file.path)).await?;
+    }
+    // Last, so that a stored manifest means that its files have arrived.
+    client.upload(&info, &UploadSource::Memory(&content)).await?;
+    Ok(TransferReport { info, manifest: Some(manifest) })
+}
+
+async fn put_file(client: &mut ArtifactClient, info: &ArtifactInfo, path: &Path) -> Result<(), ClientError> {
+    let file = File::open(path).map_err(|error| Error::io(path, error))?;
+    client.upload(info, &UploadSource::File(file, path)).await.map_err(|mut error| {
+        if error.issue.code == "artifact.checksum" {
+            error.issue.hint = Some(format!("`{}` may have changed: run the command again", path.display()));
+        }
+        error
+    })
+}

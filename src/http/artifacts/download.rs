@@ -1,0 +1,134 @@
+//! Sends an artifact, or a range of it, in constant memory.
+
+use std::{convert::Infallible, io::Read, ops::Range, time::Duration};
+
+use axum::{
+    body::{Body, Bytes},
+    extract::State,
+    http::{HeaderMap, Method, StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use kailash_core::{
+    Error, Result,
+    artifact::{ArtifactHash, missing_error},
+    log::disk_error,
+};
+use tokio::sync::mpsc;
+
+use super::{
+    find,
+    headers::{ContentRange, entity_tag, is_not_modified, requested_range, signature_headers},
+};
+use crate::{
+    host::artifacts::on_disk,
+    http::{
+        caller::{Caller, ReadAccess},
+        path::PathParams,
+        problem::Problem,
+        state::App,
+        streams::StreamPermit,
+    },
+};
+
+/// How many bytes are read from the disk at a time.
+const READ_BYTES: u64 = 512 << 10;
+
+/// How many bytes the client must accept within each `http.body_timeout_s`.
+const FRAME_BYTES: usize = 64 << 10;
+
+type FrameSender = mpsc::Sender<Result<Bytes, Infallible>>;
+
+/// `GET /artifacts/{hash}`, and `HEAD`
+pub(in crate::http) async fn get(
+    ReadAccess { 0: caller }: ReadAccess,
+    State(app): State<App>,
+    PathParams(hash): PathParams<String>,
+    method: Method,
+    request: HeaderMap,
+) -> Result<Response, Problem> {
+    let hash: ArtifactHash = hash.parse()?;
+    let info = find(&app, hash).await?.ok_or_else(|| missing_error(&hash))?;
+    // A cache must ask again, because the key may be revoked or the artifact deleted.
+    let caching =
+        [(header::ETAG, entity_tag(&hash)), (header::CACHE_CONTROL, "private, no-cache".to_owned())];
+    if is_not_modified(&request, Some(&hash))? {
+        return Ok((StatusCode::NOT_MODIFIED, caching).into_response());
+    }
+    let (is_get, len) = (method == Method::GET, info.len);
+    let range = requested_range(&request, &hash, len).filter(|_| is_get);
+    if range.as_ref().is_some_and(Range::is_empty) {
+        return Ok(unsatisfiable(len));
+    }
+    let status = if range.is_some() { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
+    let content_range = range
+        .clone()
+        .map(|bytes| [(header::CONTENT_RANGE, ContentRange { bytes: Some(bytes), len }.to_string())]);
+    let bytes = range.unwrap_or(0..len);
+    // The content comes from users, so a browser must never render it in the origin of the host.
+    let content = [
+        (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
+        (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{hash}\"")),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff".to_owned()),
+        (header::ACCEPT_RANGES, "bytes".to_owned()),
+        (header::CONTENT_LENGTH, (bytes.end - bytes.start).to_string()),
+    ];
+    let body = if is_get { stream(&app, caller, hash, bytes).await? } else { Body::empty() };
+    Ok((status, caching, content, content_range, signature_headers(info.signature.as_ref()), body)
+        .into_response())
+}
+
+fn unsatisfiable(len: u64) -> Response {
+    let error =
+        Error::invalid("artifact.range", format!("the range is outside the {len} bytes of the artifact"));
+    let problem = Problem::from(error.with_hint("ask for bytes below the length"));
+    let content_range = [(header::CONTENT_RANGE, ContentRange { bytes: None, len }.to_string())];
+    (content_range, problem.with_status(StatusCode::RANGE_NOT_SATISFIABLE)).into_response()
+}
+
+async fn stream(app: &App, caller: Caller, hash: ArtifactHash, bytes: Range<u64>) -> Result<Body, Problem> {
+    let permit = StreamPermit::acquire(app, &caller)?;
+    let (store, Range { start, end }) = (app.0.host.artifacts.store()?, bytes);
+    let reader = on_disk(move || store.read(&hash, start)).await?;
+    let (frames, mut receiver) = mpsc::channel(2);
+    let timeout = Duration::from_secs(app.0.config.body_timeout_s);
+    // A separate task, because a body is not polled while its client does not read.
+    tokio::spawn(async move {
+        let must_close = tokio::select! {
+            biased;
+            sent = send(reader, end - start, &frames, timeout) => {
+                !sent.inspect_err(|error| tracing::warn!(%hash, %error, "cannot send an artifact")).unwrap_or(false)
+            }
+            () = permit.expired() => true,
+        };
+        if must_close {
+            caller.connection.abort();
+        }
+    });
+    Ok(Body::from_stream(futures_util::stream::poll_fn(move |task| receiver.poll_recv(task))))
+}
+
+/// Sends `remaining` bytes of `reader`. Returns whether the client has accepted all of them.
+async fn send(
+    mut reader: Box<dyn Read + Send>,
+    mut remaining: u64,
+    frames: &FrameSender,
+    timeout: Duration,
+) -> Result<bool> {
+    while remaining > 0 {
+        let count = remaining.min(READ_BYTES);
+        remaining -= count;
+        let read = move || {
+            let mut block = vec![0; count as usize];
+            reader.read_exact(&mut block).map_err(|error| disk_error(&error, "reading the content"))?;
+            Ok((reader, Bytes::from(block)))
+        };
+        let block;
+        (reader, block) = on_disk(read).await?;
+        for frame in block.chunks(FRAME_BYTES) {
+            if frames.send_timeout(Ok(block.slice_ref(frame)), timeout).await.is_err() {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
+}

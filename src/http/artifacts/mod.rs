@@ -1,0 +1,82 @@
+//! Handlers that list, download, upload and delete artifacts.
+//!
+//! A transfer has no limit on its duration, and counts as a stream of its client. It ends if it stalls for
+//! `http.body_timeout_s`, if its key is revoked, or if the host stops. The client can then resume it.
+
+mod download;
+mod headers;
+mod upload;
+
+use axum::{
+    extract::{Query, State, rejection::QueryRejection},
+    http::{HeaderMap, StatusCode},
+    response::Response,
+};
+use kailash_core::{
+    Error, Result,
+    artifact::{ArtifactHash, ArtifactInfo},
+};
+use serde::Deserialize;
+use serde_json::json;
+
+#[cfg(feature = "cli")]
+pub(crate) use self::headers::{ContentRange, read_signature, signature_headers};
+pub(super) use self::{download::get, upload::put};
+use super::{
+    caller::{ManageAccess, ReadAccess},
+    path::PathParams,
+    problem::Problem,
+    run_response::json_response,
+    state::App,
+    workflows::parse_query,
+};
+use crate::host::artifacts::on_disk;
+
+/// The default and the maximum number of artifacts in a page.
+pub(super) const PAGE_LIMITS: (usize, usize) = (100, 10_000);
+
+/// The query parameters of `GET /artifacts`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ListArtifactsQuery {
+    after: Option<ArtifactHash>,
+    limit: Option<usize>,
+}
+
+/// `GET /artifacts`
+pub(super) async fn list(
+    _: ReadAccess,
+    State(app): State<App>,
+    params: Result<Query<ListArtifactsQuery>, QueryRejection>,
+) -> Result<Response, Problem> {
+    let ListArtifactsQuery { after, limit } = parse_query(params)?;
+    let limit = limit.unwrap_or(PAGE_LIMITS.0);
+    if limit == 0 || limit > PAGE_LIMITS.1 {
+        let message = format!("the page size must be from 1 to {}", PAGE_LIMITS.1);
+        return Err(Error::invalid("http.query", message).at("limit").into());
+    }
+    let store = app.0.host.artifacts.store()?;
+    let (artifacts, uploads) = on_disk(move || Ok((store.list_page(after, limit)?, store.parts()?))).await?;
+    let next = artifacts.last().filter(|_| artifacts.len() == limit).map(|last| last.hash);
+    json_response(StatusCode::OK, &json!({ "artifacts": artifacts, "next": next, "uploads": uploads }))
+}
+
+/// `DELETE /artifacts/{hash}`
+pub(super) async fn delete(
+    _: ManageAccess,
+    State(app): State<App>,
+    PathParams(hash): PathParams<String>,
+    request: HeaderMap,
+) -> Result<StatusCode, Problem> {
+    let (hash, artifacts): (ArtifactHash, _) = (hash.parse()?, app.0.host.artifacts.clone());
+    if find(&app, hash).await?.is_some() {
+        headers::check_preconditions(&request, Some(&hash))?;
+    }
+    on_disk(move || artifacts.remove(&hash)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn find(app: &App, hash: ArtifactHash) -> Result<Option<ArtifactInfo>> {
+    let store = app.0.host.artifacts.store()?;
+    on_disk(move || store.info(&hash)).await
+}
