@@ -10,8 +10,8 @@ use axum::{
 use kailash_core::Error;
 
 use super::{
-    cluster, events, execute, flows, graph, guard::guard, migrations, monitor, nodes, openapi, page,
-    placement, problem::Problem, runs, state::App, system, workflows,
+    artifacts, cluster, data, events, execute, flows, graph, guard::guard, migrations, monitor, nodes,
+    openapi, page, placement, problem::Problem, runs, state::App, system, workflows,
 };
 
 /// A route: one method of one path.
@@ -38,6 +38,7 @@ pub(super) fn routes() -> Vec<ApiRoute> {
     const GET: MethodFilter = MethodFilter::GET;
     const POST: MethodFilter = MethodFilter::POST;
     const PUT: MethodFilter = MethodFilter::PUT;
+    const PATCH: MethodFilter = MethodFilter::PATCH;
     const DELETE: MethodFilter = MethodFilter::DELETE;
     vec![
         route(GET, "/health", system::health),
@@ -74,6 +75,10 @@ pub(super) fn routes() -> Vec<ApiRoute> {
         route(GET, "/flows/{name}/links", flows::links),
         route(POST, "/flows/{name}/stop", flows::stop),
         route(POST, "/flows/{name}/restart", flows::restart),
+        route(GET, "/artifacts", artifacts::list),
+        route(GET, "/artifacts/{hash}", artifacts::get),
+        route(PUT, "/artifacts/{hash}", artifacts::put),
+        route(DELETE, "/artifacts/{hash}", artifacts::delete),
         route(GET, "/hosts", placement::hosts),
         route(POST, "/placement", placement::explain),
         route(GET, "/migrations", migrations::list),
@@ -83,6 +88,20 @@ pub(super) fn routes() -> Vec<ApiRoute> {
         route(POST, "/migrations/{id}/pause", migrations::pause),
         route(POST, "/migrations/{id}/resume", migrations::resume),
         route(POST, "/migrations/{id}/rollback", migrations::rollback),
+        route(GET, "/data", data::collections::list),
+        route(GET, "/data/{collection}", data::collections::get),
+        route(PUT, "/data/{collection}", data::collections::define),
+        route(DELETE, "/data/{collection}", data::collections::remove),
+        route(POST, "/data/{collection}/sync", data::collections::sync),
+        route(POST, "/data/{collection}/replicas", data::collections::replicate),
+        route(GET, "/data/{collection}/entries", data::reads::list),
+        route(POST, "/data/{collection}/entries", data::writes::write_batch),
+        route(GET, "/data/{collection}/entries/{*key}", data::reads::get),
+        route(PUT, "/data/{collection}/entries/{*key}", data::writes::put),
+        route(PATCH, "/data/{collection}/entries/{*key}", data::writes::patch),
+        route(DELETE, "/data/{collection}/entries/{*key}", data::writes::delete),
+        route(GET, "/data/{collection}/conflicts", data::reads::conflicts),
+        route(POST, "/data/{collection}/conflicts/{*key}", data::writes::resolve),
         route(GET, "/monitor", monitor::summary),
         route(GET, "/monitor/health", monitor::health),
         route(GET, "/monitor/metrics", monitor::metrics),

@@ -2,12 +2,12 @@
 
 use axum::{
     extract::Request,
-    http::{Method, Uri, header},
+    http::{Method, StatusCode, Uri, header},
     response::Response,
 };
 use percent_encoding::percent_decode_str;
 
-use super::caller::{Caller, has_cluster_entries};
+use super::caller::{Caller, has_entries};
 use crate::host::{
     audit::{AuditEntry, AuditLog, Series},
     keys::Scope,
@@ -55,8 +55,11 @@ impl<'a> AuditedRequest<'a> {
         if response.extensions().get::<RunStarted>().is_some() {
             return false;
         }
+        // A range of an unfinished upload changes no artifact.
+        let is_partial = self.route.starts_with("/artifacts/") && response.status() == StatusCode::ACCEPTED;
         // After a server error, it is unknown whether the change was made.
-        let series = if response.status().is_client_error() { Series::Activity } else { self.series() };
+        let series =
+            if response.status().is_client_error() || is_partial { Series::Activity } else { self.series() };
         let mut entry = self.entry();
         entry.status = Some(response.status().as_u16());
         // The header names what was created: a version of a workflow, or a migration.
@@ -69,9 +72,9 @@ impl<'a> AuditedRequest<'a> {
     }
 
     fn series(&self) -> Series {
-        let is_activity = has_cluster_entries(self.route)
+        let is_activity = has_entries(self.route)
             || starts_a_run(self.route)
-            || ["/signal", "/cancel", "/acknowledge", "/placement"]
+            || ["/signal", "/cancel", "/acknowledge", "/placement", "/sync"]
                 .iter()
                 .any(|action| self.route.ends_with(action));
         if is_activity { Series::Activity } else { Series::Changes }

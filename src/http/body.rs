@@ -93,7 +93,7 @@ async fn read_body(mut body: Body, limit: usize) -> Result<Bytes, Problem> {
 }
 
 /// Drains part of a rejected body. A client that is still sending when the connection closes may miss the response.
-async fn discard(mut body: Body) {
+pub(super) async fn discard(mut body: Body) {
     let drain = async {
         let mut remaining = MAX_DISCARD_BYTES;
         while let Some(Ok(frame)) = body.frame().await {
@@ -117,12 +117,17 @@ impl RequestBody {
     /// Parses the body as JSON. Accepts only `application/json`, because any website can send other types without a
     /// CORS preflight.
     pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T, Problem> {
+        // serde would accept an array as the fields of a struct in order.
+        if self.media_type == MediaType::Json && self.bytes.trim_ascii_start().first() != Some(&b'{') {
+            return Err(Error::invalid("http.json", "the request body must be a JSON object").into());
+        }
+        self.any_json()
+    }
+
+    /// Like [`json`](Self::json), for a body that need not be an object.
+    pub(super) fn any_json<T: DeserializeOwned>(&self) -> Result<T, Problem> {
         if self.media_type != MediaType::Json {
             return Err(unsupported_media_type("application/json"));
-        }
-        // serde would accept an array as the fields of a struct in order.
-        if self.bytes.trim_ascii_start().first() != Some(&b'{') {
-            return Err(Error::invalid("http.json", "the request body must be a JSON object").into());
         }
         serde_json::from_slice(&self.bytes).map_err(|_| self.json_error::<T>().into())
     }

@@ -104,8 +104,9 @@ impl Caller {
     async fn check_path(&self, scope: Scope, parts: &mut Parts, app: &App) -> Result<(), Problem> {
         let route = parts.extensions.get::<MatchedPath>().map_or("", MatchedPath::as_str);
         let hides_entries = self.restrictions().is_some_and(|restrictions| restrictions.hide_entries);
-        if hides_entries && scope == Scope::Read && has_cluster_entries(route) {
-            return Err(denied("key.entries", "the API key may not read cluster entries".to_owned()));
+        if hides_entries && scope == Scope::Read && has_entries(route) {
+            let message = "the API key may not read entries of the cluster or of collections";
+            return Err(denied("key.entries", message.to_owned()));
         }
         if !self.has_workflow_list() {
             return Ok(());
@@ -141,8 +142,17 @@ pub(super) fn is_filtered_by_workflow(route: &str) -> bool {
         .contains(&first)
 }
 
-pub(super) fn has_cluster_entries(route: &str) -> bool {
-    ["/cluster/map", "/cluster/leases", "/cluster/watch"].iter().any(|prefix| route.starts_with(prefix))
+/// Returns whether a route reads or writes entries of the cluster or of a collection.
+pub(super) fn has_entries(route: &str) -> bool {
+    [
+        "/cluster/map",
+        "/cluster/leases",
+        "/cluster/watch",
+        "/data/{collection}/entries",
+        "/data/{collection}/conflicts",
+    ]
+    .iter()
+    .any(|prefix| route.starts_with(prefix))
 }
 
 fn denied(code: &'static str, message: String) -> Problem {

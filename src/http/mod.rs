@@ -5,11 +5,13 @@
 //! ```
 
 mod app;
+mod artifacts;
 mod audit;
 mod body;
 mod caller;
 mod cluster;
 mod connections;
+mod data;
 mod events;
 mod execute;
 mod flows;
@@ -35,4 +37,6 @@ mod system;
 mod worker;
 mod workflows;
 
+#[cfg(feature = "cli")]
+pub(crate) use artifacts::{ContentRange, read_signature, signature_headers};
 pub use server::{Listener, Socket};

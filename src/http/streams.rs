@@ -53,7 +53,7 @@ impl StreamPermit {
         let limit_reached = |subject: &str, limit: usize| {
             Problem::busy(
                 "http.streams",
-                format!("{subject} has {limit} open event streams, which is its limit"),
+                format!("{subject} has {limit} open streams and transfers, which is its limit"),
             )
         };
         // The other half is for requests.

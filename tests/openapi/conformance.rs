@@ -1,6 +1,6 @@
 //! Validates the OpenAPI document and fuzzes a host against it with schemathesis.
 
-use serde_json::json;
+use serde_json::{Value as Json, json};
 
 use crate::{
     host::TestHost,
@@ -30,8 +30,10 @@ fn document_is_valid_openapi_with_and_without_keys() {
 #[test]
 fn responses_to_generated_requests_match_the_document() {
     let (host, (examples, seed)) = (TestHost::start(true), examples_and_seed());
+    define_sample_collections(&host);
     let mut document = host.get("/openapi.json");
     make_strict(&mut document);
+    remove_causal_tokens(&mut document);
     let (file, config) = (host.folder().join("openapi.json"), host.folder().join("schemathesis.toml"));
     std::fs::write(&file, document.to_string()).expect("a file");
     std::fs::write(&config, include_str!("schemathesis.toml").replace("[]", &start_sample_runs(&host)))
@@ -47,6 +49,28 @@ fn responses_to_generated_requests_match_the_document() {
         .args(["--generation-database", "none", "--max-failures", "10", "--no-color"]));
     let log = host.stop();
     assert!(!log.contains("panicked"), "{log}");
+}
+
+/// A generated token names writes that never arrive, so its request would wait for the whole timeout. On one host, no
+/// other request for edge data waits.
+fn remove_causal_tokens(document: &mut Json) {
+    let paths = document["paths"].as_object_mut().expect("paths").iter_mut();
+    for (_, methods) in paths.filter(|(path, _)| path.starts_with("/data/")) {
+        for operation in methods.as_object_mut().expect("methods").values_mut() {
+            let parameters = operation["parameters"].as_array_mut().expect("parameters");
+            parameters.retain(|parameter| parameter["name"] != "token");
+        }
+    }
+}
+
+/// Creates the collections that schemathesis.toml lists, each with the entry `bolt`.
+fn define_sample_collections(host: &TestHost) {
+    for (name, merge, value) in [("stock", "counter", json!(7)), ("products", "map", json!({ "cents": 25 }))]
+    {
+        host.put(&format!("/data/{name}"), &json!({ "merge": merge }));
+        let written = host.put(&format!("/data/{name}/entries/bolt"), &value);
+        assert_eq!(written["version"], 1, "{written}");
+    }
 }
 
 /// Starts four runs and returns their ids as a list: one completes, one fails, one waits for a signal and one for a

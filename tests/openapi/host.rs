@@ -83,6 +83,10 @@ impl TestHost {
         self.request_json(&format!("POST {path} HTTP/1.1"), &body.to_string())
     }
 
+    pub(crate) fn put(&self, path: &str, body: &Json) -> Json {
+        self.request_json(&format!("PUT {path} HTTP/1.1"), &body.to_string())
+    }
+
     /// Sends a request and parses the response body as JSON.
     fn request_json(&self, request_line: &str, body: &str) -> Json {
         let mut response = String::new();

@@ -12,6 +12,7 @@ GROUPS = {
     "Flows": ("flow",),
     "Machine and monitor": ("host", "alerts", "monitor"),
     "Cluster": ("cluster",),
+    "Edge data": ("data",),
     "Queues, on a host with the distributed runtime": ("broker", "queue", "workers", "dead"),
 }
 WORKERS = "Workers"

@@ -1,12 +1,17 @@
 //! Tests of the HTTP API, with real clients against a host in this process.
 #![expect(clippy::expect_used, clippy::unwrap_used, reason = "a test panics when its setup fails")]
 
+mod artifacts;
 mod availability;
 mod bad_input;
 mod certificates;
 mod cluster;
+mod data_api;
 mod declared_inputs;
 mod declared_outputs;
+mod edge_data_node;
+#[cfg(feature = "sql")]
+mod edge_models;
 mod edge_nodes;
 mod events;
 mod execute;

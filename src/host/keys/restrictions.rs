@@ -19,7 +19,7 @@ pub struct Restrictions {
     pub workflows: Option<Vec<String>>,
     /// Whether responses to the key omit the outputs and error messages of runs and flows.
     pub hide_outputs: bool,
-    /// Whether the key is denied reading entries and leases of the cluster.
+    /// Whether the key is denied reading entries and leases of the cluster, and entries of collections.
     pub hide_entries: bool,
     /// The maximum requests per second. Overrides `http.rate_per_s`.
     pub rate_per_s: Option<NonZeroU32>,

@@ -1,6 +1,7 @@
 //! The Prometheus metrics of a host. Their names are stable: a renamed metric is also exported under its former name.
 
 mod cluster;
+mod data;
 mod flows;
 mod machine;
 mod nodes;
@@ -14,6 +15,7 @@ mod worker;
 use std::sync::Arc;
 
 use kailash_core::{Error, Event, Result, RunStatus, Text, event::EventKind};
+use kailash_edge::data::DataService;
 use kailash_nodes::ops::NodeMetrics;
 use kailash_runtime::Hook;
 use prometheus_client::{
@@ -32,7 +34,7 @@ pub(super) use self::{
     cluster::{ClusterCounters, ClusterGauges},
     machine::MachineMetrics,
 };
-use self::{flows::FlowMetrics, nodes::NodeMetricsCollector};
+use self::{data::DataMetrics, flows::FlowMetrics, nodes::NodeMetricsCollector};
 use super::{
     flows::Flows,
     runs::{RunOutcome, WeakRuns},
@@ -231,6 +233,11 @@ impl Metrics {
     /// Adds the flow metrics.
     pub(super) fn add_flows(&self, flows: &Flows) {
         lock(&self.0.registry).register_collector(Box::new(FlowMetrics::new(flows)));
+    }
+
+    /// Adds the metrics of collections.
+    pub(super) fn add_data(&self, data: &DataService) {
+        lock(&self.0.registry).register_collector(Box::new(DataMetrics(data.clone())));
     }
 
     /// Adds the queue and worker metrics from Redis.

@@ -17,6 +17,7 @@ use futures_util::stream;
 use kailash_core::{Error, Retry};
 use kailash_edge::{
     coordination::{Consistency, Coordinator, MemberStatus, Status, is_reserved},
+    data::STRONG_PREFIX,
     desired::DESIRED_PREFIX,
     lifecycle::State as Lifecycle,
 };
@@ -137,9 +138,9 @@ fn check_not_reserved(name: &str) -> Result<(), Problem> {
 }
 
 /// Returns whether the value of an entry is withheld from every caller. The desired state holds workflow documents with
-/// their secrets.
+/// their secrets, and strong collections have routes of their own.
 fn is_hidden(key: &str) -> bool {
-    key.starts_with(DESIRED_PREFIX)
+    key.starts_with(DESIRED_PREFIX) || key.starts_with(STRONG_PREFIX)
 }
 
 /// Returns the coordinator of this host's cluster member.

@@ -5,8 +5,8 @@ use serde_json::{Map as JsonMap, Value as Json, json};
 
 use super::{
     super::{caller::Caller, problem::Problem, run_response::json_response, state::App},
-    cluster, events, execute, flows, migrations, monitor, nodes, placement, runs, schemas, system,
-    workflow_operations, workflows,
+    artifacts, cluster, data, data_schemas, events, execute, flows, migrations, monitor, nodes, placement,
+    runs, schemas, system, workflow_operations, workflows,
 };
 use crate::host::{config::FailedRunStatus, keys::Scope};
 
@@ -19,8 +19,8 @@ are rejected before they reach the API, without a problem body.
 
 A host on a loopback address needs no key until the first one is created; on any other address it always does. A key is \
 sent as `Authorization: Bearer KEY` or as `X-API-Key: KEY`, and has scopes: `read` (view), `execute` (execute registered \
-workflows, signal, cancel, acknowledge alerts, change entries and leases of the cluster) and `manage` (change workflows, \
-execute documents sent with a request, delete runs, migrate workloads, change the membership of the cluster). A key without `manage` sets only \
+workflows, signal, cancel, acknowledge alerts, change entries and leases of the cluster, write entries of collections) and `manage` (change workflows, \
+execute documents sent with a request, delete runs, migrate workloads, define collections, change the membership of the cluster). A key without `manage` sets only \
 those inputs of a workflow that its document leaves open. A \
 request with an invalid key is rejected on every path. So are cross-origin requests and requests whose Host header \
 does not name this host.";
@@ -49,6 +49,8 @@ pub(super) fn document(key_needed: bool, on_failure: FailedRunStatus) -> Json {
         flows::paths(),
         placement::paths(),
         migrations::paths(),
+        data::paths(),
+        artifacts::paths(),
         monitor::paths(),
         events::paths(),
         cluster::paths(),
@@ -66,6 +68,9 @@ pub(super) fn document(key_needed: bool, on_failure: FailedRunStatus) -> Json {
         flows::schemas(),
         placement::schemas(),
         migrations::schemas(),
+        data_schemas::collection_schemas(),
+        data_schemas::entry_schemas(),
+        artifacts::schemas(),
         monitor::schemas(),
         events::schemas(),
         cluster::schemas(),
@@ -84,6 +89,8 @@ pub(super) fn document(key_needed: bool, on_failure: FailedRunStatus) -> Json {
             { "name": "flows", "description": "Streaming workflows that the host keeps running." },
             { "name": "placement", "description": "The hosts of the cluster, and why a node runs on one of them." },
             { "name": "migrations", "description": "Moving nodes of flows, runs, data sets and models to another host." },
+            { "name": "artifacts", "description": "Files by the hash of their content, with resumable transfers." },
+            { "name": "data", "description": "Collections whose replicas take writes on every host, with their entries and conflicts." },
             { "name": "monitor", "description": "Samples, edge health and alerts." },
             { "name": "events", "description": "Live events of runs." },
             { "name": "cluster", "description": "Cluster members, the replicated map, leases and the stream of changes." },

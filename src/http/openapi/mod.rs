@@ -4,7 +4,10 @@
 //! one module for each group of routes ──(paths, schemas)──> document ──> GET /openapi.json
 //! ```
 
+mod artifacts;
 mod cluster;
+mod data;
+mod data_schemas;
 mod document;
 mod events;
 mod execute;

@@ -42,8 +42,11 @@ fn document_has_exactly_the_routes_of_the_router() {
         MethodFilter::PATCH => "PATCH",
         other => panic!("{other:?} needs its name here"),
     };
-    let served: BTreeSet<String> =
-        routes().iter().map(|route| format!("{} {}", route.path, method(route.method))).collect();
+    // OpenAPI has no notation for a parameter that may contain slashes.
+    let served: BTreeSet<String> = routes()
+        .iter()
+        .map(|route| format!("{} {}", route.path.replace("{*", "{"), method(route.method)))
+        .collect();
     assert_eq!(documented, served);
 }
 

@@ -1,0 +1,161 @@
+//! Handlers for the definitions and the replicas of collections.
+
+use axum::{
+    extract::{Query, State, rejection::QueryRejection},
+    http::StatusCode,
+    response::Response,
+};
+use kailash_core::{Error, Map, Result, Text};
+use kailash_edge::data::{CollectionSpec, CollectionStatus, DataService};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map as JsonMap, Value as Json, json};
+
+use super::query::TransferQuery;
+use crate::http::{
+    body::RequestBody,
+    caller::{ExecuteAccess, ManageAccess, ReadAccess},
+    path::PathParams,
+    problem::Problem,
+    run_response::json_response,
+    state::App,
+    workflows::parse_query,
+};
+
+/// The most hosts of one request for replicas.
+const MAX_HOSTS: usize = 64;
+
+/// The query parameter of `GET /data/{collection}`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::http) struct DigestQuery {
+    #[serde(default)]
+    digest: bool,
+}
+
+/// The body of `POST /data/{collection}/replicas`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ReplicateRequest {
+    hosts: Vec<Text>,
+}
+
+#[derive(Serialize)]
+struct CollectionListResponse {
+    host: Text,
+    collections: Vec<CollectionStatus>,
+}
+
+#[derive(Serialize)]
+struct DigestResponse {
+    #[serde(flatten)]
+    status: CollectionStatus,
+    digest: Option<String>,
+}
+
+/// `GET /data`
+pub(in crate::http) async fn list(_: ReadAccess, State(app): State<App>) -> Result<Response, Problem> {
+    let data = &app.0.host.data;
+    // A collection that is dropped in between has no status.
+    let collections = data.collections().iter().filter_map(|known| data.status(&known.name).ok()).collect();
+    json_response(StatusCode::OK, &CollectionListResponse { host: data.host(), collections })
+}
+
+/// `GET /data/{collection}`
+pub(in crate::http) async fn get(
+    _: ReadAccess,
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+    params: Result<Query<DigestQuery>, QueryRejection>,
+) -> Result<Response, Problem> {
+    let (data, params) = (&app.0.host.data, parse_query(params)?);
+    data.find(&name).await?;
+    let status = data.status(&name)?;
+    if !params.digest {
+        return json_response(StatusCode::OK, &status);
+    }
+    // Asking for the store would create a replica, which the scope `read` must not do.
+    let digest = match status.size {
+        Some(_) => Some(digest(data, &name).await?),
+        None => None,
+    };
+    json_response(StatusCode::OK, &DigestResponse { status, digest })
+}
+
+async fn digest(data: &DataService, name: &str) -> Result<String> {
+    let store = data.store(name).await?;
+    let hashing = tokio::task::spawn_blocking(move || store.replica().digest().to_string());
+    hashing.await.map_err(|error| Error::internal(format!("cannot compute the digest: {error}")))
+}
+
+/// `PUT /data/{collection}`
+pub(in crate::http) async fn define(
+    _: ManageAccess,
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+    content: RequestBody,
+) -> Result<Response, Problem> {
+    let spec: CollectionSpec = content.json()?;
+    // serde reads a list as the fields in order, so `"place": []` would lift all restrictions.
+    if content.json::<Map>()?.get("place").is_some_and(|place| place.as_map().is_none()) {
+        return Err(Error::invalid("http.json", "the rules must be a JSON object").at("place").into());
+    }
+    let data = &app.0.host.data;
+    data.define(&name, spec).await?;
+    json_response(StatusCode::OK, &data.status(&name)?)
+}
+
+/// `DELETE /data/{collection}`
+pub(in crate::http) async fn remove(
+    _: ManageAccess,
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+) -> Result<StatusCode, Problem> {
+    app.0.host.data.remove(&name).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// `POST /data/{collection}/sync`
+pub(in crate::http) async fn sync(
+    _: ExecuteAccess,
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+    params: Result<Query<TransferQuery>, QueryRejection>,
+) -> Result<Response, Problem> {
+    let timeout = parse_query(params)?.timeout()?;
+    let outcome = app.0.host.data.sync(&name, timeout).await?;
+    let peers = by_host(
+        outcome.peers,
+        |round| json!({ "received": round.received, "changed": round.changed, "conflicts": round.conflicts }),
+    );
+    json_response(StatusCode::OK, &json!({ "peers": peers }))
+}
+
+/// `POST /data/{collection}/replicas`
+pub(in crate::http) async fn replicate(
+    _: ManageAccess,
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+    params: Result<Query<TransferQuery>, QueryRejection>,
+    content: RequestBody,
+) -> Result<Response, Problem> {
+    let timeout = parse_query(params)?.timeout()?;
+    let ReplicateRequest { hosts } = content.json()?;
+    if !(1..=MAX_HOSTS).contains(&hosts.len()) {
+        let message = format!("the request must name 1 to {MAX_HOSTS} hosts, not {}", hosts.len());
+        return Err(Error::invalid("http.json", message).at("hosts").into());
+    }
+    let results = app.0.host.data.replicate(&name, &hosts, timeout).await?;
+    json_response(StatusCode::OK, &json!({ "hosts": by_host(results, |()| json!({})) }))
+}
+
+/// Returns an object with the result of each host: what `describe` makes of it, or its `error`.
+fn by_host<T>(
+    results: impl IntoIterator<Item = (Text, Result<T>)>,
+    describe: impl Fn(T) -> Json,
+) -> JsonMap<String, Json> {
+    let failure = |error: Error| json!({ "error": Problem::from(error).into_json() });
+    results
+        .into_iter()
+        .map(|(host, result)| (host.to_string(), result.map_or_else(failure, &describe)))
+        .collect()
+}

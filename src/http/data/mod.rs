@@ -1,0 +1,8 @@
+//! Handlers for edge data: collections, their entries and their conflicts.
+
+pub(super) mod collections;
+mod query;
+pub(super) mod reads;
+pub(super) mod writes;
+
+pub(super) use query::{DEFAULT_PAGE_SIZE, DEFAULT_TRANSFER_MS, MAX_TIMEOUT_MS};

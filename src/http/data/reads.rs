@@ -1,0 +1,104 @@
+//! Handlers that read the entries and the conflicts of a collection.
+
+use std::cell::Cell;
+
+use axum::{
+    extract::{Query, State, rejection::QueryRejection},
+    http::StatusCode,
+    response::Response,
+};
+use kailash_core::{Error, Map, Text, Value, value};
+use kailash_edge::{
+    data::{DataPage, ReadOutcome},
+    sync::{Conflict, ConflictVersion, Entry},
+};
+
+use super::query::{ListConflictsQuery, ListEntriesQuery, ReadEntryQuery, entry_key};
+use crate::{
+    http::{
+        caller::ReadAccess, path::PathParams, problem::Problem, run_response::json_response, state::App,
+        workflows::parse_query,
+    },
+    json::Lenient,
+};
+
+/// `GET /data/{collection}/entries/{*key}`
+pub(in crate::http) async fn get(
+    _: ReadAccess,
+    State(app): State<App>,
+    PathParams((name, key)): PathParams<(String, Text)>,
+    params: Result<Query<ReadEntryQuery>, QueryRejection>,
+) -> Result<Response, Problem> {
+    let params = parse_query(params)?;
+    let (key, options) = (entry_key(key, params.key), params.options()?);
+    let ReadOutcome { entry, conflict, replica, token, .. } =
+        app.0.host.data.read(&name, &key, &options).await?;
+    let Some(entry) = entry else {
+        let error = Error::missing("sync.missing", format!("there is no entry `{key}` in `{name}`"));
+        let hint = format!("its deletion conflicts with a write: see `kailash data conflicts {name}`");
+        return Err(if conflict.is_some() { error.with_hint(hint) } else { error }.into());
+    };
+    let mut body = entry_map(entry);
+    body.insert("conflict", conflict.map(conflict_value));
+    body.insert("replica", replica);
+    body.insert("token", token);
+    values_response(&body.into())
+}
+
+/// `GET /data/{collection}/entries`
+pub(in crate::http) async fn list(
+    _: ReadAccess,
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+    params: Result<Query<ListEntriesQuery>, QueryRejection>,
+) -> Result<Response, Problem> {
+    let (range, options) = parse_query(params)?.into_parts()?;
+    let DataPage { items, next, .. } = app.0.host.data.list(&name, &range, &options).await?;
+    let entries: Value = items.into_iter().map(|entry| Value::from(entry_map(entry))).collect();
+    values_response(&value!({ "entries": entries, "next": next }))
+}
+
+/// `GET /data/{collection}/conflicts`
+pub(in crate::http) async fn conflicts(
+    _: ReadAccess,
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+    params: Result<Query<ListConflictsQuery>, QueryRejection>,
+) -> Result<Response, Problem> {
+    let range = parse_query(params)?.into_range()?;
+    let DataPage { items, next, .. } = app.0.host.data.conflicts(&name, &range).await?;
+    let conflicts: Value = items.into_iter().map(conflict_value).collect();
+    values_response(&value!({ "conflicts": conflicts, "next": next }))
+}
+
+/// Nodes can store NaN, which JSON lacks. One such reading must not make a whole page fail.
+fn values_response(body: &Value) -> Result<Response, Problem> {
+    json_response(StatusCode::OK, &Lenient(body, &Cell::new(0)))
+}
+
+fn entry_map(Entry { key, value, version, timestamp, host, has_conflict, .. }: Entry) -> Map {
+    let members = [
+        ("key", Value::from(key)),
+        ("value", value),
+        ("version", version.into()),
+        ("timestamp", timestamp.to_string().into()),
+        ("host", host.into()),
+        ("has_conflict", has_conflict.into()),
+    ];
+    members.into_iter().map(|(name, value)| (Text::from(name), value)).collect()
+}
+
+fn conflict_value(Conflict { key, id, fields, versions, .. }: Conflict) -> Value {
+    let fields: Value = fields.into_iter().map(Value::from).collect();
+    let versions: Value = versions.into_iter().map(version_value).collect();
+    value!({ "key": key, "id": id, "fields": fields, "versions": versions })
+}
+
+fn version_value(version: ConflictVersion) -> Value {
+    let ConflictVersion { id, host, timestamp, is_clock_ahead, is_deleted, value, is_shown, .. } = version;
+    let timestamp = timestamp.to_string();
+    value!({
+        "id": id, "host": host, "timestamp": timestamp, "is_clock_ahead": is_clock_ahead,
+        "is_deleted": is_deleted, "value": value, "is_shown": is_shown,
+    })
+}

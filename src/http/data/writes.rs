@@ -1,0 +1,193 @@
+//! Handlers that write the entries of a collection, and settle their conflicts.
+
+use axum::{
+    extract::{Query, State, rejection::QueryRejection},
+    http::StatusCode,
+    response::Response,
+};
+use kailash_core::{Error, Map, Result, Retry, Text, Value};
+use kailash_edge::{
+    data::WriteOutcome,
+    sync::{Change, Resolution, Write},
+};
+use serde::Deserialize;
+use serde_json::{Value as Json, json};
+
+use super::query::{WriteEntryQuery, entry_key};
+use crate::http::{
+    body::RequestBody, caller::ExecuteAccess, path::PathParams, problem::Problem,
+    run_response::json_response, state::App, workflows::parse_query,
+};
+
+/// The collection and the key in a path.
+type EntryPath = PathParams<(String, Text)>;
+type WriteParams = Result<Query<WriteEntryQuery>, QueryRejection>;
+
+const PARTIAL_CHANGES: [&str; 4] = ["update", "add", "insert", "remove"];
+const CHANGES: [&str; 6] = ["put", "update", "add", "insert", "remove", "delete"];
+const RESOLUTIONS: [&str; 4] = ["keep", "value", "current", "delete"];
+
+/// The body of `POST /data/{collection}/entries`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WriteBatchRequest {
+    writes: Vec<Map>,
+}
+
+/// `PUT /data/{collection}/entries/{*key}`
+pub(in crate::http) async fn put(
+    _: ExecuteAccess,
+    State(app): State<App>,
+    path: EntryPath,
+    params: WriteParams,
+    content: RequestBody,
+) -> Result<Response, Problem> {
+    let change = Change::Put(content.any_json()?);
+    write_one(&app, path, params, change).await
+}
+
+/// `PATCH /data/{collection}/entries/{*key}`
+pub(in crate::http) async fn patch(
+    _: ExecuteAccess,
+    State(app): State<App>,
+    path: EntryPath,
+    params: WriteParams,
+    content: RequestBody,
+) -> Result<Response, Problem> {
+    let change = parse_change(&content.json()?, &PARTIAL_CHANGES)?;
+    write_one(&app, path, params, change).await
+}
+
+/// `DELETE /data/{collection}/entries/{*key}`
+pub(in crate::http) async fn delete(
+    _: ExecuteAccess,
+    State(app): State<App>,
+    path: EntryPath,
+    params: WriteParams,
+) -> Result<Response, Problem> {
+    write_one(&app, path, params, Change::Delete).await
+}
+
+/// `POST /data/{collection}/conflicts/{*key}`
+pub(in crate::http) async fn resolve(
+    _: ExecuteAccess,
+    State(app): State<App>,
+    path: EntryPath,
+    params: WriteParams,
+    content: RequestBody,
+) -> Result<Response, Problem> {
+    let change = parse_resolution(content.json()?)?;
+    write_one(&app, path, params, change).await
+}
+
+/// `POST /data/{collection}/entries`. A malformed write rejects the request, and a refused one only itself.
+pub(in crate::http) async fn write_batch(
+    _: ExecuteAccess,
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+    params: WriteParams,
+    content: RequestBody,
+) -> Result<Response, Problem> {
+    let params = parse_query(params)?;
+    if params.key.is_some() {
+        return Err(Error::invalid("http.query", "the keys of a batch are in its body").at("key").into());
+    }
+    let WriteBatchRequest { writes } = content.json()?;
+    let located = |(index, write)| parse_write(write).map_err(|error| error.at(format!("writes[{index}]")));
+    let writes = writes.into_iter().enumerate().map(located).collect::<Result<Vec<_>>>()?;
+    let keys: Vec<Text> = writes.iter().map(|write| write.key.clone()).collect();
+    let WriteOutcome { versions, token, replication, .. } =
+        app.0.host.data.write(&name, writes, &params.options()?).await.map_err(write_problem)?;
+    let result = |(key, version): (Text, Result<u64>)| match version {
+        Ok(version) => json!({ "key": key, "version": version }),
+        Err(error) => json!({ "key": key, "error": write_problem(error).into_json() }),
+    };
+    let results: Json = keys.into_iter().zip(versions).map(result).collect();
+    json_response(StatusCode::OK, &json!({ "results": results, "token": token, "replication": replication }))
+}
+
+async fn write_one(
+    app: &App,
+    PathParams((name, key)): EntryPath,
+    params: WriteParams,
+    change: Change,
+) -> Result<Response, Problem> {
+    let params = parse_query(params)?;
+    let (key, options) = (entry_key(key, params.key), params.options()?);
+    let WriteOutcome { mut versions, token, replication, .. } =
+        app.0.host.data.write(&name, vec![Write::new(&key, change)], &options).await?;
+    let version =
+        versions.pop().ok_or_else(|| Error::internal("a write has no result"))?.map_err(write_problem)?;
+    let body = json!({ "key": key, "version": version, "token": token, "replication": replication });
+    json_response(StatusCode::OK, &body)
+}
+
+/// Reports a limit of size as 413. Its kind alone would give 429, which clients retry.
+fn write_problem(error: Error) -> Problem {
+    if matches!(error.code(), "sync.value" | "data.value" | "data.writes") {
+        return Problem::from(error.with_retry(Retry::Never)).with_status(StatusCode::PAYLOAD_TOO_LARGE);
+    }
+    error.into()
+}
+
+fn parse_write(mut members: Map) -> Result<Write> {
+    match members.remove("key") {
+        Some(Value::Str(key)) => Ok(Write::new(key, parse_change(&members, &CHANGES)?)),
+        key => Err(wrong_type("key", "text", &key.unwrap_or_default())),
+    }
+}
+
+/// Parses an object whose only member is one of the changes `names`.
+fn parse_change(members: &Map, names: &[&str]) -> Result<Change> {
+    let (name, value) = only_member(members, names)?;
+    let elements = || value.as_list().map(<[Value]>::to_vec);
+    let (change, expected) = match name {
+        "put" => return Ok(Change::Put(value.clone())),
+        "update" => (value.as_map().cloned().map(Change::Update), "an object"),
+        "add" => (value.as_i64().map(Change::Add), "an integer of 64 bits"),
+        "insert" => (elements().map(Change::Insert), "a list"),
+        "remove" => (elements().map(Change::Remove), "a list"),
+        _ => (is_true(value).then_some(Change::Delete), "true"),
+    };
+    change.ok_or_else(|| wrong_type(name, expected, value))
+}
+
+fn parse_resolution(mut members: Map) -> Result<Change> {
+    let conflict = match members.remove("id").unwrap_or_default() {
+        Value::Null => None,
+        Value::Str(id) => Some(id),
+        id => return Err(wrong_type("id", "text", &id)),
+    };
+    let (name, value) = only_member(&members, &RESOLUTIONS)?;
+    let (with, expected) = match name {
+        "value" => return Ok(Change::Resolve { with: Resolution::Value(value.clone()), conflict }),
+        "keep" => (value.as_str().map(|version| Resolution::Keep(version.into())), "text"),
+        "current" => (is_true(value).then_some(Resolution::Current), "true"),
+        _ => (is_true(value).then_some(Resolution::Delete), "true"),
+    };
+    Ok(Change::Resolve { with: with.ok_or_else(|| wrong_type(name, expected, value))?, conflict })
+}
+
+fn only_member<'m>(members: &'m Map, names: &[&str]) -> Result<(&'m str, &'m Value)> {
+    match members.entry_at(0) {
+        Some((name, value)) if members.len() == 1 && names.contains(&name.as_str()) => Ok((name, value)),
+        _ => {
+            let message = format!("expected exactly one of `{}`, and no other member", names.join("`, `"));
+            Err(Error::invalid("http.json", message))
+        }
+    }
+}
+
+fn is_true(value: &Value) -> bool {
+    matches!(value, Value::Bool(true))
+}
+
+fn wrong_type(name: &str, expected: &str, value: &Value) -> Error {
+    let found = match value {
+        Value::Bool(flag) => flag.to_string(),
+        Value::UInt(number) => number.to_string(),
+        Value::Float(number) => format!("{number:?}"),
+        other => other.kind().to_string(),
+    };
+    Error::invalid("http.json", format!("`{name}` must be {expected}, not {found}"))
+}
