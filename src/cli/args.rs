@@ -3,9 +3,9 @@
 use clap::{ArgAction, CommandFactory, Parser, Subcommand};
 
 use super::{
-    audit, cluster, completions, convert, custom_tool::CustomTool, detect, flow, forecast, graph, keys, man,
-    migrate, monitor, new, nodes, place, resume, run, runs, schema, serve, simulate_placement,
-    simulate_warming, test, validate,
+    artifact, audit, cluster, completions, convert, custom_tool::CustomTool, data, detect, flow, forecast,
+    graph, keys, man, migrate, monitor, new, nodes, place, resume, run, runs, schema, serve,
+    simulate_placement, simulate_warming, test, validate,
 };
 #[cfg(feature = "redis")]
 use super::{fleet, worker};
@@ -53,6 +53,8 @@ pub(super) enum Command {
     Cluster(cluster::Args),
     Place(place::Args),
     Migrate(migrate::Args),
+    Data(data::Args),
+    Artifact(artifact::Args),
     Monitor(monitor::Args),
     Keys(keys::Args),
     Audit(audit::Args),

@@ -11,9 +11,9 @@ use kailash_core::{Registry, validate::Issue};
 
 use super::{
     args::{Cli, Command, parser},
-    audit, cluster, completions, convert,
+    artifact, audit, cluster, completions, convert,
     custom_tool::CustomTool,
-    detect, flow, forecast, graph, json_output, keys, logs, man, migrate, monitor, new, nodes, place,
+    data, detect, flow, forecast, graph, json_output, keys, logs, man, migrate, monitor, new, nodes, place,
     refusal::Refusal,
     resume, run, runs, schema, serve, simulate_placement, simulate_warming,
     term::{TermPainter, err},
@@ -83,6 +83,8 @@ pub fn main() -> ExitCode {
         Command::Cluster(args) => cluster::main(args),
         Command::Place(args) => place::main(args),
         Command::Migrate(args) => migrate::main(args),
+        Command::Artifact(args) => artifact::main(args),
+        Command::Data(args) => data::main(args),
         Command::Monitor(args) => monitor::main(args),
         Command::Keys(args) => keys::main(args),
         Command::Audit(args) => audit::main(args),

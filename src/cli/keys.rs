@@ -87,7 +87,7 @@ struct RestrictionArgs {
     /// Omit outputs and error messages of runs and flows from responses
     #[arg(long)]
     hide_outputs: bool,
-    /// Deny reading the entries and leases of the cluster
+    /// Deny reading the entries and leases of the cluster, and the entries of collections
     #[arg(long)]
     hide_entries: bool,
     /// Maximum requests per second [default: `http.rate_per_s`]

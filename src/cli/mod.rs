@@ -20,6 +20,7 @@
 //! ```
 
 mod args;
+mod artifact;
 mod audit;
 #[cfg(feature = "redis")]
 mod broker;
@@ -27,6 +28,7 @@ mod cluster;
 mod completions;
 mod convert;
 mod custom_tool;
+mod data;
 mod detect;
 mod diagnostics;
 mod entry;

@@ -13,6 +13,7 @@ mod confinement;
 mod convert;
 #[cfg(feature = "http")]
 mod damaged_files;
+mod data;
 mod diagnostics;
 mod editor_schema;
 mod files;

@@ -13,8 +13,7 @@ use reqwest::{
     header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue},
     redirect::Policy,
 };
-use serde::de::DeserializeOwned;
-use serde_json::Value as Json;
+use serde::{Serialize, de::DeserializeOwned};
 
 use super::error::ClientError;
 use crate::cli::term::{TermPainter, err};
@@ -23,7 +22,7 @@ use crate::cli::term::{TermPainter, err};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const READ_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// The maximum size of a response that is not a stream.
+/// The default limit on the size of a response that is not a stream.
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
 /// An HTTP client for one host.
@@ -31,6 +30,7 @@ pub(in crate::cli) struct HostClient {
     http: Http,
     base: Url,
     token: Option<HeaderValue>,
+    max_response_bytes: usize,
 }
 
 impl HostClient {
@@ -72,7 +72,12 @@ impl HostClient {
         let http = http
             .build()
             .map_err(|error| Error::internal(format!("cannot create the HTTP client: {error}")))?;
-        Ok(Self { http, base, token })
+        Ok(Self { http, base, token, max_response_bytes: MAX_RESPONSE_BYTES })
+    }
+
+    /// Sets the limit on the size of a response that is not a stream.
+    pub(in crate::cli) fn with_response_limit(self, max_response_bytes: usize) -> Self {
+        Self { max_response_bytes, ..self }
     }
 
     /// Returns the URL of the host for display.
@@ -109,12 +114,22 @@ impl HostClient {
         self.send(method, path, &[], "application/json").await.map(drop)
     }
 
+    /// Sends a request without a body and parses the JSON response.
+    pub(in crate::cli) async fn call<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+    ) -> Result<T, ClientError> {
+        let body = self.read_body(self.send(method, path, &[], "application/json").await?).await?;
+        serde_json::from_slice(&body).map_err(|error| ClientError::not_a_host(self.url(), &error.to_string()))
+    }
+
     /// Sends `body` as JSON to `path` and parses the JSON response.
     pub(in crate::cli) async fn send_json<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,
-        body: &Json,
+        body: &impl Serialize,
     ) -> Result<T, ClientError> {
         let request = self.request(method, path, "application/json")?.json(body);
         let body = self.read_body(self.execute(request).await?).await?;
@@ -140,7 +155,13 @@ impl HostClient {
         self.execute(self.request(method, path, media_type)?.query(query)).await
     }
 
-    fn request(&self, method: Method, path: &str, media_type: &str) -> Result<RequestBuilder, ClientError> {
+    /// Builds a request with the API key that accepts `media_type`.
+    pub(in crate::cli) fn request(
+        &self,
+        method: Method,
+        path: &str,
+        media_type: &str,
+    ) -> Result<RequestBuilder, ClientError> {
         let url = self.base.join(path).map_err(|_| {
             ClientError::not_a_host(self.url(), "the request path cannot be appended to its URL")
         })?;
@@ -152,7 +173,7 @@ impl HostClient {
     }
 
     /// Sends `request` and converts an error status into an error.
-    async fn execute(&self, request: RequestBuilder) -> Result<Response, ClientError> {
+    pub(in crate::cli) async fn execute(&self, request: RequestBuilder) -> Result<Response, ClientError> {
         let response = request.send().await.map_err(|error| ClientError::unreachable(self.url(), &error))?;
         let status = response.status();
         if status.is_success() {
@@ -162,12 +183,13 @@ impl HostClient {
         Err(ClientError::from_response(self.url(), status, &body))
     }
 
-    async fn read_body(&self, mut response: Response) -> Result<Vec<u8>, ClientError> {
+    /// Reads a response that is not a stream.
+    pub(in crate::cli) async fn read_body(&self, mut response: Response) -> Result<Vec<u8>, ClientError> {
         let mut body = Vec::new();
         while let Some(chunk) =
             response.chunk().await.map_err(|error| ClientError::unreachable(self.url(), &error))?
         {
-            if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
+            if body.len() + chunk.len() > self.max_response_bytes {
                 return Err(ClientError::not_a_host(self.url(), "its response exceeds the size limit"));
             }
             body.extend_from_slice(&chunk);

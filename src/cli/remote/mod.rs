@@ -12,11 +12,14 @@ pub(super) use sse::{MessageTooLong, SseMessage, SseParser};
 
 use super::refusal::Refusal;
 
+const DEFAULT_URL: &str = "http://127.0.0.1:8470";
+const URL_VARIABLE: &str = "KAILASH_URL";
+
 /// The options that select a host and its API key.
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct HostOptions {
     /// URL of the host
-    #[arg(long, value_name = "URL", env = "KAILASH_URL", default_value = "http://127.0.0.1:8470")]
+    #[arg(long, value_name = "URL", env = URL_VARIABLE, default_value = DEFAULT_URL)]
     url: String,
     /// Reference to the API key: env:NAME or file:PATH
     #[arg(long, value_name = "REFERENCE")]
@@ -27,6 +30,18 @@ impl HostOptions {
     /// Returns a client for the selected host.
     pub(super) fn client(&self) -> Result<HostClient, Refusal> {
         self.client_at(&self.url)
+    }
+
+    /// Returns the arguments with which another command in the same shell selects this host and key.
+    pub(super) fn arguments(&self) -> Vec<String> {
+        let implied = std::env::var(URL_VARIABLE).unwrap_or_else(|_| DEFAULT_URL.to_owned());
+        let options =
+            [("--url", Some(&self.url).filter(|url| **url != implied)), ("--key", self.key.as_ref())];
+        options
+            .into_iter()
+            .filter_map(|(name, value)| Some([name.to_owned(), value?.clone()]))
+            .flatten()
+            .collect()
     }
 
     /// Returns a client for another host, with the same key.

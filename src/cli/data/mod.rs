@@ -1,0 +1,68 @@
+//! `kailash data`: defines, reads and writes the collections of a running host, and settles their conflicts.
+
+mod args;
+mod client;
+mod collections;
+mod conflicts;
+mod entries;
+mod status;
+mod text;
+
+use std::process::ExitCode;
+
+use anyhow::Result;
+use kailash_core::{Value, value};
+
+pub(super) use self::args::Args;
+use self::{
+    args::{DataCommand, ElementArgs, ValueArgs},
+    client::DataClient,
+    text::{parse_json, parse_json_list},
+};
+use super::journal::block_on;
+
+/// Runs the command.
+pub(super) fn main(args: &Args) -> Result<ExitCode> {
+    block_on(run(args, &DataClient::new(&args.host, args.json)?))?
+}
+
+async fn run(args: &Args, client: &DataClient) -> Result<ExitCode> {
+    match &args.command {
+        DataCommand::Define(definition) => collections::define(client, definition).await,
+        DataCommand::Drop { collection } => collections::remove(client, collection).await,
+        DataCommand::Sync { collection } => collections::sync(client, collection.as_deref()).await,
+        DataCommand::Replicate { collection, hosts } => {
+            collections::replicate(client, collection, hosts).await
+        }
+        DataCommand::Status { collection } => status::show(client, collection.as_deref()).await,
+        DataCommand::Get { entry, consistency } => entries::get(client, entry, consistency).await,
+        DataCommand::List { collection, prefix } => {
+            entries::list(client, collection, prefix.as_deref().unwrap_or_default()).await
+        }
+        DataCommand::Put(ValueArgs { entry, value }) => {
+            entries::put(client, entry, &parse_json(value)?).await
+        }
+        DataCommand::Update(ValueArgs { entry, value }) => {
+            entries::change(client, entry, "update", parse_json(value)?).await
+        }
+        DataCommand::Add { entry, amount } => {
+            entries::change(client, entry, "add", Value::Int(*amount)).await
+        }
+        DataCommand::Insert(ElementArgs { entry, elements }) => {
+            entries::change(client, entry, "insert", parse_json_list(elements)?).await
+        }
+        DataCommand::Remove(ElementArgs { entry, elements }) => {
+            entries::change(client, entry, "remove", parse_json_list(elements)?).await
+        }
+        DataCommand::Delete(entry) => entries::delete(client, entry).await,
+        DataCommand::Conflicts { collection } => conflicts::show(client, collection.as_deref()).await,
+        DataCommand::Resolve { entry, resolution, id } => {
+            let (name, choice) = match (&resolution.keep, &resolution.value) {
+                (Some(version), _) => ("keep", version.as_str().into()),
+                (_, Some(value)) => ("value", parse_json(value)?),
+                _ => (if resolution.delete { "delete" } else { "current" }, Value::Bool(true)),
+            };
+            entries::resolve(client, entry, &value!({ name: choice, "id": (id.as_deref()) })).await
+        }
+    }
+}
