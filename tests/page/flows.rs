@@ -36,7 +36,7 @@ fn start_cluster() -> [TestHost; 3] {
 }
 
 /// Polls `path` until `condition`, an expression over the response `body`, holds.
-fn wait_for_api(browser: &mut Browser, path: &str, condition: &str) {
+pub(crate) fn wait_for_api(browser: &mut Browser, path: &str, condition: &str) {
     browser.js(&format!(
         "(async () => {{
             for (;;) {{

@@ -43,7 +43,12 @@ impl TestHost {
     /// Kills the process and starts another with the same data at the same address.
     pub(crate) fn restart(&mut self) {
         self.kill();
-        (self.process, self.address) = serve(&self.folder, &self.address.to_string(), &[]);
+        self.start(&[]);
+    }
+
+    /// Starts a host that was killed, with the same data at the same address.
+    pub(crate) fn start(&mut self, settings: &[&str]) {
+        (self.process, self.address) = serve(&self.folder, &self.address.to_string(), settings);
     }
 
     pub(crate) fn kill(&mut self) {

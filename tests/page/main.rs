@@ -6,6 +6,7 @@
 
 mod appearance;
 mod browser;
+mod data;
 mod events;
 mod flows;
 mod host;

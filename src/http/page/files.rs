@@ -44,8 +44,11 @@ pub(super) static FILES: [StaticFile; 21] = files! {
     SCRIPT "workflows.js"
 };
 
-/// The files that only the view of flows loads. They are served under `/page/`, too.
-pub(super) static ON_DEMAND_FILES: [StaticFile; 2] = files! {
+/// The files that only the views of flows and data load. They are served under `/page/`, too.
+pub(super) static ON_DEMAND_FILES: [StaticFile; 5] = files! {
+    SCRIPT "view.js"
+    SCRIPT "data.js"
+    STYLE "data.css"
     SCRIPT "flows.js"
     STYLE "flows.css"
 };
@@ -61,9 +64,12 @@ mod tests {
     }
 
     #[test]
-    fn files_on_demand_total_less_than_12_kb() {
-        let bytes: usize = ON_DEMAND_FILES.iter().map(|file| file.text.len()).sum();
-        assert!(bytes < 12_000, "{bytes} bytes");
+    fn each_view_on_demand_loads_less_than_12_kb() {
+        for (view, other) in [("flows", "data"), ("data", "flows")] {
+            let files = ON_DEMAND_FILES.iter().filter(|file| !file.name.starts_with(other));
+            let bytes: usize = files.map(|file| file.text.len()).sum();
+            assert!(bytes < 12_000, "{view}: {bytes} bytes");
+        }
     }
 
     #[test]
@@ -79,14 +85,15 @@ mod tests {
         }
     }
 
-    /// A static import of a file on demand fails this test, because every visitor would load it.
+    /// A file that every visitor loads must not import a file on demand statically.
     #[test]
     fn every_imported_module_is_served() {
-        let names: Vec<&str> = FILES.iter().map(|file| file.name).collect();
+        let has = |files: &[StaticFile], name: &str| files.iter().any(|file| file.name == name);
         for file in FILES.iter().chain(&ON_DEMAND_FILES).filter(|file| file.media_type == SCRIPT) {
             for import in file.text.lines().filter(|line| line.starts_with("import ")) {
                 let name = import.split("\"./").nth(1).and_then(|rest| rest.split('"').next()).unwrap();
-                assert!(names.contains(&name), "{} imports {name}", file.name);
+                let is_on_demand = has(&ON_DEMAND_FILES, file.name) && has(&ON_DEMAND_FILES, name);
+                assert!(has(&FILES, name) || is_on_demand, "{} imports {name}", file.name);
             }
         }
     }

@@ -41,8 +41,8 @@ export async function api(path, options) {
 export const send = (path, body) => api(path, { method: "POST", body, headers: { "content-type": "application/json" } });
 
 export async function problemOf(response) {
-  const fallback = { detail: `the host returned status ${response.status}` };
-  return new Problem(response.status, await response.json().catch(() => fallback));
+  const { status } = response;
+  return new Problem(status, await response.json().catch(() => ({ detail: `the host returned status ${status}` })));
 }
 
 // Browsers that expose a number's source also have `rawJSON`.

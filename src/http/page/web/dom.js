@@ -43,8 +43,7 @@ export const title = (...text) => h("h1", { tabindex: "-1" }, text);
 
 /** Builds a `#/` link from `parts` and `query`. */
 export function link(parts, query = {}) {
-  const params = Object.entries(query).filter(([, value]) => value);
-  const text = new URLSearchParams(params).toString();
+  const text = String(new URLSearchParams(Object.entries(query).filter(([, value]) => value)));
   return `#/${parts.map(encodeURIComponent).join("/")}${text && `?${text}`}`;
 }
 

@@ -3,54 +3,17 @@
 import { api, send } from "./api.js";
 import { add, announce, fact, fill, h, link } from "./dom.js";
 import { ago, badge, span } from "./format.js";
-import { attempt, failure, problemBox } from "./problem.js";
+import { attempt, failure } from "./problem.js";
+import { polledPage, redraw, size } from "./view.js";
 
-const POLL_MS = 1000;
 /** The directory is fetched less often, because it measures every host. */
 const HOSTS_MS = 10_000;
 const MIGRATIONS = 10;
 const STYLES = { ended: "good", in_sync: "good", starting: "busy", joining: "busy", pending: "wait" };
 
-const styled = new Promise((done) => add(document.head, h("link", { rel: "stylesheet", href: "/page/flows.css", onload: done, onerror: done })));
-
 const state = (name) => (STYLES[name] ? h(`span.badge.${STYLES[name]}`, name.replace("_", " ")) : badge(name));
 
-function size(bytes) {
-  const power = Math.min(3, Math.floor(Math.log10(Number(bytes) || 1) / 3));
-  return `${(Number(bytes) / 1000 ** power).toFixed(power && 1)} ${["B", "kB", "MB", "GB"][power]}`;
-}
-
-/** Fills `main`, which has its heading, and refreshes it until `signal` aborts. */
-export async function flowsPage(main, { parts: [, name] }, signal) {
-  await styled;
-  if (signal.aborted) return;
-  const notice = h("div.notices");
-  add(main, notice);
-  const refresh = name ? flowView(main, name, signal) : listView(main, signal);
-  for (let first = true; !signal.aborted; first = false) {
-    try {
-      if (first || !document.hidden) await refresh().then(() => fill(notice));
-    } catch (problem) {
-      if (signal.aborted) return;
-      // An alert that is replaced is read out again.
-      if (notice.querySelector("strong")?.textContent !== problem.message) fill(notice, problemBox(problem));
-      // A new key shows the page again.
-      if (problem.status === 401 || problem.status === 403) return;
-    }
-    await new Promise((done) => setTimeout(done, POLL_MS));
-  }
-}
-
-/** Returns a function that draws `into` when `data` has changed, and keeps the focus. */
-function redraw(into, draw) {
-  let shown;
-  return (data) => {
-    if (shown === (shown = JSON.stringify(data))) return;
-    const focused = into.contains(document.activeElement) && document.activeElement.dataset.focus;
-    fill(into, draw(data));
-    [...into.querySelectorAll("[data-focus]")].find((element) => element.dataset.focus === focused)?.focus({ preventScroll: true });
-  };
-}
+export const page = polledPage("/page/flows.css", listView, flowView);
 
 function listView(main, signal) {
   const list = h("section", { "aria-label": "Flows" });

@@ -9,12 +9,10 @@ import { promptKey, setKey, key } from "./key.js";
 /** The last `/ready` response: `{status, running, pending, suspended}`. */
 export const host = { status: "connecting" };
 
-const target = byId("standing");
-
 function show() {
   const button = key() ? h("button.plain#forget", { onclick: forget }, "Forget the key")
     : stream.state === "refused" && h("button.plain", { onclick: promptKey }, "Enter a key");
-  fill(target, badge(host.status), h("span#stream", { title: "Live event stream" }, badge(stream.state, stream.text)), button);
+  fill(byId("standing"), badge(host.status), h("span#stream", { title: "Live event stream" }, badge(stream.state, stream.text)), button);
   bus.dispatchEvent(new Event("host"));
 }
 

@@ -30,8 +30,7 @@ export function setKey(value) {
 /** Prompts for a key; resolves to true if one is entered. Concurrent calls share the prompt. */
 export function promptKey() {
   pending ??= new Promise((resolve) => {
-    const reason = key() ? "The host rejected the key." : "This host requires an API key.";
-    byId("key-why").textContent = reason;
+    byId("key-why").textContent = key() ? "The host rejected the key." : "This host requires an API key.";
     dialog.returnValue = "";
     dialog.addEventListener("close", () => {
       const entered = dialog.returnValue && input.value.trim();

@@ -13,13 +13,14 @@ import { workflowsPage } from "./workflows.js";
 const main = byId("main");
 let shown = null;
 
-async function flowsPage(_, route, signal) {
-  fill(main, title(route.parts[1] || "Flows"));
-  await (await import("./flows.js")).flowsPage(main, route, signal);
-}
+const onDemand = (file, name) => [async (...args) => {
+  fill(main, title(name));
+  await (await import(file)).page(...args);
+}, name];
 
 function pageOf(first, second) {
-  if (first === "flows") return [flowsPage, second || "Flows"];
+  if (first === "flows") return onDemand("./flows.js", second || "Flows");
+  if (first === "data") return onDemand("./data.js", second || "Data");
   if (first === "workflows" && second) return [workflowPage, second];
   if (first === "runs") return second ? [runPage, `Run ${second}`] : [runsPage, "Runs"];
   return first === "events" ? [eventsPage, "Events"] : [workflowsPage, "Workflows"];
@@ -33,10 +34,9 @@ async function show(moved) {
   const parts = path.split("/").map((part) => decodeURIComponent(part.replace(/%(?![\da-f]{2})/gi, "%25")));
   const [page, name] = pageOf(...parts);
   document.title = `${name} · Kailash`;
-  for (const link of document.querySelectorAll("nav a")) {
-    const here = link.hash.slice(2) === (/^(runs|events|flows)$/.test(parts[0]) ? parts[0] : "");
-    link.ariaCurrent = here ? "page" : null;
-  }
+  const links = [...document.querySelectorAll("nav a")];
+  const here = links.find((link) => link.hash.slice(2) === parts[0]) ?? links[0];
+  for (const link of links) link.ariaCurrent = link === here ? "page" : null;
   const done = page(main, { parts, query: new URLSearchParams(query) }, signal);
   if (moved) {
     scrollTo(0, 0);
