@@ -9,8 +9,8 @@ pub use crate::compose::{Graph, NodeHandle, catalog, runtime};
 pub use kailash_core::{
     Array, AsItem, Error, ErrorKind, Event, FormatVersion, FunctionOptions, FunctionOutput, Kind, Map,
     NodeFunction, NodeResult, Numbers, Path, Registry, Result, Retry, RunId, RunStatus, Services, Text,
-    UnitId, Value, Workflow, WorkflowBuilder, columns, comparison, event, exec, expr, format, from_value,
-    log, node, to_value, validate, value,
+    UnitId, Value, Workflow, WorkflowBuilder, artifact, columns, comparison, event, exec, expr, format,
+    from_value, log, node, to_value, validate, value,
     workflow::{self, CycleDraft, Params, PlaceRules},
 };
 pub use kailash_runtime::{
@@ -36,6 +36,9 @@ pub use kailash_runtime::{
 
 pub use kailash_nodes::{policy, register_all};
 
+#[cfg(all(feature = "edge", feature = "sql"))]
+pub use crate::model::EdgeModel;
+
 #[doc(hidden)]
 pub use crate::deprecated::root::*;
 
@@ -50,6 +53,8 @@ pub mod host;
 pub mod http;
 #[cfg(feature = "serde")]
 pub mod json;
+#[cfg(all(feature = "edge", feature = "sql"))]
+pub mod model;
 #[cfg(feature = "testing")]
 pub mod testing;
 
@@ -68,6 +73,9 @@ mod guides {
     mod confinement {}
     #[doc = include_str!("../guides/durability.md")]
     mod durability {}
+    #[cfg(all(feature = "edge", feature = "sql"))]
+    #[doc = include_str!("../guides/edge-models.md")]
+    mod edge_models {}
     #[doc = include_str!("../guides/flows-in-rust.md")]
     mod flows_in_rust {}
     #[doc = include_str!("../guides/getting-started.md")]

@@ -18,6 +18,8 @@ pub mod kafka;
 pub mod logic;
 #[cfg(any(feature = "kafka", feature = "mqtt"))]
 pub mod messaging;
+#[cfg(all(feature = "edge", feature = "sql"))]
+pub mod model;
 #[cfg(feature = "mqtt")]
 pub mod mqtt;
 mod operation;
@@ -84,6 +86,8 @@ pub fn register_all(registry: &mut Registry) -> Result<()> {
     mqtt::register(registry)?;
     #[cfg(feature = "sql")]
     sql::register(registry)?;
+    #[cfg(all(feature = "edge", feature = "sql"))]
+    model::register(registry)?;
     #[cfg(feature = "vision")]
     vision::register(registry)?;
     unavailable_types::declare(registry);
@@ -144,8 +148,10 @@ pub fn services(options: ServiceOptions) -> Result<Services> {
     #[cfg(feature = "edge")]
     let services = {
         let temporary = || Monitoring::temporary(MonitorSettings::default(), Some(Detectors::default()));
+        let coordination = options.coordination.unwrap_or_else(Coordination::temporary);
         services
-            .with(options.coordination.unwrap_or_else(Coordination::temporary))?
+            .with(kailash_edge::data::DataService::temporary(coordination.clone()))?
+            .with(coordination)?
             .with(kailash_edge::orchestration::Orchestration::default())?
             .with(options.monitoring.unwrap_or_else(temporary))?
             .with(options.allocation.map_or_else(Allocation::temporary, Ok)?)?
@@ -162,6 +168,8 @@ pub fn services(options: ServiceOptions) -> Result<Services> {
     let services = services.with(mqtt::MqttClients::default())?;
     #[cfg(feature = "sql")]
     let services = services.with(sql::SqlPools::default())?;
+    #[cfg(all(feature = "edge", feature = "sql"))]
+    let services = services.with(model::ModelDatabase::default())?;
     let services = match options.folder {
         Some(folder) => services.with(data::WorkDir(folder))?,
         None => services,

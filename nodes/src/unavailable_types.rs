@@ -30,10 +30,8 @@ const BY_FEATURE: &[(&str, &[&str])] = &[
 ];
 
 /// The node types of each family that is not implemented yet.
-const PLANNED: &[(&str, &[&str])] = &[
-    ("resources", &["Kubernetes", "Docker", "Cloud", "Platform"]),
-    ("llm", &["LLMAgent", "Embedding"]),
-];
+const PLANNED: &[(&str, &[&str])] =
+    &[("resources", &["Kubernetes", "Docker", "Cloud", "Platform"]), ("llm", &["LLMAgent", "Embedding"])];
 
 /// Declares every type that may be missing, with a hint that names its feature or family.
 pub(crate) fn declare(registry: &mut Registry) {

@@ -25,8 +25,9 @@ const CLUSTER: FormatVersion = FormatVersion::new(1, 0);
 const PLACED: FormatVersion = FormatVersion::new(1, 0);
 const RESOURCES: FormatVersion = FormatVersion::new(1, 0);
 const WARMING: FormatVersion = FormatVersion::new(1, 0);
+const ARTIFACTS: FormatVersion = FormatVersion::new(1, 0);
 
-const FORMATS: [(&str, FormatVersion); 13] = [
+const FORMATS: [(&str, FormatVersion); 14] = [
     ("host-id", HOST_ID),
     ("keys", KEYS),
     ("key-restrictions", KEY_RESTRICTIONS),
@@ -40,6 +41,7 @@ const FORMATS: [(&str, FormatVersion); 13] = [
     ("placed", PLACED),
     ("resources", RESOURCES),
     ("warming", WARMING),
+    ("artifacts", ARTIFACTS),
 ];
 
 /// Checks that this release can read the data folder. Ignores unknown formats, because this release never opens their

@@ -4,23 +4,24 @@ use std::{sync::Arc, time::Duration};
 
 use kailash_core::{DEFAULT_MAX_VALUE_BYTES, Registry, Result, Services};
 use kailash_edge::{
-    coordination::Coordination, lifecycle::Signal, monitor::Monitoring, monitor::collect::usable_memory,
-    resources::Allocation, warming::Warming,
+    coordination::Coordination, data::DataService, lifecycle::Signal, monitor::Monitoring,
+    monitor::collect::usable_memory, resources::Allocation, warming::Warming,
 };
 use kailash_nodes::{ServiceOptions, ops::NodeMetrics, policy::NodePolicy};
 use kailash_runtime::Settings;
 
 use super::{
     Bus, Cluster, Identity, Metrics,
+    artifacts::Artifacts,
     audit::AuditLog,
     clock::HostClock,
     config::Config,
-    confinement, exposure,
+    confinement, data, directory, exposure,
     flows::Flows,
     keys::Keys,
     metrics::MachineMetrics,
     monitor, peer_availability, persistence,
-    placement::{HostParts, Placement},
+    placement::{DataLinks, HostParts, Placement},
     run_usage::RunUsageRecorder,
     runs::{BacklogRamp, RunStorage, Runs},
     runtime,
@@ -50,6 +51,13 @@ pub struct Host {
     pub flows: Flows,
     /// The flows whose nodes the cluster places, and the migrations.
     pub placement: Placement,
+    /// The collections of edge data.
+    pub data: DataService,
+    /// The edge models.
+    #[cfg(feature = "sql")]
+    pub models: crate::model::ModelService,
+    /// The artifacts.
+    pub artifacts: Artifacts,
     /// The Prometheus metrics.
     pub metrics: Metrics,
     /// The events of all runs.
@@ -164,6 +172,9 @@ impl Host {
             false => None,
         };
         clock.follow_cluster(&config, cluster.coordination());
+        let (profile, data_links) =
+            (directory::profile(&config, &identity.id, &registry), DataLinks::of(&cluster));
+        let data = data::open(&config, profile.clone(), &services, &cluster, data_links.clone()).await?;
         let workflows = Workflows::open(registry, &config, &unusable);
         exposure::schedule_findings(&config, &workflows).iter().for_each(exposure::Finding::log);
         confinement::workflow_findings(&workflows).iter().for_each(exposure::Finding::log);
@@ -192,6 +203,8 @@ impl Host {
         supervisor.start("audit", FailurePolicy::Restart, move |stop| writer.clone().write_until(stop));
         metrics.add_security(&audit, identity.tls.clone());
         metrics.add_unusable_files(&unusable);
+        #[cfg(feature = "sql")]
+        let models = super::models::open(&config, &data, &services);
         let flow_services = services.clone();
         let runtime = runtime::build(&config, services, settings, &metrics, &mut supervisor).await?;
         if let Some(warming) = &warming {
@@ -233,15 +246,22 @@ impl Host {
         let flows = Flows::open(workflows.clone(), flow_services.clone(), &config, &unusable);
         let parts = HostParts {
             config: &config,
-            id: &identity.id,
+            profile,
             cluster: &cluster,
             workflows: &workflows,
             services: &flow_services,
             runs: &runs,
             flows: &flows,
+            data: &data,
+            data_links: data_links.as_deref(),
         };
         let placement = Placement::start(&parts, &mut supervisor)?;
+        data::spawn(&data, &mut supervisor);
+        #[cfg(feature = "sql")]
+        super::models::spawn(&models, &config, &mut supervisor);
+        let artifacts = Artifacts::start(&config, &unusable, &mut supervisor)?;
         metrics.add_flows(&flows);
+        metrics.add_data(&data);
         let max_age_micros = config.monitor.settings().health.silence;
         metrics.add_machine(MachineMetrics::new(monitoring.clone(), max_age_micros));
         monitor::spawn(&monitoring, &flows, &config.monitor, webhook, &mut supervisor);
@@ -260,6 +280,10 @@ impl Host {
             runs,
             flows,
             placement,
+            data,
+            #[cfg(feature = "sql")]
+            models,
+            artifacts,
             metrics,
             bus,
             keys,
@@ -300,6 +324,7 @@ impl Host {
     /// exist.
     pub async fn stop(&self) {
         self.supervisor.stop(TASK_STOP_TIMEOUT).await;
+        self.data.close().await;
         monitor::shutdown(&self.monitoring, TASK_STOP_TIMEOUT).await;
         if let Some(allocation) = &self.allocation {
             persistence::shutdown(allocation, TASK_STOP_TIMEOUT).await;

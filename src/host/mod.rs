@@ -7,6 +7,7 @@
 //!                                                     listeners ──> Runs     (shutdown order)
 //! ```
 
+pub mod artifacts;
 pub mod audit;
 pub(crate) mod caller_params;
 mod clock;
@@ -14,6 +15,7 @@ mod cluster;
 mod cluster_token;
 pub mod config;
 mod confinement;
+mod data;
 mod directory;
 mod event_bus;
 pub mod exposure;
@@ -26,6 +28,8 @@ mod identity;
 pub mod keys;
 mod lifecycle;
 mod metrics;
+#[cfg(feature = "sql")]
+mod models;
 mod monitor;
 mod monitor_json;
 mod peer_availability;

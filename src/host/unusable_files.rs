@@ -24,8 +24,13 @@ const CODE: &str = "file.unusable";
 const HINT: &str = "the log has the reason; repair or remove the file, and restart the host";
 
 /// The folders that a host creates in its data folder, parents first.
-const FOLDERS: [&str; 12] = [
+const FOLDERS: [&str; 17] = [
+    "artifacts",
+    "artifacts/content",
+    "artifacts/parts",
+    "artifacts/signatures",
     "audit",
+    "collections",
     "flows",
     "journal",
     "journal/blobs",

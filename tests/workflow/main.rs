@@ -6,6 +6,8 @@ mod big_file;
 mod builder;
 mod columns;
 mod diagnostics;
+#[cfg(all(feature = "edge", feature = "sql"))]
+mod edge_models;
 mod functions;
 mod outputs;
 mod results;

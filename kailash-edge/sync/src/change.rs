@@ -49,7 +49,9 @@ impl Change {
         }
     }
 
-    pub(crate) fn unsupported(&self, merge: MergeType) -> Error {
+    /// Returns the error for this change in a collection whose type does not take it.
+    #[must_use]
+    pub fn unsupported(&self, merge: MergeType) -> Error {
         let supported = match merge {
             MergeType::LastWrite | MergeType::Map | MergeType::Function => "put, update and delete",
             MergeType::Counter => "add, put and delete",

@@ -97,6 +97,17 @@ impl Store {
         self.shared.replica.read().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Replaces the settings, such as the strategy or a limit.
+    ///
+    /// # Errors
+    /// Kind `Conflict`, code `sync.merge`, for another merge type.
+    pub fn reconfigure(&self, settings: Settings) -> Result<()> {
+        let mut replica = self.shared.replica.write().unwrap_or_else(PoisonError::into_inner);
+        replica.check_merge(settings.merge, "the new definition")?;
+        replica.settings = settings;
+        Ok(())
+    }
+
     /// Returns the entry `key`.
     ///
     /// # Errors

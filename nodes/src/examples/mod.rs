@@ -23,9 +23,11 @@ const EXAMPLES: &[&[(&str, &str)]] = &[
     },
     #[cfg(feature = "edge")]
     embed! {
-        EdgeAffinity EdgeCoordination EdgeMigration EdgeMonitoring EdgeStateMachine EdgeWarming
+        EdgeAffinity EdgeCoordination EdgeData EdgeMigration EdgeMonitoring EdgeStateMachine EdgeWarming
         ResourceAnalyzer ResourceOptimizer ResourceScaler
     },
+    #[cfg(all(feature = "edge", feature = "sql"))]
+    embed! { EdgeModel },
     #[cfg(feature = "gateway")]
     embed! { Gateway },
     #[cfg(all(feature = "gateway", feature = "http"))]

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{Error, ErrorKind, Map, Result, Text, Value, to_value};
+use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value, to_value};
 use kailash_edge::{
     data::{AccessOptions, Collection, CollectionSpec, DataService},
     sync::{Change, Expect, MergeType, Write},
@@ -157,12 +157,20 @@ impl ReplicatedModel<'_> {
         let spec =
             updated_spec(collection.spec.clone(), &old.map(|old| old.placement).unwrap_or_default(), new)?;
         let (before, after) = (&collection.spec.place, &spec.place);
+        let replace = |current: &mut CollectionSpec| {
+            if *current != collection.spec && *current != spec {
+                let message = format!("another host has changed the model `{}` just now", self.schema.name);
+                return Err(Error::new(ErrorKind::Conflict, "desired.stale", message).with_retry(Retry::Now));
+            }
+            *current = spec.clone();
+            Ok(())
+        };
         // Records that were written for other zones must not travel under the old rules.
         if (&before.zones, &before.regions) != (&after.zones, &after.regions) {
-            boxed(self.data.define(&collection.name, spec)).await?;
+            boxed(self.data.redefine(&collection.name, replace)).await?;
             return self.data.check_access(&collection.name).map(|()| true);
         }
-        match timeout(PEER_TIMEOUT, boxed(self.data.define(&collection.name, spec))).await {
+        match timeout(PEER_TIMEOUT, boxed(self.data.redefine(&collection.name, replace))).await {
             Ok(Ok(_)) => Ok(true),
             Ok(Err(error)) if !matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Timeout) => {
                 Err(error)

@@ -59,7 +59,9 @@ fn fields(type_name: &str) -> &'static [(&'static str, FieldKind)] {
             ("targets.pid_file", Read),
         ],
         "SDKHealthCheck" => &[("services.url", Url)],
-        "SQLDatabase" | "SQLBulkUpsert" | "AsyncSQLDatabase" => &[("connection_string", Database)],
+        "SQLDatabase" | "SQLBulkUpsert" | "AsyncSQLDatabase" | "EdgeModel" => {
+            &[("connection_string", Database)]
+        }
         "MQTTPublish" | "MQTTSubscribe" => &[("broker", Url), ("password", Secret), ("ca_file", ProcessFile)],
         "KafkaConsumer" | "StreamPublisher" => &[("brokers", Endpoints(9092)), ("password", Secret)],
         "Gateway" | "HTTPRequests" => &[("listen", Listen), ("token", Secret)],

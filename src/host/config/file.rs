@@ -10,9 +10,10 @@ use kailash_nodes::policy::PolicySettings;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    AuditSection, ClusterSection, Config, DiscoverySection, DistributedSection, FlowsSection, HostSection,
-    HttpSection, IdentitySection, JournalSection, MonitorSection, PlacementSection, ResourcesSection,
-    RunsSection, ScheduleSection, TelemetrySection, WorkflowsSection, schedules::utc,
+    ArtifactsSection, AuditSection, ClusterSection, Config, DataSection, DiscoverySection,
+    DistributedSection, FlowsSection, HostSection, HttpSection, IdentitySection, JournalSection,
+    ModelsSection, MonitorSection, PlacementSection, ResourcesSection, RunsSection, ScheduleSection,
+    TelemetrySection, WorkflowsSection, schedules::utc,
 };
 
 #[derive(Serialize, Deserialize)]
@@ -67,6 +68,9 @@ config_file! {
     identity: IdentitySection,
     cluster: ClusterSection,
     placement: PlacementSection,
+    data: DataSection,
+    models: ModelsSection,
+    artifacts: ArtifactsSection,
     discovery: DiscoverySection,
     monitor: MonitorSection,
     resources: ResourcesSection,

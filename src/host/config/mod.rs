@@ -6,15 +6,18 @@
 //! flag          --set http.listen=0.0.0.0:8470
 //! ```
 
+mod artifacts;
 mod audit;
 mod cluster;
 mod cron;
+mod data;
 mod discovery;
 mod distributed;
 mod endpoint;
 mod failed_run_status;
 mod file;
 mod layers;
+mod models;
 mod monitor;
 mod placement;
 mod profile;
@@ -24,13 +27,16 @@ mod sections;
 mod telemetry;
 mod validate;
 
+pub use artifacts::ArtifactsSection;
 pub use audit::AuditSection;
 pub use cluster::{ClusterSection, ClusterTlsSection};
+pub use data::DataSection;
 pub use discovery::{DiscoverySection, StaticHostSection};
 pub use distributed::DistributedSection;
 pub use endpoint::Endpoint;
 pub use failed_run_status::FailedRunStatus;
 pub use layers::Layers;
+pub use models::ModelsSection;
 pub use monitor::MonitorSection;
 pub use placement::PlacementSection;
 pub(in crate::host) use profile::check_foreign_profile;

@@ -11,8 +11,9 @@ use kailash_nodes::{SecretRef, policy::PolicySettings};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    AuditSection, ClusterSection, DiscoverySection, DistributedSection, FailedRunStatus, MonitorSection,
-    PlacementSection, ScheduleSection, TelemetrySection, file::ConfigFile, profile,
+    ArtifactsSection, AuditSection, ClusterSection, DataSection, DiscoverySection, DistributedSection,
+    FailedRunStatus, ModelsSection, MonitorSection, PlacementSection, ScheduleSection, TelemetrySection,
+    file::ConfigFile, profile,
 };
 
 /// The complete config of a host.
@@ -43,6 +44,12 @@ pub struct Config {
     pub cluster: ClusterSection,
     /// The rebalancing of placed flows.
     pub placement: PlacementSection,
+    /// The limits of edge data.
+    pub data: DataSection,
+    /// The tables of edge models.
+    pub models: ModelsSection,
+    /// The limits and the signers of artifacts.
+    pub artifacts: ArtifactsSection,
     /// The hosts outside the cluster.
     pub discovery: DiscoverySection,
     /// Monitoring and alert notifications.

@@ -52,6 +52,9 @@ impl Config {
         self.cluster.validate(&self.identity)?;
         self.identity.validate_profile()?;
         self.placement.validate()?;
+        self.data.validate()?;
+        self.models.validate()?;
+        self.artifacts.validate()?;
         self.discovery.validate()?;
         self.monitor.validate()?;
         for (name, schedule) in &self.schedules {

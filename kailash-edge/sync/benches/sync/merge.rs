@@ -85,7 +85,7 @@ pub(crate) async fn durable() -> Outcome {
             kailash_core::Result::Ok(())
         })
     });
-    try_join_all(callers).await?.into_iter().collect::<Result<(), _>>()?;
+    try_join_all(callers).await?.into_iter().collect::<kailash_core::Result<()>>()?;
     println!(
         "{:<48} {:>10.0}",
         format!("local writes/s, {CALLERS} callers"),
