@@ -8,6 +8,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// What a read or a write guarantees.
+///
+/// A host that became a replica without a majority is unknown to the others until it is back. Until then, their
+/// `bounded_staleness` and `strong` reads do not cover its writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]

@@ -7,7 +7,7 @@ use kailash_core::{Error, ErrorKind, Result, Text, from_value, to_value};
 use super::{
     Collection, CollectionSpec, check_name,
     local_replica::LocalReplica,
-    site::{LocalCollection, Site},
+    site::{CatalogLock, LocalCollection, Site},
 };
 use crate::{
     coordination::{Consistency, Coordinator, state::Entry},
@@ -80,9 +80,22 @@ impl Site {
     /// Makes a record this host's version of its collection, unless this host has a later one. A collection that only
     /// this host knows joins it, or stays apart if its entries would be misread or leave their zone.
     pub(super) async fn adopt(&self, stored: Option<StoredCollection>) -> Result<()> {
-        let Some((collection, revision)) = stored else { return Ok(()) };
+        let Some(stored) = stored else { return Ok(()) };
+        self.adopt_locked(&mut self.lock_catalog().await?, stored).await
+    }
+
+    async fn adopt_locked(
+        &self,
+        lock: &mut CatalogLock<'_>,
+        (collection, revision): StoredCollection,
+    ) -> Result<()> {
         check_name(&collection.name)?;
-        let lock = self.lock_catalog().await?;
+        if lock.removals.get(&collection.name).is_some_and(|removal| revision < *removal) {
+            return Ok(());
+        }
+        if collection.is_removed {
+            lock.removals.insert(collection.name.clone(), revision);
+        }
         match self.get(&collection.name) {
             Some(local)
                 if revision < local.revision || collection.generation < local.collection.generation =>
@@ -91,7 +104,7 @@ impl Site {
             }
             None if collection.is_removed => Ok(()),
             Some(local) if local.collection.generation == 0 && collection.is_removed => Ok(()),
-            Some(_) if collection.is_removed => self.uninstall(&lock, &collection.name).await,
+            Some(_) if collection.is_removed => self.uninstall(lock, &collection.name).await,
             Some(local)
                 if local.collection.generation == 0
                     && let Err(error) =
@@ -104,19 +117,37 @@ impl Site {
                     let mismatch = Error::new(error.kind(), "data.mismatch", message)
                         .with_hint("copy them to another collection, and drop this one on this host");
                     self.set(
-                        &lock,
+                        lock,
                         LocalCollection { mismatch: Some(mismatch), ..LocalCollection::clone(&local) },
                     );
                 }
                 Ok(())
             }
-            _ => self.install(&lock, collection, revision, false).await.map(drop),
+            _ => self.install(lock, collection, revision, false).await.map(drop),
         }
     }
 
-    /// Reads the record of `name`, if there is a majority.
-    pub(super) async fn refresh(&self, name: &str) -> Result<()> {
-        self.adopt(self.if_connected(self.update_record(name, |_| Ok(None))).await?.flatten()).await
+    /// Reads the record of `name`, if there is a majority. Returns whether there was one.
+    pub(super) async fn refresh(&self, name: &str) -> Result<bool> {
+        let Some(stored) = self.if_connected(self.update_record(name, |_| Ok(None))).await? else {
+            return Ok(false);
+        };
+        self.adopt(stored).await.map(|()| true)
+    }
+
+    /// Gives the cluster a collection that was created without a majority, or before the cluster was founded again.
+    pub(super) async fn announce(&self, name: &str) -> Result<()> {
+        // The lock keeps a local change or removal from being overwritten by the record of the state before it.
+        let mut lock = self.lock_catalog().await?;
+        let Some(local) = self.get(name).filter(|local| local.revision == 0) else { return Ok(()) };
+        let created = self.update_record(name, |stored| Ok(local.collection.succeeding(stored)));
+        let Some(stored) = self.if_connected(created).await?.flatten() else { return Ok(()) };
+        if stored.0.generation < local.collection.generation {
+            // The generation is of an earlier cluster, so the entries join this one's collection as new ones do.
+            let new = Collection::new(name, local.collection.spec.clone(), &local.collection.home);
+            self.install(&lock, new, 0, false).await?;
+        }
+        self.adopt_locked(&mut lock, stored).await
     }
 
     /// Returns a collection. One that was just created elsewhere is looked up in the cluster.
@@ -186,6 +217,7 @@ impl Site {
     }
 
     pub(super) async fn define(&self, name: &str, spec: &CollectionSpec) -> Result<Arc<LocalCollection>> {
+        check_name(name)?;
         spec.validate()?;
         self.refresh(name).await?;
         let local = self.find_or_create(name, spec).await?;
@@ -221,15 +253,18 @@ impl Site {
 
     pub(super) async fn remove(&self, local: &LocalCollection) -> Result<()> {
         let name = &local.collection.name;
+        let lock = self.lock_catalog().await?;
+        let Some(local) = self.get(name) else { return Ok(()) };
         if local.collection.generation == 0 || self.cluster().is_none() {
-            return self.uninstall(&self.lock_catalog().await?, name).await;
+            return self.uninstall(&lock, name).await;
         }
+        drop(lock);
         let remove = |collection: &mut Collection| {
             (collection.is_removed, collection.replicas, collection.leaving) =
                 (true, BTreeSet::new(), BTreeSet::new());
             Ok(())
         };
-        self.adopt(self.update_record(name, |stored| edited(local, stored, remove)).await?).await
+        self.adopt(self.update_record(name, |stored| edited(&local, stored, remove)).await?).await
     }
 
     /// Returns this host's replica, which it creates if it has none. Without a majority, peers learn of it later.
@@ -238,15 +273,18 @@ impl Site {
         local: Arc<LocalCollection>,
     ) -> Result<(Arc<LocalCollection>, Arc<LocalReplica>)> {
         local.access.clone()?;
-        if let Some(replica) = local.replica.clone() {
-            return Ok((local, replica?));
+        // A replica that could not be opened, such as on a full disk, is tried again.
+        if let Some(Ok(replica)) = local.replica.clone()
+            && !replica.is_closed()
+        {
+            return Ok((local, replica));
         }
         let name = &local.collection.name;
         let add = |collection: &mut Collection| {
             collection.add_replica(self.id().clone());
             Ok(())
         };
-        if local.collection.generation > 0 {
+        if local.collection.generation > 0 && local.replica.is_none() {
             let joined =
                 self.if_connected(self.update_record(name, |stored| edited(&local, stored, add))).await?;
             self.adopt(joined.flatten()).await?;
@@ -275,6 +313,8 @@ impl Collection {
     pub(super) fn succeeding(&self, stored: Option<Self>) -> Option<Self> {
         let last = match stored {
             Some(stored) if !stored.is_removed => return None,
+            // This is the collection that was removed, or an earlier one.
+            Some(stored) if (1..=stored.generation).contains(&self.generation) => return None,
             stored => stored.map_or(0, |stored| stored.generation),
         };
         Some(Self { generation: self.generation.max(last + 1), ..self.clone() })

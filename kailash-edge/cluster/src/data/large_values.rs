@@ -2,11 +2,17 @@
 //!
 //! A replica fetches the content before it merges a reference, so it never has an entry that it cannot read.
 
-use std::{collections::BTreeSet, io::Read, path::PathBuf, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::Read,
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use kailash_core::{
-    Error, ErrorKind, Result, Value,
+    Error, ErrorKind, Result, Text, Value,
     artifact::{ArtifactHash, ArtifactLimits, ArtifactStore, FolderArtifactStore},
     exec::BlobRef,
     log::disk_error,
@@ -15,7 +21,7 @@ use kailash_sync::{Store, as_reference, reference};
 use tempfile::TempDir;
 use tokio::sync::{Mutex, OnceCell, OwnedRwLockReadGuard, RwLock};
 
-use super::blocking;
+use super::{blocking, lock};
 use crate::coordination::state::Encoded;
 
 /// The size above which a value becomes an artifact.
@@ -26,6 +32,9 @@ pub(super) const MAX_LARGE_BYTES: usize = 16 << 20;
 
 /// The size of one piece of a transfer.
 const PIECE_BYTES: u64 = 256 << 10;
+
+/// How long a sweep waits for the content to be unused. New users wait behind it.
+const SWEEP_TIMEOUT: Duration = Duration::from_millis(250);
 
 const MEDIA_TYPE: &str = "application/vnd.msgpack";
 
@@ -40,12 +49,18 @@ pub(super) struct LargeValues {
     /// An artifact has one writer at a time. A slow transfer must not hold up local writes, so each has its lock.
     storing: Mutex<()>,
     fetching: Mutex<()>,
+    /// The content that the last batch of each peer refers to. It stays when a round fails, so that the next continues.
+    awaited: std::sync::Mutex<BTreeMap<Text, Vec<Text>>>,
 }
 
 impl LargeValues {
     pub(super) fn new(folder: Option<PathBuf>) -> Self {
-        let (store, in_use, storing, fetching) = Default::default();
-        Self { folder, store, in_use, storing, fetching }
+        let (store, in_use, storing, fetching, awaited) = Default::default();
+        Self { folder, store, in_use, storing, fetching, awaited }
+    }
+
+    pub(super) fn note_awaited(&self, peer: &Text, blobs: &[BlobRef]) {
+        lock(&self.awaited).insert(peer.clone(), blobs.iter().map(|blob| blob.hash.clone()).collect());
     }
 
     pub(super) async fn guard(&self) -> ContentGuard {
@@ -69,8 +84,8 @@ impl LargeValues {
         Ok(Arc::clone(&self.store.get_or_try_init(|| blocking(open)).await?.0))
     }
 
-    /// Replaces `value` with a reference if it is large, or if it looks like one itself. The caller holds a guard.
-    pub(super) async fn offload(&self, value: &mut Value) -> Result<()> {
+    /// Replaces `value` with a reference if it is large, or if it looks like one itself. It then sets `guard`.
+    pub(super) async fn offload(&self, value: &mut Value, guard: &mut Option<ContentGuard>) -> Result<()> {
         if value.is_deeper(kailash_core::MAX_DEPTH) {
             // The engine refuses it.
             return Ok(());
@@ -84,6 +99,9 @@ impl LargeValues {
                 format!("the value has {} bytes, and the limit is {MAX_LARGE_BYTES}", content.len());
             let error = Error::new(ErrorKind::Limit, "data.value", message);
             return Err(error.with_hint("store it with `kailash artifact put`, and its hash as the value"));
+        }
+        if guard.is_none() {
+            *guard = Some(self.guard().await);
         }
         let (store, _only_writer) = (self.store().await?, self.storing.lock().await);
         let stored = blocking(move || store.put(&content)).await?;
@@ -130,24 +148,35 @@ impl LargeValues {
         blocking(move || part.finish().map(drop)).await
     }
 
-    /// Deletes the content that no entry of `entries` refers to. Does nothing while any is in use.
+    /// Deletes the content that no entry of `entries` refers to. Does nothing while any stays in use.
     pub(super) async fn sweep(&self, entries: &Store) -> Result<()> {
         if !self.store.initialized() && !self.folder.as_ref().is_some_and(|folder| folder.exists()) {
             return Ok(());
         }
-        let Ok(exclusive) = Arc::clone(&self.in_use).try_write_owned() else { return Ok(()) };
+        let store = self.store().await?;
+        if self.unused(entries).await?.is_empty() {
+            return Ok(());
+        }
+        let exclusive = tokio::time::timeout(SWEEP_TIMEOUT, Arc::clone(&self.in_use).write_owned());
+        let Ok(exclusive) = exclusive.await else { return Ok(()) };
         // A cancelled call has dropped its guard, but its write may still be queued.
         entries.write_all(Vec::new()).await?;
-        let (store, entries) = (self.store().await?, entries.clone());
+        let unused = self.unused(entries).await?;
         blocking(move || {
-            let needed: BTreeSet<_> = entries.replica().references().map(|blob| blob.hash).collect();
-            for artifact in store.list()? {
-                if !needed.contains(artifact.hash.to_string().as_str()) {
-                    store.remove(&artifact.hash)?;
-                }
-            }
+            unused.iter().try_for_each(|hash| store.remove(hash).map(drop))?;
             drop(exclusive);
             Ok(())
+        })
+        .await
+    }
+
+    async fn unused(&self, entries: &Store) -> Result<Vec<ArtifactHash>> {
+        let (store, entries) = (self.store().await?, entries.clone());
+        let mut needed: BTreeSet<_> = lock(&self.awaited).values().flatten().cloned().collect();
+        blocking(move || {
+            needed.extend(entries.replica().references().map(|blob| blob.hash));
+            let stored = store.list()?.into_iter().map(|artifact| artifact.hash);
+            Ok(stored.filter(|hash| !needed.contains(hash.to_string().as_str())).collect())
         })
         .await
     }

@@ -81,7 +81,9 @@ impl Transport for LinkTransport<'_> {
         let query = DataQuery::Pull { pull: pull.encode()?, waits };
         let batch = Batch::decode(link.query::<Bytes>(query, poll_time + BATCH_TIMEOUT).await?)?;
         if let Some(values) = &link.replica.large_values {
-            for blob in batch.references().collect::<Vec<_>>() {
+            let blobs: Vec<_> = batch.references().collect();
+            values.note_awaited(&link.peer, &blobs);
+            for blob in blobs {
                 if self.content.is_none() {
                     self.content = Some(values.guard().await);
                 }

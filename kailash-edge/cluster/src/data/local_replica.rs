@@ -12,8 +12,7 @@ use tokio::{sync::watch, time::Instant};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
-    Collection, PeerReport, blocking, large_values::LargeValues, link::PeerLink, lock, protocol::PeerClient,
-    site::Site,
+    Collection, PeerReport, large_values::LargeValues, link::PeerLink, lock, protocol::PeerClient, site::Site,
 };
 
 /// For how long after its creation a replica waits for its first round before it answers. A write without that round
@@ -34,6 +33,8 @@ pub(super) struct LocalReplica {
     followers: Mutex<Followers>,
     /// Until when accesses wait for the first round, if the replica was empty.
     fills_until: Option<Instant>,
+    /// This host knows each replica that the cluster had listed by then.
+    pub(super) peers_known_at: Mutex<Option<Instant>>,
     closed: CancellationToken,
 }
 
@@ -48,15 +49,17 @@ impl LocalReplica {
     pub(super) async fn open(site: &Site, collection: &Collection) -> Result<Arc<Self>> {
         let (settings, clock) = (site.settings(collection)?, Arc::clone(&site.clock));
         let (folder, name) = (site.folder.clone(), collection.name.clone());
-        let (store, path) = blocking(move || {
-            let Some(folder) = folder else {
-                return Ok((Store::open(settings, MemoryStorage::default(), clock)?, None));
-            };
-            let path = folder.create_replica(&name)?;
-            let open = || Store::open(settings, LogStorage::open(Folder::open(path.join("log"))?)?, clock);
-            Ok((open().map_err(|error| error.at(path.display().to_string()))?, Some(path)))
-        })
-        .await?;
+        let (store, path) = site
+            .on_disk(move || {
+                let Some(folder) = folder else {
+                    return Ok((Store::open(settings, MemoryStorage::default(), clock)?, None));
+                };
+                let path = folder.create_replica(&name)?;
+                let open =
+                    || Store::open(settings, LogStorage::open(Folder::open(path.join("log"))?)?, clock);
+                Ok((open().map_err(|error| error.at(path.display().to_string()))?, Some(path)))
+            })
+            .await?;
         let is_empty = store.replica().size().keys == 0;
         let has_large_values = collection.spec.merge == MergeType::LastWrite;
         let replica = Arc::new(Self {
@@ -65,6 +68,7 @@ impl LocalReplica {
             rounds: watch::Sender::default(),
             followers: Mutex::default(),
             fills_until: is_empty.then(|| Instant::now() + FIRST_ROUND_TIMEOUT),
+            peers_known_at: Mutex::default(),
             closed: CancellationToken::new(),
         });
         let (weak, closed) = (Arc::downgrade(&replica), replica.closed.clone());
@@ -142,6 +146,15 @@ impl LocalReplica {
                 .and_then(|round| round.as_ref().err())
                 .map(|error| error.message().into()),
         }
+    }
+
+    pub(super) fn note_peers_known(&self, at: Instant) {
+        let mut known_at = lock(&self.peers_known_at);
+        *known_at = known_at.max(Some(at));
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.closed.is_cancelled()
     }
 
     /// Ends the tasks, which own the replica too.

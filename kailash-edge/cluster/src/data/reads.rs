@@ -1,6 +1,6 @@
 //! Reads: from this host's replica once it meets the guarantee, or else from the first other replica that answers.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::{FutureExt, join_all, select_ok, try_join_all};
 use kailash_core::{Error, ErrorKind, Result, Text};
@@ -10,8 +10,10 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{
     AccessOptions, DataConsistency, DataPage, KeyRange, ReadOutcome,
+    definitions::members,
     large_values::MAX_LARGE_BYTES,
     local_replica::LocalReplica,
+    lock,
     protocol::DataQuery,
     site::{LocalCollection, Site},
 };
@@ -52,7 +54,8 @@ impl ReplicaAccess<'_> {
             if let (Some(values), Some(entry)) = (&self.replica.large_values, &mut entry)
                 && let Some(blob) = as_reference(&entry.value)
             {
-                if guard.replace(values.guard().await).is_none() {
+                if guard.is_none() {
+                    guard = Some(values.guard().await);
                     continue;
                 }
                 entry.value = values.load(&blob).await?;
@@ -136,13 +139,35 @@ impl ReplicaAccess<'_> {
 
     /// Fetches the changes of each peer whose last complete round is older than `bound`.
     async fn fetch_unless_fresh(self, bound: Duration, options: &AccessOptions) -> Result<()> {
-        if self.local.collection.generation == 0 && self.site.client.is_some() {
-            return Err(self.behind("it has not joined the cluster's collection yet"));
-        }
+        let (deadline, peers) = (deadline(options.timeout), self.recent_peers(bound).await?);
         let is_stale = |peer: &&Text| self.replica.store.staleness(peer).is_none_or(|age| age >= bound);
-        let (deadline, peers) = (deadline(options.timeout), self.site.peers(&self.local.collection));
         let stale: Vec<_> = peers.iter().filter(is_stale).map(|peer| self.pull(peer, deadline)).collect();
         try_join_all(stale).await.map(drop).map_err(|error| self.behind(error.message()))
+    }
+
+    /// Returns the other replicas as of at most `bound` ago. Any host may have become one, and written.
+    async fn recent_peers(self, bound: Duration) -> Result<BTreeSet<Text>> {
+        let (site, collection) = (self.site, &self.local.collection);
+        let peers = site.peers(collection);
+        let Some(cluster) = site.cluster() else { return Ok(peers) };
+        if collection.generation == 0 {
+            return Err(self.behind("it has not joined the cluster's collection yet"));
+        }
+        let is_known = lock(&self.replica.peers_known_at).is_some_and(|at| at.elapsed() < bound);
+        if is_known || members(cluster).iter().all(|host| collection.replicas.contains(host)) {
+            return Ok(peers);
+        }
+        let asked_at = Instant::now();
+        if !site.refresh(&collection.name).await? {
+            return Err(self.behind("without a majority, it cannot know whether other hosts have written"));
+        }
+        let current = site.require(&collection.name)?;
+        current.access.clone()?;
+        if current.collection.generation != collection.generation {
+            return Err(self.behind("it was removed and created again"));
+        }
+        self.replica.note_peers_known(asked_at);
+        Ok(site.peers(&current.collection))
     }
 
     async fn pull(self, peer: &Text, deadline: Instant) -> Result<()> {

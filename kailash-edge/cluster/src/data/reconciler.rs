@@ -18,27 +18,38 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a host that must give up its replica waits for another to fetch its writes, in each attempt.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The interval at which a replica that cannot be opened is tried again. Each attempt reads its whole log.
+const REOPEN_INTERVAL: Duration = Duration::from_secs(30);
+
+/// How far the desired state may lag while this host still believes that it has a majority.
+const STATE_LAG: Duration = Duration::from_secs(2);
+
 struct CollectionReconciler<'s> {
     site: &'s Site,
     /// The collections whose last step failed, so that each failure is logged once.
     failing: BTreeSet<Text>,
+    reopened_at: Instant,
 }
 
 impl Site {
     pub(super) async fn follow_desired_state(&self) -> Result<Infallible> {
         let Some(cluster) = self.cluster() else { return std::future::pending().await };
-        let mut reconciler = CollectionReconciler { site: self, failing: BTreeSet::new() };
+        let mut reconciler =
+            CollectionReconciler { site: self, failing: BTreeSet::new(), reopened_at: Instant::now() };
         reconcile(&ClusterStore::new(cluster.clone()), &mut reconciler, &self.wakeup).await
     }
 
     /// Takes the next step for one collection, whose record is in `state` if it has one.
-    async fn reconcile_collection(&self, name: &Text, state: &DesiredState) -> Result<()> {
+    async fn reconcile_collection(&self, name: &Text, state: &DesiredState, reopens: bool) -> Result<()> {
         let record = state.get(&RecordKey::new(KIND, name.clone()));
-        let is_current = |local: &LocalCollection, revision| {
-            local.revision >= revision && !local.replica.as_ref().is_some_and(Result::is_err)
+        let is_due = |local: &LocalCollection, revision| {
+            // `state` may be old. Entries that joined a collection which is removed by now would be deleted.
+            let is_new = local.collection.generation == 0 && local.mismatch.is_none();
+            let is_broken = local.replica.as_ref().is_some_and(Result::is_err);
+            !is_new && (local.revision < revision || reopens && is_broken)
         };
         if let Some(record) = record
-            && self.get(name).is_none_or(|local| !is_current(&local, record.revision))
+            && self.get(name).is_none_or(|local| is_due(&local, record.revision))
         {
             self.adopt(Some((from_value(&record.value.parameters)?, record.revision))).await?;
         }
@@ -51,10 +62,10 @@ impl Site {
         }
         let collection = &local.collection;
         if local.revision == 0 {
-            // It was created without a majority, or the cluster was founded again.
-            return self
-                .adopt(self.update_record(name, |stored| Ok(collection.succeeding(stored))).await?)
-                .await;
+            return self.announce(name).await;
+        }
+        if let (Some(Ok(replica)), Some(at)) = (&local.replica, Instant::now().checked_sub(STATE_LAG)) {
+            replica.note_peers_known(at);
         }
         if local.access.is_err() && local.replica.is_some() && collection.leaving.contains(self.id()) {
             return self.hand_over(&local).await;
@@ -82,13 +93,23 @@ impl Site {
     /// Deletes a replica that this host may no longer hold, once another has all its writes.
     async fn hand_over(&self, local: &LocalCollection) -> Result<()> {
         let Some(replica) = local.replica.clone().transpose()? else { return Ok(()) };
+        let name = &local.collection.name;
         for peer in local.collection.replicas.iter().filter(|peer| *peer != self.id()) {
-            let link = self.link(local, &replica, peer)?;
-            if link.push_until(Instant::now() + HAND_OVER_TIMEOUT).await.is_ok() {
-                let name = &local.collection.name;
-                tracing::info!(target: "kailash_edge::data", collection = %name, %peer, "handed over a replica");
-                return self.delete_replica(&self.lock_catalog().await?, name).await;
+            let (link, head) = (self.link(local, &replica, peer)?, replica.store.replica().head());
+            if link.push_until(Instant::now() + HAND_OVER_TIMEOUT).await.is_err() {
+                continue;
             }
+            let lock = self.lock_catalog().await?;
+            if self.get(name).is_none_or(|now| now.collection != local.collection) {
+                return Ok(());
+            }
+            // A write that began under the old rules may have ended meanwhile. The next attempt hands it over.
+            replica.close().await;
+            if replica.store.replica().head() != head {
+                return Ok(());
+            }
+            tracing::info!(target: "kailash_edge::data", collection = %name, %peer, "handed over a replica");
+            return self.delete_replica(&lock, name).await;
         }
         Ok(())
     }
@@ -103,8 +124,12 @@ impl Reconciler for CollectionReconciler<'_> {
         let recorded = state.iter().filter(|(key, record)| key.kind == KIND && is_in_use(record));
         let local = self.site.all().into_iter().map(|local| local.collection.name.clone());
         let names: BTreeSet<_> = recorded.map(|(key, _)| key.name.clone()).chain(local).collect();
+        let reopens = self.reopened_at.elapsed() >= REOPEN_INTERVAL;
+        if reopens {
+            self.reopened_at = Instant::now();
+        }
         for name in &names {
-            match self.site.reconcile_collection(name, state).await {
+            match self.site.reconcile_collection(name, state, reopens).await {
                 Ok(()) => self.failing.retain(|failing| failing != name),
                 Err(error) if self.failing.insert(name.clone()) => {
                     tracing::warn!(target: "kailash_edge::data", collection = %name, %error, "cannot update a collection; retrying");

@@ -33,20 +33,24 @@ impl Site {
     async fn answer(&self, peer: &Text, request: &[u8]) -> Result<Bytes> {
         let DataRequest { collection, generation, query } = decode(request)?;
         let (local, replica) = self.wait_for_replica(&collection, generation).await?;
-        self.check_peer(&local.collection, peer)?;
+        // A host that hands over its replica is barred already. The reply to that request has no entries.
+        if !(matches!(query, DataQuery::CatchUp) && local.collection.leaving.contains(peer)) {
+            self.check_peer(&local.collection, peer)?;
+        }
         // A host that gives up its replica only hands it out.
         if !matches!(query, DataQuery::Pull { .. } | DataQuery::Artifact { .. }) {
             local.access.clone()?;
         }
         let access = ReplicaAccess { site: self, local: &local, replica: &replica };
+        // The rules may change while a request waits.
+        let check_again = || self.check_peer(&self.require(&collection)?.collection, peer);
         match query {
             DataQuery::Pull { pull, waits } => {
                 let pull = Pull::decode(pull)?;
                 if waits {
                     let poll_time = local.collection.spec.sync_interval().min(MAX_POLL_TIME);
                     drop(timeout(poll_time, replica.store.wait_for_news(peer, &pull)).await);
-                    // The rules may have changed meanwhile.
-                    self.check_peer(&self.require(&collection)?.collection, peer)?;
+                    check_again()?;
                 }
                 success(replica.store.reply(peer, &pull)?)
             }
@@ -57,8 +61,14 @@ impl Site {
             DataQuery::CatchUp => {
                 success(self.link(&local, &replica, peer)?.pull_until(deadline(MAX_TIMEOUT)).await.map(drop)?)
             }
-            DataQuery::Read { key, options } => success(access.read(&key, &options).await?),
-            DataQuery::List { range, options } => success(access.list(&range, &options).await?),
+            DataQuery::Read { key, options } => {
+                let outcome = access.read(&key, &options).await?;
+                check_again().and_then(|()| success(outcome))
+            }
+            DataQuery::List { range, options } => {
+                let page = access.list(&range, &options).await?;
+                check_again().and_then(|()| success(page))
+            }
             DataQuery::Conflicts { range } => success(access.conflicts(&range)?),
         }
     }

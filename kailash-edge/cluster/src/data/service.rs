@@ -171,10 +171,14 @@ impl DataService {
     pub async fn remove(&self, name: &str) -> Result<()> {
         let site = self.site();
         let local = site.find(name).await?;
-        if local.collection.spec.strong && local.mismatch.is_none() {
-            site.strong(&local.collection).await?.clear().await?;
+        // The name may stand for a later collection by now.
+        site.refresh(name).await?;
+        let Some(local) = site.get(&local.collection.name) else { return Ok(()) };
+        if local.collection.spec.strong {
+            site.remove_strong(&local).await
+        } else {
+            site.remove(&local).await
         }
-        site.remove(&local).await
     }
 
     /// Reads an entry.
@@ -263,10 +267,9 @@ impl DataService {
             );
         }
         let site = self.site();
-        let local = site.find(name).await?;
+        let local = site.confirm_strong(site.find(name).await?, options).await?;
         local.access.clone()?;
         if local.collection.spec.strong {
-            local.mismatch.clone().map_or(Ok(()), Err)?;
             return site.strong(&local.collection).await?.write(&writes, options).await;
         }
         if options.consistency == DataConsistency::Strong {
@@ -299,7 +302,10 @@ impl DataService {
     /// A strong collection has no majority. The failure of a round is in the outcome.
     pub async fn sync(&self, name: &str, timeout: Duration) -> Result<SyncOutcome> {
         let site = self.site();
-        let local = readable(&site, name, &AccessOptions::new(DataConsistency::Strong)).await?;
+        site.find(name).await?;
+        // A host may just have joined, and written.
+        site.refresh(name).await?;
+        let local = readable(&site, name, &AccessOptions::default()).await?;
         if local.collection.spec.strong {
             return site
                 .host
@@ -331,10 +337,8 @@ impl DataService {
 /// Returns a collection that this host may read.
 async fn readable(site: &Site, name: &str, options: &AccessOptions) -> Result<Arc<LocalCollection>> {
     let mut local = site.find(name).await?;
-    if options.consistency == DataConsistency::Strong && !local.collection.spec.strong {
-        // A host may just have joined, and written.
-        site.refresh(name).await?;
-        local = site.require(name)?;
+    if options.consistency != DataConsistency::Eventual {
+        local = site.confirm_strong(local, options).await?;
     }
     local.access.clone().map(|()| local)
 }

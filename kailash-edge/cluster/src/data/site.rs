@@ -83,6 +83,8 @@ pub(super) type CatalogLock<'s> = MutexGuard<'s, CatalogState>;
 #[derive(Default)]
 pub(super) struct CatalogState {
     is_closed: bool,
+    /// The revision at which each collection was removed, so that an older record cannot bring it back.
+    pub(super) removals: BTreeMap<Text, u64>,
 }
 
 pub(super) struct Site {
@@ -92,6 +94,8 @@ pub(super) struct Site {
     pub(super) client: Option<Arc<PeerClient>>,
     collections: RwLock<BTreeMap<Text, Arc<LocalCollection>>>,
     catalog: Mutex<CatalogState>,
+    /// Held by work in the folder, which continues when its caller is cancelled and has released `catalog`.
+    disk: Arc<Mutex<()>>,
     /// Notified after each change of `collections`.
     pub(super) changes: watch::Sender<()>,
     /// Makes the reconciler run.
@@ -107,6 +111,7 @@ impl Site {
             host,
             collections: RwLock::default(),
             catalog: Mutex::default(),
+            disk: Arc::default(),
             changes,
             wakeup: Notify::new(),
         }
@@ -119,6 +124,19 @@ impl Site {
             self.activate(Arc::new(collection), 0, None, false).await?;
         }
         Ok(())
+    }
+
+    /// Runs blocking `work` in the folder, after all such work that has begun.
+    pub(super) async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let turn = Arc::clone(&self.disk).lock_owned().await;
+        blocking(move || {
+            let _turn = turn;
+            work()
+        })
+        .await
     }
 
     pub(super) fn id(&self) -> &Text {
@@ -182,10 +200,12 @@ impl Site {
         let is_stored = self.folder.as_ref().is_some_and(|folder| folder.replica(&collection.name).exists());
         let is_wanted = access.is_ok() && (joins || collection.replicas.contains(self.id()));
         let replica = match replica {
-            Some(Ok(replica)) => {
+            Some(Ok(replica)) if !replica.is_closed() => {
                 replica.store.reconfigure(self.settings(&collection)?)?;
                 Some(Ok(replica))
             }
+            // It is closed for its hand-over, and still answers pulls.
+            Some(Ok(replica)) if access.is_err() => Some(Ok(replica)),
             // A damaged replica stays unusable, and the host serves the others.
             previous if !collection.spec.strong && (is_stored || is_wanted) => {
                 Some(LocalReplica::open(self, &collection).await.inspect_err(|error| {
@@ -212,7 +232,7 @@ impl Site {
         }
         self.set(lock, LocalCollection { replica: None, ..LocalCollection::clone(&local) });
         let (Some(folder), name) = (self.folder.clone(), name.clone()) else { return Ok(()) };
-        blocking(move || folder.remove_replica(&name)).await
+        self.on_disk(move || folder.remove_replica(&name)).await
     }
 
     /// Deletes a collection from this host. The entries go first, so that no later one of that name gets them.
@@ -230,7 +250,7 @@ impl Site {
         let others = self.all().into_iter().filter(|local| local.collection.name != *name);
         let all: Vec<_> =
             others.map(|local| Collection::clone(&local.collection)).chain(collection.cloned()).collect();
-        blocking(move || folder.save(&all)).await
+        self.on_disk(move || folder.save(&all)).await
     }
 
     pub(super) fn settings(&self, collection: &Collection) -> Result<Settings> {

@@ -1,11 +1,16 @@
 //! Strong collections: each entry is an entry of the cluster's replicated map, written by compare-and-set.
 
+use std::sync::Arc;
+
 use kailash_core::{Error, ErrorKind, Map, Result, Text, Value, exec::Timestamp, from_value};
 use kailash_sync::{Change, Entry, MergeType, Write};
 
+use tokio::time::{Instant, timeout_at};
+
 use super::{
     AccessOptions, Collection, DataConsistency, DataPage, KeyRange, ReadOutcome, Replication, WriteOutcome,
-    reads::deadline, site::Site,
+    reads::deadline,
+    site::{LocalCollection, Site},
 };
 use crate::coordination::{
     Consistency, Coordinator,
@@ -27,12 +32,60 @@ pub(super) struct StrongCollection<'s> {
 
 impl Site {
     pub(super) async fn strong(&self, collection: &Collection) -> Result<StrongCollection<'_>> {
+        // A host without a cluster writes as the first generation, which its collections become when it founds one.
+        let generation = collection.generation.max(u64::from(self.client.is_none()));
         Ok(StrongCollection {
             cluster: self.host.coordination.coordinator().await?,
             host: self.id(),
             merge: collection.spec.merge,
-            prefix: format!("{STRONG_PREFIX}{}/", collection.name),
+            // A write that overlaps a removal must not appear in the next collection of this name.
+            prefix: format!("{STRONG_PREFIX}{}/{generation}/", collection.name),
         })
+    }
+
+    /// Removes a strong collection with its entries.
+    pub(super) async fn remove_strong(&self, local: &LocalCollection) -> Result<()> {
+        let is_shared = self.cluster().is_some();
+        if is_shared && local.collection.generation == 0 {
+            return self.remove(local).await;
+        }
+        let entries = self.strong(&local.collection).await?;
+        entries.clear().await?;
+        self.remove(local).await?;
+        if is_shared {
+            // Other hosts may have written until the record changed.
+            entries.clear().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the collection as the cluster has it now, if `local` is strong. It may have been removed or replaced.
+    pub(super) async fn confirm_strong(
+        &self,
+        local: Arc<LocalCollection>,
+        options: &AccessOptions,
+    ) -> Result<Arc<LocalCollection>> {
+        let name = &local.collection.name;
+        if !local.collection.spec.strong || self.cluster().is_none() {
+            return Ok(local);
+        }
+        let stored = timeout_at(deadline(options.timeout), self.update_record(name, |_| Ok(None))).await;
+        let stored = stored.map_err(|_| {
+            let message = format!("no majority confirmed `{name}` within {} ms", options.timeout.as_millis());
+            Error::new(ErrorKind::Unavailable, "coordinate.no_quorum", message)
+                .with_hint("try again when the hosts are connected")
+        })?;
+        self.adopt(stored?).await?;
+        if self.require(name)?.collection.generation == 0 {
+            self.announce(name).await?;
+        }
+        let local = self.require(name)?;
+        local.mismatch.clone().map_or(Ok(()), Err)?;
+        if local.collection.generation == 0 {
+            let message = format!("`{name}` has not joined the cluster's collections yet");
+            return Err(Error::new(ErrorKind::Unavailable, "data.behind", message));
+        }
+        Ok(local)
     }
 }
 
@@ -121,8 +174,7 @@ impl StrongCollection<'_> {
             match self.cluster.propose(command).await.map(|applied| applied.answer) {
                 Ok(CommandResponse::Written { version, .. }) => return Ok(version),
                 Ok(_) => return Err(Error::internal("unexpected response to a write")),
-                Err(error)
-                    if error.kind() == ErrorKind::Conflict && tokio::time::Instant::now() < deadline => {}
+                Err(error) if error.kind() == ErrorKind::Conflict && Instant::now() < deadline => {}
                 Err(error) => return Err(error),
             }
         }
@@ -174,7 +226,7 @@ impl StrongCollection<'_> {
     }
 
     /// Deletes all entries.
-    pub(super) async fn clear(&self) -> Result<()> {
+    async fn clear(&self) -> Result<()> {
         loop {
             let page = self.cluster.list(&self.prefix, "", 64, Consistency::Linearizable).await?.value;
             if page.is_empty() {

@@ -35,10 +35,7 @@ impl ReplicaAccess<'_> {
                 && let Change::Put(value) | Change::Resolve { with: Resolution::Value(value), .. } =
                     &mut write.change
             {
-                if guard.is_none() {
-                    guard = Some(values.guard().await);
-                }
-                refusal = values.offload(value).await.err();
+                refusal = values.offload(value, &mut guard).await.err();
             }
             accepted.extend(refusal.is_none().then_some(write));
             refusals.push(refusal);
