@@ -6,7 +6,9 @@ mod deprecated;
 
 #[cfg(feature = "testing")]
 pub use kailash_cluster::testing;
-pub use kailash_cluster::{coordination, data, desired, directory, lifecycle, orchestration, placement, sync, table};
+pub use kailash_cluster::{
+    coordination, data, desired, directory, lifecycle, orchestration, placement, sync, table,
+};
 pub use kailash_insights::{anomaly, resources, warming};
 
 #[doc(hidden)]

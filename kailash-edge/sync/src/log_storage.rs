@@ -14,8 +14,8 @@ use pollster::block_on;
 
 use crate::{Storage, codec::damaged};
 
-/// The most bytes of a record in one log entry.
-const PIECE_BYTES: usize = 2 << 20;
+/// The most bytes of a record in one log entry. A whole batch fits, and so costs one sync.
+const PIECE_BYTES: usize = 4 << 20;
 
 /// Space is freed by whole segments.
 const SEGMENT_BYTES: u64 = 2 << 20;

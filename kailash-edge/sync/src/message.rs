@@ -18,7 +18,7 @@ use crate::{
 pub(crate) const FIRST_BATCH_BYTES: u32 = 64 << 10;
 
 /// The size up to which the batches of a round grow. A batch may exceed it by one cell.
-pub(crate) const MAX_BATCH_BYTES: u32 = 1 << 20;
+pub(crate) const MAX_BATCH_BYTES: u32 = 4_000_000;
 
 /// A position in the changes of one replica. The default is the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,7 +45,7 @@ pub struct Pull {
 }
 
 impl Pull {
-    /// Limits the reply to about `bytes`, up to 1 MiB.
+    /// Limits the reply to about `bytes`, up to 4 MB.
     #[must_use]
     pub fn with_max_bytes(mut self, bytes: u32) -> Self {
         self.max_bytes = bytes;

@@ -1,10 +1,15 @@
 //! The port through which a [`Store`] reaches a peer, and the round that fetches all its changes.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use futures_util::future::join;
 use kailash_core::{Error, ErrorKind, Result, exec::Monotonic};
 
 use crate::{Batch, Pull, Store, message::MAX_BATCH_BYTES, replica::unix_millis};
+
+/// Batches grow while each takes less than this. On a slow link they stay small, so that a break loses little.
+const FAST_BATCH_TIME: Duration = Duration::from_secs(1);
 
 /// A connection to one peer.
 #[async_trait]
@@ -60,7 +65,9 @@ impl Store {
             }
             // The next batch travels while this one is stored. It is dropped if that fails.
             pull.cursor = fetched.0.header.to;
-            pull.max_bytes = pull.max_bytes.saturating_mul(2).min(MAX_BATCH_BYTES);
+            if self.shared.clock.monotonic().saturating_since(fetched.1) < FAST_BATCH_TIME {
+                pull.max_bytes = pull.max_bytes.saturating_mul(2).min(MAX_BATCH_BYTES);
+            }
             let (merged, next) =
                 join(self.merge(peer, fetched, &mut round), self.fetch(transport, &pull)).await;
             fetched = merged.and(next)?;

@@ -35,7 +35,7 @@ pub(super) struct ModelColumn {
     /// The latest form. A removed field is optional. A default stays, because stored records show it.
     pub(super) field: FieldSchema,
     /// All names that the field has had.
-    names: BTreeSet<Text>,
+    pub(super) names: BTreeSet<Text>,
 }
 
 /// The placement that the highest version declares.
@@ -88,7 +88,12 @@ impl ModelColumn {
         if old.optional && !field.optional && default.is_null() {
             return Err(Refusal::needs_default(name));
         }
-        self.field = FieldSchema { default: default.clone(), renamed_from: None, ..field.clone() };
+        let upgraded = FieldSchema { default: default.clone(), renamed_from: None, ..field.clone() };
+        // The old default stays, and may not fit the wider type.
+        if upgraded.validate().is_err() {
+            return Err(Refusal::other_type(name, old.field_type, field.field_type));
+        }
+        self.field = upgraded;
         self.names.insert(name.clone());
         Ok(())
     }

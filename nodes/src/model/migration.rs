@@ -131,7 +131,7 @@ impl ModelTable {
     }
 
     /// Returns a name that is short enough for PostgreSQL, and that no model can have.
-    fn index_name(&self, member: &str) -> String {
+    pub(super) fn index_name(&self, member: &str) -> String {
         let hash = blake3::hash(format!("{}.{member}", self.name).as_bytes());
         format!("kailash_{}", &hash.to_hex()[..24])
     }

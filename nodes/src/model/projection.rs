@@ -189,9 +189,12 @@ async fn project(
     let mut values = vec![model.clone()];
     values.extend(keys.iter().map(key_hash));
     table.run(&sql, values).await?;
-    let Some((key, error)) = rejected.first() else { return Ok(()) };
-    let (count, key) = (rejected.len(), excerpt(key));
-    tracing::warn!(model = %table.name, count, key, %error, "records do not fit their model; see {REJECTED}");
+    let count = rejected.len();
+    if count == 0 {
+        return Ok(());
+    }
+    // Keys and values stay out of the log, which may leave their zone.
+    tracing::warn!(model = %table.name, count, "records do not fit their model; see {REJECTED}");
     let tuples = join(0..count, |_| "(?, ?, ?, ?)".into());
     let mut values = Vec::new();
     for (key, error) in &rejected {

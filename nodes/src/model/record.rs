@@ -119,7 +119,9 @@ impl RecordCodec<'_> {
 pub(super) fn to_row(definition: &ModelDefinition, key: &RecordKey, members: &Map) -> Result<Vec<Value>> {
     let mut row = vec![key.value.clone()];
     for column in &definition.columns {
-        row.push(normalize(&column.field, members.get(&column.member))?);
+        // A host that created the collection offline may have used another of the field's names.
+        let other_name = || column.names.iter().find_map(|name| members.get(name));
+        row.push(normalize(&column.field, members.get(&column.member).or_else(other_name))?);
     }
     Ok(row)
 }

@@ -133,7 +133,12 @@ impl ReplicatedModel<'_> {
             }
             let mut table = ModelTable::begin(self.database, &self.schema.name, TableLock::Shared).await?;
             let state = projection::own_state(self.data, &mut table).await;
-            table.finish(state).await.map(drop)
+            table.finish(state).await?;
+            // The rows of a dropped model of this name would otherwise stay until the next query.
+            if let Err(error) = boxed(projection::erase(self.data, self.database, &self.schema.name)).await {
+                tracing::warn!(model = %self.schema.name, %error, "cannot erase the table of a model");
+            }
+            Ok::<_, Error>(())
         };
         if let Ok(Err(error)) = timeout(PEER_TIMEOUT, checked).await
             && error.kind() == ErrorKind::Conflict

@@ -133,7 +133,8 @@ impl ModelTable {
         let name = self.name.clone();
         let rows =
             if self.has_bookkeeping { self.run(&sql, vec![name.clone().into()]).await? } else { Vec::new() };
-        match rows.first().map(Vec::as_slice) {
+        let is_foreign = self.exists && !self.has_own_key().await?;
+        match rows.first().filter(|_| !is_foreign).map(Vec::as_slice) {
             Some([Value::Str(definition), progress]) => {
                 let definition = ModelDefinition::parse(&name, &Value::from_json(definition)?)?;
                 let progress =
@@ -143,6 +144,19 @@ impl ModelTable {
             _ if self.exists => Err(self.unavailable("belongs to no model", "rename the model or the table")),
             _ => Ok(None),
         }
+    }
+
+    /// Returns whether a model has created the table. Another tool may have replaced it, and left its state.
+    async fn has_own_key(&mut self) -> Result<bool> {
+        let sql = match self.dialect() {
+            SqlDialect::Sqlite => "SELECT 1 FROM sqlite_master WHERE name = ? AND instr(sql, ?) > 0",
+            SqlDialect::Postgres => {
+                "SELECT 1 FROM pg_catalog.pg_constraint \
+                 WHERE conrelid = to_regclass(quote_ident(?)) AND CAST(conname AS TEXT) = ?"
+            }
+        };
+        let values = vec![self.name.clone().into(), self.index_name("").into()];
+        Ok(!self.run(sql, values).await?.is_empty())
     }
 
     pub(super) async fn save(&mut self, state: &TableState) -> Result<()> {
@@ -184,7 +198,10 @@ impl ModelTable {
 
     /// Drops the table and its state.
     pub(super) async fn remove(&mut self) -> Result<()> {
-        self.execute(&format!("DROP TABLE IF EXISTS {}", quote(&self.name))).await?;
+        // `IF EXISTS` would also find a table of that name in another schema of the search path.
+        if self.exists {
+            self.execute(&format!("DROP TABLE {}", quote(&self.name))).await?;
+        }
         self.exists = false;
         self.run(&format!("DELETE FROM {MODELS} WHERE name = ?"), vec![self.name.clone().into()])
             .await

@@ -144,6 +144,8 @@ pub(super) fn pool_key(
 ) -> Result<(blake3::Hash, std::path::PathBuf)> {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&size.to_le_bytes());
+    // The host's own pool has no policy, so a confined node must not get its connections.
+    hasher.update(&[u8::from(files.policy.settings().is_some())]);
     let path = match location {
         DatabaseLocation::Memory => {
             hasher.update(b"memory");

@@ -92,6 +92,11 @@ async fn receive(
         UploadStart::Stored(info) => return Ok((etag, json_response(StatusCode::OK, &info)?).into_response()),
         UploadStart::Part(part) => part,
     };
+    // The part that the client resumes is gone. The new, empty one must not keep its reservation.
+    if let Some(start) = start.filter(|start| *start > 0 && part.offset() == 0) {
+        on_disk(move || part.discard()).await?;
+        return Err(misplaced(start, 0));
+    }
     let (part, copied) = match start.filter(|start| *start != part.offset()) {
         Some(start) => {
             let problem = misplaced(start, part.offset());

@@ -11,9 +11,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map as JsonMap, Value as Json, json};
 
 use super::query::TransferQuery;
+use crate::host::keys::Scope;
 use crate::http::{
     body::RequestBody,
-    caller::{ExecuteAccess, ManageAccess, ReadAccess},
+    caller::{Authorized, ExecuteAccess, ManageAccess, ReadAccess},
     path::PathParams,
     problem::Problem,
     run_response::json_response,
@@ -56,24 +57,30 @@ struct DigestResponse {
 pub(in crate::http) async fn list(_: ReadAccess, State(app): State<App>) -> Result<Response, Problem> {
     let data = &app.0.host.data;
     // A collection that is dropped in between has no status.
-    let collections = data.collections().iter().filter_map(|known| data.status(&known.name).ok()).collect();
+    let statuses = |data: &DataService| {
+        Ok(data.collections().iter().filter_map(|known| data.status(&known.name).ok()).collect())
+    };
+    let collections = scan(data, statuses).await?;
     json_response(StatusCode::OK, &CollectionListResponse { host: data.host(), collections })
 }
 
 /// `GET /data/{collection}`
 pub(in crate::http) async fn get(
-    _: ReadAccess,
+    Authorized(caller): ReadAccess,
     State(app): State<App>,
     PathParams(name): PathParams<String>,
     params: Result<Query<DigestQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let (data, params) = (&app.0.host.data, parse_query(params)?);
-    data.find(&name).await?;
-    let status = data.status(&name)?;
+    // A client that edits the definition must not write back outdated rules.
+    data.latest(&name).await?;
+    let status = status(data, &name).await?;
     if !params.digest {
         return json_response(StatusCode::OK, &status);
     }
-    // Asking for the store would create a replica, which the scope `read` must not do.
+    // Hashing holds up the replica.
+    caller.require(Scope::Manage)?;
+    // Asking for the store would create a replica.
     let digest = match status.size {
         Some(_) => Some(digest(data, &name).await?),
         None => None,
@@ -83,8 +90,22 @@ pub(in crate::http) async fn get(
 
 async fn digest(data: &DataService, name: &str) -> Result<String> {
     let store = data.store(name).await?;
-    let hashing = tokio::task::spawn_blocking(move || store.replica().digest().to_string());
-    hashing.await.map_err(|error| Error::internal(format!("cannot compute the digest: {error}")))
+    scan(data, move |_| Ok(store.replica().digest().to_string())).await
+}
+
+async fn status(data: &DataService, name: &str) -> Result<CollectionStatus> {
+    let name = name.to_owned();
+    scan(data, move |data| data.status(&name)).await
+}
+
+/// Runs `work` off the executor, because its time grows with the entries or the pending changes.
+async fn scan<T: Send + 'static>(
+    data: &DataService,
+    work: impl FnOnce(&DataService) -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let data = data.clone();
+    let scanning = tokio::task::spawn_blocking(move || work(&data));
+    scanning.await.map_err(|error| Error::internal(format!("cannot scan a replica: {error}")))?
 }
 
 /// `PUT /data/{collection}`
@@ -101,7 +122,7 @@ pub(in crate::http) async fn define(
     }
     let data = &app.0.host.data;
     data.define(&name, spec).await?;
-    json_response(StatusCode::OK, &data.status(&name)?)
+    json_response(StatusCode::OK, &status(data, &name).await?)
 }
 
 /// `DELETE /data/{collection}`

@@ -36,7 +36,9 @@ pub(in crate::http) async fn get(
     let Some(entry) = entry else {
         let error = Error::missing("sync.missing", format!("there is no entry `{key}` in `{name}`"));
         let hint = format!("its deletion conflicts with a write: see `kailash data conflicts {name}`");
-        return Err(if conflict.is_some() { error.with_hint(hint) } else { error }.into());
+        let problem = Problem::from(if conflict.is_some() { error.with_hint(hint) } else { error });
+        // Without the token of a deletion, a later causal read elsewhere could return the old value.
+        return Err(if token.is_empty() { problem } else { problem.with("token", token.as_str()) });
     };
     let mut body = entry_map(entry);
     body.insert("conflict", conflict.map(conflict_value));

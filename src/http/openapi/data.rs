@@ -29,7 +29,7 @@ pub(super) fn paths() -> Json {
     .response(200, "The collections, ordered by name.", json_content("Collections"));
     let digest = in_query(
         "digest",
-        "Whether to add `digest`. Writes to the replica wait while it is computed.",
+        "Whether to add `digest`. It needs the scope `manage`, because the replica waits while it is computed.",
         &json!({ "type": "boolean", "default": false }),
     );
     let get = on_collection(

@@ -106,6 +106,17 @@ impl DataService {
         Ok(Collection::clone(&self.site().find(name).await?.collection))
     }
 
+    /// Like [`find`](Self::find), but reads the cluster's definition first if a majority is reachable.
+    ///
+    /// # Errors
+    /// Code `data.unknown`.
+    pub async fn latest(&self, name: &str) -> Result<Collection> {
+        let site = self.site();
+        site.find(name).await?;
+        site.refresh(name).await?;
+        Ok(Collection::clone(&site.require(name)?.collection))
+    }
+
     /// Returns a receiver that is notified when a collection or this host's replica of it comes, changes or goes.
     #[must_use]
     pub fn watch_collections(&self) -> watch::Receiver<()> {

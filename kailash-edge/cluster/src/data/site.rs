@@ -208,6 +208,10 @@ impl Site {
             Some(Ok(replica)) if access.is_err() => Some(Ok(replica)),
             // A damaged replica stays unusable, and the host serves the others.
             previous if !collection.spec.strong && (is_stored || is_wanted) => {
+                // The call that closed it may have been cancelled before its folder was unlocked.
+                if let Some(Ok(closed)) = &previous {
+                    closed.close().await;
+                }
                 Some(LocalReplica::open(self, &collection).await.inspect_err(|error| {
                     if previous.is_none() {
                         tracing::error!(target: "kailash_edge::data", collection = %collection.name, %error, "cannot open a replica");

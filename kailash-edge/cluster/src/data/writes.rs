@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{
     AccessOptions, Collection, DataConsistency, Replication, SyncOutcome, WriteOutcome,
     definitions::members,
+    protocol::unreachable,
     reads::{ReplicaAccess, deadline},
     site::Site,
 };
@@ -119,6 +120,12 @@ impl Site {
         let mut results: BTreeMap<_, _> =
             hosts.iter().map(|host| (host.clone(), self.check_target(&local.collection, host))).collect();
         if local.collection.spec.strong {
+            // Raft replicates to every member by itself, but not to one that is offline.
+            for (host, result) in results.iter_mut().filter(|(_, result)| result.is_ok()) {
+                if self.is_offline(host) {
+                    *result = Err(unreachable(host, "it is offline"));
+                }
+            }
             return Ok(results);
         }
         let (mut local, replica) = self.join(local).await?;
@@ -141,6 +148,13 @@ impl Site {
         let pushed = join_all(targets.iter().map(|host| access.push(host, deadline))).await;
         results.extend(targets.into_iter().zip(pushed));
         Ok(results)
+    }
+
+    /// Returns whether the cluster has declared `host` lost, or the host has left.
+    fn is_offline(&self, host: &Text) -> bool {
+        let Some(cluster) = self.cluster().filter(|_| host != self.id()) else { return false };
+        let is_alive = |id| cluster.lifecycle(id).ok().flatten().is_some_and(|state| state.may_be_working());
+        !cluster.status().members.iter().any(|member| member.host == *host && is_alive(member.id))
     }
 
     fn check_target(&self, collection: &Collection, host: &Text) -> Result<()> {

@@ -145,8 +145,10 @@ pub(crate) async fn run() -> Outcome {
             source.write_all(Vec::new()).await?;
             synced.push(catch_up(&source, &target, changed).await?);
             target.write_all(Vec::new()).await?;
-            mapped.push(copy_entries(&entries, &mut map, folder.path())?);
-            copied.push(copy_file(&entries, folder.path())?);
+            // A new folder, because overwriting a large file takes time of its own.
+            let copies = crate::folder()?;
+            mapped.push(copy_entries(&entries, &mut map, copies.path())?);
+            copied.push(copy_file(&entries, copies.path())?);
         }
         assert_eq!(source.replica().digest(), target.replica().digest());
         target.close().await;

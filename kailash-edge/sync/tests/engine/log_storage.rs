@@ -13,7 +13,7 @@ use kailash_core::{
 use kailash_sync::{LogStorage, MemoryStorage, Storage, testing::check_storage};
 
 /// More than one log entry and one segment hold.
-const LARGE_BYTES: usize = (2 << 20) + 1000;
+const LARGE_BYTES: usize = (4 << 20) + 1000;
 
 #[test]
 fn memory_storage_passes_the_conformance_suite() {
@@ -149,9 +149,9 @@ fn full_disk_undoes_a_large_record_and_a_replacement() {
     let disk = SimulatedDisk::default();
     let (mut storage, _) = load(disk.clone());
     storage.append(record(1, 10)).unwrap();
-    disk.set_capacity(Some(3 << 20));
-    assert_eq!(storage.append(record(2, 4 << 20)).unwrap_err().code(), "log.full");
-    let mut replacement = [record(3, 10), record(4, 4 << 20)].into_iter().map(Ok);
+    disk.set_capacity(Some(5 << 20));
+    assert_eq!(storage.append(record(2, 8 << 20)).unwrap_err().code(), "log.full");
+    let mut replacement = [record(3, 10), record(4, 8 << 20)].into_iter().map(Ok);
     assert_eq!(storage.replace(&mut replacement).unwrap_err().code(), "log.full");
     storage.append(record(5, 10)).unwrap();
     assert!(load(disk.after_power_loss(0)).1 == [record(1, 10), record(5, 10)]);
