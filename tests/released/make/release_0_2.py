@@ -177,16 +177,15 @@ def placed(root):
     return {"kind": "placed", "ticks": ticks, "migration": migration}
 
 
-def store_artifacts(root, host):
+def store_artifacts(root, host, key, signer):
     """Stores a signed data set, and the first half of another artifact."""
     files = {"about.txt": "readings\n", "2026/march.csv": "".join(f"{number},21.5\n" for number in range(2000))}
     pieces = ["the first half " * 100, "the second half " * 100]
     with tempfile.TemporaryDirectory() as scratch:
-        folder, key, whole = (Path(scratch) / name for name in ("readings", "release.key", "whole"))
+        folder, whole = (Path(scratch) / name for name in ("readings", "whole"))
         for name, content in files.items():
             (folder / name).parent.mkdir(parents=True, exist_ok=True)
             (folder / name).write_text(content)
-        signer = kailash(PROGRAM, "artifact", "keygen", key, cwd=root).stdout.strip()
         stored = artifact_command(PROGRAM, root, host, "put", folder, "--sign", key)
         # Python has no BLAKE3, so the program computes the hash of the unfinished upload.
         whole.write_text("".join(map(json.dumps, pieces)))
@@ -217,7 +216,9 @@ def edge_data(root):
         for name, change in changes.items():
             write(host, name, {"key": "bolt"} | change, {"key": "nut"} | ({"delete": True} if number == 1 else change))
 
-    with data_host(PROGRAM, root, 1, is_founder=True) as one:
+    key = root / "release.key"
+    signer = kailash(PROGRAM, "artifact", "keygen", key, cwd=root).stdout.strip()
+    with data_host(PROGRAM, root, 1, is_founder=True, signer=signer) as one:
         with data_host(PROGRAM, root, 2) as two:
             until("two hosts vote", lambda: [(m["voter"], m["lifecycle"]) for m in one.get("/cluster")["members"]] == [(True, "active")] * 2)
             for name, spec in specs.items():
@@ -229,7 +230,8 @@ def edge_data(root):
             strong = one.get("/data/invoices/entries?consistency=strong")["entries"]
             for record in records:
                 run_model(one, model, operation="create", record=record)
-            artifacts = store_artifacts(root, one)
+            artifacts = store_artifacts(root, one, key, signer)
+            key.unlink()
             until("both hosts have each replica", lambda: all(two.ask("GET", f"/data/{name}")[1].get("size") for name in names))
             converge([one, two], names)
             assert run_model(two, model, operation="query", order_by=["id"])["records"] == records
