@@ -64,7 +64,19 @@ impl ThreeHosts {
     /// Starts the cluster with the counter flow, whose node `count` runs on edge-1 and must stay in `gdpr`.
     async fn with_counter() -> Self {
         let cluster = Self::start().await;
-        cluster.succeed("flow deploy --place count=edge-1 count.zones=gdpr counter.yaml");
+        let is_on = |flow: &Value, host: &str| flow["hosts"]["count"] == host;
+        // A preference yields to the measured load, and all hosts share one busy machine.
+        eventually("the counter on edge-1", async || {
+            cluster.succeed("flow deploy --place count=edge-1 count.zones=gdpr counter.yaml");
+            let flow = cluster
+                .wait_for("/flows/counter", |flow| is_on(flow, "edge-1") || is_on(flow, "edge-2"))
+                .await;
+            if !is_on(&flow, "edge-1") {
+                cluster.succeed("flow remove counter");
+            }
+            is_on(&flow, "edge-1").then_some(())
+        })
+        .await;
         cluster.wait_until_counting_on("edge-1").await;
         cluster
     }

@@ -174,6 +174,8 @@ async fn batch_reports_each_write_and_its_token_makes_reads_causal() {
     let read = get(&server, &format!("/data/notes/entries/a?token={token}")).await;
     assert!(read["value"].is_null() && read["token"] != "", "{read}");
     assert_eq!(get(&server, "/data/notes/entries/a?max_staleness_ms=0").await["token"], "");
+    let deleted = send_as(&server, None, "GET /data/notes/entries/c?consistency=causal", &Json::Null).await;
+    assert_eq!((deleted.0, deleted.1["token"].as_str()), (404, Some(token)));
     // The token names a write of a host that this one has never met.
     for method in ["GET", "PUT"] {
         let request = format!("{method} /data/notes/entries/a?token=ab.1&timeout_ms=1");
@@ -286,6 +288,10 @@ async fn each_route_needs_its_scope_and_the_audit_log_has_no_values() {
         }
     }
 
+    let reader = Some(scoped[0].1.as_str());
+    assert_eq!(send_as(&server, Some(&scoped[2].1), "PUT /data/large", &json!({})).await.0, 200);
+    assert_eq!(send_as(&server, reader, "GET /data/large?digest=true", &Json::Null).await.0, 403);
+
     let server = server.restarted(&[]).await;
     let logged = |series| -> Vec<String> {
         let entries = audit::read(&server.host.config.host.data, &[series]).unwrap().map(Result::unwrap);
@@ -293,7 +299,10 @@ async fn each_route_needs_its_scope_and_the_audit_log_has_no_values() {
         let done = entries.filter(|entry| entry.target.starts_with("/data") && entry.status < Some(300));
         done.map(|entry| format!("{} {}", entry.route.split(' ').next().unwrap(), entry.target)).collect()
     };
-    assert_eq!(logged(Series::Changes), ["PUT /data/pay", "POST /data/pay/replicas", "DELETE /data/pay"]);
+    assert_eq!(
+        logged(Series::Changes),
+        ["PUT /data/pay", "POST /data/pay/replicas", "DELETE /data/pay", "PUT /data/large"]
+    );
     let activity = [
         "PUT /data/pay/entries/ada",
         "PATCH /data/pay/entries/ada",

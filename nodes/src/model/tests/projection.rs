@@ -124,6 +124,31 @@ async fn table_of_another_tool_or_host_is_left_alone() {
 }
 
 #[tokio::test]
+async fn table_that_another_tool_put_in_the_place_of_ours_is_not_taken_over() {
+    for fixture in ModelFixture::both().await {
+        let model = stock(&fixture);
+        assert_eq!(ids(&model, value!({}), &[]).await, "");
+        fixture.sql("DROP TABLE item").await;
+        fixture.sql("CREATE TABLE item AS SELECT 'mine' AS note").await;
+        fixture.service.data.remove("model.item").await.unwrap();
+        assert_eq!(model.count(&Map::new()).await.unwrap_err().code(), "model.table");
+        assert_eq!(fixture.sql("SELECT note FROM item").await, value!([["mine"]]));
+    }
+}
+
+#[tokio::test]
+async fn rows_of_a_dropped_model_go_with_its_next_write() {
+    let fixture = ModelFixture::sqlite();
+    let model = stock(&fixture);
+    model.create(&map(value!({"id": "a", "stock": 1}))).await.unwrap();
+    assert_eq!(ids(&model, value!({}), &[]).await, "a");
+    fixture.service.data.remove("model.item").await.unwrap();
+    model.create(&map(value!({"id": "b", "stock": 2}))).await.unwrap();
+    assert_eq!(fixture.sql("SELECT count(*) FROM sqlite_master WHERE name = 'item'").await, value!([[0]]));
+    assert_eq!(ids(&model, value!({}), &[]).await, "b");
+}
+
+#[tokio::test]
 async fn stored_definition_with_a_hostile_name_is_refused() {
     let fixture = ModelFixture::sqlite();
     let (model, data) = (stock(&fixture), &fixture.service.data);
