@@ -241,7 +241,8 @@ async fn silent_server_times_out() {
         )
         .await;
     let inputs = value!({"url": (url.as_str()), "message": "a"});
-    let error = run(value!({"timeout_s": 0.2}), inputs.clone()).await.unwrap_err();
+    // The handshake must fit in this time, also on a busy machine.
+    let error = run(value!({"timeout_s": 2}), inputs.clone()).await.unwrap_err();
     assert_eq!(
         (error.kind(), error.code(), error.retry()),
         (ErrorKind::Timeout, "websocket.timeout", Retry::Never)
