@@ -8,7 +8,8 @@ use std::{
 };
 
 use super::{
-    ArtifactHash, ArtifactInfo, ArtifactLimits, ArtifactPart, ArtifactSignature, ArtifactStore, PartInfo,
+    ArtifactHash, ArtifactInfo, ArtifactLimits, ArtifactPart, ArtifactSignature, ArtifactStore, HashedFile,
+    PartInfo,
     layout::{ArtifactFiles, if_exists},
     missing_error,
     part::FolderPart,
@@ -69,6 +70,24 @@ impl FolderArtifactStore {
         self.unexpired_parts().map(drop).map_err(|error| self.error(&error))
     }
 
+    /// Moves `file` into the store. It must be on the file system of the store. If the artifact is already stored, the
+    /// file replaces it.
+    ///
+    /// # Errors
+    /// `artifact.too_large` or `artifact.full` at a limit, which leave the file in place. A storage failure.
+    pub fn adopt(&self, file: HashedFile) -> Result<ArtifactInfo> {
+        let HashedFile { path, hash, len } = file;
+        let io_error = |error| self.error(&error);
+        let mut stored_bytes = self.lock();
+        let stored = stored_bytes.map_or_else(|| self.count_stored_bytes(), Ok).map_err(io_error)?;
+        *stored_bytes = Some(stored);
+        let others = stored.saturating_sub(self.files.len(&hash).map_err(io_error)?.unwrap_or(0));
+        let parts = self.unexpired_parts().map_err(io_error)?;
+        self.limits.admit(len, 0, parts.iter().fold(others, |used, part| used.saturating_add(part.len)))?;
+        self.move_into_content(&mut stored_bytes, &path, &hash, len).map_err(io_error)?;
+        self.files.info(&hash).map_err(io_error)?.ok_or_else(|| missing_error(&hash))
+    }
+
     /// Removes the expired parts, and returns the others.
     fn unexpired_parts(&self) -> io::Result<Vec<PartInfo>> {
         let mut remaining = Vec::new();
@@ -115,10 +134,20 @@ impl FolderArtifactStore {
         if let Some(signature) = signature {
             self.files.write_signature(&part.hash, signature)?;
         }
-        let replaced = self.files.len(&part.hash)?.unwrap_or(0);
-        self.files.publish(part)?;
-        *stored_bytes = stored_bytes.map(|bytes| bytes.saturating_sub(replaced) + part.len);
-        drop(stored_bytes);
+        self.move_into_content(&mut stored_bytes, &self.files.part_path(part), &part.hash, part.len)
+    }
+
+    /// The caller holds the lock until this returns, so that no other caller sees an artifact that is not durable.
+    fn move_into_content(
+        &self,
+        stored_bytes: &mut Option<u64>,
+        file: &Path,
+        hash: &ArtifactHash,
+        len: u64,
+    ) -> io::Result<()> {
+        let replaced = self.files.len(hash)?.unwrap_or(0);
+        self.files.publish(file, hash)?;
+        *stored_bytes = stored_bytes.map(|bytes| bytes.saturating_sub(replaced) + len);
         self.files.sync_content()
     }
 
@@ -153,6 +182,8 @@ impl FolderArtifactStore {
 
 impl ArtifactStore for FolderArtifactStore {
     fn info(&self, hash: &ArtifactHash) -> Result<Option<ArtifactInfo>> {
+        // Waits for an artifact that is renamed but not yet durable.
+        let _changing = self.lock();
         self.files.info(hash).map_err(|error| self.error(&error))
     }
 
@@ -184,7 +215,7 @@ impl ArtifactStore for FolderArtifactStore {
 
     fn set_signature(&self, hash: &ArtifactHash, signature: &ArtifactSignature) -> Result<()> {
         let _changing = self.lock();
-        self.info(hash)?.ok_or_else(|| missing_error(hash))?;
+        self.files.info(hash).map_err(|error| self.error(&error))?.ok_or_else(|| missing_error(hash))?;
         self.files.write_signature(hash, signature).map_err(|error| self.error(&error))
     }
 

@@ -93,10 +93,10 @@ impl ArtifactFiles {
         fs::remove_file(self.part_path(part)).map(|()| true)
     }
 
-    /// Turns the complete and synced `part` into an artifact, which is durable after [`Self::sync_content`].
-    pub(super) fn publish(&self, part: &PartInfo) -> io::Result<()> {
+    /// Turns the complete and synced `file` into an artifact, which is durable after [`Self::sync_content`].
+    pub(super) fn publish(&self, file: &Path, hash: &ArtifactHash) -> io::Result<()> {
         create_folder(&self.root.join(CONTENT))?;
-        fs::rename(self.part_path(part), self.content_path(&part.hash))
+        fs::rename(file, self.content_path(hash))
     }
 
     pub(super) fn sync_content(&self) -> io::Result<()> {

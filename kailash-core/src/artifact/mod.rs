@@ -27,6 +27,7 @@
 
 mod folder;
 mod hash;
+mod hashed_file;
 mod layout;
 mod limits;
 mod part;
@@ -37,5 +38,6 @@ mod tests;
 
 pub use folder::FolderArtifactStore;
 pub use hash::{ArtifactHash, ArtifactHasher};
+pub use hashed_file::HashedFile;
 pub use limits::ArtifactLimits;
 pub use store::{ArtifactInfo, ArtifactPart, ArtifactSignature, ArtifactStore, PartInfo, missing_error};

@@ -128,6 +128,27 @@ fn limits_count_artifacts_and_reservations() {
 }
 
 #[test]
+fn adopt_moves_a_file_in_and_obeys_the_limits() {
+    let folder = TestFolder::new("adopt");
+    let store = folder.open_with(ArtifactLimits { max_total_bytes: 15, ..Default::default() });
+    let path = folder.0.join("download");
+    fs::create_dir(&folder.0).unwrap();
+    for _ in 0..2 {
+        fs::write(&path, CONTENT).unwrap();
+        let mut inspected = Vec::new();
+        let file = HashedFile::read(&path, |bytes| inspected.extend_from_slice(bytes)).unwrap();
+        assert_eq!(store.adopt(file).unwrap(), ArtifactInfo::new(ArtifactHash::of(CONTENT), 10));
+        assert_eq!((inspected.as_slice(), path.exists()), (CONTENT, false));
+    }
+    assert_eq!(store.get(&ArtifactHash::of(CONTENT)).unwrap(), CONTENT);
+
+    fs::write(&path, [0; 6]).unwrap();
+    assert_eq!(code(store.adopt(HashedFile::read(&path, |_| ()).unwrap())), "artifact.full");
+    assert!(path.exists());
+    store.put(&[0; 5]).unwrap();
+}
+
+#[test]
 fn only_old_parts_without_a_writer_expire() {
     let folder = TestFolder::new("expiry");
     let store = folder.open();
