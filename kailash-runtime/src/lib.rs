@@ -33,7 +33,7 @@ pub use flow::{FlowPart, IsolatedControl, IsolatedFlow, IsolatedRuntime, SocketF
 #[cfg(feature = "redis")]
 pub use flow::{RedisListener, RedisSockets};
 pub use journal::{
-    HistoryEntry, Journal, JournaledRun, LastRecord, ResumeCondition, RunEnd, SalvageOutcome, Salvaged,
+    EndRecorder, FinishedRun, HistoryEntry, Journal, JournaledRun, LastRecord, ResumeCondition, RunEnd, SalvageOutcome, Salvaged,
     Summary, TimedHistoryEntry, TimelineEntry,
 };
 pub use plan::Plan;

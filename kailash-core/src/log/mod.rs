@@ -30,7 +30,7 @@ pub use disk::{Disk, DiskFile, Folder, disk_error};
 pub use read_only::ReadOnlyFolder;
 pub use run_log::SegmentRunLog;
 pub use runner::{Runner, Work};
-pub use salvage::{Damage, FoundRun, Salvage, Uncertainty};
+pub use salvage::{Damage, FoundRun, Salvage, Uncertainty, salvage_records};
 pub use segment_log::{Appended, LogSettings, SegmentLog};
 
 #[doc(hidden)]

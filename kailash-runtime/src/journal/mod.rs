@@ -9,6 +9,7 @@
 //! on and its own `Started` record are durable.
 
 mod blocked_runs;
+mod end_recorder;
 mod history;
 mod journaled_run;
 mod node_timer;
@@ -31,6 +32,7 @@ use kailash_core::{
 };
 
 pub(crate) use blocked_runs::{BlockedRunGuard, BlockedRuns};
+pub use end_recorder::{EndRecorder, FinishedRun};
 pub use history::{HistoryEntry, TimedHistoryEntry};
 pub use journaled_run::{JournaledRun, RunEnd};
 pub(crate) use journaled_run::{

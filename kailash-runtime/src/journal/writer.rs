@@ -27,6 +27,8 @@ pub(crate) struct JournalWriter {
     closed: bool,
     /// Whether writing was aborted, so that no more records become durable.
     aborted: bool,
+    /// Whether an [`EndRecorder`](super::EndRecorder) is storing the end, for which all waiters wait.
+    awaits_end: bool,
     /// Each waiter, with the number of records that must be durable before it is released.
     waiters: VecDeque<(u64, DurabilityWaiter)>,
 }
@@ -89,6 +91,7 @@ impl JournalWriter {
             write_in_flight: false,
             closed: false,
             aborted: false,
+            awaits_end: false,
             waiters: VecDeque::new(),
         }
     }
@@ -167,7 +170,7 @@ impl JournalWriter {
         if self.aborted {
             return receiver;
         }
-        if self.write_in_flight || !self.buffer.is_empty() {
+        if self.write_in_flight || self.awaits_end || !self.buffer.is_empty() {
             self.add_waiter(DurabilityWaiter::Flush(sender));
         } else {
             notify(sender);
@@ -182,7 +185,8 @@ impl JournalWriter {
     }
 
     fn add_waiter(&mut self, waiter: DurabilityWaiter) {
-        self.waiters.push_back((self.submitted + self.buffer.len() as u64, waiter));
+        let unwritten = self.buffer.len() as u64 + u64::from(self.awaits_end);
+        self.waiters.push_back((self.submitted + unwritten, waiter));
     }
 
     /// Returns whether a unit waits for records to become durable.
@@ -218,6 +222,24 @@ impl JournalWriter {
         if !self.closed {
             self.buffer.extend(ended);
             self.closed = true;
+        }
+    }
+
+    /// Closes the writer and discards the buffered records, because the end that is stored elsewhere supersedes them.
+    /// Returns whether the log has any record of the run.
+    pub(crate) fn close_superseded(&mut self) -> bool {
+        self.buffer.clear();
+        (self.closed, self.awaits_end) = (true, true);
+        self.submitted > 0
+    }
+
+    /// Releases the callers that wait for superseded records, now that the end is durable.
+    pub(crate) fn commit_end(&mut self) {
+        self.awaits_end = false;
+        for (_, waiter) in self.waiters.drain(..) {
+            if let DurabilityWaiter::Flush(sender) = waiter {
+                notify(sender);
+            }
         }
     }
 
@@ -307,6 +329,18 @@ mod tests {
             before.try_recv().is_err()
                 && writer.flush().try_recv() == Err(oneshot::error::TryRecvError::Closed)
         );
+    }
+
+    #[test]
+    fn flush_of_superseded_records_waits_for_the_end() {
+        let mut writer = JournalWriter::resume(RecordedUnits::default(), 0);
+        writer.record_outcome(path("n"), &done_outcome(), RecordDetails::default());
+        let mut before = writer.flush();
+        assert!(!writer.close_superseded() && writer.take_batch().is_none());
+        let mut after = writer.flush();
+        assert!(before.try_recv().is_err() && after.try_recv().is_err());
+        writer.commit_end();
+        assert!(before.try_recv().is_ok() && after.try_recv().is_ok());
     }
 
     #[test]

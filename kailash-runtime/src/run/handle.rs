@@ -11,6 +11,7 @@ use kailash_core::{Error, RunId, Text, Value, exec::Timestamp, node::BoxFuture};
 use tokio::task::JoinHandle;
 
 use super::{Events, Outcome, Permit, Run, RunError, lifecycle::run_to_end};
+use crate::journal::EndRecorder;
 
 /// A run that is ready to start. The caller drives it by awaiting it, or spawns it.
 pub struct Prepared {
@@ -43,6 +44,11 @@ impl Prepared {
     #[must_use]
     pub fn control(&self) -> RunControl {
         RunControl(Arc::clone(&self.run))
+    }
+
+    /// Has `recorder` store the end of the run, which then leaves the journal. Only the first call has an effect.
+    pub fn end_with(&mut self, recorder: Arc<dyn EndRecorder>) {
+        self.run.shared.end_recorder.get_or_init(|| recorder);
     }
 
     /// Drives the run to its end. Dropping the future abandons the run.

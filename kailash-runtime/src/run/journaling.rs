@@ -8,11 +8,11 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
-use super::{Run, body_guard, driver::RunState};
+use super::{Results, Run, body_guard, driver::RunState};
 use crate::{
     journal::{
-        BlockedRunGuard, BlockedRuns, Journal, JournalRecord, MemoryChange, RecordDetails, RecordedResult,
-        ResumeCondition, StoredError, UnitAdmission,
+        BlockedRunGuard, BlockedRuns, EndRecorder, FinishedRun, Journal, JournalRecord, JournalWriter,
+        MemoryChange, RecordDetails, RecordedResult, ResumeCondition, StoredError, UnitAdmission,
     },
     plan::{UnitPlan, UnitWork},
     schedule::ReadyUnit,
@@ -180,6 +180,32 @@ impl Run {
             let message = "timed out writing the end of the run to the journal";
             Err(Error::new(kailash_core::ErrorKind::Unavailable, "journal.late", message))
         })
+    }
+
+    /// Has `recorder` store the end, and then deletes the run's journal. A run that never waited has none.
+    pub(crate) async fn record_end(
+        self: &Arc<Self>,
+        recorder: &dyn EndRecorder,
+        status: RunStatus,
+        error: Option<&Error>,
+        results: &Results,
+    ) -> Result<()> {
+        let (run, at) = (self.shared.run, *self.shared.ended_at.get_or_init(|| self.shared.clock.now()));
+        let began = self.shared.started_at.unwrap_or(at);
+        let has_records = self.lock().journal_writer.as_mut().is_some_and(JournalWriter::close_superseded);
+        self.journal_notify.notify_one();
+        let recorded = recorder.record(FinishedRun { run, began, at, status, error, results }).await;
+        if let Some(writer) = &mut self.lock().journal_writer {
+            if recorded.is_ok() { writer.commit_end() } else { writer.abort() }
+        }
+        if recorded.is_ok() && has_records {
+            // The last append must be over before the journal can be deleted.
+            let pruned = async { self.flush_journal().await.and(self.journal()?.prune(run).await) };
+            if let Err(error) = pruned.await {
+                tracing::warn!(%run, %error, "cannot delete the journal of an ended run");
+            }
+        }
+        recorded
     }
 
     /// Waits until the `Resumed` record is durable, unless the run is cancelled or suspended first. Otherwise, a crash

@@ -201,6 +201,7 @@ fn build_run(
         prior,
         started_at,
         ended_at: OnceLock::new(),
+        end_recorder: OnceLock::new(),
         priority: start.priority,
         max_value_bytes: settings.max_value_bytes,
         plan,
@@ -306,9 +307,10 @@ pub(super) async fn run_to_end(run: &Arc<Run>, admission: Option<BoxFuture<'stat
         },
     };
     // The end is persisted before it is reported.
-    let written = match run.is_journaled() {
-        true => Box::pin(run.end_journal(status, error.as_ref())).await,
-        false => Ok(()),
+    let written = match shared.end_recorder.get() {
+        Some(recorder) => Box::pin(run.record_end(&**recorder, status, error.as_ref(), &results)).await,
+        None if run.is_journaled() => Box::pin(run.end_journal(status, error.as_ref())).await,
+        None => Ok(()),
     };
     let (status, error) = match (written, error) {
         // An end that is not durable is not reported, because the run may resume after a restart.

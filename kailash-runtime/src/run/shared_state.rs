@@ -43,6 +43,8 @@ pub(crate) struct SharedRunState {
     /// The start and end times in the journal. Unset without a journal.
     pub(crate) started_at: Option<Timestamp>,
     pub(crate) ended_at: OnceLock<Timestamp>,
+    /// Stores the end of the run in place of the journal, if set.
+    pub(crate) end_recorder: OnceLock<Arc<dyn crate::EndRecorder>>,
     pub(crate) priority: Priority,
     pub(crate) max_value_bytes: u64,
     pub(crate) plan: Arc<Plan>,

@@ -7,6 +7,7 @@
 //! The scan determines which bytes are records. Grouping them by run determines how far each run can be trusted.
 
 mod grouping;
+mod records;
 mod report;
 mod scan;
 mod segment_files;
@@ -14,4 +15,5 @@ mod segment_files;
 #[cfg(test)]
 mod tests;
 
+pub use records::salvage_records;
 pub use report::{Damage, FoundRun, Salvage, Uncertainty};
