@@ -1,17 +1,19 @@
 //! Sets up logging to stderr, and span export for hosts and workers.
 
 mod fields;
+mod uplink;
 
 use crate::host::config::{LogFormat, TelemetrySection};
 use kailash_core::{Error, Result};
 use tracing_subscriber::{
     EnvFilter, Layer, Registry,
+    filter::{LevelFilter, filter_fn},
     fmt::format::{FmtSpan, JsonFields},
     layer::SubscriberExt,
     util::SubscriberInitExt,
 };
 
-use self::fields::TerminalFields;
+use self::{fields::TerminalFields, uplink::UplinkLayer};
 use super::term::{TermPainter, err};
 
 /// The filters for `-v` and `-vv`.
@@ -72,6 +74,7 @@ pub(super) fn filter(section: &TelemetrySection) -> Result<EnvFilter> {
 /// Owns the span exporter of a host. Shut it down after everything else.
 #[must_use = "spans that are not flushed are lost"]
 pub(super) struct TelemetryGuard {
+    uplink: UplinkLayer,
     #[cfg(feature = "otlp")]
     exporter: Option<crate::host::trace::Exporter>,
 }
@@ -97,7 +100,9 @@ impl TelemetryGuard {
                 lines.fmt_fields(JsonFields::new()).with_filter(filter).boxed()
             }
         };
-        let logs = Registry::default().with(lines);
+        let uplink = UplinkLayer::default();
+        let warnings = filter_fn(UplinkLayer::is_wanted).with_max_level_hint(LevelFilter::WARN);
+        let logs = Registry::default().with(lines.and_then(uplink.clone().with_filter(warnings)).boxed());
         #[cfg(feature = "otlp")]
         {
             let exported = section.otlp_endpoint.as_ref();
@@ -109,18 +114,24 @@ impl TelemetryGuard {
                 tracing::error!(%error, "cannot export spans");
             }
             warn_of_ignored_endpoint(section);
-            Ok(Self { exporter })
+            Ok(Self { uplink, exporter })
         }
         #[cfg(not(feature = "otlp"))]
         {
             logs.init();
             warn_of_ignored_endpoint(section);
-            Ok(Self {})
+            Ok(Self { uplink })
         }
+    }
+
+    /// Sends warnings and errors to the hub of `host`, if it is a device.
+    pub(super) fn forward_warnings(&self, host: &crate::host::Host) {
+        self.uplink.connect(host.device.as_ref());
     }
 
     /// Flushes the remaining spans.
     pub(super) fn shutdown(self) {
+        self.uplink.connect(None);
         #[cfg(feature = "otlp")]
         if let Some(exporter) = self.exporter
             && let Err(error) = exporter.shut_down()

@@ -59,7 +59,7 @@ pub(super) fn describe_error(error: &reqwest::Error) -> String {
 }
 
 /// Returns whether `url` names this machine, which a proxy cannot reach.
-fn is_loopback(url: &Url) -> bool {
+pub(super) fn is_loopback(url: &Url) -> bool {
     let name = url.host_str().unwrap_or_default();
     let address = name.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();
     name == "localhost" || address.is_ok_and(|address| address.is_loopback())

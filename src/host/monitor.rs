@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use kailash_core::Result;
-use kailash_edge::monitor::{Detectors, LOCAL, Monitoring};
+use kailash_edge::monitor::{Detectors, LOCAL, Monitoring, alerts::AlertSettings};
 use tokio::{
     task::spawn_blocking,
     time::{Instant, sleep, timeout},
@@ -40,8 +40,19 @@ const LOCK_RETRY_DELAY: Duration = Duration::from_millis(10);
 pub(super) async fn open(config: &Config, unusable: &UnusableFiles) -> Result<Monitoring> {
     let (folder, deadline) = (config.host.data.join("monitor"), Instant::now() + LOCK_TIMEOUT);
     let detectors = || Some(Detectors::with_deep(config.monitor.deep.clone()));
+    let settings = || {
+        let mut settings = config.monitor.settings();
+        if config.edge.is_some() {
+            // A device sends notifications to its hub, with or without a webhook.
+            settings.alerts.outbox = AlertSettings::default().outbox;
+        }
+        settings
+    };
+    if config.spares_flash() {
+        return Ok(Monitoring::temporary(settings(), detectors()));
+    }
     loop {
-        match Monitoring::open(&folder, config.monitor.settings(), detectors()) {
+        match Monitoring::open(&folder, settings(), detectors()) {
             Ok((monitoring, damage)) => {
                 if let Some(error) = damage {
                     unusable.report(&folder, "a part of the monitor's history is lost", error);
@@ -52,7 +63,7 @@ pub(super) async fn open(config: &Config, unusable: &UnusableFiles) -> Result<Mo
             Err(error) if error.code() == "log.locked" => return Err(error),
             Err(error) => {
                 unusable.report(&folder, "the monitor keeps its history in memory only", error);
-                return Ok(Monitoring::temporary(config.monitor.settings(), detectors()));
+                return Ok(Monitoring::temporary(settings(), detectors()));
             }
         }
         sleep(LOCK_RETRY_DELAY).await;

@@ -50,14 +50,15 @@ impl Persist for Warming {
     }
 }
 
-/// Opens the saved states in `folder` and reports damaged ones. Falls back to `temporary` if the folder is unusable.
-/// Blocks.
+/// Opens the saved states in `folder` and reports damaged ones. Falls back to `temporary` if there is no usable
+/// folder. Blocks.
 pub(super) fn open<L: Persist>(
-    folder: &Path,
+    folder: Option<&Path>,
     open: impl FnOnce(&Path) -> Result<L>,
     temporary: impl FnOnce() -> Result<L>,
     unusable: &UnusableFiles,
 ) -> Result<L> {
+    let Some(folder) = folder else { return temporary() };
     let files = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
     // Files with an extension are unfinished or were renamed before.
     let mut states: Vec<PathBuf> = files.filter(|path| path.extension().is_none()).collect();

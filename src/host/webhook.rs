@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     config::MonitorSection,
+    device::AlertForwarder,
     http_client::{client, client_builder, describe_error},
     to_monitor_json,
     unusable_files::UnusableFiles,
@@ -46,6 +47,8 @@ pub(super) struct Webhook {
     token: Option<SecretRef>,
     monitoring: Monitoring,
     host: String,
+    /// On a device, gets each notification before the monitor forgets it.
+    pub(super) uplink: Option<AlertForwarder>,
 }
 
 /// The request body.
@@ -88,7 +91,14 @@ impl Webhook {
             }
             (client, _) => client?,
         };
-        Ok(Some(Self { client, url, token, monitoring: monitoring.clone(), host: host.to_owned() }))
+        Ok(Some(Self {
+            client,
+            url,
+            token,
+            monitoring: monitoring.clone(),
+            host: host.to_owned(),
+            uplink: None,
+        }))
     }
 
     /// Sends notifications until `stop`.
@@ -106,6 +116,11 @@ impl Webhook {
                 continue;
             };
             self.deliver_one(&notification).await;
+            if let Some(uplink) = &self.uplink
+                && let Err(error) = uplink.copy_new().await
+            {
+                tracing::warn!(%error, "cannot store an alert for the hub");
+            }
             self.monitoring.with(|monitor, _| monitor.alert_store_mut().delivered(notification.sequence));
         }
     }

@@ -137,14 +137,18 @@ impl HostClock {
         }
     }
 
-    /// Saves the checkpoint after each jump of the wall clock, periodically, and at `stop`.
-    pub(super) async fn save_until(self, stop: CancellationToken) -> Result<()> {
+    /// Saves the checkpoint after each jump of the wall clock, periodically while it `is_needed`, and at `stop`.
+    pub(super) async fn save_until(
+        self,
+        is_needed: impl Fn() -> bool,
+        stop: CancellationToken,
+    ) -> Result<()> {
         let mut saved: Option<(Instant, ClockCheckpoint)> = None;
         loop {
             let is_last = stop.is_cancelled();
             let checkpoint = self.checkpoint();
             let is_current = saved.is_some_and(|(at, saved)| {
-                at.elapsed() < SAVE_INTERVAL && saved.has_skew_of(checkpoint) && !is_last
+                (at.elapsed() < SAVE_INTERVAL || !is_needed()) && saved.has_skew_of(checkpoint) && !is_last
             });
             if let Some(file) = self.0.file.clone().filter(|_| !is_current && !self.lacks_cluster_time()) {
                 saved = Some((Instant::now(), checkpoint));

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use kailash_core::Map;
 use kailash_edge::monitor::{LOCAL, Monitor, Monitoring, Severity, alerts::AlertFilter, series::Selector};
 use prometheus_client::{
     collector::Collector,
@@ -74,6 +75,20 @@ impl MachineMetrics {
     /// Creates a collector for the machine that `monitoring` watches.
     pub(in crate::host) fn new(monitoring: Monitoring, max_age_micros: i64) -> Self {
         Self { monitoring, max_age_micros }
+    }
+
+    /// Returns the latest readings, named like their gauges, with the instance after a colon.
+    pub(in crate::host) fn readings(&self) -> Map {
+        let mut readings = Map::new();
+        self.monitoring.with(|monitor, now| {
+            for MachineGauge(name, _, series) in &GAUGES {
+                for (instance, value) in self.latest(monitor, now, series) {
+                    let separator = if instance.is_empty() { "" } else { ":" };
+                    readings.insert(format!("{name}{separator}{instance}"), value);
+                }
+            }
+        });
+        readings
     }
 
     fn latest(&self, monitor: &Monitor, now: i64, series: &SeriesSelector) -> GaugeValues {

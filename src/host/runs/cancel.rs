@@ -81,7 +81,7 @@ impl Runs {
         let summary = self.summary(run)?;
         let end = match (&self.0.storage, self.cluster().take_over(run).await) {
             (_, Err(error)) => Err(error),
-            (Some(storage), Ok(())) => storage.journal.cancel(run, self.now()).await,
+            (Some(storage), Ok(())) => storage.cancel(run, self.now()).await,
             (None, Ok(())) => Err(unknown(run)),
         };
         match &end {

@@ -6,7 +6,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use kailash_core::{Error, ErrorKind, Result, RunId, RunStatus, exec::Timestamp, node::BoxFuture};
+use kailash_core::{Error, ErrorKind, Result, RunId, RunStatus, Workflow, exec::Timestamp, node::BoxFuture};
 use kailash_runtime::Prepared;
 use tokio::{runtime::Handle, sync::watch};
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -15,7 +15,7 @@ use super::{
     ActiveRun, RunOutcome, Runs, cluster::NO_QUORUM, drain::suspend_or_cancel, outcome::OutcomeParts,
 };
 
-/// How many outcomes a host without a journal retains.
+/// How many outcomes of runs without a journal a host retains.
 const MAX_RECENT_OUTCOMES: usize = 256;
 
 /// How a run has stopped being active on this host.
@@ -66,11 +66,17 @@ impl Runs {
     /// suspension.
     pub(super) fn track(
         &self,
-        prepared: Prepared,
-        version: u32,
+        mut prepared: Prepared,
+        (workflow, version): (&Workflow, u32),
         resumed: bool,
         token: TaskTrackerToken,
     ) -> (ActiveRun, RunFuture) {
+        let storage = self.0.storage.as_ref();
+        let recorder = storage.and_then(|storage| storage.recorder_for(workflow.document()));
+        if let Some(recorder) = recorder {
+            prepared.end_with(Arc::clone(recorder) as _);
+        }
+        let keeps_journal = storage.is_some() && recorder.is_none();
         let (sender, outcome) = watch::channel(None);
         let (control, run) = (prepared.control(), prepared.id());
         let active = ActiveRun { control: control.clone(), outcome, is_moving: false };
@@ -94,7 +100,7 @@ impl Runs {
             if let Some(storage) = runs.0.storage.as_ref().filter(|_| resumed) {
                 storage.crashes.clear(run);
             }
-            let stop = runs.record_outcome(run, version, parts, control.ended());
+            let stop = runs.record_outcome(run, version, parts, control.ended(), keeps_journal);
             let outcome = Arc::clone(&stop.outcome);
             if !resumed {
                 runs.0.usage.record_end(&outcome);
@@ -137,6 +143,7 @@ impl Runs {
         version: u32,
         parts: OutcomeParts,
         at: Option<Timestamp>,
+        keeps_journal: bool,
     ) -> RunStop {
         let OutcomeParts { status, results, error, errors, wait } = self.adjust_for_takeover(run, parts);
         let at = at.unwrap_or_else(|| self.now());
@@ -157,7 +164,7 @@ impl Runs {
         let wait = self.0.clock.to_wall_clock(wait);
         let outcome = RunOutcome { run, workflow, version, status, began, at, results, error, errors, wait };
         let outcome = Arc::new(outcome);
-        if self.0.storage.is_none() {
+        if self.0.storage.is_none() || !keeps_journal && status.is_end() {
             if state.recent_outcomes.len() == MAX_RECENT_OUTCOMES
                 && let Some(oldest) = state.recent_outcomes.pop_front()
             {

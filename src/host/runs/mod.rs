@@ -76,7 +76,7 @@ use tokio::sync::{Notify, watch};
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
 pub(crate) use self::origin::Submitter;
-pub(super) use self::{backlog::BacklogRamp, run_storage::RunStorage};
+pub(super) use self::{backlog::BacklogRamp, resume::flatten_error, run_storage::RunStorage};
 use self::{completion::RunStop, run_limiter::RunLimiter, table::RunTable};
 pub use self::{
     origin::RunOrigin,
@@ -148,7 +148,7 @@ struct RunsState {
     runs_by_key: HashMap<Text, HashSet<RunId>>,
     /// The open runs of each schedule. Some may have ended since.
     runs_by_schedule: HashMap<Text, HashSet<RunId>>,
-    /// The outcomes of the most recent runs, if there is no journal.
+    /// The outcomes of the most recent runs that have no journal: all on a host without one, and a device's pipelines.
     recent_outcomes: std::collections::VecDeque<Arc<RunOutcome>>,
 }
 
@@ -200,6 +200,11 @@ impl Runs {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns the storage that has the journal of `run`. A pipeline of a device has none once it has ended.
+    fn storage_of(&self, run: RunId) -> Option<&RunStorage> {
+        self.0.storage.as_ref().filter(|_| self.recent_outcome(run).is_none())
+    }
+
     /// Returns the summary of a run.
     ///
     /// # Errors
@@ -239,7 +244,7 @@ impl Runs {
     /// # Errors
     /// Kind `Missing` for an unknown run; damaged storage.
     pub async fn waits_for(&self, run: RunId) -> Result<Option<ResumeCondition>> {
-        match &self.0.storage {
+        match self.storage_of(run) {
             Some(storage) => Ok(self.0.clock.to_wall_clock(storage.journal.summary(run).await?.wait)),
             None => Ok(None),
         }
@@ -261,7 +266,7 @@ impl Runs {
         limit: usize,
     ) -> Result<Vec<TimedHistoryEntry>> {
         self.summary(run)?;
-        match &self.0.storage {
+        match self.storage_of(run) {
             Some(storage) => storage.journal.timed_history_page(run, from, limit).await,
             None => Ok(Vec::new()),
         }

@@ -1,6 +1,6 @@
 //! Loads the runs from the local journal at startup, and queues interrupted runs for resumption.
 
-use std::path::Path;
+use std::{collections::HashSet, path::Path};
 
 use kailash_core::{Map, Result, RunId, RunStatus, exec::Timestamp};
 use kailash_runtime::Summary;
@@ -23,7 +23,7 @@ impl Runs {
             return Ok(());
         };
         let (mut last, mut total, mut interrupted): (Option<RunId>, u64, u64) = (None, 0, 0);
-        let now = self.timer_now();
+        let (now, mut open) = (self.timer_now(), HashSet::new());
         loop {
             let page = storage.journal.runs(last, PAGE_SIZE).await?;
             let Some(newest) = page.last() else { break };
@@ -38,17 +38,29 @@ impl Runs {
                 };
                 (total, interrupted) =
                     (total + 1, interrupted + u64::from(summary.status() == RunStatus::Running));
+                if storage.recorder.is_some() && summary.end.is_none() {
+                    open.insert(run);
+                }
                 let entry = to_run_summary(&summary, now);
                 let mut state = self.lock();
                 state.track_journaled(&summary);
                 state.table.recover(run, entry, now);
             }
         }
+        if let Some(recorder) = &storage.recorder {
+            // A crash came between the result of such a run and the deletion of its journal.
+            for run in recorder.ended_among(&open)? {
+                self.lock().table.remove(run);
+                if let Err(error) = storage.journal.prune(run).await {
+                    tracing::warn!(%run, %error, "cannot delete the journal of an ended run");
+                }
+            }
+        }
         if self.count(RunStatus::Suspended) == 0 {
             self.0.clock.reset();
         }
         if total > 0 {
-            let suspended = self.count(RunStatus::Suspended) as u64 - interrupted;
+            let suspended = (self.count(RunStatus::Suspended) as u64).saturating_sub(interrupted);
             tracing::info!(
                 runs = total,
                 interrupted,

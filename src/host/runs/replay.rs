@@ -7,6 +7,11 @@ use kailash_core::{Result, RunId};
 use super::{RunOutcome, Runs, resume::flatten_error, unknown};
 
 impl Runs {
+    /// Returns the outcome of a run that has no journal, if it is still in memory.
+    pub(super) fn recent_outcome(&self, run: RunId) -> Option<Arc<RunOutcome>> {
+        self.lock().recent_outcomes.iter().find(|outcome| outcome.run == run).cloned()
+    }
+
     /// Returns the outcome of a run that is not active, with the outputs of its nodes.
     ///
     /// # Errors
@@ -14,11 +19,10 @@ impl Runs {
     /// are omitted.
     pub async fn load_outcome(&self, run: RunId) -> Result<Arc<RunOutcome>> {
         let summary = self.summary(run)?;
-        let Some(storage) = &self.0.storage else {
-            let state = self.lock();
-            let recent = state.recent_outcomes.iter().find(|outcome| outcome.run == run);
-            return recent.cloned().ok_or_else(|| unknown(run));
-        };
+        if let Some(recent) = self.recent_outcome(run) {
+            return Ok(recent);
+        }
+        let Some(storage) = &self.0.storage else { return Err(unknown(run)) };
         let wait = self.0.clock.to_wall_clock(storage.journal.summary(run).await?.wait);
         let journaled = storage.journal.load(run).await?;
         let workflow = self.workflow_of(&journaled, summary.version);

@@ -198,7 +198,7 @@ impl Runs {
         let workflow = self.workflow_of(&journaled, version).map_err(|error| document_error(&error))?;
         self.lock().table.set(run, RunStatus::Running, None, None);
         let prepared = self.0.runtime.prepare_resumed(&workflow, journaled, start).map_err(flatten_error)?;
-        let (active, future) = self.track(prepared, version, true, token);
+        let (active, future) = self.track(prepared, (&workflow, version), true, token);
         future.spawn();
         Ok(active)
     }
@@ -226,7 +226,7 @@ pub(super) fn document_error(error: &Error) -> Error {
 }
 
 /// Converts the reason why a run cannot resume to a single error.
-pub(super) fn flatten_error(run_error: RunError) -> Error {
+pub(in crate::host) fn flatten_error(run_error: RunError) -> Error {
     match run_error {
         RunError::Refused(mut issues) => match (issues.0.pop(), issues.0.is_empty()) {
             (Some(only @ Issue { node: None, .. }), true) => only.into(),

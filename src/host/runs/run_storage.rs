@@ -1,12 +1,15 @@
 //! Selects the durable storage of runs: the host's data folder or the cluster.
 
-use kailash_core::{Error, Result};
+use std::sync::Arc;
+
+use kailash_core::{Error, Result, RunId, exec::Timestamp, workflow::Document};
 use kailash_edge::coordination::Coordination;
-use kailash_runtime::Journal;
+use kailash_runtime::{Journal, RunEnd};
 
 use super::{cluster::ClusterStorage, local_journal::LocalJournal, quarantine::CrashCounts};
 use crate::host::{
     config::{Config, JournalSection, JournalStorage},
+    device::ResultRecorder,
     unusable_files::UnusableFiles,
 };
 
@@ -14,6 +17,10 @@ use crate::host::{
 pub(in crate::host) struct RunStorage {
     pub(in crate::host) journal: Journal,
     pub(in crate::host) section: JournalSection,
+    /// On a device, stores the ends of the runs of its pipelines.
+    pub(in crate::host) recorder: Option<Arc<ResultRecorder>>,
+    /// Whether the audit log omits those runs.
+    pub(super) spares_flash: bool,
     pub(super) crashes: CrashCounts,
     backend: StorageBackend,
 }
@@ -41,12 +48,40 @@ impl RunStorage {
             return Ok(Self {
                 journal: cluster.journal(),
                 section,
+                recorder: None,
+                spares_flash: false,
                 crashes,
                 backend: StorageBackend::Cluster(cluster),
             });
         }
         let local = LocalJournal::open(&config.host.data.join("journal"), &section, unusable).await?;
-        Ok(Self { journal: local.journal(), section, crashes, backend: StorageBackend::Host(local) })
+        let recorder =
+            config.edge.as_ref().map(|edge| ResultRecorder::open(&config.host.data, edge, unusable));
+        Ok(Self {
+            journal: local.journal(),
+            section,
+            recorder: recorder.transpose()?.map(Arc::new),
+            spares_flash: config.spares_flash(),
+            crashes,
+            backend: StorageBackend::Host(local),
+        })
+    }
+
+    /// Returns the recorder of the runs of `document`, if it is a pipeline of this device.
+    pub(super) fn recorder_for(&self, document: &Document) -> Option<&Arc<ResultRecorder>> {
+        self.recorder.as_ref().filter(|_| ResultRecorder::records(document))
+    }
+
+    /// Ends a run that has no driver as cancelled. A pipeline of a device gets its result, too.
+    pub(super) async fn cancel(&self, run: RunId, at: Timestamp) -> Result<RunEnd> {
+        let end = self.journal.cancel(run, at).await?;
+        if self.recorder.is_some()
+            && let Ok(journaled) = self.journal.load(run).await
+            && let Some(recorder) = self.recorder_for(journaled.document())
+        {
+            recorder.record_without_outputs(run, journaled.document(), journaled.began(), &end).await?;
+        }
+        Ok(end)
     }
 
     /// Returns the journals of all hosts, if the cluster stores them.

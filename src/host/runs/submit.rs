@@ -225,6 +225,10 @@ impl Runs {
         request: Request,
         submitter: &Submitter,
     ) -> Result<(SubmittedRun, Option<RunFuture>), SubmitError> {
+        let storage = self.0.storage.as_ref();
+        let recorder = storage.and_then(|storage| storage.recorder_for(request.workflow.document()));
+        recorder.map_or(Ok(()), |recorder| recorder.check_room())?;
+        let is_audited = recorder.is_none() || storage.is_some_and(|storage| !storage.spares_flash);
         let began = self.now();
         let summary = RunSummary {
             workflow: request.workflow.name().clone(),
@@ -264,9 +268,11 @@ impl Runs {
         });
         match result {
             Ok(mut prepared) => {
-                self.audit_start(run, workflow.name(), began, submitter);
+                if is_audited {
+                    self.audit_start(run, workflow.name(), began, submitter);
+                }
                 let events = prepared.events();
-                let (active, future) = self.track(prepared, version, false, token);
+                let (active, future) = self.track(prepared, (&workflow, version), false, token);
                 let submitted =
                     SubmittedRun { run, repeated: false, events, active: Some(active), runs: self.clone() };
                 Ok((submitted, Some(future)))

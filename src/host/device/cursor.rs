@@ -1,0 +1,68 @@
+//! The file that remembers how far the result log was delivered.
+//!
+//! Delivery does not depend on it: an old or lost cursor only makes the device send records that the hub already has. It
+//! is therefore saved rarely, which spares the flash.
+
+use std::{io, path::Path};
+
+use kailash_core::{Error, FormatVersion, Result, exec::Timestamp};
+use serde::{Deserialize, Serialize};
+
+use crate::host::{
+    unusable_files::{UnusableFiles, open_regular},
+    uplink::LogPosition,
+    write_atomically,
+};
+
+/// The version of the cursor, the credentials, the dead letters and the records of the result log.
+pub(super) const FORMAT: FormatVersion = FormatVersion::new(1, 0);
+
+const FILE: &str = "cursor.json";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct DeliveryCursor {
+    format: FormatVersion,
+    /// The hub has the records before this position, or they are dead letters.
+    pub(super) delivered: LogPosition,
+    pub(super) dropped_results: u64,
+    pub(super) synced_at: Option<Timestamp>,
+    /// Whether the device ever had a hub. Undelivered results then never expire, even in a process without one.
+    pub(super) expects_hub: bool,
+}
+
+impl DeliveryCursor {
+    /// Reads the cursor in `folder`. Blocks.
+    ///
+    /// # Errors
+    /// Code `format.newer`.
+    pub(super) fn load(folder: &Path, unusable: &UnusableFiles) -> Result<Self> {
+        let empty = Self {
+            format: FORMAT,
+            delivered: LogPosition::default(),
+            dropped_results: 0,
+            synced_at: None,
+            expects_hub: false,
+        };
+        let path = folder.join(FILE);
+        let read =
+            open_regular(&path).and_then(|file| Ok(serde_json::from_reader(io::BufReader::new(file))?));
+        match read {
+            Ok(cursor @ Self { format, .. }) => FORMAT.check(format).map(|()| cursor),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(empty),
+            Err(error) => {
+                unusable.report(
+                    &path,
+                    "all stored results are offered to the hub again",
+                    Error::io(&path, error),
+                );
+                Ok(Self { expects_hub: true, ..empty })
+            }
+        }
+    }
+
+    /// Writes the cursor into `folder`. Blocks.
+    pub(super) fn save(&self, folder: &Path) -> Result<()> {
+        let text = serde_json::to_vec(self).map_err(|error| Error::internal(error.to_string()))?;
+        write_atomically(&folder.join(FILE), &text)
+    }
+}

@@ -1,0 +1,287 @@
+//! The pipelines of a device: entries of its replica, each registered as a workflow of the host.
+
+use std::{collections::BTreeMap, sync::Mutex};
+
+use kailash_core::{
+    Error, Result, Text, Value, Workflow, exec::Timestamp, format::document_of, from_value, to_value,
+};
+use kailash_edge::sync::{Change, Entry, Write};
+use kailash_nodes::pipeline::{self, Includes, PipelineSource};
+use serde::{Deserialize, Serialize};
+
+use super::{Device, lock, recorder, retention::days};
+use crate::host::{
+    uplink::{HUB, PIPELINES_PREFIX, SharedPipeline},
+    workflows::{Version, check_name},
+};
+
+const MAX_VERSION_CHARS: usize = 100;
+
+/// A pipeline that the device has.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CachedPipeline {
+    /// The name.
+    pub name: Text,
+    /// The version; empty if it has none.
+    pub version: Text,
+    /// The first 16 hex digits of the BLAKE3 hash of the document as JSON.
+    pub hash: Text,
+    /// When this version was written, by the clock of its source.
+    pub cached_at: Timestamp,
+    /// The size of the document as JSON.
+    pub size_bytes: usize,
+    /// Where this version came from.
+    pub source: PipelineOrigin,
+    /// Whether neither a sync nor a new copy has confirmed it within `pipeline_ttl_days`. It runs all the same.
+    pub stale: bool,
+    /// Whether the device and the hub have changed it at the same time.
+    pub has_conflict: bool,
+    /// Why this device cannot run it, if it cannot.
+    pub problem: Option<String>,
+}
+
+/// Where a pipeline came from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum PipelineOrigin {
+    /// From a user of the device.
+    Local,
+    /// From the hub.
+    Cloud,
+}
+
+#[derive(Default)]
+pub(super) struct PipelineTable {
+    loaded: Mutex<BTreeMap<Text, LoadedPipeline>>,
+    /// Held while changes of the replica take effect.
+    pub(super) applying: tokio::sync::Mutex<()>,
+}
+
+#[derive(Clone)]
+struct LoadedPipeline {
+    entry: Entry,
+    version: Text,
+    registered: Result<Version>,
+}
+
+impl PipelineTable {
+    pub(super) fn len(&self) -> usize {
+        lock(&self.loaded).len()
+    }
+
+    /// Returns the version of each pipeline that can run.
+    pub(super) fn versions(&self) -> BTreeMap<Text, Text> {
+        let loaded = lock(&self.loaded);
+        let runnable = loaded.iter().filter(|(_, pipeline)| pipeline.registered.is_ok());
+        runnable.map(|(name, pipeline)| (name.clone(), pipeline.version.clone())).collect()
+    }
+
+    fn with<T>(&self, name: &str, read: impl FnOnce(&LoadedPipeline) -> T) -> Result<T> {
+        let loaded = lock(&self.loaded);
+        loaded.get(name).map(read).ok_or_else(|| {
+            let shown: String = name.chars().take(100).collect();
+            let error =
+                Error::missing("pipeline.not_cached", format!("the device has no pipeline {shown:?}"));
+            match kailash_core::nearest(&shown, loaded.keys().map(Text::as_str)) {
+                Some(similar) => error.with_hint(format!("did you mean `{similar}`?")),
+                None => error.with_hint("add it with `kailash edge cache FILE`, or assign it at the hub"),
+            }
+        })
+    }
+}
+
+/// Finds pipelines in a caller's source first, and then on the device.
+pub(super) struct DeviceSource<'a>(pub(super) &'a dyn PipelineSource, pub(super) &'a Device);
+
+impl PipelineSource for DeviceSource<'_> {
+    fn find(&self, name: &str, version: Option<&str>) -> Result<Option<Value>> {
+        if let Some(found) = self.0.find(name, version)? {
+            return Ok(Some(found));
+        }
+        let cached = self.1.0.pipelines.with(name, |pipeline| {
+            let has_version = |version: &str| {
+                let own = pipeline.entry.value.get("document").and_then(|document| document.get("version"));
+                pipeline.version == version || own.and_then(Value::as_str) == Some(version)
+            };
+            pipeline.entry.value.get("document").filter(|_| version.is_none_or(has_version)).cloned()
+        });
+        Ok(cached.ok().flatten())
+    }
+}
+
+impl Device {
+    /// Stores `document`, a pipeline of either dialect or a workflow, under `name`. The default `version` is the
+    /// document's own. The pipelines that it extends, calls or composes are copied with it, from `source` or else from
+    /// the device.
+    ///
+    /// # Errors
+    /// Kind `Invalid` for the name or the document; kind `Limit` above `pipeline_cache_size_mb`; a storage failure.
+    pub async fn cache_pipeline(
+        &self,
+        name: &str,
+        document: Value,
+        version: Option<&str>,
+        source: &dyn PipelineSource,
+    ) -> Result<CachedPipeline> {
+        check_name(name)?;
+        let shared = self.bundle(document, version, source)?;
+        if !is_abstract(&shared) {
+            self.build(Some(name), &shared, true)?;
+        }
+        self.0.entries.write(Write::new(key_of(name), Change::Put(to_value(&shared)?))).await?;
+        self.apply_entries().await?;
+        self.0.pipelines.with(name, Clone::clone).map(|pipeline| self.describe(&pipeline))
+    }
+
+    /// Returns the pipelines, by name.
+    #[must_use]
+    pub fn pipelines(&self) -> Vec<CachedPipeline> {
+        let loaded: Vec<_> = lock(&self.0.pipelines.loaded).values().cloned().collect();
+        loaded.iter().map(|pipeline| self.describe(pipeline)).collect()
+    }
+
+    /// Returns the pipeline `name` and its document.
+    ///
+    /// # Errors
+    /// Kind `Missing`, code `pipeline.not_cached`.
+    pub fn pipeline(&self, name: &str) -> Result<(CachedPipeline, Value)> {
+        let pipeline = self.0.pipelines.with(name, Clone::clone)?;
+        Ok((self.describe(&pipeline), pipeline.entry.value.get("document").cloned().unwrap_or(Value::Null)))
+    }
+
+    /// Returns the workflow that runs the pipeline `name`.
+    ///
+    /// # Errors
+    /// Kind `Missing`, code `pipeline.not_cached`; the reason why the device cannot run it.
+    pub fn workflow(&self, name: &str) -> Result<Version> {
+        self.0.pipelines.with(name, |pipeline| pipeline.registered.clone())?
+    }
+
+    /// Deletes the pipeline `name`. Its results stay, and runs that have started are not affected.
+    ///
+    /// # Errors
+    /// Kind `Missing`, code `pipeline.not_cached`; a storage failure.
+    pub async fn remove_pipeline(&self, name: &str) -> Result<()> {
+        self.0.pipelines.with(name, |_| ())?;
+        self.0.entries.write(Write::new(key_of(name), Change::Delete)).await?;
+        self.apply_entries().await.map(drop)
+    }
+
+    /// Returns `document` with its version and the pipelines that it needs.
+    pub(super) fn bundle(
+        &self,
+        document: Value,
+        version: Option<&str>,
+        source: &dyn PipelineSource,
+    ) -> Result<SharedPipeline> {
+        let version = version.or_else(|| document.get("version")?.as_str()).unwrap_or_default();
+        if version.chars().count() > MAX_VERSION_CHARS {
+            let message = format!("a version may have {MAX_VERSION_CHARS} characters at most");
+            return Err(Error::invalid("device.version", message).at("version"));
+        }
+        let includes = match pipeline::is_pipeline(&document) {
+            true => pipeline::includes(&document, &DeviceSource(source, self))?,
+            false => Includes::new(),
+        };
+        Ok(SharedPipeline { version: version.into(), includes, document })
+    }
+
+    /// Builds the workflow of a pipeline, under `name` or its own.
+    pub(super) fn build(
+        &self,
+        name: Option<&str>,
+        shared: &SharedPipeline,
+        stores_results: bool,
+    ) -> Result<Workflow> {
+        let mut document = match pipeline::is_pipeline(&shared.document) {
+            true => pipeline::translate(&shared.document, &shared.includes)?,
+            false => document_of(&shared.document)?,
+        };
+        if let Some(name) = name {
+            document.name = name.into();
+        }
+        if stores_results {
+            recorder::mark(&mut document, &shared.version);
+        }
+        Ok(self.0.workflows.build(document)?)
+    }
+
+    /// Registers the new and changed pipelines of the replica, and removes the deleted ones. Returns their names.
+    pub(super) async fn load_pipelines(&self) -> Result<Vec<Text>> {
+        let mut previous = lock(&self.0.pipelines.loaded).clone();
+        let (mut loaded, mut changed) = (BTreeMap::new(), Vec::new());
+        for entry in self.list_shared(PIPELINES_PREFIX)? {
+            let name = Text::from(&entry.key[PIPELINES_PREFIX.len()..]);
+            let known = previous.remove(&name).filter(|known| known.entry.value == entry.value);
+            if known.is_none() {
+                changed.push(name.clone());
+            }
+            // A registration that failed on a full disk is tried again.
+            let is_final = |error: &Error| error.retry() == kailash_core::Retry::Never;
+            let pipeline = match known.filter(|known| known.registered.as_ref().err().is_none_or(is_final)) {
+                Some(known) => LoadedPipeline { entry, ..known },
+                None => self.register(&name, entry).await,
+            };
+            loaded.insert(name, pipeline);
+        }
+        *lock(&self.0.pipelines.loaded) = loaded;
+        for name in previous.into_keys() {
+            self.unregister(&name).await?;
+            changed.push(name);
+        }
+        Ok(changed)
+    }
+
+    async fn register(&self, name: &str, entry: Entry) -> LoadedPipeline {
+        let shared = from_value::<SharedPipeline>(&entry.value);
+        let version = shared.as_ref().map(|shared| shared.version.clone()).unwrap_or_default();
+        let is_expected = shared.as_ref().is_ok_and(is_abstract);
+        let registered = match shared.and_then(|shared| self.build(Some(name), &shared, true)) {
+            Ok(workflow) => self.0.workflows.register(workflow).await.map(|(version, _)| version),
+            Err(error) => Err(error),
+        };
+        if let (Err(error), false) = (&registered, is_expected) {
+            tracing::warn!(pipeline = ?name, %error, "this device cannot run a pipeline");
+        }
+        LoadedPipeline { entry, version, registered }
+    }
+
+    /// Removes the versions of the workflow `name` that came from a pipeline.
+    async fn unregister(&self, name: &str) -> Result<()> {
+        for version in self.0.workflows.versions(name).unwrap_or_default() {
+            if recorder::marked_version(version.workflow.document()).is_some() {
+                self.0.workflows.remove(name, Some(version.number)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn describe(&self, pipeline: &LoadedPipeline) -> CachedPipeline {
+        let entry = &pipeline.entry;
+        let json = serde_json::to_vec(&entry.value.get("document")).unwrap_or_default();
+        let confirmed =
+            self.0.log.cursor().synced_at.map_or(entry.timestamp, |synced| synced.max(entry.timestamp));
+        CachedPipeline {
+            name: entry.key[PIPELINES_PREFIX.len()..].into(),
+            version: pipeline.version.clone(),
+            hash: blake3::hash(&json).to_hex()[..16].into(),
+            cached_at: entry.timestamp,
+            size_bytes: json.len(),
+            source: if entry.host == HUB { PipelineOrigin::Cloud } else { PipelineOrigin::Local },
+            stale: self.0.clock.wall().saturating_since(confirmed) > days(self.0.section.pipeline_ttl_days),
+            has_conflict: entry.has_conflict,
+            problem: pipeline.registered.as_ref().err().map(ToString::to_string),
+        }
+    }
+}
+
+fn key_of(name: &str) -> String {
+    format!("{PIPELINES_PREFIX}{name}")
+}
+
+/// An abstract pipeline cannot run, but others on the device may extend it.
+fn is_abstract(shared: &SharedPipeline) -> bool {
+    shared.document.get("abstract").and_then(Value::as_bool) == Some(true)
+}

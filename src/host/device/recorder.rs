@@ -1,0 +1,170 @@
+//! Ends the run of a pipeline with one record in the result log.
+
+use std::{collections::HashSet, path::Path, sync::Arc};
+
+use async_trait::async_trait;
+use kailash_core::{
+    Error, Result, RunId, RunStatus, Size, Text, Value, exec::Timestamp, value, workflow::Document,
+};
+use kailash_nodes::pipeline;
+use kailash_runtime::{EndRecorder, FinishedRun, Results, RunEnd};
+
+use super::{FOLDER, cursor::DeliveryCursor, result_log::ResultLog};
+use crate::host::{
+    config::EdgeSection,
+    private_folder,
+    unusable_files::UnusableFiles,
+    uplink::{DeviceRecord, MAX_RECORD_BYTES, RecordContent, ResultError, RunResult},
+};
+
+/// The key in a document's `metadata` that marks a pipeline of a device. A run's journal contains the document, so a
+/// resumed run is recognized too.
+const MARK: &str = "device_pipeline";
+
+/// Longer error messages are cut, because they may quote a value of any size.
+const MAX_MESSAGE_CHARS: usize = 4096;
+
+/// Marks `document` as a pipeline in `version`, whose runs end in the result log.
+pub(super) fn mark(document: &mut Document, version: &Text) {
+    let mut metadata = document.extra.get("metadata").and_then(Value::as_map).cloned().unwrap_or_default();
+    metadata.insert(MARK, value!({"name": (document.name.clone()), "version": (version.clone())}));
+    document.extra.insert("metadata", metadata);
+}
+
+/// Returns the version of a marked document. A copy under another name is an ordinary workflow.
+pub(super) fn marked_version(document: &Document) -> Option<&str> {
+    let mark = document.extra.get("metadata")?.get(MARK)?;
+    mark.get("version")?
+        .as_str()
+        .filter(|_| mark.get("name").and_then(Value::as_str) == Some(&*document.name))
+}
+
+/// Stores the results of a device's runs.
+pub(in crate::host) struct ResultRecorder {
+    log: Arc<ResultLog>,
+}
+
+impl ResultRecorder {
+    /// Opens the result log of the device whose data folder is `data`. Blocks.
+    pub(in crate::host) fn open(
+        data: &Path,
+        section: &EdgeSection,
+        unusable: &UnusableFiles,
+    ) -> Result<Self> {
+        let results = section.result_store_dir.clone().unwrap_or_else(|| data.join("results"));
+        [&data.join(FOLDER), &results].into_iter().try_for_each(|folder| private_folder(folder))?;
+        let cursor = DeliveryCursor::load(&data.join(FOLDER), unusable)?;
+        Ok(Self { log: Arc::new(ResultLog::open(&results, section, cursor, unusable)?) })
+    }
+
+    pub(super) fn log(&self) -> &Arc<ResultLog> {
+        &self.log
+    }
+
+    /// Returns whether the runs of `document` end in the result log.
+    pub(in crate::host) fn records(document: &Document) -> bool {
+        marked_version(document).is_some()
+    }
+
+    /// Fails if the outbox is full and its policy rejects new runs.
+    pub(in crate::host) fn check_room(&self) -> Result<()> {
+        self.log.check_room()
+    }
+
+    /// Returns those of `runs` whose results the log has. Blocks while it reads the whole log.
+    pub(in crate::host) fn ended_among(&self, runs: &HashSet<RunId>) -> Result<Vec<RunId>> {
+        let mut ended = Vec::new();
+        if !runs.is_empty() {
+            self.log.scan_ids(0, u64::MAX, |_, id| ended.extend(runs.get(&id)))?;
+        }
+        Ok(ended)
+    }
+
+    /// Stores the result of a run that has ended without being resumed.
+    pub(in crate::host) async fn record_without_outputs(
+        &self,
+        run: RunId,
+        document: &Document,
+        began: Timestamp,
+        end: &RunEnd,
+    ) -> Result<()> {
+        let result = result_without_output(document, end.status, (began, end.at), end.error.as_ref());
+        self.append(run, end.at, result).await
+    }
+
+    async fn append(&self, id: RunId, at: Timestamp, mut result: RunResult) -> Result<()> {
+        let encode = |result| DeviceRecord { id, at, content: RecordContent::Result(result) }.encode();
+        // Shared parts can make an output far larger than its memory, so it is measured before it is encoded.
+        let limit = 8 * MAX_RECORD_BYTES as u64;
+        if Size::of(&result.output, limit).bytes <= limit && !result.output.is_deeper(kailash_core::MAX_DEPTH)
+        {
+            let encoded = encode(result.clone())?;
+            if encoded.len() <= MAX_RECORD_BYTES {
+                return self.log.append(&encoded, false).await;
+            }
+        }
+        let message = format!(
+            "the output was not stored: it may have {MAX_RECORD_BYTES} bytes and {} levels at most",
+            kailash_core::MAX_DEPTH
+        );
+        tracing::warn!(run = %id, pipeline = %result.pipeline, "{message}");
+        result.output = Value::Null;
+        result.error = Some(ResultError { code: "result.size".into(), message, stage: None });
+        self.log.append(&encode(result)?, false).await
+    }
+}
+
+#[async_trait]
+impl EndRecorder for ResultRecorder {
+    async fn record(&self, run: FinishedRun<'_>) -> Result<()> {
+        self.append(run.run, run.at, result_of(run.results, run.status, (run.began, run.at), run.error)).await
+    }
+}
+
+/// Returns the result of a run that has `results`.
+pub(super) fn result_of(
+    results: &Results,
+    status: RunStatus,
+    times: (Timestamp, Timestamp),
+    error: Option<&Error>,
+) -> RunResult {
+    let mut result = result_without_output(results.workflow().document(), status, times, error);
+    if status == RunStatus::Completed {
+        result.output = output_of(results);
+    }
+    if let (Some(error), Some(failure)) = (&mut result.error, results.failures().first()) {
+        error.stage = Some(failure.node.clone()).filter(|_| error.code == failure.error.code());
+    }
+    result
+}
+
+pub(super) fn result_without_output(
+    document: &Document,
+    status: RunStatus,
+    (began, at): (Timestamp, Timestamp),
+    error: Option<&Error>,
+) -> RunResult {
+    let error = error.map(|error| ResultError {
+        code: error.code().into(),
+        message: error.message().chars().take(MAX_MESSAGE_CHARS).collect(),
+        stage: None,
+    });
+    RunResult {
+        pipeline: document.name.clone(),
+        version: marked_version(document).unwrap_or_default().into(),
+        status,
+        duration_us: u64::try_from(at.saturating_since(began).as_micros()).unwrap_or(u64::MAX),
+        output: Value::Null,
+        error,
+    }
+}
+
+/// Returns the output of a pipeline. That of a workflow is the map of its declared outputs, or else of all its nodes.
+fn output_of(results: &Results) -> Value {
+    match results.outputs() {
+        Some(outputs) if pipeline::is_translated(results.workflow()) => {
+            outputs.get_cloned("output").unwrap_or(Value::Null)
+        }
+        outputs => outputs.unwrap_or_else(|| results.to_map()).into(),
+    }
+}

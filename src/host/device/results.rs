@@ -1,0 +1,198 @@
+//! The result store: lookups and lists over the result log.
+
+use std::{collections::HashMap, ops::RangeInclusive, sync::Mutex};
+
+use kailash_core::{Result, RunId, RunStatus, Text, Value, exec::Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Device, lock,
+    result_log::{LoggedRecord, ResultLog},
+};
+use crate::host::uplink::{DeviceRecord, RecordContent, RecordKind, ResultError, RunResult};
+
+/// The most results in a page, and the most bytes and records that are read for one.
+const MAX_PAGE_RESULTS: usize = 10_000;
+const MAX_PAGE_BYTES: usize = 32 << 20;
+const MAX_SCANNED_RECORDS: u64 = 200_000;
+
+/// The result of a run.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StoredResult {
+    /// The id of the run, which is also the id of the result at the hub.
+    pub run_id: RunId,
+    /// The name of the pipeline.
+    pub pipeline_name: Text,
+    /// Its version; empty if it has none.
+    pub pipeline_version: Text,
+    /// How the run ended.
+    pub status: RunStatus,
+    /// When it started.
+    pub started_at: Timestamp,
+    /// When it ended.
+    pub completed_at: Timestamp,
+    /// The time in between.
+    pub duration_ms: f64,
+    /// The output; null unless the run completed.
+    pub output: Value,
+    /// Why the run did not complete, or why its output could not be stored.
+    pub error: Option<ResultError>,
+    /// Whether the hub has it.
+    pub delivery: DeliveryState,
+}
+
+/// Whether the hub has a result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum DeliveryState {
+    /// It is in the outbox.
+    Pending,
+    /// The hub has stored it.
+    Synced,
+    /// The hub has rejected it, and it is in the dead letters.
+    Rejected,
+}
+
+/// Selects results.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ResultFilter {
+    /// Only results of this pipeline.
+    pub pipeline: Option<Text>,
+    /// The [`ResultPage::next`] of the previous page.
+    pub before: Option<u64>,
+    /// The most results to return: 100 by default, and 10,000 at most.
+    pub limit: usize,
+}
+
+impl Default for ResultFilter {
+    fn default() -> Self {
+        Self { pipeline: None, before: None, limit: 100 }
+    }
+}
+
+/// Results, newest first.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ResultPage {
+    /// The results.
+    pub results: Vec<StoredResult>,
+    /// Where older results may follow. A page can be short, or even empty, without being the last.
+    pub next: Option<u64>,
+}
+
+impl StoredResult {
+    pub(super) fn new(run: RunId, at: Timestamp, result: RunResult, delivery: DeliveryState) -> Self {
+        let micros = i64::try_from(result.duration_us).unwrap_or(i64::MAX);
+        Self {
+            run_id: run,
+            pipeline_name: result.pipeline,
+            pipeline_version: result.version,
+            status: result.status,
+            started_at: Timestamp::from_unix_micros(at.unix_micros().saturating_sub(micros)),
+            completed_at: at,
+            duration_ms: micros as f64 / 1000.0,
+            output: result.output,
+            error: result.error,
+            delivery,
+        }
+    }
+}
+
+/// The range of the ids in each complete segment that a lookup has read. Ids grow with time, so a lookup reads few
+/// segments, and the index needs no memory for each result.
+#[derive(Default)]
+pub(super) struct IdRanges(Mutex<HashMap<u64, RangeInclusive<RunId>>>);
+
+impl ResultLog {
+    /// Returns the index of the record with `id`. Blocks.
+    pub(super) fn find(&self, id: RunId) -> Result<Option<u64>> {
+        let (segments, mut end) = (self.segment_log().segments(), None);
+        lock(&self.id_ranges.0).retain(|first, _| *first >= self.first());
+        for (first, _) in segments.into_iter().rev() {
+            let to = end.replace(first);
+            if lock(&self.id_ranges.0).get(&first).is_some_and(|range| !range.contains(&id)) {
+                continue;
+            }
+            let (mut found, mut lowest, mut highest) =
+                (None, RunId::from_u128(u128::MAX), RunId::from_u128(0));
+            self.scan_ids(first, to.unwrap_or(u64::MAX), |index, seen| {
+                (lowest, highest) = (lowest.min(seen), highest.max(seen));
+                found = (seen == id).then_some(index).or(found);
+            })?;
+            if to.is_some() {
+                lock(&self.id_ranges.0).insert(first, lowest..=highest);
+            }
+            if found.is_some() {
+                return Ok(found);
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Device {
+    /// Returns the result of `run`, if it has ended and is retained.
+    ///
+    /// # Errors
+    /// A storage failure.
+    pub async fn result(&self, run: RunId) -> Result<Option<StoredResult>> {
+        self.blocking(move |device| {
+            let Some(index) = device.0.log.find(run)? else { return Ok(None) };
+            let record = device.0.log.read(index)?.filter(|record| !device.expiry().applies(index, record));
+            record.map_or(Ok(None), |record| device.stored_result(index, &record))
+        })
+        .await
+    }
+
+    /// Returns a page of results, newest first.
+    ///
+    /// # Errors
+    /// A storage failure.
+    pub async fn results(&self, filter: ResultFilter) -> Result<ResultPage> {
+        self.blocking(move |device| device.read_page(&filter)).await
+    }
+
+    fn read_page(&self, filter: &ResultFilter) -> Result<ResultPage> {
+        let (log, expiry) = (&self.0.log, self.expiry());
+        let end = filter.before.map_or(log.next(), |before| before.min(log.next()));
+        let (mut page, mut bytes) = (ResultPage::default(), 0);
+        for index in (log.first()..end).rev() {
+            let is_full = page.results.len() >= filter.limit.clamp(1, MAX_PAGE_RESULTS);
+            if is_full || bytes > MAX_PAGE_BYTES || end - index > MAX_SCANNED_RECORDS {
+                page.next = Some(index + 1);
+                break;
+            }
+            let Some(record) = log.read(index)? else { break };
+            if record.is_repeated || expiry.applies(index, &record) {
+                continue;
+            }
+            bytes += record.encoded.len();
+            let is_wanted = |result: &StoredResult| {
+                filter.pipeline.as_ref().is_none_or(|name| *name == result.pipeline_name)
+            };
+            page.results.extend(self.stored_result(index, &record)?.filter(is_wanted));
+        }
+        Ok(page)
+    }
+
+    fn stored_result(&self, index: u64, record: &LoggedRecord) -> Result<Option<StoredResult>> {
+        if record.kind != RecordKind::Result {
+            return Ok(None);
+        }
+        let RecordContent::Result(result) = DeviceRecord::decode(&record.encoded)?.content else {
+            return Ok(None);
+        };
+        let delivery = if self.0.dead_letters.contains(record.id) {
+            DeliveryState::Rejected
+        } else if index < self.0.log.delivered() {
+            DeliveryState::Synced
+        } else {
+            DeliveryState::Pending
+        };
+        Ok(Some(StoredResult::new(record.id, record.at, result, delivery)))
+    }
+}

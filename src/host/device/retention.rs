@@ -1,0 +1,121 @@
+//! Deletes expired results, frees a full disk, and saves the cursor.
+
+use std::time::{Duration, Instant};
+
+use kailash_core::{Result, exec::Timestamp};
+use tokio_util::sync::CancellationToken;
+
+use super::{Device, cursor::DeliveryCursor, result_log::LoggedRecord};
+use crate::host::clock::RetentionCutoff;
+
+/// How often the log is checked for a full or failed disk.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often results expire, and the least time between two writes of the cursor.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+
+pub(super) const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Decides which records have expired. They are hidden at once, and deleted with their segment.
+pub(super) struct ResultExpiry {
+    cutoff: RetentionCutoff,
+    /// Records from this index on wait for the hub, and never expire.
+    outbox: u64,
+    /// Results up to this number exceed `max_results`.
+    surplus: u64,
+}
+
+impl ResultExpiry {
+    pub(super) fn applies(&self, index: u64, record: &LoggedRecord) -> bool {
+        index < self.outbox
+            && (self.cutoff.is_expired(record.at) || (1..=self.surplus).contains(&record.results))
+    }
+}
+
+impl Device {
+    pub(super) fn expiry(&self) -> ResultExpiry {
+        let (log, section, cursor) = (&self.0.log, &self.0.section, self.0.log.cursor());
+        let outbox = if cursor.expects_hub { cursor.delivered.next } else { log.next() };
+        let surplus = section
+            .max_results
+            .and_then(|max| log.read(outbox.checked_sub(1)?).ok().flatten()?.results.checked_sub(max));
+        let cutoff = self.0.clock.retention(days(section.result_retention_days));
+        ResultExpiry { cutoff, outbox, surplus: surplus.unwrap_or(0) }
+    }
+
+    /// Maintains the log until `stop`. Fails if the log no longer accepts writes.
+    pub(super) async fn maintain_log(self, stop: CancellationToken) -> Result<()> {
+        let mut swept: Option<Instant> = None;
+        loop {
+            self.0.log.segment_log().broken().map_or(Ok(()), Err)?;
+            let is_due = swept.is_none_or(|swept| swept.elapsed() >= SWEEP_INTERVAL);
+            if (is_due || self.0.log.is_disk_full())
+                && let Some(Err(error)) = stop.run_until_cancelled(self.delete_expired()).await
+            {
+                tracing::warn!(%error, "cannot delete old results");
+            }
+            if is_due {
+                self.save_cursor().await;
+                swept = Some(Instant::now());
+            }
+            if stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    pub(super) async fn delete_expired(&self) -> Result<()> {
+        let log = &self.0.log;
+        // New results matter more than copies of delivered ones.
+        let to =
+            if log.is_disk_full() { log.delivered() } else { self.blocking(Self::end_of_expired).await? };
+        log.delete_before(to).await
+    }
+
+    /// Returns the end of the oldest segments whose first and last records have expired.
+    fn end_of_expired(&self) -> Result<u64> {
+        let (log, expiry) = (&self.0.log, self.expiry());
+        let has_expired = |index| Ok(log.read(index)?.is_some_and(|record| expiry.applies(index, &record)));
+        let mut end = log.first();
+        let starts = log.segment_log().segments().into_iter().skip(1).map(|(first, _)| first);
+        for next in starts.chain([log.next()]) {
+            let is_expired: Result<bool> =
+                has_expired(end).and_then(|first| Ok(first && has_expired(next - 1)?));
+            if !is_expired? {
+                break;
+            }
+            end = next;
+        }
+        Ok(end)
+    }
+
+    /// Saves the cursor if it has changed.
+    pub(super) async fn save_cursor(&self) {
+        let saved = self.blocking(|device| {
+            let (cursor, mut saved) = (device.0.log.cursor(), super::lock(&device.0.log.saved_cursor));
+            if is_worth_saving(cursor, *saved) {
+                cursor.save(&device.0.folder)?;
+                *saved = cursor;
+            }
+            Ok(())
+        });
+        if let Err(error) = saved.await {
+            tracing::debug!(%error, "cannot save the cursor of the outbox");
+        }
+    }
+}
+
+/// An idle device syncs every minute, but staleness counts in days.
+fn is_worth_saving(mut cursor: DeliveryCursor, saved: DeliveryCursor) -> bool {
+    let is_near = |now: Timestamp, saved: Timestamp| {
+        now.saturating_since(saved).max(saved.saturating_since(now)) < DAY / 2
+    };
+    if cursor.synced_at.zip(saved.synced_at).is_some_and(|(now, saved)| is_near(now, saved)) {
+        cursor.synced_at = saved.synced_at;
+    }
+    cursor != saved
+}
+
+pub(super) fn days(count: u64) -> Duration {
+    Duration::from_secs(count.saturating_mul(DAY.as_secs()))
+}

@@ -1,0 +1,183 @@
+//! Drains the outbox: sends batches from the cursor, and moves the cursor by the hub's replies.
+//!
+//! The cursor never skips records, not even those that the hub says it has. A lost reply may have listed rejected ones,
+//! and sending them again brings that list back.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use kailash_core::{Error, ErrorKind, Result, Text};
+
+use super::{
+    Device, SyncReport,
+    client::{HubClient, TOO_LARGE},
+};
+use crate::host::uplink::{
+    self, DeviceRecord, LogPosition, MAX_BATCH_RECORDS, RecordBatch, RecordKind, RejectedRecord, Upload,
+    UploadReply,
+};
+
+/// The size of the first batch, and the bounds of later ones.
+const FIRST_BATCH_BYTES: usize = 64 << 10;
+const BATCH_BYTES_RANGE: (usize, usize) = (1 << 10, 2 << 20);
+
+/// Batches grow while each takes less than this. On a slow link they stay small, so that a break loses little.
+const FAST_BATCH_TIME: Duration = Duration::from_secs(1);
+
+/// How often one sync follows the hub to another position before it gives up.
+const MAX_REPOSITIONS: usize = 3;
+
+/// What the uploads of a device carry over from one sync to the next.
+pub(super) struct UploadState {
+    batch_bytes: usize,
+    /// Whether the hub was at the cursor after the last request. Otherwise an empty upload asks first.
+    is_in_step: bool,
+}
+
+impl Default for UploadState {
+    fn default() -> Self {
+        Self { batch_bytes: FIRST_BATCH_BYTES, is_in_step: false }
+    }
+}
+
+impl UploadState {
+    fn resize(&mut self, bytes: usize) {
+        self.batch_bytes = bytes.clamp(BATCH_BYTES_RANGE.0, BATCH_BYTES_RANGE.1);
+    }
+}
+
+impl Device {
+    /// Uploads the records that the log has now. Returns the hub's last revision.
+    pub(super) async fn upload_all(
+        &self,
+        (client, key): (&HubClient, &str),
+        state: &mut UploadState,
+        report: &mut SyncReport,
+    ) -> Result<Text> {
+        let (end, mut repositions) = (self.0.log.next(), 0);
+        // Set once it is known that the hub needs nothing before the cursor.
+        let mut is_forced = false;
+        loop {
+            let was_in_step = std::mem::replace(&mut state.is_in_step, false);
+            let max_bytes = if was_in_step || is_forced { state.batch_bytes } else { 0 };
+            let (upload, message) =
+                self.blocking(move |device| device.next_upload(max_bytes, is_forced)).await?;
+            let (started, sent_bytes) = (Instant::now(), upload.records.bytes() + upload.samples.bytes());
+            let reply = match client.exchange::<UploadReply>(uplink::UPLOAD_PATH, key, message).await {
+                Ok(reply) => reply,
+                Err(error) => {
+                    if !upload.records.is_empty() {
+                        state.resize(sent_bytes / 2);
+                    }
+                    if error.code() != TOO_LARGE || upload.records.is_empty() {
+                        return Err(error);
+                    }
+                    state.is_in_step = was_in_step;
+                    if upload.records.len() == 1 && upload.samples.is_empty() {
+                        let rejected = vec![RejectedRecord { index: 0, reason: error.message().to_owned() }];
+                        self.advance(upload, rejected, report).await?;
+                        // The hub was at this record, and must now accept the next one.
+                        is_forced = true;
+                    } else if sent_bytes <= BATCH_BYTES_RANGE.0 {
+                        return Err(error);
+                    }
+                    continue;
+                }
+            };
+            self.0.events.forget_samples(&upload.samples);
+            if !reply.is_accepted {
+                repositions += 1;
+                if repositions > MAX_REPOSITIONS {
+                    return Err(wandering_hub());
+                }
+                self.follow(reply.position).await?;
+                is_forced = true;
+                continue;
+            }
+            if sent_bytes >= state.batch_bytes / 2 && started.elapsed() < FAST_BATCH_TIME {
+                state.resize(state.batch_bytes * 2);
+            }
+            self.advance(upload, reply.rejected, report).await?;
+            (state.is_in_step, is_forced) = (true, false);
+            if self.0.log.delivered() >= end && max_bytes > 0 || self.has_nothing_to_send() {
+                return Ok(reply.revision);
+            }
+        }
+    }
+
+    fn has_nothing_to_send(&self) -> bool {
+        self.0.log.delivered() >= self.0.log.next() && !self.0.events.has_samples()
+    }
+
+    /// Reads a batch of about `max_bytes` at the cursor, and encodes it. Blocks.
+    fn next_upload(&self, max_bytes: usize, is_forced: bool) -> Result<(Upload, Bytes)> {
+        let log = &self.0.log;
+        let mut from = log.position(log.delivered())?;
+        from.last = from.last.filter(|_| !is_forced);
+        let mut records = RecordBatch::default();
+        while max_bytes > 0
+            && records.len() < MAX_BATCH_RECORDS
+            && let Some(record) = log.read(from.next + records.len() as u64)?
+            && (records.is_empty() || records.bytes() + record.encoded.len() <= max_bytes)
+        {
+            records.push(&record.encoded);
+        }
+        let samples = self.0.events.oldest_samples(max_bytes.saturating_sub(records.bytes()));
+        let report = self.report(from.next + records.len() as u64);
+        let upload = Upload { from, records, samples, report };
+        let message = uplink::encode(&upload)?;
+        Ok((upload, message))
+    }
+
+    /// Moves the cursor behind `upload`, once its `rejected` records are in the dead letters.
+    async fn advance(
+        &self,
+        upload: Upload,
+        rejected: Vec<RejectedRecord>,
+        report: &mut SyncReport,
+    ) -> Result<()> {
+        let is_result = |record: &&[u8]| matches!(DeviceRecord::peek(record), Ok((_, RecordKind::Result, _)));
+        let (results, rejected_results) = self
+            .blocking(move |device| {
+                let (records, mut rejected_results) = (upload.records.iter().collect::<Vec<_>>(), 0);
+                for RejectedRecord { index, reason } in rejected {
+                    let Some(record) = records.get(index as usize) else { continue };
+                    device.0.dead_letters.add(record, &reason)?;
+                    rejected_results += u64::from(is_result(record));
+                }
+                device.0.log.set_delivered(upload.end().next)?;
+                Ok((records.into_iter().filter(is_result).count() as u64, rejected_results))
+            })
+            .await?;
+        report.synced += results.saturating_sub(rejected_results);
+        report.rejected += rejected_results;
+        Ok(())
+    }
+
+    /// Moves the cursor back to the first record that the hub at `position` may lack.
+    async fn follow(&self, position: LogPosition) -> Result<()> {
+        self.blocking(move |device| {
+            let log = &device.0.log;
+            let (cursor, first) = (log.delivered(), log.first());
+            let mut common = log.locate(position)?.unwrap_or(first);
+            // A record that was too large to send never moved the hub's position.
+            while common < cursor
+                && log.read(common)?.is_some_and(|record| device.0.dead_letters.contains(record.id))
+            {
+                common += 1;
+            }
+            if common < cursor {
+                let results = log.results_from(common).saturating_sub(log.results_from(cursor));
+                tracing::info!(results, "the hub may lack delivered results, and gets them again");
+                log.set_delivered(common)?;
+            }
+            Ok(())
+        })
+        .await
+    }
+}
+
+fn wandering_hub() -> Error {
+    Error::new(ErrorKind::Conflict, "hub.position", "the hub's position in this device's log keeps changing")
+        .with_hint("another device may use the same key; enrol each device with its own code")
+}

@@ -1,0 +1,52 @@
+//! The protocol between a device and its hub. The device makes every request, so it works behind any router.
+//!
+//! ```text
+//! device                                   hub
+//!   ── Enrolment (one-time code) ──────────>     once, as JSON
+//!   <─────────────────── Credentials (key) ──
+//!   ── Upload (records from a position) ───>     at each sync, until the outbox is empty
+//!   <────── UploadReply (the hub's position) ──
+//!   ── SyncRequest (pull, own changes) ────>     only if either side has changed pipelines, settings or state
+//!   <──────── SyncReply (its changes, pull) ──
+//! ```
+//!
+//! # Exactly once
+//!
+//! The hub stores a batch and the device's new [`LogPosition`] in one transaction, and ignores records whose id it
+//! already has. It accepts only a batch that [continues](Upload::continues) what it has. The device follows the position
+//! in the reply, forwards after a lost reply and backwards after the hub was restored from a backup. If the position is
+//! not in the device's log, because the device was restored, the device sends all that it has.
+
+mod batch;
+mod codec;
+mod message;
+mod record;
+
+pub use batch::{MAX_BATCH_RECORDS, RecordBatch};
+pub use codec::{FORMAT, MAX_MESSAGE_BYTES, MEDIA_TYPE, decode, encode};
+pub use message::{
+    DeviceCredentials, DeviceReport, Enrolment, LogPosition, RejectedRecord, SharedPipeline, SyncReply,
+    SyncRequest, Upload, UploadReply,
+};
+pub use record::{DeviceRecord, MAX_RECORD_BYTES, RecordContent, RecordKind, ResultError, RunResult};
+
+/// Answers 200 if the hub is up.
+pub const HEALTH_PATH: &str = "/api/v1/health";
+/// Takes an [`Enrolment`] and answers with [`DeviceCredentials`], both as JSON.
+pub const ENROL_PATH: &str = "/api/v1/edge/enrol";
+/// Takes an [`Upload`] and answers with an [`UploadReply`].
+pub const UPLOAD_PATH: &str = "/api/v1/edge/upload";
+/// Takes a [`SyncRequest`] and answers with a [`SyncReply`].
+pub const SYNC_PATH: &str = "/api/v1/edge/sync";
+
+/// The name of the hub's replica.
+pub const HUB: &str = "hub";
+/// The name of the device's replica. Only two replicas exist, so it needs no enrolment to write.
+pub const DEVICE: &str = "device";
+
+/// The prefix of the entries that hold a [`SharedPipeline`].
+pub const PIPELINES_PREFIX: &str = "pipelines/";
+/// The prefix of the entries that pipelines read as `{{env.KEY}}`.
+pub const SETTINGS_PREFIX: &str = "settings/";
+/// The prefix of the entries in which programs on the device and operators share any other values.
+pub const STATE_PREFIX: &str = "state/";
