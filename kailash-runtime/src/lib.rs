@@ -33,8 +33,8 @@ pub use flow::{FlowPart, IsolatedControl, IsolatedFlow, IsolatedRuntime, SocketF
 #[cfg(feature = "redis")]
 pub use flow::{RedisListener, RedisSockets};
 pub use journal::{
-    EndRecorder, FinishedRun, HistoryEntry, Journal, JournaledRun, LastRecord, ResumeCondition, RunEnd, SalvageOutcome, Salvaged,
-    Summary, TimedHistoryEntry, TimelineEntry,
+    EndRecorder, HistoryEntry, Journal, JournaledRun, LastRecord, ResumeCondition, RunEnd, RunEnding,
+    SalvageOutcome, Salvaged, Summary, TimedHistoryEntry, TimelineEntry,
 };
 pub use plan::Plan;
 #[doc(hidden)]

@@ -15,13 +15,13 @@ pub trait EndRecorder: Send + Sync {
     ///
     /// # Errors
     /// A storage failure. The run is then reported as failed, and stays in the journal.
-    async fn record(&self, run: FinishedRun<'_>) -> Result<()>;
+    async fn record(&self, run: RunEnding<'_>) -> Result<()>;
 }
 
 /// A run that has completed, failed or been cancelled.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub struct FinishedRun<'a> {
+pub struct RunEnding<'a> {
     /// The id of the run.
     pub run: RunId,
     /// The time at which it started; the same as `at` if the runtime has no journal.

@@ -32,7 +32,7 @@ use kailash_core::{
 };
 
 pub(crate) use blocked_runs::{BlockedRunGuard, BlockedRuns};
-pub use end_recorder::{EndRecorder, FinishedRun};
+pub use end_recorder::{EndRecorder, RunEnding};
 pub use history::{HistoryEntry, TimedHistoryEntry};
 pub use journaled_run::{JournaledRun, RunEnd};
 pub(crate) use journaled_run::{

@@ -11,8 +11,8 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use super::{Results, Run, body_guard, driver::RunState};
 use crate::{
     journal::{
-        BlockedRunGuard, BlockedRuns, EndRecorder, FinishedRun, Journal, JournalRecord, JournalWriter,
-        MemoryChange, RecordDetails, RecordedResult, ResumeCondition, StoredError, UnitAdmission,
+        BlockedRunGuard, BlockedRuns, EndRecorder, Journal, JournalRecord, JournalWriter, MemoryChange,
+        RecordDetails, RecordedResult, ResumeCondition, RunEnding, StoredError, UnitAdmission,
     },
     plan::{UnitPlan, UnitWork},
     schedule::ReadyUnit,
@@ -194,7 +194,7 @@ impl Run {
         let began = self.shared.started_at.unwrap_or(at);
         let has_records = self.lock().journal_writer.as_mut().is_some_and(JournalWriter::close_superseded);
         self.journal_notify.notify_one();
-        let recorded = recorder.record(FinishedRun { run, began, at, status, error, results }).await;
+        let recorded = recorder.record(RunEnding { run, began, at, status, error, results }).await;
         if let Some(writer) = &mut self.lock().journal_writer {
             if recorded.is_ok() { writer.commit_end() } else { writer.abort() }
         }

@@ -7,7 +7,7 @@ use kailash_core::{
     Error, Result, RunId, RunStatus, Size, Text, Value, exec::Timestamp, value, workflow::Document,
 };
 use kailash_nodes::pipeline;
-use kailash_runtime::{EndRecorder, FinishedRun, Results, RunEnd};
+use kailash_runtime::{EndRecorder, Results, RunEnd, RunEnding};
 
 use super::{FOLDER, cursor::DeliveryCursor, result_log::ResultLog};
 use crate::host::{
@@ -116,7 +116,7 @@ impl ResultRecorder {
 
 #[async_trait]
 impl EndRecorder for ResultRecorder {
-    async fn record(&self, run: FinishedRun<'_>) -> Result<()> {
+    async fn record(&self, run: RunEnding<'_>) -> Result<()> {
         self.append(run.run, run.at, result_of(run.results, run.status, (run.began, run.at), run.error)).await
     }
 }
