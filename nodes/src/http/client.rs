@@ -8,11 +8,11 @@ use std::{
 
 use blake3::Hash;
 use kailash_core::{Error, Result, Services, node::Context};
-use reqwest::{Client, ClientBuilder};
+use reqwest::{Client, ClientBuilder, Url};
 
 use super::policy_client::{self, apply_policy};
 use crate::{
-    policy::NodePolicy,
+    policy::{NodePolicy, is_loopback},
     tls::{TrustedRoots, optional_config},
 };
 
@@ -34,6 +34,8 @@ struct ClientCache {
     by_ca_file: Mutex<HashMap<(Hash, bool), Client>>,
     /// The client for protocol upgrades, which require HTTP/1.1.
     upgrading: OnceLock<Client>,
+    /// The client for servers on this machine, if no policy applies.
+    direct: OnceLock<Client>,
     /// The client for listeners on this machine.
     #[cfg(feature = "gateway")]
     loopback: OnceLock<Client>,
@@ -51,6 +53,11 @@ impl HttpClient {
     /// Returns the client from `services`, restricted by their node policy.
     pub(crate) fn from_services(services: &Services) -> Self {
         Self { policy: NodePolicy::of(services), ..services.get::<Self>().cloned().unwrap_or_default() }
+    }
+
+    /// Creates a client with its own connections, restricted by `policy`.
+    pub(crate) fn with_policy(policy: NodePolicy) -> Self {
+        Self { policy, ..Self::default() }
     }
 
     /// Returns a handle that trusts only the server or CA certificates in `ca_file`.
@@ -77,6 +84,39 @@ impl HttpClient {
             }
             Some(file) => self.for_ca_file(file, false, cx).await,
         }
+    }
+
+    /// Like [`HttpClient::get`], for callers outside a run. Trusts the certificates of the platform.
+    pub(crate) async fn shared(&self) -> Result<policy_client::PolicyClient> {
+        self.get_or_build_outside_run(&self.clients.general, apply_policy).await
+    }
+
+    /// Like [`HttpClient::shared`], but a request to this machine bypasses the proxy of the environment.
+    pub(crate) async fn for_url(&self, url: &Url) -> Result<policy_client::PolicyClient> {
+        if self.policy.settings().is_some() || !is_loopback(url.host_str().unwrap_or_default()) {
+            return self.shared().await;
+        }
+        self.get_or_build_outside_run(&self.clients.direct, |builder, _| Ok(builder.no_proxy())).await
+    }
+
+    async fn get_or_build_outside_run(
+        &self,
+        cell: &OnceLock<Client>,
+        route: fn(ClientBuilder, &NodePolicy) -> Result<ClientBuilder>,
+    ) -> Result<policy_client::PolicyClient> {
+        let inner = match cell.get() {
+            Some(client) => client,
+            None => {
+                let policy = self.policy.clone();
+                let built = tokio::task::spawn_blocking(move || {
+                    build_client(route(Client::builder(), &policy)?, &TrustedRoots::Platform, ALPN_PROTOCOLS)
+                });
+                let failed = |error| Error::internal("cannot build the HTTP client").with_source(error);
+                let built = built.await.map_err(failed)??;
+                cell.get_or_init(|| built)
+            }
+        };
+        Ok(policy_client::PolicyClient { inner: inner.clone(), policy: self.policy.clone() })
     }
 
     /// Returns the client for protocol upgrades. Builds it on first use.

@@ -57,7 +57,7 @@ pub(super) struct BufferedResponse {
 ///
 /// # Errors
 /// Kind `Limit`, code `http.too_large`; connection errors.
-pub(super) async fn read_body(mut response: Response, max_bytes: usize, idempotent: bool) -> Result<Bytes> {
+pub(crate) async fn read_body(mut response: Response, max_bytes: usize, idempotent: bool) -> Result<Bytes> {
     let url = response.url().clone();
     let too_large = || {
         Error::new(
@@ -85,7 +85,7 @@ pub(super) async fn read_body(mut response: Response, max_bytes: usize, idempote
 impl BufferedResponse {
     /// Converts the status to an error. `idempotent` is whether the request is safe to repeat.
     pub(super) fn status_error(&self, idempotent: bool, cx: &Context) -> Error {
-        let retry_after = throttling::requested_delay(self.status, &self.headers, cx);
+        let retry_after = throttling::requested_delay(self.status, &self.headers, cx.clock());
         error::status(self.status, &self.headers, &self.url, retry_after, idempotent, self.redirected)
     }
 

@@ -26,7 +26,7 @@ use super::{
 };
 
 /// The maximum number of redirects to follow.
-const MAX_REDIRECTS: usize = 10;
+pub(crate) const MAX_REDIRECTS: usize = 10;
 /// The maximum delay before a retry. If the server requests a longer one, the request is not retried.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
@@ -65,7 +65,7 @@ impl RequestSender {
             let outcome = self.attempt(client, request.clone(), secret.clone(), &mut waited, cx).await;
             let should_retry = attempt < self.retries && is_retryable(&outcome, request.idempotent);
             let wait = match &outcome {
-                Ok(response) => throttling::requested_delay(response.status, &response.headers, cx),
+                Ok(response) => throttling::requested_delay(response.status, &response.headers, cx.clock()),
                 Err(_) => None,
             };
             let wait = wait.unwrap_or_else(|| self.retry_delay(attempt));
@@ -145,7 +145,8 @@ impl RequestSender {
                 }
                 HopOutcome::Final(response) => {
                     if let Some(gate) = &self.gate {
-                        let wait = throttling::requested_delay(response.status, &response.headers, cx);
+                        let wait =
+                            throttling::requested_delay(response.status, &response.headers, cx.clock());
                         gate.record_response(&request.url, response.effective_status(), wait);
                     }
                     return Ok(BufferedResponse { elapsed, ..response });
@@ -211,7 +212,7 @@ pub(super) async fn send_once(
 }
 
 /// Returns the target of a redirect.
-fn next_url(response: &Response) -> Option<Result<Url>> {
+pub(crate) fn next_url(response: &Response) -> Option<Result<Url>> {
     if !matches!(response.status().as_u16(), 301 | 302 | 303 | 307 | 308) {
         return None;
     }

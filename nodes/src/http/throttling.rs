@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kailash_core::node::Context;
+use kailash_core::exec::Clock;
 use reqwest::{
     StatusCode,
     header::{DATE, HeaderMap, RETRY_AFTER},
@@ -24,19 +24,23 @@ pub(super) fn effective_status(status: StatusCode, headers: &HeaderMap) -> Statu
 }
 
 /// Returns the delay that the server requests: `Retry-After`, or else the time until the exhausted rate limit resets.
-pub(super) fn requested_delay(status: StatusCode, headers: &HeaderMap, cx: &Context) -> Option<Duration> {
+pub(crate) fn requested_delay(
+    status: StatusCode,
+    headers: &HeaderMap,
+    clock: &dyn Clock,
+) -> Option<Duration> {
     let is_limited =
         effective_status(status, headers) == StatusCode::TOO_MANY_REQUESTS && is_exhausted(headers);
-    retry_after(headers, cx).or_else(|| is_limited.then(|| until_reset(headers, cx))?)
+    retry_after(headers, clock).or_else(|| is_limited.then(|| until_reset(headers, clock))?)
 }
 
 /// Parses `Retry-After` as seconds or as a date (RFC 9110, 10.2.3).
-fn retry_after(headers: &HeaderMap, cx: &Context) -> Option<Duration> {
+fn retry_after(headers: &HeaderMap, clock: &dyn Clock) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     if let Ok(seconds) = text.parse::<u64>() {
         return Some(Duration::from_secs(seconds));
     }
-    let millis = unix_millis(text)?.saturating_sub(server_time(headers, cx));
+    let millis = unix_millis(text)?.saturating_sub(server_time(headers, clock));
     Some(Duration::from_millis(u64::try_from(millis).unwrap_or(0)))
 }
 
@@ -45,8 +49,8 @@ fn is_exhausted(headers: &HeaderMap) -> bool {
 }
 
 /// Returns the time until the rate limit resets, or `None` if that time has passed.
-fn until_reset(headers: &HeaderMap, cx: &Context) -> Option<Duration> {
-    let now = server_time(headers, cx) as f64 / 1e3;
+fn until_reset(headers: &HeaderMap, clock: &dyn Clock) -> Option<Duration> {
+    let now = server_time(headers, clock) as f64 / 1e3;
     let seconds = match header_number(headers, "reset")? {
         millis if millis >= MIN_UNIX_SECONDS * 1e3 => millis / 1e3 - now,
         seconds if seconds >= MIN_UNIX_SECONDS => seconds - now,
@@ -62,9 +66,9 @@ fn header_number(headers: &HeaderMap, field: &str) -> Option<f64> {
 }
 
 /// Returns the server's time in Unix milliseconds. Falls back to the local clock, which may be far off.
-fn server_time(headers: &HeaderMap, cx: &Context) -> i64 {
+fn server_time(headers: &HeaderMap, clock: &dyn Clock) -> i64 {
     let date = headers.get(DATE).and_then(|date| unix_millis(date.to_str().ok()?));
-    date.unwrap_or_else(|| cx.clock().now().unix_millis())
+    date.unwrap_or_else(|| clock.now().unix_millis())
 }
 
 fn unix_millis(date: &str) -> Option<i64> {

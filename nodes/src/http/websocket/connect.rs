@@ -139,7 +139,7 @@ impl WebSocketConnector {
                 continue;
             }
             if status != StatusCode::SWITCHING_PROTOCOLS {
-                let retry_after = throttling::requested_delay(status, response.headers(), cx);
+                let retry_after = throttling::requested_delay(status, response.headers(), cx.clock());
                 return Err(match status.is_success() {
                     true => handshake_error(
                         "the server responded as a web server and did not upgrade the connection",

@@ -1,0 +1,198 @@
+//! `LLMAgent`: asks a language model to answer a conversation.
+
+use kailash_core::{
+    Kind, Result, Value, from_value,
+    import::SdkNode,
+    node::{Body, BuildContext, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
+    value,
+};
+use serde::Deserialize;
+
+use super::{
+    ChatMessage, ChatRole, GenerationConfig, LanguageModels, ModelChoice,
+    node_config::{self, model_node_config, text},
+    service::ModelTask,
+    types::invalid_request,
+};
+
+const PROMPT: usize = 2;
+const MESSAGES: usize = 3;
+const SYSTEM_PROMPT: usize = 4;
+const GENERATION_CONFIG: usize = 5;
+
+model_node_config! {
+    /// Asks a language model to answer a prompt or a conversation.
+    ///
+    /// The model runs on Ollama, on llama.cpp's server or on a service with OpenAI's API. A journal records the answer,
+    /// so a resumed run does not ask again. Only a request that a crash interrupted is repeated.
+    pub struct LlmAgent {}
+}
+
+impl NodeType for LlmAgent {
+    fn spec() -> Spec {
+        let inputs = [
+            Input::optional(
+                "provider",
+                Kind::Text,
+                "ollama, openai or llamacpp. The default is that of the host, or ollama.",
+            ),
+            Input::optional(
+                "model",
+                Kind::Text,
+                "The name of the model. The default is that of the host, or llama2 for Ollama.",
+            ),
+            Input::optional("prompt", Kind::Text, "A message of the user, which follows `messages`."),
+            Input::optional(
+                "messages",
+                Kind::List,
+                "The conversation, as maps of `role` (system, user or assistant) and `content` (text).",
+            ),
+            Input::optional("system_prompt", Kind::Text, "Instructions that precede the conversation."),
+            Input::optional(
+                "generation_config",
+                Kind::Map,
+                "Sampling settings: max_tokens (1024), temperature (0.7), top_p (0.9), top_k, stop or stop_sequences, \
+                 seed, frequency_penalty, presence_penalty and repeat_penalty.",
+            ),
+        ];
+        let outputs = [
+            Output::new("content", Kind::Text, "The text of the answer."),
+            Output::new("response", Kind::Map, "A map of content, role, model, finish_reason and usage."),
+            Output::new("usage", Kind::Map, "A map of prompt_tokens, completion_tokens and total_tokens."),
+            Output::new("metadata", Kind::Map, "A map of provider, model and latency_ms."),
+            Output::new("success", Kind::Bool, "Always true, because a failed request fails the node."),
+        ];
+        Spec::new("LLMAgent", "llm", "Asks a language model to answer a prompt or a conversation.")
+            .inputs(inputs)
+            .outputs(outputs)
+            // `Effectful` would fail a run that crashed while it waited, although no answer was received.
+            .effect(Effect::Idempotent)
+            .host_local()
+    }
+
+    fn sdk(_: &str) -> SdkNode {
+        const TOOLS: &str = "the node calls no tools; route its answer to other nodes";
+        const MCP: &str = "the node has no MCP client; pass the context in `messages`";
+        const MEMORY: &str = "the node keeps no conversations; pass the earlier turns in `messages`";
+        const COSTS: &str = "the node has no prices; the host's metrics and the output `usage` count tokens";
+        let any_bool = || [true.into(), false.into()];
+        SdkNode::new()
+            .rename("timeout", "timeout_s")
+            .only("tools", value!([]), TOOLS)
+            .only("tool_execution_config", value!({}), TOOLS)
+            .only("auto_discover_tools", false, TOOLS)
+            // Without tools and servers, which are refused, these two change nothing in the SDK either.
+            .only_of("auto_execute_tools", any_bool(), TOOLS)
+            .only_of("use_real_mcp", any_bool(), MCP)
+            .only("mcp_servers", value!([]), MCP)
+            .only("mcp_context", value!([]), MCP)
+            .only("conversation_id", Value::Null, MEMORY)
+            .only("memory_config", value!({}), MEMORY)
+            .only("rag_config", value!({}), "the node retrieves no documents; pass them in `messages`")
+            .only(
+                "streaming",
+                false,
+                "the node emits the complete answer; `LanguageModel::stream` streams in Rust",
+            )
+            .only("enable_monitoring", false, COSTS)
+            .only("budget_limit", Value::Null, COSTS)
+            .only("alert_threshold", 0.8, COSTS)
+            .only_of("track_history", any_bool(), COSTS)
+            .only("custom_pricing", Value::Null, COSTS)
+    }
+
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        node_config::validate(&self.server()?, false, setup)?;
+        generation_config(setup.config.get("generation_config"))?;
+        messages(setup.config.get("messages")).map(drop)
+    }
+
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let (models, server) = (LanguageModels::of(cx.services), self.server()?);
+        Ok(Body::future(move |inputs, _| {
+            let (models, choice) = (models.clone(), node_config::choice(&server, &inputs));
+            async move { answer(&models, &choice, &inputs).await.map(Into::into) }
+        }))
+    }
+}
+
+async fn answer(models: &LanguageModels, choice: &ModelChoice, inputs: &Inputs) -> Result<Outputs> {
+    let message = |role, index| {
+        text(inputs, index).filter(|text| !text.is_empty()).map(|text| ChatMessage::new(role, text))
+    };
+    let mut conversation = Vec::from_iter(message(ChatRole::System, SYSTEM_PROMPT));
+    conversation.extend(messages(inputs.get(MESSAGES))?);
+    conversation.extend(message(ChatRole::User, PROMPT));
+    let config = generation_config(inputs.get(GENERATION_CONFIG))?;
+    let selected = models.select(choice, ModelTask::Generation)?;
+    let result = models.chat_with(&selected, &conversation, &config).await?;
+    let usage = value!({
+        "prompt_tokens": (result.tokens_prompt),
+        "completion_tokens": (result.tokens_generated),
+        "total_tokens": (result.tokens_prompt.saturating_add(result.tokens_generated)),
+    });
+    let (content, model) = (Value::from(result.text), result.model.as_str());
+    let response = value!({
+        "content": (content.clone()),
+        "role": "assistant",
+        "model": model,
+        "finish_reason": (result.finish_reason),
+        "usage": (usage.clone()),
+    });
+    let (provider, latency_ms) = (selected.backend.name(), result.latency.as_secs_f64() * 1e3);
+    let metadata = value!({"provider": provider, "model": model, "latency_ms": latency_ms});
+    Ok([content, response, usage, metadata, true.into()].into_iter().map(Some).collect())
+}
+
+/// A message as a document writes it.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct InputMessage {
+    role: ChatRole,
+    content: String,
+}
+
+/// Parses `messages`. A `response` of this node is a message too, so that a cycle can append it.
+fn messages(input: Option<&Value>) -> Result<Vec<ChatMessage>> {
+    let parse =
+        |(index, item): (usize, &Value)| {
+            let essential = item.as_map().cloned().map(|mut map| {
+                map.retain(|key, _| !["model", "finish_reason", "usage"].contains(&key.as_str()));
+                Value::from(map)
+            });
+            let InputMessage { role, content } =
+                from_value(essential.as_ref().unwrap_or(item)).map_err(|error| {
+                    invalid_request(format!("message {index} is invalid: {}", error.message()))
+                .with_hint("write it as {role: user, content: TEXT}; images and tool calls are not supported")
+                .at("messages")
+                })?;
+            Ok(ChatMessage::new(role, content))
+        };
+    input.and_then(Value::as_list).unwrap_or_default().iter().enumerate().map(parse).collect()
+}
+
+/// Parses `generation_config`, in which the SDK's `stop` is a text or a list.
+fn generation_config(input: Option<&Value>) -> Result<GenerationConfig> {
+    let mut map = input.and_then(Value::as_map).cloned().unwrap_or_default();
+    map.retain(|_, value| !value.is_null());
+    let parse = || {
+        if let Some(stop) = map.remove("stop") {
+            let stop = if stop.as_str().is_some() { Value::list(vec![stop]) } else { stop };
+            if map.insert("stop_sequences", stop).is_some() {
+                return Err(invalid_request(
+                    "`stop` and `stop_sequences` mean the same: set only one of them",
+                ));
+            }
+        }
+        let config: GenerationConfig = from_value(&Value::from(map)).map_err(|error| {
+            let key = error.place().map(|key| format!("`{key}`: ")).unwrap_or_default();
+            invalid_request(format!("{key}{}", error.message()))
+        })?;
+        config.validate().map(|()| config)
+    };
+    parse().map_err(|error| error.at("generation_config"))
+}

@@ -1,0 +1,16 @@
+//! Tests of language models: against scripted servers, and against llama.cpp's server with a real model.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::print_stdout,
+    reason = "a test fails by panicking"
+)]
+
+mod host;
+mod llama_cpp;
+mod nodes;
+mod ollama;
+mod openai;
+mod resume;
+mod scripted;
