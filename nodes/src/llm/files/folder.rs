@@ -1,0 +1,313 @@
+//! The folder of a model cache: what it stores, and what it evicts. All functions block.
+//!
+//! ```text
+//! .cache/lock                  held for every change, by any process
+//! .cache/index/HASH.json       the record of a name
+//! .cache/store/                an artifact store with the files that the cache owns
+//! .cache/downloads/HASH.LEN    an unfinished file
+//! ```
+//! The other names in the folder belong to the user, and to migrations, which accept none that starts with a dot.
+//!
+//! An artifact is stored before its record and removed after it. So a crash leaves at most an artifact without a name,
+//! which is the first to be evicted.
+
+use std::{
+    fs::{self, File},
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use kailash_core::{
+    Error, ErrorKind, Result, Retry,
+    artifact::{ArtifactHash, ArtifactLimits, ArtifactStore, FolderArtifactStore, HashedFile},
+    exec::Timestamp,
+};
+
+use super::{
+    CachedModel,
+    checksum::{Checksum, ChecksumVerifier},
+    if_exists,
+    index::{ContentLocation, ModelContent, ModelIndex, ModelLabel, ModelRecord},
+    model::{family, quantization},
+    part::{LockedFile, PartWriter, list_parts},
+};
+
+#[derive(Debug)]
+pub(super) struct CacheFolder {
+    pub(super) path: PathBuf,
+    root: PathBuf,
+    max_bytes: u64,
+    pub(super) index: ModelIndex,
+    downloads: PathBuf,
+}
+
+/// A file that is about to be stored.
+#[derive(Clone)]
+pub(super) struct IncomingFile {
+    pub(super) label: ModelLabel,
+    pub(super) len: u64,
+    pub(super) checksum: Option<Checksum>,
+}
+
+/// The outcome of [`CacheFolder::reserve`].
+pub(super) enum Reservation {
+    /// The cache had the content, and now has it under the new name too.
+    Stored(Box<CachedModel>),
+    /// Another caller is writing the content, and has this many bytes.
+    Busy(u64),
+    Open(PartWriter),
+}
+
+/// Something that eviction can delete.
+enum Evictable {
+    Artifact(ArtifactHash),
+    Part(PathBuf),
+}
+
+impl CacheFolder {
+    pub(super) fn new(path: PathBuf, max_bytes: u64) -> Self {
+        let root = path.join(".cache");
+        let (index, downloads) = (ModelIndex { folder: root.join("index") }, root.join("downloads"));
+        Self { path, root, max_bytes, index, downloads }
+    }
+
+    /// Opens the store for one operation, because another process may have changed it.
+    fn store(&self) -> Result<FolderArtifactStore> {
+        let mut limits = ArtifactLimits::default();
+        (limits.max_bytes, limits.max_total_bytes) = (u64::MAX, u64::MAX);
+        FolderArtifactStore::open(self.root.join("store"), limits)
+    }
+
+    /// Creates the folders if necessary, and waits until no other caller changes them.
+    fn lock(&self) -> Result<LockedFile> {
+        for folder in [&self.index.folder, &self.downloads].into_iter().filter(|folder| !folder.is_dir()) {
+            let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(folder);
+            created
+                .and_then(|()| File::open(&self.root)?.sync_all())
+                .map_err(|error| Error::io(folder, error))?;
+        }
+        LockedFile::lock(&self.root.join("lock"))
+    }
+
+    /// Describes `record`. Returns `None` if its file is gone or has another size.
+    pub(super) fn describe(&self, record: ModelRecord) -> Result<Option<CachedModel>> {
+        let model = describe(&self.store()?, record);
+        Ok(fs::metadata(&model.path).is_ok_and(|file| file.len() == model.size_bytes).then_some(model))
+    }
+
+    pub(super) fn size(&self) -> Result<u64> {
+        let stored: u64 = self.store()?.list()?.iter().map(|artifact| artifact.len).sum();
+        Ok(stored + list_parts(&self.downloads)?.iter().map(|part| part.written_bytes).sum::<u64>())
+    }
+
+    /// Makes room for `file` and opens its part, unless the cache already has the content.
+    pub(super) fn reserve(&self, file: &IncomingFile) -> Result<Reservation> {
+        let (_lock, store) = (self.lock()?, self.store()?);
+        if let Some(content) = self.find_intact(&store, file)? {
+            let model = self.insert(&store, file.label.clone(), content)?;
+            return Ok(Reservation::Stored(Box::new(model)));
+        }
+        let key = file.checksum.as_ref().map_or_else(|| file.label.name.clone(), ToString::to_string);
+        let path = self.downloads.join(format!("{}.{}", ArtifactHash::of(key.as_bytes()), file.len));
+        let Some(part) = PartWriter::open(path.clone(), file.len)? else {
+            return Ok(Reservation::Busy(fs::metadata(&path).map_or(0, |part| part.len())));
+        };
+        match self.make_room(&store, file, &part) {
+            Ok(()) => Ok(Reservation::Open(part)),
+            Err(error) if part.offset == 0 => remove_part(&path).and(Err(error)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the stored content with the checksum of `file`. Removes it instead if it is damaged.
+    fn find_intact(&self, store: &FolderArtifactStore, file: &IncomingFile) -> Result<Option<ModelContent>> {
+        let Some(checksum) = &file.checksum else { return Ok(None) };
+        let contents = self.index.records()?.into_iter().map(|record| record.content);
+        let mut matching = contents.filter(|content| content.has(checksum));
+        let Some((hash, content)) = matching.find_map(|content| Some((content.artifact()?, content))) else {
+            return Ok(None);
+        };
+        match store.verify(&hash) {
+            Ok(()) => Ok(Some(content)),
+            Err(error) if matches!(error.code(), "artifact.missing" | "artifact.damaged") => {
+                store.remove(&hash).map(|_| None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Evicts the least recently used files until `file` fits. Evicts nothing if it cannot fit.
+    fn make_room(&self, store: &FolderArtifactStore, file: &IncomingFile, own: &PartWriter) -> Result<()> {
+        let records = self.index.records()?;
+        let names_of = |hash| records.iter().filter(move |record| record.content.artifact() == Some(hash));
+        let mut candidates: Vec<(SystemTime, u64, Evictable)> = Vec::new();
+        for artifact in store.list()? {
+            let last_used =
+                names_of(artifact.hash).map(|record| record.last_used).max().unwrap_or(UNIX_EPOCH);
+            candidates.push((last_used, artifact.len, Evictable::Artifact(artifact.hash)));
+        }
+        let mut used = file.len;
+        for part in list_parts(&self.downloads)?.into_iter().filter(|part| part.path != own.path) {
+            // Writers open parts only under the lock of the folder, so an idle part stays idle.
+            if LockedFile::try_lock(&part.path)?.is_some() {
+                candidates.push((part.modified, part.written_bytes, Evictable::Part(part.path)));
+            } else {
+                used = used.saturating_add(part.reserved_bytes);
+            }
+        }
+        used = used.saturating_add(candidates.iter().map(|(_, len, _)| len).sum());
+        candidates.sort_by_key(|(last_used, ..)| *last_used);
+        let (mut evicted, mut freed) = (Vec::new(), 0);
+        for (_, len, evictable) in candidates {
+            if used > self.max_bytes {
+                (used, freed) = (used - len, freed + len);
+                evicted.push(evictable);
+            }
+        }
+        self.check_fit(file, used, (file.len - own.offset).saturating_sub(freed))?;
+        for evictable in evicted {
+            match evictable {
+                Evictable::Part(path) => remove_part(&path)?,
+                Evictable::Artifact(hash) => {
+                    for record in names_of(hash) {
+                        tracing::info!(model = record.label.name, "evicting a model from the cache");
+                        self.index.remove(&record.label.name)?;
+                    }
+                    store.remove(&hash)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that the cache may hold `used` bytes, and that the disk has room for `growth` more.
+    fn check_fit(&self, file: &IncomingFile, used: u64, growth: u64) -> Result<()> {
+        let free = rustix::fs::statvfs(&self.root).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+        let (limit, raise) = (self.max_bytes, "raise the limit (`model_cache.max_gb` on a host)");
+        let (reason, hint) = match free {
+            _ if file.len > limit => (format!("the limit of the model cache is {limit} bytes"), raise),
+            _ if used > limit => {
+                (format!("other downloads reserve {} of {limit} bytes", used - file.len), raise)
+            }
+            Ok(free) if growth > free => {
+                (format!("the disk of {} has {free} bytes free", self.root.display()), "free some disk space")
+            }
+            _ => return Ok(()),
+        };
+        let message = format!("`{}` has {} bytes, but {reason}", file.label.filename, file.len);
+        Err(Error::new(ErrorKind::Limit, "model_file.full", message).with_retry(Retry::Never).with_hint(hint))
+    }
+
+    /// Verifies the complete `part` and stores it. Discards a part with another checksum.
+    pub(super) fn commit(&self, part: PartWriter, file: &IncomingFile) -> Result<CachedModel> {
+        let mut verifier = ChecksumVerifier::new(file.checksum.clone(), file.len);
+        let hashed = HashedFile::read(&part.path, |bytes| verifier.update(bytes));
+        let hashed = hashed.map_err(|error| Error::io(&part.path, error))?;
+        let sha256 = match verifier.finish(&file.label.filename) {
+            Ok(sha256) => sha256,
+            Err(error) => return self.discard(part).and(Err(error)),
+        };
+        let git_blob = match &file.checksum {
+            Some(Checksum::GitBlob(digits)) => Some(digits.clone()),
+            _ => None,
+        };
+        let (_lock, store) = (self.lock()?, self.store()?);
+        let artifact = store.adopt(hashed)?;
+        let location = ContentLocation::Artifact(artifact.hash);
+        self.insert(
+            &store,
+            file.label.clone(),
+            ModelContent { location, len: artifact.len, sha256, git_blob },
+        )
+    }
+
+    pub(super) fn discard(&self, part: PartWriter) -> Result<()> {
+        let _lock = self.lock()?;
+        let removed = remove_part(&part.path);
+        drop(part);
+        removed
+    }
+
+    /// Names a file that stays where it is.
+    pub(super) fn link(&self, label: ModelLabel, content: ModelContent) -> Result<CachedModel> {
+        let _lock = self.lock()?;
+        self.insert(&self.store()?, label, content)
+    }
+
+    fn insert(
+        &self,
+        store: &FolderArtifactStore,
+        label: ModelLabel,
+        content: ModelContent,
+    ) -> Result<CachedModel> {
+        let replaced = self.index.get(&label.name)?;
+        let record = self.index.insert(label, content)?;
+        self.release(store, replaced)?;
+        Ok(describe(store, record))
+    }
+
+    /// Removes the artifact of a former record, unless another record needs it.
+    fn release(&self, store: &FolderArtifactStore, former: Option<ModelRecord>) -> Result<()> {
+        let Some(hash) = former.and_then(|record| record.content.artifact()) else { return Ok(()) };
+        let path = fs::canonicalize(store.content_path(&hash)).ok();
+        let needs_it = |record: &ModelRecord| match &record.content.location {
+            ContentLocation::Artifact(other) => *other == hash,
+            ContentLocation::UserFile(other) => Some(other) == path.as_ref(),
+        };
+        if !self.index.records()?.iter().any(needs_it) {
+            store.remove(&hash)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn remove(&self, name: &str) -> Result<bool> {
+        if !self.index.folder.is_dir() {
+            return Ok(false);
+        }
+        let _lock = self.lock()?;
+        let former = self.index.get(name)?;
+        let existed = self.index.remove(name)?;
+        self.release(&self.store()?, former).map(|()| existed)
+    }
+
+    pub(super) fn clear(&self) -> Result<usize> {
+        if !self.downloads.is_dir() && !self.index.folder.is_dir() {
+            return Ok(0);
+        }
+        let (_lock, store) = (self.lock()?, self.store()?);
+        let count = self.index.clear()?;
+        store.list()?.iter().try_for_each(|artifact| store.remove(&artifact.hash).map(drop))?;
+        for part in list_parts(&self.downloads)? {
+            if LockedFile::try_lock(&part.path)?.is_some() {
+                remove_part(&part.path)?;
+            }
+        }
+        Ok(count)
+    }
+}
+
+fn remove_part(path: &Path) -> Result<()> {
+    if_exists(path, fs::remove_file(path)).map(drop)
+}
+
+fn describe(store: &FolderArtifactStore, record: ModelRecord) -> CachedModel {
+    let ModelRecord { label, content, cached_at, last_used, .. } = record;
+    CachedModel {
+        quantization: quantization(&label.filename),
+        family: family(&label.filename).into(),
+        name: label.name,
+        filename: label.filename,
+        size_bytes: content.len,
+        cached_at,
+        last_used: Timestamp::from_unix_millis(0)
+            .after(last_used.duration_since(UNIX_EPOCH).unwrap_or_default()),
+        source_url: label.source_url,
+        artifact: content.artifact(),
+        checksum: content.sha256,
+        path: match content.location {
+            ContentLocation::Artifact(hash) => store.content_path(&hash),
+            ContentLocation::UserFile(path) => path,
+        },
+    }
+}
