@@ -1,0 +1,170 @@
+//! Reads pages of results and events, newest first by their arrival.
+
+use kailash_core::{Result, RunStatus, Text, Value};
+
+use super::{
+    EventPage, EventQuery, FlowmasonResult, Hub, ResultPage, ResultQuery, StoredEvent, StoredResult,
+    database::{HubConnection, SqlParam, SqlRow, damaged, params},
+    devices::device_id,
+    page_size, run_blocking,
+};
+use crate::host::uplink::{DeviceRecord, RecordContent};
+
+/// A page ends with the record that brings it to this size.
+const MAX_PAGE_BYTES: u64 = 16 << 20;
+
+/// The rows of `hub_results` or `hub_events` that a query selects.
+struct RowFilter {
+    table: &'static str,
+    conditions: String,
+    params: Vec<SqlParam>,
+}
+
+impl RowFilter {
+    fn new(table: &'static str, before: Option<u64>) -> Self {
+        Self { table, conditions: "seq < ?".to_owned(), params: params![before.unwrap_or(u64::MAX)] }
+    }
+
+    fn require(&mut self, condition: &str, params: Vec<SqlParam>) {
+        self.conditions = format!("{} AND {condition}", self.conditions);
+        self.params.extend(params);
+    }
+
+    /// Returns the `columns` of a page, and the `before` of the next one.
+    async fn page(
+        mut self,
+        connection: &mut HubConnection,
+        columns: &str,
+        size: usize,
+    ) -> Result<(Vec<SqlRow>, Option<u64>)> {
+        // The sizes come first, because a full page of large records would not fit in memory.
+        let (sql, params) = self.select("seq, CAST(LENGTH(record) AS BIGINT) AS bytes", size + 1);
+        let sizes = connection.fetch(&sql, params).await?;
+        let (mut count, mut bytes) = (0, 0);
+        while count < sizes.len().min(size) && bytes < MAX_PAGE_BYTES {
+            bytes += sizes[count].number::<u64>("bytes")?;
+            count += 1;
+        }
+        if count == 0 {
+            return Ok((Vec::new(), None));
+        }
+        let (newest, oldest): (u64, u64) = (sizes[0].number("seq")?, sizes[count - 1].number("seq")?);
+        self.require("seq BETWEEN ? AND ?", params![oldest, newest]);
+        let (sql, params) = self.select(columns, count);
+        Ok((connection.fetch(&sql, params).await?, (count < sizes.len()).then_some(oldest)))
+    }
+
+    fn select(&self, columns: &str, limit: usize) -> (String, Vec<SqlParam>) {
+        let sql = format!(
+            "SELECT {columns} FROM {} WHERE {} ORDER BY seq DESC LIMIT ?",
+            self.table, self.conditions
+        );
+        (sql, self.params.iter().cloned().chain([limit.into()]).collect())
+    }
+}
+
+impl Hub {
+    /// Returns a page of the results of one device, or of all.
+    ///
+    /// # Errors
+    /// Kind `Missing`, code `hub.device_unknown`; kind `Invalid` for the limit.
+    pub async fn results(&self, query: &ResultQuery) -> Result<ResultPage> {
+        let (size, mut filter) = (page_size(query.limit)?, RowFilter::new("hub_results", query.before));
+        let mut connection = self.0.database.read().await?;
+        match &query.device {
+            Some(name) => filter.require("device = ?", params![device_id(&mut connection, name).await?]),
+            None => filter.require("device NOT IN (SELECT id FROM hub_removed_devices)", Vec::new()),
+        }
+        if let Some(pipeline) = &query.pipeline {
+            filter.require("pipeline = ?", params![pipeline]);
+        }
+        match query.status {
+            Some(RunStatus::Completed) => filter.require("status = 'completed'", Vec::new()),
+            // A partial index applies only if the query repeats its condition.
+            Some(status) => filter.require("status <> 'completed' AND status = ?", params![status.as_str()]),
+            None => {}
+        }
+        let columns = "seq, received_ms, is_flowmason, record, \
+                       COALESCE((SELECT name FROM hub_devices WHERE hub_devices.id = device), '') AS name";
+        let (rows, next) = filter.page(&mut connection, columns, size).await?;
+        drop(connection);
+        let results = run_blocking(move || rows.iter().map(stored_result).collect::<Result<_>>()).await??;
+        Ok(ResultPage { results, next })
+    }
+
+    /// Returns a page of the alerts, logs and samples of `device`.
+    ///
+    /// # Errors
+    /// Kind `Missing`, code `hub.device_unknown`; kind `Invalid` for the limit.
+    pub async fn events(&self, device: &str, query: &EventQuery) -> Result<EventPage> {
+        let (size, mut filter) = (page_size(query.limit)?, RowFilter::new("hub_events", query.before));
+        self.show_contacts().await;
+        let mut connection = self.0.database.read().await?;
+        filter.require("device = ?", params![device_id(&mut connection, device).await?]);
+        if let Some(kind) = query.kind {
+            filter.require("kind = ?", params![kind.as_str()]);
+        }
+        let (rows, next) = filter.page(&mut connection, "seq, received_ms, record", size).await?;
+        drop(connection);
+        let events = run_blocking(move || rows.iter().map(stored_event).collect::<Result<_>>()).await??;
+        Ok(EventPage { events, next })
+    }
+}
+
+fn stored_result(row: &SqlRow) -> Result<StoredResult> {
+    let (sequence, device, received_at) = (row.number("seq")?, row.text("name")?, row.time("received_ms")?);
+    if row.flag("is_flowmason")? {
+        let FlowmasonResult { id, run_id, pipeline_name, created_at, output, metadata } =
+            row.msgpack("record")?;
+        let millis = metadata.get("duration_ms").and_then(Value::as_f64);
+        return Ok(StoredResult {
+            sequence,
+            device,
+            id,
+            run_id,
+            pipeline: pipeline_name,
+            version: Text::default(),
+            status: RunStatus::Completed,
+            ended_at: created_at,
+            received_at,
+            duration_us: millis.map(|millis| (millis * 1000.0) as u64),
+            output,
+            error: None,
+            metadata,
+        });
+    }
+    let DeviceRecord { id, at, content: RecordContent::Result(result) } = stored_record(row)? else {
+        return Err(damaged(&format!("the result {sequence} is an event")));
+    };
+    let id = Text::from(id.to_string());
+    Ok(StoredResult {
+        sequence,
+        device,
+        run_id: id.clone(),
+        id,
+        pipeline: result.pipeline,
+        version: result.version,
+        status: result.status,
+        ended_at: Some(at),
+        received_at,
+        duration_us: Some(result.duration_us),
+        output: result.output,
+        error: result.error,
+        metadata: Value::Null,
+    })
+}
+
+fn stored_event(row: &SqlRow) -> Result<StoredEvent> {
+    let (sequence, DeviceRecord { id, at, content }) = (row.number("seq")?, stored_record(row)?);
+    let kind = content.kind();
+    let (RecordContent::Alert(content) | RecordContent::Log(content) | RecordContent::Sample(content)) =
+        content
+    else {
+        return Err(damaged(&format!("the event {sequence} is a result")));
+    };
+    Ok(StoredEvent { sequence, id, kind, at, received_at: row.time("received_ms")?, content })
+}
+
+fn stored_record(row: &SqlRow) -> Result<DeviceRecord> {
+    DeviceRecord::decode(row.bytes("record")?).map_err(|error| damaged(&error))
+}

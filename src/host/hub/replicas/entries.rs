@@ -1,0 +1,89 @@
+//! Lets operators read and write the entries of a device, and settle their conflicts. The device gets the changes at its
+//! next sync.
+
+use kailash_core::{Error, Result, Text, Value};
+use kailash_edge::sync::{Change, Conflict, Entry, Expect, Resolution, Write};
+
+use super::ReplicaLease;
+use crate::host::{
+    hub::{Hub, devices::device_id, names::quoted, page_size},
+    uplink::{SETTINGS_PREFIX, STATE_PREFIX},
+};
+
+impl Hub {
+    /// Returns up to `limit` entries of `device` whose keys start with `prefix` and come after `after`, in order.
+    ///
+    /// # Errors
+    /// Kind `Missing`, code `hub.device_unknown`; kind `Invalid` for a limit above 10,000.
+    pub async fn entries(&self, device: &str, prefix: &str, after: &str, limit: usize) -> Result<Vec<Entry>> {
+        let size = page_size(Some(limit))?;
+        self.lease_by_name(device).await?.get()?.replica.list(prefix, after, size)
+    }
+
+    /// Writes the entry `settings/NAME` or `state/NAME` of `device`.
+    ///
+    /// # Errors
+    /// Kind `Missing`, code `hub.device_unknown`; kind `Invalid`, code `hub.entry_key`; kind `Limit` for the value.
+    pub async fn set_entry(&self, device: &str, key: &str, value: Value) -> Result<Entry> {
+        check_key(key)?;
+        let entry = self.write_entry(device, Write::new(key, Change::Put(value))).await?;
+        entry.ok_or_else(|| Error::internal("an entry is missing after its write"))
+    }
+
+    /// Deletes the entry `settings/NAME` or `state/NAME` of `device`.
+    ///
+    /// # Errors
+    /// Kind `Missing`, code `hub.device_unknown` or `sync.missing`; kind `Invalid`, code `hub.entry_key`.
+    pub async fn delete_entry(&self, device: &str, key: &str) -> Result<()> {
+        check_key(key)?;
+        self.write_entry(device, Write::new(key, Change::Delete).expecting(Expect::Present)).await.map(drop)
+    }
+
+    /// Returns the entries that the hub and `device` have changed concurrently, in the order of their keys.
+    ///
+    /// # Errors
+    /// Kind `Missing`, code `hub.device_unknown`.
+    pub async fn conflicts(&self, device: &str) -> Result<Vec<Conflict>> {
+        self.lease_by_name(device).await?.get()?.replica.conflicts("", usize::MAX)
+    }
+
+    /// Settles the conflict of any entry of `device`, and returns the entry unless it is deleted. With the id of the
+    /// `conflict`, a version that has arrived since it was read cannot be lost unseen.
+    ///
+    /// # Errors
+    /// Kind `Missing`, code `hub.device_unknown` or `sync.no_conflict`; kind `Conflict`, code `sync.conflict_changed`;
+    /// kind `Invalid`, code `sync.version`.
+    pub async fn resolve(
+        &self,
+        device: &str,
+        key: &str,
+        resolution: Resolution,
+        conflict: Option<Text>,
+    ) -> Result<Option<Entry>> {
+        self.write_entry(device, Write::new(key, Change::Resolve { with: resolution, conflict })).await
+    }
+
+    async fn write_entry(&self, device: &str, write: Write) -> Result<Option<Entry>> {
+        let mut lease = self.lease_by_name(device).await?;
+        lease.get()?.write(std::slice::from_ref(&write), self.now())?;
+        lease.save().await?;
+        lease.get()?.replica.get(&write.key)
+    }
+
+    async fn lease_by_name(&self, name: &str) -> Result<ReplicaLease<'_>> {
+        let device = device_id(&mut self.0.database.read().await?, name).await?;
+        self.lease_replica(device).await
+    }
+}
+
+/// Pipelines reach a device only by being published.
+fn check_key(key: &str) -> Result<()> {
+    let name = key.strip_prefix(SETTINGS_PREFIX).or_else(|| key.strip_prefix(STATE_PREFIX));
+    if name.is_some_and(|name| !name.is_empty() && !name.chars().any(char::is_control)) {
+        return Ok(());
+    }
+    Err(Error::invalid("hub.entry_key", format!("an operator cannot write the entry {}", quoted(key)))
+        .with_hint(
+            "use `settings/NAME` or `state/NAME`, without control characters; pipelines are published",
+        ))
+}

@@ -1,0 +1,97 @@
+//! One step of the two-way sync with a device.
+
+use std::collections::BTreeMap;
+
+use kailash_core::{Error, ErrorKind, Result, Retry, exec::Timestamp, to_value};
+use kailash_edge::sync::{Batch, Change, MAX_VALUE_BYTES, Pull, Write};
+
+use super::{DeviceReplica, changed_meanwhile};
+use crate::host::{
+    hub::{DeviceIdentity, Hub, pipelines::PipelineRelease},
+    uplink::{DEVICE, PIPELINES_PREFIX, SyncReply, SyncRequest},
+};
+
+/// The size of the batches that the hub asks for.
+const PULL_BYTES: u32 = 256 << 10;
+/// A batch exceeds that size by one entry at most, which may hold the versions of a conflict.
+const MAX_BATCH_BYTES: usize = PULL_BYTES as usize + 4 * MAX_VALUE_BYTES;
+
+impl Hub {
+    /// Stores the changes of `device`, and answers with the hub's, including the pipelines that are assigned to it.
+    ///
+    /// The hub ignores a batch that answers a pull from before its restart. The pull in the reply asks for it again.
+    ///
+    /// # Errors
+    /// As [`Hub::authenticate`]; kind `Invalid`, code `sync.damaged`; kind `Limit`, code `hub.entries`.
+    pub async fn sync(&self, device: &DeviceIdentity, request: SyncRequest) -> Result<SyncReply> {
+        let state = self.state_of(device).await?;
+        self.0.metrics.syncs.inc();
+        if let Some(bytes) =
+            request.batch.as_ref().map(|batch| batch.len()).filter(|len| *len > MAX_BATCH_BYTES)
+        {
+            return Err(limit(format!("a batch of changes may have {MAX_BATCH_BYTES} bytes, not {bytes}")));
+        }
+        let (pull, batch) = (Pull::decode(request.pull)?, request.batch.map(Batch::decode).transpose()?);
+        let catalog = self.catalog(state.catalog_token).await?;
+        let releases: Vec<_> = catalog.assigned(&state.name, &state.labels).collect();
+
+        let mut lease = self.lease_replica(state.id).await?;
+        // Before the device's batch: a write that had seen the device's edit would replace it without a conflict.
+        self.deliver(lease.get()?, &releases).await?;
+        let now = self.now();
+        if let Some(batch) = batch {
+            admit(lease.get()?, batch, now, self.max_entries_bytes())?;
+        }
+        lease.save().await?;
+        let DeviceReplica { replica, token, .. } = lease.get()?;
+        Ok(SyncReply {
+            batch: replica.reply(&pull, now)?,
+            pull: replica.pull(DEVICE).with_max_bytes(PULL_BYTES).encode()?,
+            revision: catalog.revision(&state, *token),
+        })
+    }
+
+    /// Writes the releases that differ from those that were written last, and deletes the pipelines that are no longer
+    /// assigned. The device's edit of any other pipeline stays.
+    async fn deliver(&self, state: &mut DeviceReplica, releases: &[&PipelineRelease]) -> Result<()> {
+        let (mut delivered, mut writes) = (BTreeMap::new(), Vec::new());
+        for release in releases {
+            let (name, stamp) = (release.name(), release.stamp());
+            if state.delivered.get(name) != Some(&stamp) {
+                let content = self.released_content(release).await?.ok_or_else(changed_meanwhile)?;
+                writes
+                    .push(Write::new(format!("{PIPELINES_PREFIX}{name}"), Change::Put(to_value(&content)?)));
+            }
+            delivered.insert(name.clone(), stamp);
+        }
+        for name in state.delivered.keys().filter(|name| !delivered.contains_key(*name)) {
+            writes.push(Write::new(format!("{PIPELINES_PREFIX}{name}"), Change::Delete));
+        }
+        state.write(&writes, self.now())?;
+        state.delivered = delivered;
+        Ok(())
+    }
+}
+
+fn admit(state: &mut DeviceReplica, batch: Batch, now: Timestamp, max_bytes: u64) -> Result<()> {
+    let has_entries = !batch.is_empty();
+    let record = state.replica.admit(DEVICE, batch, now)?;
+    // The stored size also covers what the size in memory does not count, such as the list of sessions. Up to twice the
+    // memory, it may be outdated records.
+    let (memory, history) = (state.replica.size().bytes, state.stored_bytes / 3);
+    let used = if has_entries { memory.max(history) } else { history };
+    if used >= max_bytes && record.as_ref().is_some_and(|record| record.needs_storage()) {
+        let message =
+            format!("the device's entries take {used} bytes at the hub, and the limit is {max_bytes}");
+        return Err(limit(message).with_hint("delete entries at the hub, or raise `devices.max_entries_mb`"));
+    }
+    let conflicts = state.apply(record)?.conflicts;
+    let mut transaction = state.replica.transaction(now);
+    conflicts.iter().for_each(|key| transaction.demote_future_versions(key));
+    let demotions = transaction.finish();
+    state.apply(demotions).map(drop)
+}
+
+fn limit(message: String) -> Error {
+    Error::new(ErrorKind::Limit, "hub.entries", message).with_retry(Retry::Never)
+}

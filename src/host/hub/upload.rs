@@ -1,0 +1,119 @@
+//! Takes the upload of a device: checks its records one by one, and answers once they are durable.
+
+use kailash_core::{Error, Result, exec::Timestamp};
+
+use super::{
+    DeviceIdentity, Hub,
+    events::{EventRow, KEPT_EVENTS},
+    ingest::{IngestBatch, LogSpan, ResultRow},
+    run_blocking,
+};
+use crate::host::uplink::{
+    DeviceRecord, RecordBatch, RecordContent, RecordKind, RejectedRecord, Upload, UploadReply,
+};
+
+/// Up to this size, decoding takes less time than a switch to another thread.
+const MAX_INLINE_BYTES: usize = 8 << 10;
+/// A sample is a few readings. Larger ones are ignored.
+const MAX_SAMPLE_BYTES: usize = 16 << 10;
+
+/// The records and samples of an upload, ready to be stored.
+struct CheckedUpload {
+    batch: IngestBatch,
+    samples: Vec<EventRow>,
+    rejected: Vec<RejectedRecord>,
+}
+
+impl Hub {
+    /// Stores the records of `upload` if they continue what the hub has, and notes the contact.
+    ///
+    /// # Errors
+    /// As [`Hub::authenticate`]. After a storage error, the records may or may not be stored; a repeat is safe.
+    pub async fn upload(&self, device: &DeviceIdentity, mut upload: Upload) -> Result<UploadReply> {
+        let (state, now) = (self.state_of(device).await?, self.now());
+        self.0.metrics.uploads.inc();
+        let revision = self.catalog(state.catalog_token).await?.revision(&state, state.replica_token);
+        let mut reply = UploadReply {
+            is_accepted: upload.continues(state.position),
+            position: state.position,
+            rejected: Vec::new(),
+            revision,
+        };
+        if !reply.is_accepted {
+            upload.records = RecordBatch::default();
+        }
+        let (has_records, report) = (!upload.records.is_empty(), std::mem::take(&mut upload.report));
+        let (id, max_bytes) = (state.id, self.max_record_bytes());
+        let checked = match upload.records.bytes() + upload.samples.bytes() {
+            ..=MAX_INLINE_BYTES => check(&upload, id, now, max_bytes),
+            _ => run_blocking(move || check(&upload, id, now, max_bytes)).await?,
+        };
+        self.note_report(id, now, report, checked.samples).await?;
+        if has_records {
+            // The position may have moved since it was read, so the transaction decides again.
+            let outcome = self.0.ingest.store(checked.batch).await?;
+            (reply.is_accepted, reply.position) = (outcome.is_accepted, outcome.position);
+            if outcome.is_accepted {
+                self.0.metrics.rejected_records.inc_by(checked.rejected.len() as u64);
+                reply.rejected = checked.rejected;
+            }
+        }
+        Ok(reply)
+    }
+
+    pub(super) fn max_record_bytes(&self) -> usize {
+        self.0.settings.max_result_kb as usize * 1024
+    }
+}
+
+/// Checks the size of a record.
+pub(super) fn check_size(bytes: usize, max_bytes: usize) -> Result<()> {
+    if bytes <= max_bytes {
+        return Ok(());
+    }
+    let message = format!("the record has {bytes} bytes, and `devices.max_result_kb` allows {max_bytes}");
+    Err(Error::invalid("hub.record", message).with_hint("make the output smaller, or raise the limit"))
+}
+
+fn check(upload: &Upload, device: i64, now: Timestamp, max_bytes: usize) -> CheckedUpload {
+    let event = |record: &DeviceRecord, bytes: &[u8]| EventRow {
+        device,
+        id: record.id,
+        received_at: now,
+        kind: record.content.kind(),
+        record: bytes.to_vec(),
+    };
+    let mut batch = IngestBatch::new(device, now, Some(LogSpan { from: upload.from, checked: upload.checked, end: upload.end() }));
+    let mut rejected = Vec::new();
+    for (index, bytes) in (0..).zip(upload.records.iter()) {
+        match decode(bytes, max_bytes) {
+            Ok(DeviceRecord { id, content: RecordContent::Result(result), .. }) => {
+                batch.results.push(ResultRow {
+                    id: *id.as_bytes(),
+                    pipeline: result.pipeline,
+                    status: result.status,
+                    is_flowmason: false,
+                    record: bytes.to_vec(),
+                })
+            }
+            Ok(record) => batch.events.push(event(&record, bytes)),
+            Err(error) => rejected.push(RejectedRecord { index, reason: error.message().to_owned() }),
+        }
+    }
+    let newest = upload.samples.iter().skip(upload.samples.len().saturating_sub(KEPT_EVENTS));
+    let samples = newest.filter_map(|bytes| Some(event(&decode(bytes, MAX_SAMPLE_BYTES).ok()?, bytes)));
+    let samples = samples.filter(|sample| sample.kind == RecordKind::Sample).collect();
+    CheckedUpload { batch, samples, rejected }
+}
+
+fn decode(bytes: &[u8], max_bytes: usize) -> Result<DeviceRecord> {
+    check_size(bytes.len(), max_bytes)?;
+    let record = DeviceRecord::decode(bytes)?;
+    match &record.content {
+        RecordContent::Result(result) if !result.status.is_end() => {
+            let message = format!("a result cannot have the status `{}`", result.status.as_str());
+            Err(Error::invalid("hub.record", message))
+        }
+        _ => Ok(record),
+    }
+}

@@ -1,0 +1,30 @@
+//! The hub of a real host. Each test runs on SQLite and on PostgreSQL.
+
+#![expect(clippy::unwrap_used, reason = "a test stops at the first unexpected error")]
+
+/// Declares the tests `NAME::sqlite` and `NAME::postgres` for each `async fn NAME(Backend)`.
+macro_rules! on_both_databases {
+    ($($name:ident),* $(,)?) => {$(
+        mod $name {
+            #[tokio::test]
+            async fn sqlite() {
+                Box::pin(super::$name($crate::support::Backend::Sqlite)).await;
+            }
+
+            #[tokio::test]
+            async fn postgres() {
+                Box::pin(super::$name($crate::support::Backend::Postgres)).await;
+            }
+        }
+    )*};
+}
+
+mod enrolment;
+mod entries;
+mod pipelines;
+#[path = "../../nodes/src/sql/tests/server.rs"]
+mod postgres;
+mod results;
+mod simulated_device;
+mod storage;
+mod support;

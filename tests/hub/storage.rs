@@ -1,0 +1,101 @@
+//! The database: failures, retention, its version and its files.
+
+use kailash::{
+    ErrorKind, Retry,
+    host::{hub::EventQuery, uplink::RecordContent},
+};
+
+use crate::{
+    postgres::TestServer,
+    simulated_device::{SimulatedDevice, record},
+    support::{Backend, TestHub, code},
+};
+
+on_both_databases!(
+    failed_transaction_stores_and_acknowledges_nothing,
+    retention_follows_the_clock_of_the_hub,
+    database_of_a_later_release_is_refused,
+);
+
+async fn failed_transaction_stores_and_acknowledges_nothing(backend: Backend) {
+    let hub = TestHub::start(backend, &[]).await;
+    let mut device = SimulatedDevice::add(&hub, "pi").await;
+    device.run(0..5);
+    device.log.push(record(5, RecordContent::Alert("hot".into())));
+    // The transaction fails after it has inserted the results.
+    hub.sql("ALTER TABLE hub_events RENAME TO moved").await;
+    let error = device.send(&hub, 0..6).await.unwrap_err();
+    assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "hub.storage"));
+    assert!(matches!(error.retry(), Retry::After(_)) && !error.message().contains("hub_events"));
+    assert!(hub.numbers("pi").await.is_empty());
+    assert_eq!(device.send(&hub, 0..0).await.unwrap().position, device.position(0));
+
+    hub.sql("ALTER TABLE moved RENAME TO hub_events").await;
+    assert!(device.send(&hub, 0..6).await.unwrap().is_accepted);
+    assert_eq!(hub.numbers("pi").await, [0, 1, 2, 3, 4]);
+}
+
+async fn retention_follows_the_clock_of_the_hub(backend: Backend) {
+    let hub = TestHub::start(backend, &["devices.keep_days=30"]).await;
+    let mut device = SimulatedDevice::add(&hub, "pi").await;
+    device.run(0..5000);
+    device.log.insert(10, record(9999, RecordContent::Alert("old".into())));
+    let age = async |days: i64| {
+        for table in ["hub_results", "hub_events"] {
+            hub.sql(&format!("UPDATE {table} SET received_ms = received_ms - ({})", days * 86_400_000)).await;
+        }
+    };
+    // The first result arrives while the hub's clock is a year ahead.
+    device.send(&hub, 0..1).await.unwrap();
+    age(-365).await;
+    device.send(&hub, 1..4991).await.unwrap();
+    age(2).await;
+    device.send(&hub, 4991..5001).await.unwrap();
+    age(29).await;
+    hub.enforce_retention().await.unwrap();
+    assert_eq!(hub.numbers("pi").await, Vec::from_iter([0].into_iter().chain(4990..5000)));
+    assert_eq!(hub.events("pi", &EventQuery::default()).await.unwrap().events, []);
+}
+
+async fn database_of_a_later_release_is_refused(backend: Backend) {
+    let mut hub = TestHub::start(backend, &[]).await;
+    hub.sql("UPDATE hub_state SET format = '1.9'").await;
+    hub.restart().await.unwrap();
+    assert_eq!(hub.summary().await.unwrap().devices, 0);
+    hub.sql("UPDATE hub_state SET format = '2.0'").await;
+    assert_eq!(code(hub.restart().await), "format.newer");
+}
+
+#[tokio::test]
+async fn hub_starts_without_its_server_and_continues_when_it_is_back() {
+    let server = TestServer::start();
+    server.control("stop");
+    let hub = TestHub::start_at(Some(server.address("postgres")), &[]).await;
+    server.control("start");
+    let mut device = SimulatedDevice::add(&hub, "pi").await;
+    device.run(0..4);
+    device.send(&hub, 0..2).await.unwrap();
+
+    server.control("stop");
+    let error = device.send(&hub, 2..4).await.unwrap_err();
+    assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "hub.storage"));
+    assert!(!format!("{error:?}").contains(crate::postgres::PASSWORD));
+    server.control("start");
+    assert!(device.send(&hub, 2..4).await.unwrap().is_accepted);
+    assert_eq!(hub.numbers("pi").await, [0, 1, 2, 3]);
+    assert_eq!(code(hub.backup().await), "hub.backup");
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn files_are_for_their_owner_only() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let hub = TestHub::start(Backend::Sqlite, &[]).await;
+    SimulatedDevice::add(&hub, "pi").await;
+    let (file, backup) = (hub.sqlite_file(), hub.backup().await.unwrap());
+    assert_eq!(backup.path.metadata().unwrap().len(), backup.bytes);
+    for path in [file.with_extension("db-wal"), file.with_extension("db-shm"), file, backup.path] {
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600, "{}", path.display());
+    }
+}
