@@ -51,20 +51,26 @@ impl FromRequest<App> for RequestBody {
     type Rejection = Problem;
 
     async fn from_request(request: Request, app: &App) -> Result<Self, Problem> {
+        Self::read(request, app, app.0.config.max_body_bytes).await
+    }
+}
+
+impl RequestBody {
+    /// Reads a body of at most `max_bytes`.
+    pub(super) async fn read(request: Request, app: &App, max_bytes: usize) -> Result<Self, Problem> {
         let section = &app.0.config;
         let media_type = MediaType::from_headers(request.headers());
         let declared = request.headers().get(header::CONTENT_LENGTH);
         let declared = declared.and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
-        if declared.is_some_and(|length| length > section.max_body_bytes) {
+        if declared.is_some_and(|length| length > max_bytes) {
             // A client that waits for `100 Continue` has not sent a body yet.
             if !request.headers().contains_key(header::EXPECT) {
                 discard(request.into_body()).await;
             }
-            return Err(too_large(section.max_body_bytes));
+            return Err(too_large(max_bytes));
         }
         let limit = Duration::from_secs(section.body_timeout_s);
-        let result =
-            tokio::time::timeout(limit, read_body(request.into_body(), section.max_body_bytes)).await;
+        let result = tokio::time::timeout(limit, read_body(request.into_body(), max_bytes)).await;
         let timed_out = |_| {
             let message = format!("the request body did not arrive within {} s", limit.as_secs());
             Problem::from(Error::new(ErrorKind::Timeout, "http.slow", message))

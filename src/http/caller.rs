@@ -104,8 +104,16 @@ impl Caller {
     async fn check_path(&self, scope: Scope, parts: &mut Parts, app: &App) -> Result<(), Problem> {
         let route = parts.extensions.get::<MatchedPath>().map_or("", MatchedPath::as_str);
         let hides_entries = self.restrictions().is_some_and(|restrictions| restrictions.hide_entries);
-        if hides_entries && scope == Scope::Read && has_entries(route) {
-            let message = "the API key may not read entries of the cluster or of collections";
+        let is_of_device = matches!(
+            route,
+            "/devices/{name}/entries"
+                | "/devices/{name}/conflicts"
+                | "/settings"
+                | "/settings/{key}"
+                | "/conflicts"
+        );
+        if hides_entries && scope == Scope::Read && (has_entries(route) || is_of_device) {
+            let message = "the API key may not read entries of the cluster, of collections or of devices";
             return Err(denied("key.entries", message.to_owned()));
         }
         if !self.has_workflow_list() {
@@ -138,11 +146,13 @@ impl Caller {
 /// new route is closed by default.
 pub(super) fn is_filtered_by_workflow(route: &str) -> bool {
     let first = route.split('/').nth(1).unwrap_or_default();
-    ["workflows", "execute", "status", "runs", "flows", "placement", "migrations", "events", "ws", "nodes"]
+    ["workflows", "execute", "runs", "flows", "placement", "migrations", "events", "ws", "nodes"]
         .contains(&first)
+        || ["run", "pipelines", "results"].contains(&first)
+        || route == "/status/{run}"
 }
 
-/// Returns whether a route reads or writes entries of the cluster or of a collection.
+/// Returns whether a route reads or writes entries of the cluster, of a collection or of the state of a device.
 pub(super) fn has_entries(route: &str) -> bool {
     [
         "/cluster/map",
@@ -150,6 +160,7 @@ pub(super) fn has_entries(route: &str) -> bool {
         "/cluster/watch",
         "/data/{collection}/entries",
         "/data/{collection}/conflicts",
+        "/state",
     ]
     .iter()
     .any(|prefix| route.starts_with(prefix))

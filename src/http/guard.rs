@@ -1,6 +1,6 @@
 //! Middleware for every request: checks the Host and Origin headers, concurrency, the API key and the rate limit.
 //!
-//! Liveness and readiness probes are served under any load.
+//! Liveness and readiness probes are served under any load. The routes of devices have their own keys and limits.
 
 use std::{
     collections::HashMap,
@@ -20,6 +20,8 @@ use governor::{DefaultDirectRateLimiter, DefaultKeyedRateLimiter, Quota};
 use kailash_core::{Error, ErrorKind};
 use tokio::sync::Semaphore;
 
+#[cfg(feature = "sql")]
+use super::hub;
 use super::{
     audit::AuditedRequest,
     caller::{Caller, ClientId},
@@ -51,6 +53,8 @@ pub(super) struct RequestGuard {
     rate: Option<DefaultKeyedRateLimiter<ClientId>>,
     /// The rate limiters of keys that have their own rate, by key id.
     key_rates: Mutex<HashMap<String, DefaultDirectRateLimiter>>,
+    #[cfg(feature = "sql")]
+    pub(super) devices: hub::DeviceGate,
 }
 
 /// When a request needs an API key.
@@ -81,6 +85,8 @@ impl RequestGuard {
             hashing_queue: Semaphore::new(section.max_requests.div_ceil(2)),
             rate,
             key_rates: Mutex::default(),
+            #[cfg(feature = "sql")]
+            devices: hub::DeviceGate::new(section),
         }
     }
 
@@ -172,26 +178,28 @@ impl RequestGuard {
         checked.map(Arc::new).map_err(|error| unauthorized(&error))
     }
 
-    fn check_rate(&self, key: Option<&Key>, address: IpAddr) -> Result<(), Problem> {
-        let key_rate = key.and_then(|key| Some((key, key.restrictions.rate_per_s?)));
-        let is_allowed = match (key_rate, &self.rate) {
-            (Some((key, rate)), _) => {
-                let mut limiters = self.key_rates.lock().unwrap_or_else(PoisonError::into_inner);
-                let new = || DefaultDirectRateLimiter::direct(Quota::per_second(rate));
-                limiters.entry(key.id.clone()).or_insert_with(new).check().is_ok()
-            }
-            (None, Some(limiter)) => {
-                if limiter.len() > 10_000 {
-                    limiter.retain_recent();
-                }
-                limiter
-                    .check_key(&key.map_or(ClientId::Address(address), |key| ClientId::Key(key.id.clone())))
-                    .is_ok()
-            }
-            (None, None) => true,
+    pub(super) fn check_rate(&self, key: Option<&Key>, address: IpAddr) -> Result<(), Problem> {
+        let Some((key, rate)) = key.and_then(|key| Some((key, key.restrictions.rate_per_s?))) else {
+            let client = || key.map_or(ClientId::Address(address), |key| ClientId::Key(key.id.clone()));
+            return self.check_client_rate(client);
         };
-        if is_allowed { Ok(()) } else { Err(Problem::busy("http.rate", "too many requests in this second")) }
+        let mut limiters = self.key_rates.lock().unwrap_or_else(PoisonError::into_inner);
+        let new = || DefaultDirectRateLimiter::direct(Quota::per_second(rate));
+        limiters.entry(key.id.clone()).or_insert_with(new).check().map_err(|_| rate_exceeded())
     }
+
+    /// Counts a request against `http.rate_per_s`.
+    pub(super) fn check_client_rate(&self, client: impl FnOnce() -> ClientId) -> Result<(), Problem> {
+        let Some(limiter) = &self.rate else { return Ok(()) };
+        if limiter.len() > 10_000 {
+            limiter.retain_recent();
+        }
+        limiter.check_key(&client()).map_err(|_| rate_exceeded())
+    }
+}
+
+fn rate_exceeded() -> Problem {
+    Problem::busy("http.rate", "too many requests in this second")
 }
 
 /// Admits or rejects a request, and records it in the metrics.
@@ -216,13 +224,18 @@ async fn admit(app: &App, route: &str, mut request: Request, next: Next) -> Resu
         let _in_use = connection.hold();
         return Ok(next.run(request).await);
     }
+    let _in_use = connection
+        .begin_request()
+        .ok_or_else(|| Problem::busy("http.connections", "all connections are in use"))?;
+    #[cfg(feature = "sql")]
+    if hub::is_device_route(route) {
+        // Boxed, because it would make the future of every request as large as its own.
+        return Box::pin(hub::admit(app, route, connection.address(), request, next)).await;
+    }
     let _permit = guard
         .requests
         .try_acquire()
         .map_err(|_| Problem::busy("http.requests", "too many requests are in progress"))?;
-    let _in_use = connection
-        .begin_request()
-        .ok_or_else(|| Problem::busy("http.connections", "all connections are in use"))?;
     let mut audited = None;
     if let Some(caller) = guard.caller(&host.keys, request.headers(), &connection).await? {
         audited = AuditedRequest::start(&host.audit, &caller, route, &request);
@@ -235,7 +248,7 @@ async fn admit(app: &App, route: &str, mut request: Request, next: Next) -> Resu
     Ok(response)
 }
 
-fn extract_token(headers: &HeaderMap) -> Option<&str> {
+pub(super) fn extract_token(headers: &HeaderMap) -> Option<&str> {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     let bearer = text("authorization").and_then(|value| {
         let (scheme, token) = value.split_once(' ')?;
@@ -244,7 +257,7 @@ fn extract_token(headers: &HeaderMap) -> Option<&str> {
     bearer.or_else(|| text("x-api-key"))
 }
 
-fn unauthorized(error: &Error) -> Problem {
+pub(super) fn unauthorized(error: &Error) -> Problem {
     let problem = Problem::from(error);
     if error.kind() == ErrorKind::Denied { problem.with_status(StatusCode::UNAUTHORIZED) } else { problem }
 }

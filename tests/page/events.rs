@@ -56,6 +56,7 @@ fn dropped_events_are_reported() {
     let mut browser = Browser::start();
     browser.open(&host.url("#/events"));
     browser.wait_until("document.querySelector('#stream').innerText === 'live'");
+    browser.wait_for_text("No matching events");
     // The host sends `lagged` only when a reader is thousands of events behind, so the test fakes that response.
     browser.js(
         "(async () => {

@@ -7,6 +7,8 @@
 mod appearance;
 mod browser;
 mod data;
+#[cfg(feature = "sql")]
+mod devices;
 mod events;
 mod flows;
 mod host;

@@ -32,7 +32,7 @@ fn hostile_text_is_shown_as_text() {
     browser.wait_for_text("<b onclick=hacked=1>: No such file");
     browser.click("nav a:nth-child(3)");
     browser.wait_until(
-        "document.querySelector('.happening').innerText.includes('</title><script>hacked=1</script>')",
+        "document.querySelector('.happening')?.innerText.includes('</title><script>hacked=1</script>')",
     );
     // Signal values and URLs are untrusted too.
     open_workflow(&mut browser, &host, "approval");

@@ -1,8 +1,10 @@
 //! The arguments of `kailash data`.
 
 use clap::{Subcommand, builder::NonEmptyStringValueParser};
+use kailash_core::{Value, value};
 
-use crate::cli::remote::HostOptions;
+use super::text::parse_json;
+use crate::cli::{refusal::Refusal, remote::HostOptions};
 
 const EXAMPLES: &str = r#"Examples:
   kailash data define stock --merge counter             create a collection whose additions all count
@@ -169,7 +171,7 @@ pub(super) struct ElementArgs {
 
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = false)]
-pub(super) struct ResolutionArgs {
+pub(in crate::cli) struct ResolutionArgs {
     /// Host whose version is kept, or the id of that version
     #[arg(long, value_name = "HOST", allow_hyphen_values = true)]
     pub(super) keep: Option<String>,
@@ -182,4 +184,16 @@ pub(super) struct ResolutionArgs {
     /// Delete the entry
     #[arg(long)]
     pub(super) delete: bool,
+}
+
+impl ResolutionArgs {
+    /// Returns the request that settles the conflict `id`.
+    pub(in crate::cli) fn body(&self, id: Option<&str>) -> Result<Value, Refusal> {
+        let (name, choice) = match (&self.keep, &self.value) {
+            (Some(version), _) => ("keep", version.as_str().into()),
+            (_, Some(value)) => ("value", parse_json(value)?),
+            _ => (if self.delete { "delete" } else { "current" }, Value::Bool(true)),
+        };
+        Ok(value!({ name: choice, "id": id }))
+    }
 }

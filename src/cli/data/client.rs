@@ -24,10 +24,10 @@ use crate::cli::{
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
 /// A client of one host, with the options of the command.
-pub(super) struct DataClient {
-    pub(super) host: HostClient,
-    pub(super) prints_json: bool,
-    pub(super) commands: CommandLines,
+pub(in crate::cli) struct DataClient {
+    pub(in crate::cli) host: HostClient,
+    pub(in crate::cli) prints_json: bool,
+    pub(in crate::cli) commands: CommandLines,
 }
 
 /// A page of entries or conflicts.
@@ -40,21 +40,36 @@ struct PageResponse<T> {
 
 impl DataClient {
     pub(super) fn new(options: &HostOptions, prints_json: bool) -> Result<Self, Refusal> {
-        let host = options.client()?.with_response_limit(MAX_RESPONSE_BYTES);
-        let program = CustomTool::installed().map_or("kailash", |tool| tool.name.as_str()).to_owned();
-        Ok(Self { host, prints_json, commands: CommandLines { program, host_options: options.arguments() } })
+        Ok(Self::for_command("data", options.client()?, options, prints_json))
     }
 
-    pub(super) async fn get(&self, path: &str) -> Result<Value, Refusal> {
+    /// Creates the client of `kailash COMMAND`. `options` must select `host`.
+    pub(in crate::cli) fn for_command(
+        command: &'static str,
+        host: HostClient,
+        options: &HostOptions,
+        prints_json: bool,
+    ) -> Self {
+        let program = CustomTool::installed().map_or("kailash", |tool| tool.name.as_str()).to_owned();
+        let commands = CommandLines { program, command, host_options: options.arguments() };
+        Self { host: host.with_response_limit(MAX_RESPONSE_BYTES), prints_json, commands }
+    }
+
+    pub(in crate::cli) async fn get(&self, path: &str) -> Result<Value, Refusal> {
         Ok(self.host.get_json(path, &[]).await?)
     }
 
-    pub(super) async fn send(&self, method: Method, path: &str, body: &Value) -> Result<Value, Refusal> {
+    pub(in crate::cli) async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: &Value,
+    ) -> Result<Value, Refusal> {
         Ok(self.host.send_json(method, path, body).await?)
     }
 
     /// Reads the fields that a command needs. `--json` prints the response itself, with those of later releases.
-    pub(super) fn decode<T: DeserializeOwned>(&self, response: &Value) -> Result<T, Refusal> {
+    pub(in crate::cli) fn decode<T: DeserializeOwned>(&self, response: &Value) -> Result<T, Refusal> {
         Ok(from_value(response).map_err(|error| ClientError::not_a_host(self.host.url(), error.message()))?)
     }
 
@@ -74,12 +89,20 @@ impl DataClient {
         list: &str,
         prefix: &str,
     ) -> Result<Vec<T>, Refusal> {
-        let path = format!("{}/{list}", collection_path(collection)?);
+        self.all_pages_at(&format!("{}/{list}", collection_path(collection)?), prefix).await
+    }
+
+    /// Fetches all pages of the entries or conflicts at `path`.
+    pub(in crate::cli) async fn all_pages_at<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        prefix: &str,
+    ) -> Result<Vec<T>, Refusal> {
         let (mut items, mut next) = (Vec::new(), Some(String::new()));
         while let Some(after) = next {
             let query =
                 [("prefix", prefix.to_owned()), ("after", after), ("limit", KeyRange::MAX_LIMIT.to_string())];
-            let page: PageResponse<T> = self.host.get_json(&path, &query).await?;
+            let page: PageResponse<T> = self.host.get_json(path, &query).await?;
             items.extend(page.items);
             next = page.next;
         }
@@ -87,7 +110,7 @@ impl DataClient {
     }
 
     /// Prints `response` if the command has `--json`, and else `lines`, which must be escaped.
-    pub(super) fn print(
+    pub(in crate::cli) fn print(
         &self,
         response: &impl Serialize,
         lines: impl IntoIterator<Item = String>,
@@ -124,8 +147,9 @@ pub(super) fn entry_path(EntryArgs { collection, key }: &EntryArgs, list: &str) 
 }
 
 /// Writes commands that a user can paste into a shell, for the host of this command.
-pub(super) struct CommandLines {
+pub(in crate::cli) struct CommandLines {
     pub(super) program: String,
+    pub(super) command: &'static str,
     pub(super) host_options: Vec<String>,
 }
 
@@ -140,7 +164,7 @@ impl CommandLines {
 
     fn line(&self, subcommand: &str, operands: &[&str], options: &[&str]) -> String {
         let host_options: Vec<&str> = self.host_options.iter().map(String::as_str).collect();
-        let (command, separator) = ([self.program.as_str(), "data", subcommand], ["--"]);
+        let (command, separator) = ([self.program.as_str(), self.command, subcommand], ["--"]);
         let words = match operands.iter().any(|operand| operand.starts_with('-')) {
             true => [&command[..], options, &host_options[..], &separator[..], operands].concat(),
             false => [&command[..], operands, options, &host_options[..]].concat(),

@@ -57,6 +57,16 @@ pub(super) async fn show(client: &DataClient, collection: Option<&str>) -> Resul
     exit_with(client.print(&found, blocks.join(&String::new())).map(drop), code)
 }
 
+/// Returns the lines that show a conflict of a collection or a device.
+#[cfg(feature = "sql")]
+pub(in crate::cli) fn conflict_lines(
+    owner: &str,
+    conflict: Conflict,
+    commands: &CommandLines,
+) -> Vec<String> {
+    CollectionConflict { collection: owner.to_owned(), conflict }.lines(commands, width())
+}
+
 impl CollectionConflict {
     fn lines(&self, commands: &CommandLines, width: usize) -> Vec<String> {
         let Conflict { key, id, versions, .. } = &self.conflict;
@@ -147,7 +157,7 @@ mod tests {
         let conflict = json!({ "key": key, "id": "5f2c09a41be7", "fields": [], "versions": versions });
         let conflict = serde_json::from_value(conflict).unwrap();
         let host_options = host_options.iter().copied().map(str::to_owned).collect();
-        let commands = CommandLines { program: "kailash".to_owned(), host_options };
+        let commands = CommandLines { program: "kailash".to_owned(), command: "data", host_options };
         CollectionConflict { collection: "products".to_owned(), conflict }.lines(&commands, 80)
     }
 

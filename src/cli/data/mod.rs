@@ -1,17 +1,17 @@
 //! `kailash data`: defines, reads and writes the collections of a running host, and settles their conflicts.
 
-mod args;
-mod client;
+pub(super) mod args;
+pub(super) mod client;
 mod collections;
-mod conflicts;
+pub(super) mod conflicts;
 mod entries;
 mod status;
-mod text;
+pub(super) mod text;
 
 use std::process::ExitCode;
 
 use anyhow::Result;
-use kailash_core::{Value, value};
+use kailash_core::Value;
 
 pub(super) use self::args::Args;
 use self::{
@@ -57,12 +57,7 @@ async fn run(args: &Args, client: &DataClient) -> Result<ExitCode> {
         DataCommand::Delete(entry) => entries::delete(client, entry).await,
         DataCommand::Conflicts { collection } => conflicts::show(client, collection.as_deref()).await,
         DataCommand::Resolve { entry, resolution, id } => {
-            let (name, choice) = match (&resolution.keep, &resolution.value) {
-                (Some(version), _) => ("keep", version.as_str().into()),
-                (_, Some(value)) => ("value", parse_json(value)?),
-                _ => (if resolution.delete { "delete" } else { "current" }, Value::Bool(true)),
-            };
-            entries::resolve(client, entry, &value!({ name: choice, "id": (id.as_deref()) })).await
+            entries::resolve(client, entry, &resolution.body(id.as_deref())?).await
         }
     }
 }

@@ -173,7 +173,8 @@ mod tests {
             },
         }))
         .unwrap();
-        let commands = CommandLines { program: "kailash".to_owned(), host_options: Vec::new() };
+        let commands =
+            CommandLines { program: "kailash".to_owned(), command: "data", host_options: Vec::new() };
         let expected = [
             "products: map, latest_wins, 3 replicas wanted, zones gdpr pci",
             "  replicas   depot, shop (home), van, old (leaving)",

@@ -14,7 +14,7 @@ const MAX_STDIN_BYTES: usize = 64 << 20;
 const ARGUMENT_WIDTH: usize = 40;
 
 /// Parses a JSON argument, or stdin for `-`.
-pub(super) fn parse_json(argument: &str) -> Result<Value, Refusal> {
+pub(in crate::cli) fn parse_json(argument: &str) -> Result<Value, Refusal> {
     let (name, parsed) = match argument {
         "-" => ("stdin".to_owned(), Value::from_json_slice(&read_stdin()?)),
         _ => (format!("`{}`", one_line(argument, ARGUMENT_WIDTH)), Value::from_json(argument)),
@@ -55,15 +55,20 @@ fn replace_controls(text: &str, escape: impl Fn(char) -> String) -> String {
 }
 
 /// Escapes all control characters. Unlike in messages, a line break or a tab in a key would forge a row.
-pub(super) fn escaped(text: &str) -> String {
+pub(in crate::cli) fn escaped(text: &str) -> String {
     replace_controls(text, |c| c.escape_default().to_string())
 }
 
 /// Returns JSON in one line. JSON allows the control characters from U+007F on in strings, so they are escaped here.
-pub(super) fn json_text(value: &impl Serialize) -> String {
+pub(in crate::cli) fn json_text(value: &impl Serialize) -> String {
     // Whatever was parsed from JSON can be written as JSON.
     let json = serde_json::to_string(value).unwrap_or_default();
-    replace_controls(&json, |c| format!("\\u{:04x}", u32::from(c)))
+    escape_json_controls(&json)
+}
+
+/// Escapes the control characters in one line of JSON.
+pub(in crate::cli) fn escape_json_controls(json: &str) -> String {
+    replace_controls(json, |c| format!("\\u{:04x}", u32::from(c)))
 }
 
 /// Quotes `word` for a POSIX shell if necessary. The result has no control characters.

@@ -39,6 +39,15 @@ impl HostClient {
     /// # Errors
     /// Fails if `url` is not a valid host URL, or if the key cannot be read.
     pub(in crate::cli) fn new(url: &str, key: Option<&str>) -> Result<Self, ClientError> {
+        Self::with_read_timeout(url, key, READ_TIMEOUT)
+    }
+
+    /// Like [`new`](Self::new), for a host that may be silent for `timeout`.
+    pub(super) fn with_read_timeout(
+        url: &str,
+        key: Option<&str>,
+        timeout: Duration,
+    ) -> Result<Self, ClientError> {
         let invalid_url = |message: &str| {
             let issue = Issue::error("url.invalid", message);
             ClientError::new(issue.hint("use a URL such as `http://127.0.0.1:8470`"), false)
@@ -63,7 +72,7 @@ impl HostClient {
         }
         let mut http = client_builder(None, false)?
             .connect_timeout(CONNECT_TIMEOUT)
-            .read_timeout(READ_TIMEOUT)
+            .read_timeout(timeout)
             .redirect(Policy::none());
         if is_loopback(&base) {
             // Never send a loopback request through a proxy.

@@ -32,6 +32,15 @@ impl HostOptions {
         self.client_at(&self.url)
     }
 
+    /// Returns a client for a request to which the host responds late.
+    #[cfg(feature = "sql")]
+    pub(super) fn client_with_read_timeout(
+        &self,
+        timeout: std::time::Duration,
+    ) -> Result<HostClient, Refusal> {
+        Ok(HostClient::with_read_timeout(&self.url, self.key.as_deref(), timeout)?)
+    }
+
     /// Returns the arguments with which another command in the same shell selects this host and key.
     pub(super) fn arguments(&self) -> Vec<String> {
         let implied = std::env::var(URL_VARIABLE).unwrap_or_else(|_| DEFAULT_URL.to_owned());

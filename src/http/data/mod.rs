@@ -5,4 +5,6 @@ mod query;
 pub(super) mod reads;
 pub(super) mod writes;
 
+#[cfg(feature = "sql")]
+pub(super) use query::ListConflictsQuery;
 pub(super) use query::{DEFAULT_PAGE_SIZE, DEFAULT_TRANSFER_MS, MAX_TIMEOUT_MS};

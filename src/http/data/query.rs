@@ -86,7 +86,7 @@ pub(in crate::http) struct ListConflictsQuery {
 }
 
 impl ListConflictsQuery {
-    pub(super) fn into_range(self) -> Result<KeyRange> {
+    pub(in crate::http) fn into_range(self) -> Result<KeyRange> {
         key_range(self.prefix, self.after, self.limit)
     }
 }

@@ -74,11 +74,13 @@ pub(in crate::http) async fn conflicts(
 }
 
 /// Nodes can store NaN, which JSON lacks. One such reading must not make a whole page fail.
-fn values_response(body: &Value) -> Result<Response, Problem> {
+pub(in crate::http) fn values_response(body: &Value) -> Result<Response, Problem> {
     json_response(StatusCode::OK, &Lenient(body, &Cell::new(0)))
 }
 
-fn entry_map(Entry { key, value, version, timestamp, host, has_conflict, .. }: Entry) -> Map {
+pub(in crate::http) fn entry_map(
+    Entry { key, value, version, timestamp, host, has_conflict, .. }: Entry,
+) -> Map {
     let members = [
         ("key", Value::from(key)),
         ("value", value),
@@ -90,7 +92,7 @@ fn entry_map(Entry { key, value, version, timestamp, host, has_conflict, .. }: E
     members.into_iter().map(|(name, value)| (Text::from(name), value)).collect()
 }
 
-fn conflict_value(Conflict { key, id, fields, versions, .. }: Conflict) -> Value {
+pub(in crate::http) fn conflict_value(Conflict { key, id, fields, versions, .. }: Conflict) -> Value {
     let fields: Value = fields.into_iter().map(Value::from).collect();
     let versions: Value = versions.into_iter().map(version_value).collect();
     value!({ "key": key, "id": id, "fields": fields, "versions": versions })

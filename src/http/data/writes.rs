@@ -152,7 +152,7 @@ fn parse_change(members: &Map, names: &[&str]) -> Result<Change> {
     change.ok_or_else(|| wrong_type(name, expected, value))
 }
 
-fn parse_resolution(mut members: Map) -> Result<Change> {
+pub(in crate::http) fn parse_resolution(mut members: Map) -> Result<Change> {
     let conflict = match members.remove("id").unwrap_or_default() {
         Value::Null => None,
         Value::Str(id) => Some(id),

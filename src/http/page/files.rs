@@ -20,7 +20,7 @@ macro_rules! files {
 }
 
 /// The files that every visitor loads. All but the first are served under `/page/`.
-pub(super) static FILES: [StaticFile; 21] = files! {
+pub(super) static FILES: [StaticFile; 20] = files! {
     HTML "index.html"
     SVG "icon.svg"
     STYLE "base.css"
@@ -34,7 +34,6 @@ pub(super) static FILES: [StaticFile; 21] = files! {
     SCRIPT "format.js"
     SCRIPT "host.js"
     SCRIPT "key.js"
-    SCRIPT "live.js"
     SCRIPT "problem.js"
     SCRIPT "run.js"
     SCRIPT "runs.js"
@@ -44,9 +43,12 @@ pub(super) static FILES: [StaticFile; 21] = files! {
     SCRIPT "workflows.js"
 };
 
-/// The files that only the views of flows and data load. They are served under `/page/`, too.
-pub(super) static ON_DEMAND_FILES: [StaticFile; 5] = files! {
+/// The files that only some views load. They are served under `/page/`, too.
+pub(super) static ON_DEMAND_FILES: [StaticFile; 8] = files! {
     SCRIPT "view.js"
+    SCRIPT "live.js"
+    SCRIPT "devices.js"
+    STYLE "devices.css"
     SCRIPT "data.js"
     STYLE "data.css"
     SCRIPT "flows.js"
@@ -65,8 +67,9 @@ mod tests {
 
     #[test]
     fn each_view_on_demand_loads_less_than_12_kb() {
-        for (view, other) in [("flows", "data"), ("data", "flows")] {
-            let files = ON_DEMAND_FILES.iter().filter(|file| !file.name.starts_with(other));
+        for view in ["flows.", "data.", "devices.", "live."] {
+            let files =
+                ON_DEMAND_FILES.iter().filter(|file| file.name.starts_with(view) || file.name == "view.js");
             let bytes: usize = files.map(|file| file.text.len()).sum();
             assert!(bytes < 12_000, "{view}: {bytes} bytes");
         }

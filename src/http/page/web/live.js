@@ -1,6 +1,6 @@
-// The live event list of all runs.
+// The live event list of all runs. Loaded on demand.
 
-import { RAW, throttle, fill, h, link, title } from "./dom.js";
+import { RAW, add, throttle, fill, h, link } from "./dom.js";
 import { bus, recent } from "./events.js";
 import { clock, short, span } from "./format.js";
 
@@ -25,7 +25,8 @@ function text({ attempt = 1, data = {} }) {
   return [attempt > 1 && `attempt ${attempt}`, ...parts].filter(Boolean).join(" · ");
 }
 
-export function eventsPage(main, { query }, signal) {
+export function page(main, { query }, signal) {
+  if (signal.aborted) return;
   let paused = null;
   const list = h("ol.happening");
   const wanted = h("input#wanted", { type: "search", value: query.get("with") ?? "", placeholder: "a type, node, run or message", ...RAW });
@@ -42,7 +43,6 @@ export function eventsPage(main, { query }, signal) {
   const soon = throttle(draw, 250, signal);
   wanted.addEventListener("input", soon);
   bus.addEventListener("event", soon, { signal });
-  fill(main, title("Events"),
-    h("div.filters", h("div", h("label", { for: "wanted" }, "Filter"), wanted), pause), h("section.sheet", list));
+  add(main, h("div.filters", h("div", h("label", { for: "wanted" }, "Filter"), wanted), pause), h("section.sheet", list));
   draw();
 }

@@ -3,7 +3,6 @@
 import { byId, fill, title } from "./dom.js";
 import { follow } from "./events.js";
 import { watchHost } from "./host.js";
-import { eventsPage } from "./live.js";
 import { problemBox } from "./problem.js";
 import { runPage } from "./run.js";
 import { runsPage } from "./runs.js";
@@ -21,9 +20,11 @@ const onDemand = (file, name) => [async (...args) => {
 function pageOf(first, second) {
   if (first === "flows") return onDemand("./flows.js", second || "Flows");
   if (first === "data") return onDemand("./data.js", second || "Data");
+  if (first === "devices") return onDemand("./devices.js", second || "Devices");
+  if (first === "events") return onDemand("./live.js", "Events");
   if (first === "workflows" && second) return [workflowPage, second];
   if (first === "runs") return second ? [runPage, `Run ${second}`] : [runsPage, "Runs"];
-  return first === "events" ? [eventsPage, "Events"] : [workflowsPage, "Workflows"];
+  return [workflowsPage, "Workflows"];
 }
 
 async function show(moved) {

@@ -14,12 +14,12 @@ export function size(bytes) {
  * and returns a function that refreshes it. */
 export function polledPage(styles, listView, itemView) {
   const styled = new Promise((done) => add(document.head, h("link", { rel: "stylesheet", href: styles, onload: done, onerror: done })));
-  return async (main, { parts: [, name] }, signal) => {
+  return async (main, { parts: [, name], query }, signal) => {
     await styled;
     if (signal.aborted) return;
     const notice = h("div.notices");
     add(main, notice);
-    await poll(name ? itemView(main, name, signal) : listView(main, signal), notice, signal);
+    await poll(name ? itemView(main, name, signal, query) : listView(main, signal, query), notice, signal);
   };
 }
 

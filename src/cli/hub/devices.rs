@@ -1,0 +1,151 @@
+//! The commands that add, show and remove devices, and the backup.
+
+use std::{io::Write, process::ExitCode};
+
+use anyhow::Result;
+use kailash_core::{Text, Value, to_value, value};
+use reqwest::Method;
+
+use super::{args::NewDeviceArgs, device_path, or_dash, pairs, seconds};
+use crate::{
+    cli::{
+        data::{client::DataClient, text::escaped},
+        refusal::Refusal,
+        term::{aligned, err, format_bytes, one_line},
+    },
+    host::{
+        hub::{CodeRequest, DevicePage, DeviceSummary, DeviceUpdate, EnrolmentCode, HubBackup, NewDevice},
+        uplink::DeviceCredentials,
+    },
+};
+
+const PAGE_SIZE: usize = 1000;
+
+/// One device's long text must not widen every row.
+const MAX_CELL_WIDTH: usize = 60;
+
+pub(super) async fn create_code(
+    client: &DataClient,
+    NewDeviceArgs { name, labels, location }: &NewDeviceArgs,
+    valid_s: Option<u64>,
+) -> Result<ExitCode> {
+    let labels = labels.iter().cloned().collect();
+    let request = CodeRequest { name: name.into(), labels, location: *location, valid_s };
+    let response = client.send(Method::POST, "devices/codes", &to_value(&request)?).await?;
+    let EnrolmentCode { code, expires_at, .. } = client.decode(&response)?;
+    if !client.prints_json {
+        let (url, until) = (client.host.url(), seconds(expires_at));
+        writeln!(err(), "valid once, until {until}; on the device, run `kailash edge enrol {url} CODE`")?;
+    }
+    client.print(&response, [escaped(&code)])
+}
+
+pub(super) async fn add(
+    client: &DataClient,
+    NewDeviceArgs { name, labels, location }: &NewDeviceArgs,
+    expires_in_days: Option<u32>,
+) -> Result<ExitCode> {
+    let labels = labels.iter().cloned().collect();
+    let request = NewDevice { name: name.into(), labels, location: *location, expires_in_days };
+    let response = client.send(Method::POST, "devices", &to_value(&request)?).await?;
+    let DeviceCredentials { key, .. } = client.decode(&response)?;
+    if !client.prints_json {
+        writeln!(err(), "save this key: it is shown only once")?;
+    }
+    client.print(&response, [escaped(&key)])
+}
+
+pub(super) async fn update(
+    client: &DataClient,
+    NewDeviceArgs { name, labels, location }: &NewDeviceArgs,
+    expires_in_days: Option<u32>,
+) -> Result<ExitCode> {
+    let labels = (!labels.is_empty()).then(|| labels.iter().cloned().collect());
+    let update = DeviceUpdate { labels, location: location.map(Some), expires_in_days };
+    let response = client.send(Method::PATCH, &device_path(name), &to_value(&update)?).await?;
+    client.print(&response, details(&client.decode(&response)?))
+}
+
+pub(super) async fn show(client: &DataClient, name: &str) -> Result<ExitCode> {
+    let response = client.get(&device_path(name)).await?;
+    client.print(&response, details(&client.decode(&response)?))
+}
+
+pub(super) async fn list(client: &DataClient, labels: &[(Text, Text)]) -> Result<ExitCode> {
+    let (mut devices, mut after) = (Vec::new(), None::<Text>);
+    loop {
+        let mut query: Vec<_> =
+            labels.iter().map(|(key, value)| ("label", format!("{key}={value}"))).collect();
+        query.push(("limit", PAGE_SIZE.to_string()));
+        query.extend(after.map(|name| ("after", name.to_string())));
+        let page: DevicePage = client.host.get_json("devices", &query).await.map_err(Refusal::from)?;
+        devices.extend(page.devices);
+        after = page.next;
+        if after.is_none() {
+            break;
+        }
+    }
+    let heading =
+        ["DEVICE", "STATUS", "LAST CONTACT", "RESULTS", "PENDING", "CONFLICTS", "PIPELINES", "LABELS"];
+    let rows = devices.iter().map(|device| {
+        [
+            device.name.to_string(),
+            device.status.as_str().to_owned(),
+            or_dash(device.last_contact.map(seconds)),
+            device.results.to_string(),
+            or_dash(device.report.as_ref().map(|report| report.pending_results)),
+            device.conflicts.to_string(),
+            one_line(&pairs(&device.assigned, '@'), MAX_CELL_WIDTH),
+            pairs(&device.labels, '='),
+        ]
+    });
+    let lines = aligned([heading.map(str::to_owned)].into_iter().chain(rows));
+    client.print(&DevicePage { devices, next: None }, lines)
+}
+
+pub(super) async fn revoke(client: &DataClient, name: &str) -> Result<ExitCode> {
+    let path = format!("{}/revoke", device_path(name));
+    let response: Value = client.host.call(Method::POST, &path).await.map_err(Refusal::from)?;
+    client.print(&response, [escaped(&format!("revoked the key of {name}"))])
+}
+
+pub(super) async fn remove(client: &DataClient, name: &str) -> Result<ExitCode> {
+    client.host.send_empty(Method::DELETE, &device_path(name)).await.map_err(Refusal::from)?;
+    client.print(&value!({ "removed": name }), [escaped(&format!("removed {name}"))])
+}
+
+pub(super) async fn backup(client: &DataClient) -> Result<ExitCode> {
+    let response: Value = client.host.call(Method::POST, "hub/backup").await.map_err(Refusal::from)?;
+    let HubBackup { path, bytes } = client.decode(&response)?;
+    if !client.prints_json {
+        writeln!(err(), "the hub has written {} to its own disk", format_bytes(bytes as f64))?;
+    }
+    client.print(&response, [escaped(&path.to_string_lossy())])
+}
+
+fn details(device: &DeviceSummary) -> Vec<String> {
+    let location = device.location.map(|at| format!("{},{}", at.latitude, at.longitude));
+    let mut facts = vec![
+        ("device", device.name.to_string()),
+        ("status", device.status.as_str().to_owned()),
+        ("labels", pairs(&device.labels, '=')),
+        ("location", or_dash(location)),
+        ("key expires", or_dash(device.expires_at.map(seconds))),
+        ("last contact", or_dash(device.last_contact.map(seconds))),
+        ("results", device.results.to_string()),
+        ("lost records", device.lost_records.to_string()),
+        ("conflicts", device.conflicts.to_string()),
+        ("assigned", pairs(&device.assigned, '@')),
+    ];
+    if let Some(report) = &device.report {
+        facts.extend([
+            ("installed", pairs(&report.pipelines, '@')),
+            ("pending", report.pending_results.to_string()),
+            ("dropped", report.dropped_results.to_string()),
+            ("dead letters", report.dead_letters.to_string()),
+            ("clock offset", or_dash(device.clock_offset_ms.map(|offset| format!("{offset:+} ms")))),
+            ("release", report.release.to_string()),
+        ]);
+    }
+    aligned(facts.into_iter().map(|(name, value)| [name.to_owned(), value]))
+}

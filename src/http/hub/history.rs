@@ -1,0 +1,120 @@
+//! Handlers for the results and the events that devices have uploaded.
+
+use std::cell::Cell;
+
+use axum::{
+    extract::{Query, rejection::QueryRejection},
+    http::StatusCode,
+    response::Response,
+};
+use kailash_core::{RunStatus, Text, Value};
+use serde::Deserialize;
+
+use super::{HostHub, off_executor};
+use crate::{
+    host::{
+        hub::{EventQuery, Hub, ResultQuery},
+        uplink::{RecordKind, ResultError},
+    },
+    http::{
+        caller::{Authorized, Caller, ReadAccess},
+        path::PathParams,
+        problem::Problem,
+        run_response::json_response,
+        workflows::parse_query,
+    },
+    json::Lenient,
+};
+
+/// The query parameters of a list of results.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DeviceResultsQuery {
+    pipeline: Option<Text>,
+    status: Option<RunStatus>,
+    before: Option<u64>,
+    limit: Option<usize>,
+}
+
+/// The query parameters of a list of events.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DeviceEventsQuery {
+    kind: Option<RecordKind>,
+    before: Option<u64>,
+    limit: Option<usize>,
+}
+
+/// `GET /hub/results`
+pub(super) async fn all_results(
+    Authorized(caller): ReadAccess,
+    HostHub(hub): HostHub,
+    params: Result<Query<DeviceResultsQuery>, QueryRejection>,
+) -> Result<Response, Problem> {
+    results(&caller, &hub, None, parse_query(params)?).await
+}
+
+/// `GET /devices/{name}/results`
+pub(super) async fn device_results(
+    Authorized(caller): ReadAccess,
+    HostHub(hub): HostHub,
+    PathParams(name): PathParams<Text>,
+    params: Result<Query<DeviceResultsQuery>, QueryRejection>,
+) -> Result<Response, Problem> {
+    results(&caller, &hub, Some(name), parse_query(params)?).await
+}
+
+async fn results(
+    caller: &Caller,
+    hub: &Hub,
+    device: Option<Text>,
+    DeviceResultsQuery { pipeline, status, before, limit }: DeviceResultsQuery,
+) -> Result<Response, Problem> {
+    let mut page = hub.results(&ResultQuery { device, pipeline, status, before, limit }).await?;
+    if !caller.can_see_outputs() {
+        for result in &mut page.results {
+            (result.output, result.metadata) = (Value::Null, Value::Null);
+            hide_message(&mut result.error);
+        }
+    }
+    let respond = move || {
+        page.results.iter_mut().for_each(|result| make_finite(&mut result.output));
+        json_response(StatusCode::OK, &page)
+    };
+    off_executor(respond).await?
+}
+
+/// `GET /devices/{name}/events`
+pub(super) async fn events(
+    Authorized(caller): ReadAccess,
+    HostHub(hub): HostHub,
+    PathParams(name): PathParams<String>,
+    params: Result<Query<DeviceEventsQuery>, QueryRejection>,
+) -> Result<Response, Problem> {
+    let DeviceEventsQuery { kind, before, limit } = parse_query(params)?;
+    let mut page = hub.events(&name, &EventQuery { kind, before, limit }).await?;
+    if !caller.can_see_outputs() {
+        // A log line may quote the error of a run.
+        let logs = page.events.iter_mut().filter(|event| event.kind == RecordKind::Log);
+        logs.for_each(|event| event.content = Value::Null);
+    }
+    let respond = move || {
+        page.events.iter_mut().for_each(|event| make_finite(&mut event.content));
+        json_response(StatusCode::OK, &page)
+    };
+    off_executor(respond).await?
+}
+
+/// Replaces NaN and infinite numbers with null. JSON lacks them, and one such reading must not make a whole page fail.
+pub(super) fn make_finite(value: &mut Value) {
+    if serde_json::to_writer(std::io::sink(), &*value).is_err() {
+        *value = serde_json::to_value(Lenient(value, &Cell::new(0))).unwrap_or_default().into();
+    }
+}
+
+/// Removes the message of an error, which may quote values.
+pub(super) fn hide_message(error: &mut Option<ResultError>) {
+    if let Some(error) = error {
+        error.message.clear();
+    }
+}

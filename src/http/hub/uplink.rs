@@ -1,0 +1,97 @@
+//! Handlers for the [protocol](crate::host::uplink) of Kailash's devices.
+
+use axum::{
+    Extension,
+    extract::{Request, State},
+    http::{HeaderValue, Method, StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use kailash_core::Error;
+
+use super::{
+    HostHub,
+    gate::{audit_entry, device_problem},
+    off_executor,
+};
+use crate::{
+    host::{
+        audit::Series,
+        hub::DeviceIdentity,
+        uplink::{ENROL_PATH, Enrolment, MAX_MESSAGE_BYTES, MEDIA_TYPE, SyncRequest, Upload, decode, encode},
+    },
+    http::{
+        body::RequestBody, connections::ClientConnection, problem::Problem, run_response::json_response,
+        state::App, system,
+    },
+};
+
+/// The body of an enrolment is read before any secret is checked.
+const MAX_ENROLMENT_BYTES: usize = 1024;
+
+/// `GET /api/v1/health`: needs no key, but one that is sent must be valid.
+pub(super) async fn health(
+    HostHub(hub): HostHub,
+    device: Option<Extension<DeviceIdentity>>,
+) -> Result<Response, Problem> {
+    if let Some(Extension(device)) = device {
+        hub.note_contact(&device);
+    }
+    system::health().await
+}
+
+/// `POST /api/v1/edge/enrol`
+pub(super) async fn enrol(
+    HostHub(hub): HostHub,
+    State(app): State<App>,
+    Extension(connection): Extension<ClientConnection>,
+    request: Request,
+) -> Result<Response, Problem> {
+    let Enrolment { code } = RequestBody::read(request, &app, MAX_ENROLMENT_BYTES).await?.json()?;
+    let address = connection.address();
+    // In a task of its own, an enrolment is audited even if the device disconnects.
+    let enrolment = tokio::spawn(async move {
+        let credentials = hub.enrol(&code).await?;
+        let entry =
+            audit_entry(&Method::POST, ENROL_PATH, Some(&credentials.device), address, StatusCode::OK);
+        app.0.host.audit.record(Series::Changes, &entry);
+        app.0.host.audit.flush(Series::Changes).await;
+        Ok::<_, Error>(credentials)
+    });
+    let enrolled = enrolment.await.map_err(|error| Error::internal(format!("cannot enrol: {error}")))?;
+    json_response(StatusCode::OK, &enrolled.map_err(device_problem)?)
+}
+
+/// `POST /api/v1/edge/upload`
+pub(super) async fn upload(
+    HostHub(hub): HostHub,
+    State(app): State<App>,
+    Extension(device): Extension<DeviceIdentity>,
+    request: Request,
+) -> Result<Response, Problem> {
+    // With the lower `http.max_body_bytes`, one large record would block the device's outbox for ever.
+    let body = RequestBody::read(request, &app, MAX_MESSAGE_BYTES).await?;
+    let (upload, _permit) = app.0.guard.devices.decode(body.bytes, decode::<Upload>).await?;
+    let reply = hub.upload(&device, upload).await.map_err(device_problem)?;
+    Ok(message_response(if reply.rejected.is_empty() {
+        encode(&reply)?
+    } else {
+        off_executor(move || encode(&reply)).await??
+    }))
+}
+
+/// `POST /api/v1/edge/sync`
+pub(super) async fn sync(
+    HostHub(hub): HostHub,
+    State(app): State<App>,
+    Extension(device): Extension<DeviceIdentity>,
+    request: Request,
+) -> Result<Response, Problem> {
+    let body = RequestBody::read(request, &app, MAX_MESSAGE_BYTES).await?;
+    let (step, _permit) = app.0.guard.devices.decode(body.bytes, decode::<SyncRequest>).await?;
+    let reply = hub.sync(&device, step).await.map_err(device_problem)?;
+    Ok(message_response(off_executor(move || encode(&reply)).await??))
+}
+
+fn message_response(message: impl IntoResponse) -> Response {
+    ([(header::CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE))], message).into_response()
+}
