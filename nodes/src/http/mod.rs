@@ -5,6 +5,8 @@ mod charset;
 mod client;
 mod config;
 pub(crate) mod error;
+#[cfg(feature = "pipelines")]
+pub(crate) mod exchange;
 mod executor;
 mod form;
 mod graphql;
@@ -18,7 +20,7 @@ mod prepared_request;
 mod probe;
 mod rate;
 mod request;
-mod response;
+pub(crate) mod response;
 mod rest;
 mod sdk_config;
 mod sdk_outputs;
@@ -26,7 +28,7 @@ mod send;
 mod status_check;
 #[cfg(test)]
 mod tests;
-mod throttling;
+pub(crate) mod throttling;
 mod websocket;
 
 pub use auth::Auth;
@@ -41,6 +43,7 @@ pub use rate::{RateLimitedApi, RateLimits, Strategy};
 pub use request::HttpRequest;
 pub use response::ResponseFormat;
 pub use rest::{PageKind, Pagination, RestClient};
+pub(crate) use send::{MAX_REDIRECTS, next_url};
 pub use websocket::{MessageFormat, OnFull, WebSocket};
 
 pub use crate::secret::SecretRef;

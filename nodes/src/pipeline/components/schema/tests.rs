@@ -1,0 +1,60 @@
+//! Tests of schemas: Python's errors, references, and limits.
+
+use kailash_core::{Map, value};
+
+use super::*;
+
+/// On each line a schema and data, with what Python's `jsonschema` 4.26.0 returned: the errors under draft 7, and the
+/// text of the exception of `validate`.
+const RECORDED: &str = include_str!("recorded.jsonl");
+
+fn failure(schema: Value, data: &Value) -> Error {
+    DataSchema::new(schema, SchemaDraft::Seven)
+        .and_then(|schema| schema.violations(data))
+        .map(drop)
+        .unwrap_err()
+}
+
+#[test]
+fn violations_have_pythons_messages_order_and_layout() {
+    for line in RECORDED.lines() {
+        let case = Value::from_json(line).unwrap();
+        let [schema, data, errors, report] =
+            ["schema", "data", "errors", "report"].map(|name| case.get(name).unwrap());
+        let violations =
+            DataSchema::new(schema.clone(), SchemaDraft::Seven).unwrap().violations(data).unwrap();
+        assert_eq!(&violations.iter().map(SchemaViolation::record).collect::<Value>(), errors);
+        let violations = DataSchema::checked(schema.clone()).unwrap().violations(data).unwrap();
+        assert_eq!(best_match(&violations).map(|best| best.report().unwrap()).as_deref(), report.as_str());
+    }
+}
+
+#[test]
+fn references_to_files_and_urls_are_refused() {
+    for target in ["file:///schemas/a.json", "https://schemas.invalid/a.json", "../a.json"] {
+        let schema = value!({"properties": {"unused": {"$ref": target}}});
+        assert_eq!(failure(schema, &value!(1)).code(), "pipeline.schema.reference");
+    }
+}
+
+#[test]
+fn malformed_schema_is_an_error_and_not_a_pass() {
+    for schema in [value!({"type": "text"}), value!({"pattern": "(a)\\1"}), value!({"$ref": "#/gone"})] {
+        assert_eq!(failure(schema, &value!("a")).code(), "pipeline.schema");
+    }
+    let error = DataSchema::checked(value!({"properties": {"a": {"required": true}}})).map(drop).unwrap_err();
+    assert!(error.message().contains("/properties/a/required"), "{error}");
+}
+
+#[test]
+fn cyclic_and_multiplying_references_end_at_a_limit() {
+    assert_eq!(failure(value!({"$ref": "#"}), &value!(1)).kind(), ErrorKind::Limit);
+    let mut levels = Map::new();
+    for level in 0..40 {
+        let next = value!({"$ref": (format!("#/levels/{}", level + 1))});
+        levels.insert(level.to_string(), value!({"allOf": [(next.clone()), next]}));
+    }
+    levels.insert("40", value!({"pattern": "^x"}));
+    let text = Value::from("x".repeat(100_000));
+    assert_eq!(failure(value!({"$ref": "#/levels/0", "levels": levels}), &text).kind(), ErrorKind::Limit);
+}

@@ -1,0 +1,200 @@
+//! FlowMason's templates: `{{input.a}}` in the Studio dialect, and `{{a.b}}` in the edge dialect.
+//!
+//! A template only looks values up. It is parsed once, and what it inserts is never expanded again.
+
+mod edge;
+pub(crate) mod python;
+mod reference;
+#[cfg(test)]
+mod tests;
+
+use kailash_core::{Error, ErrorKind, MAX_DEPTH, Map, Result, Retry, Size, Text, Value};
+
+pub(crate) use self::{
+    edge::{EdgeTemplate, find_dotted},
+    reference::{Reference, Scope},
+};
+
+/// The maximum number of placeholders in one template.
+const MAX_PLACEHOLDERS: usize = 10_000;
+
+/// The maximum size of a list or map that a template builds. Each stage could otherwise double the size of a value.
+const MAX_RESOLVED_BYTES: u64 = 256 << 20;
+
+/// A value of the Studio dialect whose texts may hold placeholders.
+#[derive(Clone, Debug)]
+pub(crate) struct Template(TemplatePart);
+
+#[derive(Clone, Debug)]
+enum TemplatePart {
+    Literal(Value),
+    /// A text that is one placeholder. The value keeps its type.
+    Lone(Reference),
+    Text(Vec<TextPiece>),
+    List(Vec<TemplatePart>),
+    Map(Vec<(Text, TemplatePart)>),
+}
+
+#[derive(Clone, Debug)]
+enum TextPiece {
+    Literal(Text),
+    Placeholder(Reference),
+}
+
+impl Template {
+    /// Parses the texts in `value`, except for keys. A placeholder that can never resolve fails only when it is used.
+    ///
+    /// # Errors
+    /// Kind `Limit`, code `pipeline.template.limit`.
+    pub(crate) fn parse(value: &Value) -> Result<Self> {
+        if value.is_deeper(MAX_DEPTH) {
+            return Err(too_deep());
+        }
+        let template = Self(TemplatePart::parse(value));
+        check_placeholders(template.references().len())?;
+        Ok(template)
+    }
+
+    /// Returns the value if it has no placeholders.
+    pub(crate) fn as_literal(&self) -> Option<&Value> {
+        match &self.0 {
+            TemplatePart::Literal(value) => Some(value),
+            _ => None,
+        }
+    }
+
+    /// Returns the placeholders in the order in which they are written.
+    pub(crate) fn references(&self) -> Vec<&Reference> {
+        let mut references = Vec::new();
+        self.0.collect(&mut references);
+        references
+    }
+
+    /// Replaces each placeholder. Inside a text, a value is written as Python writes it, and null as nothing.
+    ///
+    /// # Errors
+    /// Code `pipeline.template` if a value is missing; `pipeline.template.limit`; the errors of [`Scope::env`].
+    pub(crate) fn resolve(&self, scope: &dyn Scope) -> Result<Value> {
+        let value = self.0.resolve(scope, &mut 0)?;
+        if matches!(self.0, TemplatePart::List(_) | TemplatePart::Map(_)) {
+            let size = Size::of(&value, MAX_RESOLVED_BYTES);
+            if size.bytes > MAX_RESOLVED_BYTES {
+                return Err(too_large());
+            }
+            if size.depth > MAX_DEPTH {
+                return Err(too_deep());
+            }
+        }
+        Ok(value)
+    }
+}
+
+impl TemplatePart {
+    fn parse(value: &Value) -> Self {
+        let is_literal = |part: &Self| matches!(part, Self::Literal(_));
+        let part = match value {
+            Value::Str(text) => Self::parse_text(text),
+            Value::List(items) => {
+                let parts: Vec<_> = items.iter().map(Self::parse).collect();
+                (!parts.iter().all(is_literal)).then_some(Self::List(parts))
+            }
+            Value::Map(map) => {
+                let parts: Vec<_> =
+                    map.iter().map(|(key, value)| (key.clone(), Self::parse(value))).collect();
+                (!parts.iter().all(|(_, part)| is_literal(part))).then_some(Self::Map(parts))
+            }
+            _ => None,
+        };
+        part.unwrap_or_else(|| Self::Literal(value.clone()))
+    }
+
+    fn parse_text(text: &str) -> Option<Self> {
+        let (before, path, after) = split_placeholder(text)?;
+        if before.trim().is_empty() && after.trim().is_empty() {
+            return Some(Self::Lone(Reference::parse(path)));
+        }
+        let (mut pieces, mut rest) = (Vec::new(), text);
+        while let Some((before, path, after)) = split_placeholder(rest) {
+            pieces
+                .extend([TextPiece::Literal(before.into()), TextPiece::Placeholder(Reference::parse(path))]);
+            rest = after;
+        }
+        pieces.push(TextPiece::Literal(rest.into()));
+        Some(Self::Text(pieces))
+    }
+
+    fn collect<'a>(&'a self, references: &mut Vec<&'a Reference>) {
+        match self {
+            Self::Literal(_) => {}
+            Self::Lone(reference) => references.push(reference),
+            Self::Text(pieces) => references.extend(pieces.iter().filter_map(|piece| match piece {
+                TextPiece::Literal(_) => None,
+                TextPiece::Placeholder(reference) => Some(reference),
+            })),
+            Self::List(parts) => parts.iter().for_each(|part| part.collect(references)),
+            Self::Map(parts) => parts.iter().for_each(|(_, part)| part.collect(references)),
+        }
+    }
+
+    /// `written` counts the bytes of all texts, which take memory before the whole value can be measured.
+    fn resolve(&self, scope: &dyn Scope, written: &mut u64) -> Result<Value> {
+        match self {
+            Self::Literal(value) => Ok(value.clone()),
+            Self::Lone(reference) => reference.resolve(scope),
+            Self::Text(pieces) => {
+                let mut text = String::new();
+                for piece in pieces {
+                    match piece {
+                        TextPiece::Literal(literal) => text.push_str(literal),
+                        TextPiece::Placeholder(reference) => match reference.resolve(scope)? {
+                            Value::Null => {}
+                            value => python::write_text(&mut text, &value)?,
+                        },
+                    }
+                }
+                *written += text.len() as u64;
+                if *written > MAX_RESOLVED_BYTES { Err(too_large()) } else { Ok(text.into()) }
+            }
+            Self::List(parts) => parts.iter().map(|part| part.resolve(scope, written)).collect(),
+            Self::Map(parts) => {
+                let entries =
+                    parts.iter().map(|(key, part)| Ok((key.clone(), part.resolve(scope, written)?)));
+                entries.collect::<Result<Map>>().map(Value::from)
+            }
+        }
+    }
+}
+
+/// Returns the text before the first placeholder, its content, and the text after it. Takes linear time.
+pub(crate) fn split_placeholder(text: &str) -> Option<(&str, &str, &str)> {
+    let mut from = 0;
+    loop {
+        let open = from + text[from..].find("{{")?;
+        let close = open + text[open..].find('}')?;
+        if close > open + 2 && text[close..].starts_with("}}") {
+            return Some((&text[..open], &text[open + 2..close], &text[close + 2..]));
+        }
+        from = close;
+    }
+}
+
+fn check_placeholders(count: usize) -> Result<()> {
+    if count <= MAX_PLACEHOLDERS {
+        return Ok(());
+    }
+    Err(limit(format!("there are {count} placeholders, {MAX_PLACEHOLDERS} are allowed")))
+}
+
+fn too_large() -> Error {
+    limit(format!("the templates build a value of more than {} MiB", MAX_RESOLVED_BYTES >> 20))
+}
+
+fn too_deep() -> Error {
+    limit(format!("a value is nested more than {MAX_DEPTH} levels deep"))
+}
+
+fn limit(message: String) -> Error {
+    Error::new(ErrorKind::Limit, "pipeline.template.limit", message)
+        .with_retry(Retry::Never)
+        .with_hint("insert only the fields that the stage needs")
+}
