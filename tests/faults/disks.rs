@@ -16,7 +16,11 @@ const MAX_RECOVERY_TIME: Duration = Duration::from_secs(3 * 10);
 
 /// Launches a host with a small private file system as its data folder.
 pub(super) fn on_small_disk(root: &Path, index: usize) -> Launcher {
-    let data = root.join(format!("edge-{}", index + 1));
+    with_small_folder(&root.join(format!("edge-{}", index + 1)))
+}
+
+/// Launches a host for which the folder `data` is a private file system of 8 MiB.
+pub(super) fn with_small_folder(data: &Path) -> Launcher {
     let script = format!("mount -t tmpfs -o size=8m none {} && exec \"$@\"", data.display());
     let is_root = rustix::process::getuid().is_root();
     let mut wrapper = vec!["unshare".to_owned()];

@@ -13,6 +13,7 @@
 mod clocks;
 mod damage;
 mod data_moves;
+mod devices;
 mod disks;
 mod edge_data;
 mod failover;

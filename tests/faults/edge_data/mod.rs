@@ -5,6 +5,6 @@ mod clock;
 mod full_disk;
 mod kills;
 mod partition;
-mod scenario;
+pub(crate) mod scenario;
 mod writers;
 mod zones;

@@ -193,13 +193,13 @@ pub(super) fn linked_peers(status: &Json) -> usize {
 }
 
 /// Returns the status and the body of the response. An empty body is null.
-pub(super) async fn send(request: RequestBuilder) -> (u16, Json) {
+pub(crate) async fn send(request: RequestBuilder) -> (u16, Json) {
     let response = request.send().await.unwrap();
     (response.status().as_u16(), response.json().await.unwrap_or_default())
 }
 
 /// Returns the body of a request that must succeed.
-pub(super) async fn succeeds(request: RequestBuilder) -> Json {
+pub(crate) async fn succeeds(request: RequestBuilder) -> Json {
     let (status, body) = send(request).await;
     assert!((200..300).contains(&status), "{status} {body}");
     body
@@ -222,6 +222,6 @@ pub(super) fn versions(conflict: &Json) -> Json {
 }
 
 /// Returns text that does not compress, and is the same for the same seed.
-pub(super) fn random_text(seed: u64, bytes: usize) -> String {
+pub(crate) fn random_text(seed: u64, bytes: usize) -> String {
     StdRng::seed_from_u64(seed).sample_iter(Alphanumeric).take(bytes).map(char::from).collect()
 }

@@ -1,4 +1,4 @@
-//! A `kailash serve` process with its own data folder.
+//! A process of `kailash serve` or `kailash edge start` with its own data folder.
 
 use std::{
     fs::File,
@@ -29,9 +29,10 @@ pub(crate) struct HostProcess {
     pub(crate) url: String,
     /// The program of another release, to run instead of the one under test.
     pub(crate) program: Option<String>,
-    pub(super) settings: Vec<String>,
+    pub(crate) settings: Vec<String>,
+    is_device: bool,
     /// The wrapper program and the environment of the process.
-    pub(super) launcher: Launcher,
+    pub(crate) launcher: Launcher,
     pub(super) child: Option<Child>,
 }
 
@@ -54,12 +55,32 @@ impl HostProcess {
         let data = root.join(name);
         std::fs::create_dir_all(&data).unwrap();
         let url = format!("http://{}", free_address());
-        Self { name: name.into(), data, url, program: None, settings, launcher, child: None }
+        Self {
+            name: name.into(),
+            data,
+            url,
+            program: None,
+            settings,
+            is_device: false,
+            launcher,
+            child: None,
+        }
     }
 
     /// A host without a cluster, not yet started.
     pub(crate) fn standalone(root: &Path, settings: &[&str], launcher: Launcher) -> Self {
         Self::new(root, "alone", settings.iter().map(|setting| (*setting).to_owned()).collect(), launcher)
+    }
+
+    /// A hub, not yet started.
+    pub(crate) fn hub(root: &Path) -> Self {
+        // Any key of `[devices]` makes a host a hub.
+        Self::new(root, "hub", vec!["devices.sync=true".into()], Launcher::default())
+    }
+
+    /// A device, not yet started.
+    pub(crate) fn device(root: &Path) -> Self {
+        Self { is_device: true, ..Self::new(root, "device", Vec::new(), Launcher::default()) }
     }
 
     /// Starts the process and returns its id.
@@ -69,12 +90,18 @@ impl HostProcess {
         let program = self.program.as_deref().unwrap_or(env!("CARGO_BIN_EXE_kailash")).to_owned();
         let arguments: Vec<String> = self.launcher.wrapper.iter().cloned().chain([program]).collect();
         let mut command = Command::new(&arguments[0]);
-        command.args(&arguments[1..]).arg("serve").arg("--data").arg(&self.data);
+        command.args(&arguments[1..]);
+        let address = self.url.trim_start_matches("http://");
+        if self.is_device {
+            let (_, port) = address.rsplit_once(':').unwrap();
+            command.args(["edge", "-d"]).arg(&self.data).args(["start", "-p", port]);
+        } else {
+            command.args(["serve", "--data"]).arg(&self.data).args(["--listen", address]);
+        }
         // Hosts are killed so often that innocent runs would be quarantined. Earlier releases lack the key.
         if self.program.is_none() {
             command.args(["--set", "runs.max_crashes=0"]);
         }
-        command.args(["--listen", self.url.trim_start_matches("http://")]);
         for setting in &self.settings {
             command.args(["--set", setting]);
         }
