@@ -1,0 +1,103 @@
+//! Draining a full outbox into the hub, beside publishing the same records to NATS JetStream.
+//!
+//! The device reads its records from its log and compresses them, and the hub indexes them in SQLite. The publisher
+//! has them in memory, and pipelines one publish for each. Both servers deduplicate by id.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use serde_json::json;
+
+use crate::{
+    counters::cpu_seconds,
+    median,
+    nats::{self, NatsServer},
+    process::HostProcess,
+    workload::{FILL_CONCURRENCY, cache_pipeline, execute_all, max_running, result_record},
+};
+
+const RESULTS: usize = 50_000;
+const ROUNDS: usize = 3;
+
+/// A round of the peer ends after this time, because it syncs each message separately.
+const PEER_ROUND_LIMIT: Duration = Duration::from_secs(3);
+
+struct DrainRound {
+    results_per_second: f64,
+    /// The CPU time of the server for each result.
+    cpu_us: f64,
+}
+
+impl DrainRound {
+    fn new(results: usize, elapsed: Duration, cpu_seconds: f64) -> Self {
+        let results = results as f64;
+        Self { results_per_second: results / elapsed.as_secs_f64(), cpu_us: cpu_seconds * 1e6 / results }
+    }
+}
+
+pub(crate) async fn measure() -> Result<()> {
+    let message = |number| {
+        let record = result_record(number)?;
+        anyhow::Ok((record.id.to_string(), record.encode()?))
+    };
+    let messages: Vec<_> = (0..RESULTS).map(message).collect::<Result<_>>()?;
+    let size = messages.iter().map(|(_, payload)| payload.len()).sum::<usize>() / RESULTS;
+    let peer = nats::version();
+
+    println!("\nDraining {RESULTS} results of {size} bytes; medians of {ROUNDS} rounds\n");
+    println!(
+        "| server | syncs before it acknowledges | results/s | server CPU for each |\n|---|---|---|---|"
+    );
+    for syncs in [true, false] {
+        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+        for _ in 0..ROUNDS {
+            ours.push(drain_to_hub(syncs).await?);
+            if peer.is_ok() {
+                theirs.push(publish_to_peer(syncs, &messages)?);
+            }
+        }
+        let rate = print_row("hub", syncs, &ours);
+        if let Ok(version) = &peer {
+            let peer_rate = print_row(&format!("NATS JetStream {version}"), syncs, &theirs);
+            println!("| hub / JetStream | | {:.2} | |", rate / peer_rate);
+        }
+    }
+    if let Err(reason) = peer {
+        println!("\nJetStream was NOT measured: {reason}");
+    }
+    Ok(())
+}
+
+/// Returns the rate that it prints.
+fn print_row(name: &str, syncs: bool, rounds: &[DrainRound]) -> f64 {
+    let rate = median(rounds.iter().map(|round| round.results_per_second).collect());
+    let cpu_us = median(rounds.iter().map(|round| round.cpu_us).collect());
+    println!("| {name} | {} | {rate:.0} | {cpu_us:.1} µs |", if syncs { "yes" } else { "no" });
+    rate
+}
+
+async fn drain_to_hub(syncs: bool) -> Result<DrainRound> {
+    let root = tempfile::tempdir()?;
+    let hub = HostProcess::hub(root.path(), syncs).await?;
+    let mut settings = hub.uplink_settings().await?;
+    settings.push(max_running(FILL_CONCURRENCY));
+    let device = HostProcess::device(root.path(), &settings).await?;
+    cache_pipeline(&device).await?;
+    execute_all(&device, 0..RESULTS, FILL_CONCURRENCY).await?;
+    hub.expect_results(0).await?;
+
+    let mut connection = device.connect().await?;
+    let (cpu_before, started) = (cpu_seconds(hub.pid())?, Instant::now());
+    connection.post("/sync", &json!({})).await?;
+    let round = DrainRound::new(RESULTS, started.elapsed(), cpu_seconds(hub.pid())? - cpu_before);
+    hub.expect_results(RESULTS).await?;
+    Ok(round)
+}
+
+fn publish_to_peer(syncs: bool, messages: &[(String, Vec<u8>)]) -> Result<DrainRound> {
+    let server = NatsServer::start(syncs)?;
+    let mut publisher = server.publisher()?;
+    let cpu_before = cpu_seconds(server.pid())?;
+    let (acknowledged, elapsed) = publisher.publish(messages, PEER_ROUND_LIMIT)?;
+    Ok(DrainRound::new(acknowledged, elapsed, cpu_seconds(server.pid())? - cpu_before))
+}

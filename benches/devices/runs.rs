@@ -1,0 +1,124 @@
+//! Runs per second whose results are durable in the outbox when the caller gets them.
+//!
+//! Concurrent runs share a sync of the disk, so the rate depends on their number.
+
+use std::{
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, ensure};
+use futures_util::future::try_join_all;
+use kailash::{
+    RunStatus,
+    host::{
+        Host,
+        config::Layers,
+        device::{Device, ExecuteOptions},
+    },
+    pipeline::Includes,
+};
+
+use crate::{
+    counters::cpu_seconds,
+    median,
+    process::HostProcess,
+    workload::{self, PIPELINE, SyncedBlocks, max_running},
+};
+
+/// The numbers of runs at a time. The default of `max_concurrent` is 2.
+const CONCURRENCIES: [usize; 4] = [1, 2, 32, 256];
+
+const ROUNDS: usize = 3;
+const ROUND_TIME: Duration = Duration::from_millis(1500);
+
+const FLOOR_SYNCS: usize = 500;
+
+struct RunRate {
+    per_second: f64,
+    /// The CPU time of the device's process for each run. In this process, it includes that of the callers.
+    cpu_us: f64,
+}
+
+pub(crate) async fn measure() -> Result<()> {
+    println!("\nStored runs of a pipeline with two stages; medians of {ROUNDS} rounds\n");
+    println!("| caller | runs at a time | runs/s | CPU for each |\n|---|---|---|---|");
+    for concurrency in CONCURRENCIES {
+        let (mut in_process, mut over_http) = (Vec::new(), Vec::new());
+        for _ in 0..ROUNDS {
+            in_process.push(run_in_process(tempfile::tempdir()?.path(), concurrency).await?);
+            over_http.push(run_over_http(tempfile::tempdir()?.path(), concurrency).await?);
+        }
+        for (caller, rounds) in [("`Device::execute`", in_process), ("HTTP", over_http)] {
+            let rate = median(rounds.iter().map(|round| round.per_second).collect());
+            let cpu_us = median(rounds.iter().map(|round| round.cpu_us).collect());
+            println!("| {caller} | {concurrency} | {rate:.0} | {cpu_us:.0} µs |");
+        }
+    }
+
+    let blocks = SyncedBlocks::allocate(&std::env::temp_dir(), FLOOR_SYNCS)?;
+    let started = Instant::now();
+    blocks.write_each()?;
+    println!("\nfloor: {:.0} syncs of 4 KiB a second", FLOOR_SYNCS as f64 / started.elapsed().as_secs_f64());
+    Ok(())
+}
+
+/// Times `callers`, each of which returns its number of runs. Returns their rate and their sum.
+async fn time_callers(
+    pid: u32,
+    callers: impl Future<Output = Result<Vec<usize>>>,
+) -> Result<(RunRate, usize)> {
+    let (cpu_before, started) = (cpu_seconds(pid)?, Instant::now());
+    let runs: usize = callers.await?.into_iter().sum();
+    let (elapsed, cpu) = (started.elapsed(), cpu_seconds(pid)? - cpu_before);
+    Ok((RunRate { per_second: runs as f64 / elapsed.as_secs_f64(), cpu_us: cpu * 1e6 / runs as f64 }, runs))
+}
+
+async fn run_in_process(root: &Path, concurrency: usize) -> Result<RunRate> {
+    let settings =
+        [format!("host.data={}", root.display()), "edge.auto_sync=false".into(), max_running(concurrency)];
+    let host = Host::start(Layers::new().settings(settings.iter().map(String::as_str))?.config()?).await?;
+    let device = host.device.clone().context("the host is no device")?;
+    device
+        .cache_pipeline(PIPELINE, serde_json::from_value(workload::document())?, None, &Includes::new())
+        .await?;
+
+    let end = Instant::now() + ROUND_TIME;
+    let caller = async |_| tokio::spawn(execute_until(device.clone(), end)).await?;
+    let callers = try_join_all((0..concurrency).map(caller));
+    let (rate, runs) = time_callers(std::process::id(), callers).await?;
+    let pending = device.status().pending_results;
+    ensure!(pending == runs as u64, "the outbox has {pending} of {runs} results");
+    host.stop().await;
+    Ok(rate)
+}
+
+async fn execute_until(device: Device, end: Instant) -> Result<usize> {
+    let mut runs = 0;
+    while Instant::now() < end {
+        let inputs = serde_json::from_value(workload::inputs(runs))?;
+        let result = device.execute(PIPELINE, inputs, ExecuteOptions::default()).await?.result;
+        ensure!(result.status == RunStatus::Completed, "a run has failed: {result:?}");
+        runs += 1;
+    }
+    Ok(runs)
+}
+
+async fn run_over_http(root: &Path, concurrency: usize) -> Result<RunRate> {
+    let device = HostProcess::device(root, &[max_running(concurrency)]).await?;
+    workload::cache_pipeline(&device).await?;
+
+    let end = Instant::now() + ROUND_TIME;
+    let caller = async |_| {
+        let (mut connection, mut runs) = (device.connect().await?, 0);
+        while Instant::now() < end {
+            workload::execute(&mut connection, runs).await?;
+            runs += 1;
+        }
+        anyhow::Ok(runs)
+    };
+    let (rate, runs) = time_callers(device.pid(), try_join_all((0..concurrency).map(caller))).await?;
+    let status = device.connect().await?.get("/status").await?;
+    ensure!(status["pending_results"] == runs, "the outbox should have {runs} results: {status}");
+    Ok(rate)
+}
