@@ -236,6 +236,27 @@ fn stock_script_counts_offline_and_settles_the_conflict_with_one_command() {
     assert!(rest.ends_with("price in cents: depot 25, shop 25, van 25\n"), "{rest}");
 }
 
+/// The script starts a hub, a relay and a device on free ports, and stops them again.
+#[test]
+fn offline_script_keeps_working_without_a_network_and_delivers_each_result_once() {
+    let output = script(&examples().join("offline/run")).output().expect("the script runs");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{text}\n{}", String::from_utf8_lossy(&output.stderr));
+    let counts: Vec<_> = text.lines().filter_map(|line| line.strip_prefix("results: ")).collect();
+    assert_eq!(
+        counts,
+        [
+            "1 at the hub, 0 in the outbox; the device is connected",
+            "1 at the hub, 3 in the outbox; the device is disconnected",
+            "4 at the hub, 0 in the outbox; the device is connected",
+        ]
+    );
+    let (_, table) = text.rsplit_once("kailash hub results").expect("the command is printed");
+    for time in ["06:00", "07:00", "08:00", "09:00"] {
+        assert_eq!(table.matches(&format!("\"{time}\"")).count(), 1, "{table}");
+    }
+}
+
 /// The gateway serves the latest frame while the flow runs, and the detections are written to disk.
 #[cfg(feature = "vision")]
 #[test]
