@@ -17,6 +17,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "lib"))
 from check_0_2 import artifact_command, converge, data_host, placing_hosts, replicas_of, run_model, upload_piece  # noqa: E402
+from devices import make_devices  # noqa: E402
 from kx import Host, clean_environment, kailash, logged, until  # noqa: E402
 
 PROGRAM = os.path.abspath(sys.argv[1])
@@ -264,13 +265,19 @@ def edge_data(root):
     return {"kind": "edge_data", "replicas": replicas, "bolts": bolts["stock"], "strong": strong, "artifacts": artifacts, "model": model, "records": records}
 
 
+def devices(root):
+    """A device with delivered, undelivered and rejected results, pipelines, settings, state, a conflict and a model file, and the database of its hub."""
+    return make_devices(PROGRAM, root)
+
+
 def formats_of(name):
     """The present numbers of the formats for which guides/formats.md names the data set."""
     rows = re.findall(r"^\| `(\S+)` \|.*\| \[(\d+\.\d+)\]\(.*?\) \| (.*?) \|", (HERE.parents[2] / "guides/formats.md").read_text(), re.MULTILINE)
     return {format: number for format, number, sets in rows if f"`{name}`" in sets}
 
 
-SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages, "signature-0.2": signature, "placed-0.2": placed, "data-0.2": edge_data}
+SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages, "signature-0.2": signature, "placed-0.2": placed, "data-0.2": edge_data,
+        "devices-0.2": devices}
 for name in sys.argv[2:] or SETS:
     with tempfile.TemporaryDirectory() as folder:
         root = Path(folder) / name
