@@ -16,6 +16,7 @@ const EXAMPLES: &str = "\
 Examples:
   kailash convert export.json --to own --yaml -o flow.yaml
   kailash convert flow.yaml --to export > export.json
+  kailash convert order.pipeline.json --yaml      the workflow that a FlowMason pipeline runs as
 
 Forms:
   own      Kailash's native form (see `kailash schema`)
@@ -28,10 +29,10 @@ Fields that a form does not support are stored under `extra`, so converting back
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
-    /// Workflow document, JSON or YAML; `-` reads stdin
+    /// Workflow document in JSON or YAML, or a FlowMason pipeline; `-` reads stdin
     file: PathBuf,
     /// Form to convert to
-    #[arg(long, value_name = "FORM")]
+    #[arg(long, value_name = "FORM", default_value = "own")]
     to: OutputDialect,
     /// Write YAML; implied by an output file that ends in .yaml or .yml
     #[arg(long)]

@@ -4,7 +4,7 @@
 //! {"run_id", "status": "completed" | "failed" | "cancelled" | "refused", "results": {node: {output: value}},
 //!  "errors": [{"node", "kind", "code", "message", "retry": "never" | "now" | "after", "hint"?, "place"?,
 //!              "item"?, "inputs"?}],
-//!  "outputs"?: {name: value}, "skipped": [node], "duration_ms"}
+//!  "outputs"?: {name: value}, "output"?: value, "skipped": [node], "duration_ms"}
 //! ```
 
 use std::{cell::Cell, io::Write, time::Duration};
@@ -12,6 +12,7 @@ use std::{cell::Cell, io::Write, time::Duration};
 use crate::json::Lenient;
 use anyhow::Result;
 use kailash_core::{Error, Map, RunId, Value};
+use kailash_nodes::pipeline;
 use kailash_runtime::{Results, Unfinished};
 use serde::Serialize;
 
@@ -26,6 +27,9 @@ struct RunJson<'a> {
     /// The declared outputs, if the document has any.
     #[serde(skip_serializing_if = "Option::is_none")]
     outputs: Option<Lenient<'a>>,
+    /// The output of a pipeline, or null if it did not complete.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    output: Option<Lenient<'a>>,
     errors: Vec<ErrorJson<'a>>,
     skipped: Vec<&'a str>,
     duration_ms: f64,
@@ -102,6 +106,7 @@ pub(super) fn print_refused(refusal: &Refusal) -> Result<()> {
         status: "refused",
         results: Lenient(&empty, &non_finite),
         outputs: None,
+        output: None,
         errors: errors.collect(),
         skipped: Vec::new(),
         duration_ms: 0.0,
@@ -118,11 +123,16 @@ fn print(
     let (values, non_finite) = (Value::from(results.to_map()), Cell::new(0));
     // The declared outputs repeat values of the results, which are counted there.
     let (outputs, repeated) = (results.outputs().map(Value::from), Cell::new(0));
+    let output = pipeline::is_translated(results.workflow()).then(|| {
+        let output = outputs.as_ref().and_then(|outputs| outputs.get(pipeline::OUTPUT));
+        output.filter(|_| errors.is_empty()).cloned().unwrap_or_default()
+    });
     write(&RunJson {
         run_id: run.map(|run| run.to_string()),
         status,
         results: Lenient(&values, &non_finite),
         outputs: outputs.as_ref().map(|outputs| Lenient(outputs, &repeated)),
+        output: output.as_ref().map(|output| Lenient(output, &repeated)),
         errors,
         skipped: results.skipped().map(|id| id.as_str()).collect(),
         duration_ms: (elapsed.as_secs_f64() * 1e6).round() / 1e3,

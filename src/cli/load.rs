@@ -4,18 +4,22 @@ use std::path::{Path, PathBuf};
 
 use kailash_core::{
     Map, Registry, Result, Services, Workflow, WorkflowBuilder,
-    format::{read, write},
+    format::write,
     validate::Issue,
     workflow::{Dialect, Document, Params},
 };
-use kailash_nodes::{ServiceOptions, policy::NodePolicy};
+use kailash_nodes::{
+    ServiceOptions,
+    pipeline::{self, FolderSource},
+    policy::NodePolicy,
+};
 
 use super::{custom_tool::CustomTool, params::ParamArgs, refusal::Refusal, source::SourceText};
 
 /// The arguments that select a workflow to run and its parameters.
 #[derive(Debug, clap::Args)]
 pub(super) struct WorkflowArgs {
-    /// Workflow document, JSON or YAML; `-` reads stdin
+    /// Workflow document in JSON or YAML, or a FlowMason pipeline; `-` reads stdin
     file: PathBuf,
     #[command(flatten)]
     params: ParamArgs,
@@ -88,10 +92,10 @@ pub(super) fn confined_nodes(policy: NodePolicy) -> Result<(Registry, Services)>
     Ok((registry, kailash_nodes::services(ServiceOptions { policy, ..ServiceOptions::default() })?))
 }
 
-/// Reads the document from the file at `path`, or from stdin for `-`.
+/// Reads the document from the file at `path`, or from stdin for `-`. A FlowMason pipeline is translated.
 pub(super) fn document(path: &Path) -> Result<(SourceText, Document), Refusal> {
     let source = SourceText::read(path)?;
-    match read(&source.text, source.syntax) {
+    match pipeline::read(&source.text, source.syntax, &FolderSource::beside(path)) {
         Ok(document) => Ok((source, document)),
         Err(issues) => Err(Refusal::in_source(source, issues)),
     }

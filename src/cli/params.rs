@@ -4,12 +4,13 @@ use std::path::PathBuf;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use kailash_core::{
-    Error, Value, Workflow,
+    Error, Map, Value, Workflow,
     format::{Syntax, keep_digits},
     path_text,
     validate::{Issue, Issues},
     workflow::{InputType, Params},
 };
+use kailash_nodes::pipeline;
 
 use super::{refusal::Refusal, source::SourceText};
 
@@ -69,10 +70,16 @@ impl LoadedParams<'_> {
     /// # Errors
     /// Fails if the file does not contain a map, or if a `--param` has no `=`.
     pub(super) fn resolve(self, workflow: &Workflow) -> Result<Params, Refusal> {
-        let mut params = match self.file {
-            Some(file) => from_file(file, workflow)?,
-            None => Params::new(),
-        };
+        let mut values = self.file.map(from_file).transpose()?.unwrap_or_default();
+        if pipeline::is_translated(workflow) {
+            // The inputs of a pipeline are a namespace of their own, so no name addresses a node.
+            for text in self.param {
+                let (name, value) = split_assignment(text)?;
+                values.insert(name, parse_value(name, value, workflow));
+            }
+            return Ok(pipeline::params(workflow, values));
+        }
+        let mut params = workflow.params(values);
         let mut flags = Params::new();
         for text in self.param {
             let (name, value) = split_assignment(text)?;
@@ -123,7 +130,7 @@ fn split_target<'n>(name: &'n str, workflow: &Workflow) -> Option<(&'n str, &'n 
     candidates.next_back().or_else(|| name.split_once('.'))
 }
 
-fn from_file(source: SourceText, workflow: &Workflow) -> Result<Params, Refusal> {
+fn from_file(source: SourceText) -> Result<Map, Refusal> {
     let value = match source.syntax {
         Syntax::Json => Value::from_json(&source.text),
         Syntax::Yaml => {
@@ -136,7 +143,7 @@ fn from_file(source: SourceText, workflow: &Workflow) -> Result<Params, Refusal>
         }
     };
     match value.map(Value::into_map) {
-        Ok(Ok(map)) => Ok(workflow.params(map)),
+        Ok(Ok(map)) => Ok(map),
         Ok(Err(other)) => {
             let message = format!("run parameters must be a map, not {}", other.kind());
             let issue =

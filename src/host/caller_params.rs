@@ -5,6 +5,7 @@ use kailash_core::{
     validate::{Issue, Issues},
     workflow::{Closed, OpenInputs, Params},
 };
+use kailash_nodes::pipeline;
 
 /// The inputs that a caller may set in a workflow that declares no inputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +27,9 @@ pub(crate) enum InputRights {
 pub(crate) fn params(workflow: &Workflow, inputs: Map, rights: InputRights) -> Result<Params, Issues> {
     if rights != InputRights::All {
         check_connected_code(workflow)?;
+    }
+    if pipeline::is_translated(workflow) {
+        return reject_code_inputs(workflow, pipeline::params(workflow, inputs));
     }
     if workflow.inputs().is_some() {
         let params = workflow.declared_params(inputs)?;

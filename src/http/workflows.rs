@@ -7,10 +7,11 @@ use axum::{
 };
 use kailash_core::{
     Error, Text,
-    format::{read, write},
+    format::write,
     secrets::mask_json,
     workflow::{Dialect, Document, OpenInputs},
 };
+use kailash_nodes::pipeline::{self, Includes};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
@@ -104,9 +105,11 @@ pub(super) async fn put(
     register_document(&app, document).await
 }
 
+/// Reads a workflow document, or translates a pipeline. That cannot use other pipelines: the caller's key may not be
+/// allowed to see them.
 fn parse_document(content: &RequestBody) -> Result<Document, Problem> {
     let (text, syntax) = content.document()?;
-    Ok(read(text, syntax)?)
+    Ok(pipeline::read(text, syntax, &Includes::new())?)
 }
 
 async fn register_document(app: &App, document: Document) -> Result<Response, Problem> {

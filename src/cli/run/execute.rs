@@ -16,7 +16,7 @@ use kailash_core::{
 };
 use kailash_runtime::{Journal, JournaledRun, RunError, RunHandle, Settings, StartOptions};
 
-use super::{RunOptions, listener::RunListener, runtime::SelectedRuntime, summary};
+use super::{RunOptions, environment, listener::RunListener, runtime::SelectedRuntime, summary};
 use crate::cli::{
     entry::exit_with,
     journal, json_output,
@@ -89,7 +89,8 @@ pub(in crate::cli) fn execute_and_report(
     signals.on_hang_up(move || on_hang_up.suspend().unwrap_or_else(|_| on_hang_up.cancel()));
     signals.on_cancel(move || control.cancel());
     if !options.quiet && !options.events {
-        print_warnings(workflow.warnings().iter().chain(&variable_warnings))?;
+        let denied = environment::warnings(workflow, &options.allow_env);
+        print_warnings(workflow.warnings().iter().chain(&variable_warnings).chain(&denied))?;
         runtime.warn_if_no_workers()?;
     }
     let outcome = executor.block_on(handle.into_future());
@@ -140,6 +141,7 @@ fn launch(
     request: RunRequest,
 ) -> Result<(SelectedRuntime, RunHandle), RunError> {
     let services = kailash_nodes::default_services().map_err(Issues::from)?;
+    environment::allow(&services, workflow, &options.allow_env);
     let (journal, journaled, params, priority) = match request {
         RunRequest::Start { params, priority, journal } => (journal, None, params, priority),
         // The journal restores the original priority.

@@ -1,5 +1,6 @@
 //! `kailash run`: runs a workflow and prints its results.
 
+mod environment;
 mod execute;
 mod inputs;
 mod listener;
@@ -45,13 +46,14 @@ Examples:
   kailash run flow.yaml --json | jq .results
   cat flow.json | kailash run - --json --events 2>events.jsonl
   kailash run flow.yaml --journal runs     journal the run, so that `kailash resume` can continue it
+  kailash run order.pipeline.json --params inputs.json    a FlowMason pipeline; without inputs, its sample_input
 
 Parameters: --param overrides --params, which overrides the document's `parameters`. A value is parsed as JSON
 (42, true, [1, 2], \"text\"), or else used as text.
 
 --json prints one object: run_id, status (completed, failed, cancelled, refused), results by node and output,
-outputs (if the document declares any), errors (node, kind, code, message, retry, item, inputs), skipped,
-duration_ms. Non-finite numbers (NaN) become null.
+outputs (if the document declares any), output (of a pipeline), errors (node, kind, code, message, retry, item,
+inputs), skipped, duration_ms. Non-finite numbers (NaN) become null.
 
 Ctrl-C cancels the run and prints the partial results. A second Ctrl-C exits immediately. SIGHUP suspends a
 run that has a journal, and cancels any other run.

@@ -37,6 +37,9 @@ pub(in crate::cli) struct RunOptions {
     /// Do not print progress or warnings to stderr
     #[arg(short, long)]
     pub(in crate::cli) quiet: bool,
+    /// Environment variable that a pipeline may read although its name looks like a secret; repeatable
+    #[arg(long, value_name = "NAME")]
+    pub(in crate::cli) allow_env: Vec<String>,
     /// Folder of the journal that records the progress of runs; without it, nothing is persisted
     #[arg(long, value_name = "FOLDER", env = "KAILASH_JOURNAL")]
     pub(in crate::cli) journal: Option<PathBuf>,

@@ -6,7 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kailash_core::{Error, Registry, Text, Workflow, WorkflowBuilder, workflow::Document};
+use kailash_core::{Error, Registry, Text, Value, Workflow, WorkflowBuilder, workflow::Document};
+use kailash_nodes::pipeline::is_pipeline;
 
 use super::{name, store};
 use crate::host::unusable_files::UnusableFiles;
@@ -41,6 +42,13 @@ pub(super) fn workflows(
     workflows
 }
 
+fn is_abstract_pipeline(file: &Path) -> bool {
+    let document = store::read_text(file).and_then(|text| Value::from_json(&text));
+    document.is_ok_and(|document| {
+        is_pipeline(&document) && document.get("abstract").is_some_and(Value::is_truthy)
+    })
+}
+
 fn documents_by_name(folder: &Path, unusable: &UnusableFiles) -> BTreeMap<Text, Vec<(PathBuf, Document)>> {
     let files = store::list_entries(folder).unwrap_or_else(|error| {
         unusable.report(folder, "the documents in it are skipped", error);
@@ -59,6 +67,8 @@ fn documents_by_name(folder: &Path, unusable: &UnusableFiles) -> BTreeMap<Text, 
             }
             // The cases of `kailash test` are stored beside their document.
             Err(_) if file.file_stem().is_some_and(|stem| stem.as_encoded_bytes().ends_with(b".test")) => {}
+            // So are the pipelines that exist only to be extended.
+            Err(_) if is_abstract_pipeline(&file) => {}
             Err(error) => unusable.report(&file, SKIPPED, error),
         }
     }

@@ -9,9 +9,10 @@ use std::{
 use kailash_core::{
     Error, ErrorKind, Result, Text,
     exec::Timestamp,
-    format::{Syntax, read, to_text},
+    format::{Syntax, to_text},
     workflow::{Dialect, Document},
 };
+use kailash_nodes::pipeline::{self, FolderSource};
 
 use crate::host::{
     unusable_files::{UnusableFiles, open_regular},
@@ -131,15 +132,21 @@ fn load_version(folder: &Path, file: &Path) -> Result<Option<StoredVersion>> {
     }))
 }
 
-/// Reads the document in `file`.
+/// Reads the document in `file`, or translates the pipeline in it.
 pub(super) fn read_document(file: &Path) -> Result<Document> {
+    pipeline::read(&read_text(file)?, Syntax::of_path(file), &FolderSource::beside(file))
+        .map_err(|issues| Error::from(issues).at(file.display().to_string()))
+}
+
+/// Reads the text of a document, without its byte order mark.
+pub(super) fn read_text(file: &Path) -> Result<String> {
     let failed = |error| Error::io(file, error);
     let opened = open_regular(file).map_err(failed)?;
     if opened.metadata().map_err(failed)?.len() > MAX_BYTES {
         return Err(Error::invalid("document.size", "the document is larger than 64 MiB"));
     }
     let text = io::read_to_string(opened).map_err(failed)?;
-    read(&text, Syntax::of_path(file)).map_err(|issues| Error::from(issues).at(file.display().to_string()))
+    Ok(text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text))
 }
 
 pub(super) fn list_entries(folder: &Path) -> Result<Vec<PathBuf>> {

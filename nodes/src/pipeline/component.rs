@@ -1,0 +1,108 @@
+//! The contract of a leaf component: the work of one stage, without templates, skipping or control flow.
+
+use std::sync::Arc;
+
+use kailash_core::{
+    Error, Map, Result, Services, Value, nearest,
+    node::{BoxFuture, Context, Effect},
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{branches, components};
+
+/// One of FlowMason's two pipeline formats.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum PipelineDialect {
+    /// Templates in `config`, and control flow.
+    #[default]
+    Studio,
+    /// References in `inputs`, and six components.
+    Edge,
+}
+
+/// A component that pipelines can name in `component_type`.
+pub(super) struct ComponentType {
+    /// Its name and former names, spelled with `_`.
+    pub(super) names: &'static [&'static str],
+    pub(super) dialect: PipelineDialect,
+    /// The names that it reads from `config`. Other names cause a warning and are never resolved.
+    pub(super) settings: &'static [&'static str],
+    /// The time limit of a Studio stage without `timeout_ms`. `None` for work that cannot wait.
+    pub(super) timeout_ms: Option<u64>,
+    /// The catalog node type that does the same, if any. A node policy that denies that type denies this component.
+    pub(super) counterpart: Option<&'static str>,
+    /// Prepares a stage once, at validation. An error refuses the pipeline.
+    pub(super) prepare: fn(&StageSetup<'_>) -> Result<Arc<dyn Component>>,
+}
+
+impl ComponentType {
+    /// Returns the component `name` of `dialect`. `-` and `_` are the same.
+    pub(super) fn find(name: &str, dialect: PipelineDialect) -> Result<&'static Self> {
+        let wanted = name.replace('-', "_");
+        let all =
+            || components::ALL.iter().chain(branches::ALL).filter(move |known| known.dialect == dialect);
+        if let Some(found) = all().find(|known| known.names.contains(&wanted.as_str())) {
+            return Ok(found);
+        }
+        let names = || all().filter_map(|known| known.names.first().copied());
+        let hint = match (components::refusal(&wanted), nearest(&wanted, names())) {
+            (Some(reason), _) => reason.to_owned(),
+            (None, Some(similar)) => format!("did you mean `{similar}`?"),
+            (None, None) => format!("use one of: {}", names().collect::<Vec<_>>().join(", ")),
+        };
+        let message = match dialect {
+            PipelineDialect::Studio => format!("unknown component type `{name}`"),
+            PipelineDialect::Edge => format!("unknown component type `{name}` in the edge dialect"),
+        };
+        Err(Error::invalid("pipeline.component", message).with_hint(hint))
+    }
+}
+
+/// What is known of a stage before it runs.
+pub(super) struct StageSetup<'a> {
+    /// The settings without templates, which every call receives unchanged. In the edge dialect: all settings.
+    pub(super) literal: &'a Map,
+    /// All settings as written, with their templates.
+    pub(super) written: &'a Map,
+    /// The stage's `llm_settings`, or an empty map.
+    pub(super) llm_settings: &'a Map,
+}
+
+/// A prepared stage. Concurrent runs share it.
+pub(super) trait Component: Send + Sync {
+    /// Returns the side effects of a call.
+    fn effect(&self) -> Effect {
+        Effect::Pure
+    }
+
+    /// Returns the code of the stage, once for each plan.
+    fn work(self: Arc<Self>, services: &Services) -> Result<ComponentWork>;
+}
+
+/// The arguments of one execution of a stage.
+pub(super) struct ComponentCall {
+    /// Studio: the settings with their templates resolved, but not coerced. Edge: `config` as written.
+    pub(super) settings: Map,
+    /// Edge: the resolved `inputs`, or the pipeline's inputs if none resolves. Studio: the variables of the enclosing
+    /// loops, if the stage reads them.
+    pub(super) inputs: Map,
+}
+
+type SyncWork = Box<dyn Fn(ComponentCall, &Context) -> Result<Value> + Send + Sync>;
+type AsyncWork = Box<dyn Fn(ComponentCall, Context) -> BoxFuture<'static, Result<Value>> + Send + Sync>;
+
+/// The code of a stage, which returns the stage's output record.
+///
+/// A `trycatch` reports an error by FlowMason's type names. Codes that start with `pipeline.template` or
+/// `pipeline.setting` are a `MappingExecutionError`, `node.timeout` and `http.timeout` are a `TimeoutExecutionError`, and all
+/// others are a `ComponentExecutionError`.
+pub(super) enum ComponentWork {
+    /// Short work without I/O, which runs on the dispatcher.
+    Inline(SyncWork),
+    /// Work without I/O that may take long.
+    Compute(SyncWork),
+    /// Work that waits.
+    Future(AsyncWork),
+}

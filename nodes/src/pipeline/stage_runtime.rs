@@ -1,0 +1,204 @@
+//! What all nodes of a pipeline do around their work: skipping, resolving templates and reporting failures.
+
+use std::sync::Arc;
+
+use kailash_core::{
+    Error, ErrorKind, Map, Result, Text, Value, nearest,
+    node::{BuildContext, Context, Inputs},
+    validate::Issue,
+};
+
+use super::{
+    Environment, INPUT,
+    deadline::Deadline,
+    halt::{Halt, StageFailure},
+    ports::{self, InputFamily, InputLayout},
+    template::{Scope, Template},
+};
+use crate::policy::NodePolicy;
+
+/// The settings of a stage, with their templates parsed.
+#[derive(Default)]
+pub(super) struct StageSettings {
+    pub(super) literal: Map,
+    pub(super) templates: Vec<(Text, Template)>,
+}
+
+impl StageSettings {
+    /// Parses the settings that `known` lists, and warns about the others.
+    pub(super) fn parse(written: &Map, known: &[&str], issues: &mut Vec<Issue>) -> Result<Self> {
+        let mut settings = Self::default();
+        for (name, value) in written {
+            if !known.contains(&name.as_str()) {
+                let issue =
+                    Issue::warning("pipeline.ignored", format!("the unknown setting `{name}` is ignored"));
+                let hint = match nearest(name, known.iter().copied()) {
+                    Some(similar) => format!("did you mean `{similar}`?"),
+                    None => format!("the component reads: {}", known.join(", ")),
+                };
+                issues.push(issue.hint(hint).at(format!("config.settings.{name}")));
+                continue;
+            }
+            let template = Template::parse(value).map_err(|error| error.at(format!("settings.{name}")))?;
+            match template.as_literal().cloned() {
+                Some(literal) => drop(settings.literal.insert(name.clone(), literal)),
+                None => settings.templates.push((name.clone(), template)),
+            }
+        }
+        Ok(settings)
+    }
+}
+
+/// The parts of a node that its body needs in each call.
+pub(super) struct StageRuntime {
+    pub(super) layout: InputLayout,
+    /// The id of the stage in its pipeline.
+    pub(super) stage: Text,
+    node: Text,
+    settings: Arc<StageSettings>,
+    context: Map,
+    guarded: bool,
+    environment: Environment,
+    policy: NodePolicy,
+}
+
+impl StageRuntime {
+    pub(super) fn new(
+        cx: &BuildContext<'_>,
+        stage: Option<&Text>,
+        settings: &Arc<StageSettings>,
+        context: &Map,
+        guarded: bool,
+    ) -> Self {
+        Self {
+            layout: InputLayout::new(cx.inputs),
+            stage: stage.unwrap_or(cx.node).clone(),
+            node: cx.node.clone(),
+            settings: Arc::clone(settings),
+            context: context.clone(),
+            guarded,
+            environment: cx.services.get::<Environment>().cloned().unwrap_or_default(),
+            policy: NodePolicy::of(cx.services),
+        }
+    }
+
+    /// Returns the `control` of a stage that must not run: the halt before it, or null if a branch skips it.
+    pub(super) fn reason_to_skip(&self, inputs: &Inputs) -> Option<Value> {
+        if let Some(halt) = self.layout.halt(inputs) {
+            return Some(halt.clone());
+        }
+        let mut skipped = self.layout.family(InputFamily::Skip, inputs).filter_map(Value::as_list).flatten();
+        skipped.any(|id| id.as_str() == Some(self.stage.as_str())).then_some(Value::Null)
+    }
+
+    /// Returns the deadline of the enclosing block.
+    pub(super) fn deadline(&self, inputs: &Inputs) -> Option<Deadline> {
+        self.layout.get(ports::DEADLINE, inputs).and_then(Deadline::parse)
+    }
+
+    /// Returns the settings with their templates resolved.
+    pub(super) fn resolve(&self, inputs: &Inputs, cx: &Context) -> Result<Map> {
+        let mut settings = self.settings.literal.clone();
+        let scope = StageScope { runtime: self, inputs, cx };
+        for (name, template) in &self.settings.templates {
+            settings.insert(name.clone(), template.resolve(&scope)?);
+        }
+        Ok(settings)
+    }
+
+    /// Returns the inputs of the pipeline.
+    pub(super) fn input(&self, inputs: &Inputs) -> Value {
+        let parameter = || inputs.extra().find(|(name, _)| **name == INPUT).map(|(_, value)| value);
+        self.layout.get(INPUT, inputs).or_else(parameter).cloned().unwrap_or_else(|| Map::new().into())
+    }
+
+    /// Returns the record of stage `id`, if this node receives it.
+    pub(super) fn upstream(&self, id: &str, inputs: &Inputs) -> Option<Value> {
+        self.records(inputs).find(|(name, _)| **name == id).map(|(_, record)| record.clone())
+    }
+
+    fn records<'v>(&'v self, inputs: &'v Inputs) -> impl Iterator<Item = (&'v Text, &'v Value)> {
+        self.layout.members(inputs).filter_map(|(family, name, value)| match family {
+            InputFamily::Upstream => Some((name, value)),
+            InputFamily::Item => Some((name, value.get("record")?)),
+            InputFamily::Iteration => Some((name, value.get(name)?)),
+            InputFamily::After | InputFamily::Skip | InputFamily::Loop => None,
+        })
+    }
+
+    /// Returns the variables of the enclosing loops. Those of an inner loop hide those of an outer one.
+    pub(super) fn loop_variables(&self, inputs: &Inputs) -> Map {
+        let items = self.layout.family(InputFamily::Loop, inputs);
+        let variables = items.filter_map(|item| item.get("record")?.as_map()).flatten();
+        let rename = |name: &Text| match name.as_str() {
+            "current_item" => Text::from("loop_item"),
+            "current_index" => Text::from("loop_index"),
+            _ => name.clone(),
+        };
+        let mut all = Map::new();
+        for (name, value) in variables {
+            all.insert(rename(name), value.clone());
+        }
+        all
+    }
+
+    /// Returns `error` as a halt if an enclosing stage handles it. Limits and cancellations always end the run.
+    pub(super) fn catch(&self, error: Error) -> Result<Value> {
+        if !self.guarded || error.kind() == ErrorKind::Cancelled || error.code() == "pipeline.limit" {
+            return Err(error);
+        }
+        Halt::Error(self.failure(&error)).to_control()
+    }
+
+    /// Describes `error` as a failure of this node.
+    pub(super) fn failure(&self, error: &Error) -> StageFailure {
+        StageFailure::new(&self.node, error)
+    }
+
+    /// Passes on a halt that this stage does not handle. An error that no enclosing stage handles fails the run.
+    pub(super) fn pass_on(&self, halt: Halt) -> Result<Value> {
+        match halt {
+            Halt::Error(failure) if !self.guarded => Err(failure.into_error()),
+            halt => halt.to_control(),
+        }
+    }
+}
+
+/// The values that the templates of one call read.
+struct StageScope<'a> {
+    runtime: &'a StageRuntime,
+    inputs: &'a Inputs,
+    cx: &'a Context,
+}
+
+impl Scope for StageScope<'_> {
+    fn input(&self) -> Value {
+        self.runtime.input(self.inputs)
+    }
+
+    fn upstream(&self) -> Value {
+        let records = self.runtime.records(self.inputs);
+        records.map(|(name, record)| (name.clone(), record.clone())).collect::<Map>().into()
+    }
+
+    fn stage(&self, id: &str) -> Option<Value> {
+        self.runtime.upstream(id, self.inputs)
+    }
+
+    fn context(&self) -> Value {
+        let run = Value::from(self.cx.unit().run.to_string());
+        let mut context = self.runtime.context.clone();
+        context.insert("run_id", run.clone());
+        context.insert("trace_id", run);
+        // FlowMason resolves templates before it sets the id of the stage.
+        context.insert("stage_id", Value::Null);
+        for (name, value) in self.runtime.loop_variables(self.inputs) {
+            context.insert(name, value);
+        }
+        context.into()
+    }
+
+    fn env(&self, name: &str) -> Result<Value> {
+        self.runtime.environment.read(name, &self.runtime.policy)
+    }
+}

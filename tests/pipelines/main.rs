@@ -1,0 +1,15 @@
+//! End-to-end tests of FlowMason pipelines. Each test runs the real binary in a temporary folder.
+
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod commands;
+mod control_flow;
+mod corpus;
+mod hostile;
+mod inheritance;
+mod ordering;
+mod service;
+mod stages;
+#[expect(dead_code, reason = "these tests use a part of the helpers of the command line's tests")]
+#[path = "../cli/support.rs"]
+mod support;
