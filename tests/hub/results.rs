@@ -162,8 +162,8 @@ async fn contacts_need_no_transaction_and_events_are_bounded(backend: Backend) {
     let (commits, year_ms) = (hub.metric("commits_total").await, 365 * 86_400_000);
     for number in 0..100 {
         // The hub does not accept this position, and takes the sample all the same.
-        let mut upload = Upload::default();
-        upload.from = LogPosition { next: 9, last: Some(kailash::RunId::from_u128(9)) };
+        let from = LogPosition { next: 9, last: Some(kailash::RunId::from_u128(9)) };
+        let mut upload = Upload { from, ..Upload::default() };
         upload.samples.push(&record(10_000 + number, RecordContent::Sample(value!({"cpu": number}))));
         upload.report.uptime_s = number;
         upload.report.clock = Some(Timestamp::from_unix_millis(created.created_at.unix_millis() + year_ms));

@@ -94,7 +94,7 @@ fn check(upload: &Upload, device: i64, now: Timestamp, max_bytes: usize) -> Chec
                     status: result.status,
                     is_flowmason: false,
                     record: bytes.to_vec(),
-                })
+                });;
             }
             Ok(record) => batch.events.push(event(&record, bytes)),
             Err(error) => rejected.push(RejectedRecord { index, reason: error.message().to_owned() }),
