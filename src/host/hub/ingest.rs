@@ -211,7 +211,9 @@ fn decide(batch: &IngestBatch, stored: LogPosition) -> IngestOutcome {
     };
     match batch.span {
         None => unmoved,
-        Some(LogSpan { from, checked, end }) if (Upload { from, checked, ..Upload::default() }).continues(stored) => {
+        Some(LogSpan { from, checked, end })
+            if (Upload { from, checked, ..Upload::default() }).continues(stored) =>
+        {
             let gap = from.next.saturating_sub(stored.next).min(MAX_LOST_RECORDS);
             IngestOutcome { position: end, gap, ..unmoved }
         }

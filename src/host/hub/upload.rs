@@ -83,7 +83,11 @@ fn check(upload: &Upload, device: i64, now: Timestamp, max_bytes: usize) -> Chec
         kind: record.content.kind(),
         record: bytes.to_vec(),
     };
-    let mut batch = IngestBatch::new(device, now, Some(LogSpan { from: upload.from, checked: upload.checked, end: upload.end() }));
+    let mut batch = IngestBatch::new(
+        device,
+        now,
+        Some(LogSpan { from: upload.from, checked: upload.checked, end: upload.end() }),
+    );
     let mut rejected = Vec::new();
     for (index, bytes) in (0..).zip(upload.records.iter()) {
         match decode(bytes, max_bytes) {
@@ -94,7 +98,7 @@ fn check(upload: &Upload, device: i64, now: Timestamp, max_bytes: usize) -> Chec
                     status: result.status,
                     is_flowmason: false,
                     record: bytes.to_vec(),
-                });;
+                });
             }
             Ok(record) => batch.events.push(event(&record, bytes)),
             Err(error) => rejected.push(RejectedRecord { index, reason: error.message().to_owned() }),

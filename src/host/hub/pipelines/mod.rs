@@ -92,7 +92,7 @@ impl PipelineRow {
         match self.target {
             Some(DesiredTarget::All) => assignment.all = true,
             Some(DesiredTarget::Rules(rules)) => {
-                (assignment.devices, assignment.labels) = (rules.hosts, rules.labels);;
+                (assignment.devices, assignment.labels) = (rules.hosts, rules.labels);
             }
             _ => {}
         }
