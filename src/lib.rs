@@ -36,8 +36,17 @@ pub use kailash_runtime::{
 
 pub use kailash_nodes::{policy, register_all};
 
+#[cfg(feature = "pipelines")]
+pub use kailash_nodes::pipeline;
+
+#[cfg(feature = "http")]
+pub use kailash_nodes::llm;
+
 #[cfg(all(feature = "edge", feature = "sql"))]
 pub use crate::model::EdgeModel;
+
+#[cfg(feature = "serve")]
+pub use crate::edge_runtime::{EdgeConfig, EdgeRuntime, RunProgress, RuntimeStatus};
 
 #[doc(hidden)]
 pub use crate::deprecated::root::*;
@@ -46,6 +55,8 @@ pub use crate::deprecated::root::*;
 pub mod cli;
 mod compose;
 mod deprecated;
+#[cfg(feature = "serve")]
+mod edge_runtime;
 pub mod graph;
 #[cfg(feature = "serve")]
 pub mod host;
@@ -80,6 +91,9 @@ mod guides {
     mod flows_in_rust {}
     #[doc = include_str!("../guides/getting-started.md")]
     mod getting_started {}
+    #[cfg(feature = "http")]
+    #[doc = include_str!("../guides/language-models.md")]
+    mod language_models {}
     #[doc = include_str!("../guides/library.md")]
     mod library {}
     #[doc = include_str!("../guides/streaming-nodes.md")]

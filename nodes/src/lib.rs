@@ -15,6 +15,8 @@ pub mod http_server;
 mod imported;
 #[cfg(feature = "kafka")]
 pub mod kafka;
+#[cfg(feature = "http")]
+pub mod llm;
 pub mod logic;
 #[cfg(any(feature = "kafka", feature = "mqtt"))]
 pub mod messaging;
@@ -24,6 +26,8 @@ pub mod model;
 pub mod mqtt;
 mod operation;
 pub mod ops;
+#[cfg(feature = "pipelines")]
+pub mod pipeline;
 pub mod policy;
 pub mod sdk;
 mod seconds;
@@ -80,10 +84,14 @@ pub fn register_all(registry: &mut Registry) -> Result<()> {
     gateway::register(registry)?;
     #[cfg(feature = "http")]
     http::register(registry)?;
+    #[cfg(feature = "http")]
+    llm::register(registry)?;
     #[cfg(feature = "kafka")]
     kafka::register(registry)?;
     #[cfg(feature = "mqtt")]
     mqtt::register(registry)?;
+    #[cfg(feature = "pipelines")]
+    pipeline::register(registry)?;
     #[cfg(feature = "sql")]
     sql::register(registry)?;
     #[cfg(all(feature = "edge", feature = "sql"))]
@@ -114,6 +122,9 @@ pub struct ServiceOptions {
     /// Usage history, and the warmer for predicted uses. By default nothing is warmed.
     #[cfg(feature = "edge")]
     pub warming: Option<Warming>,
+    /// The model files. Defaults to `kailash/models` in the user's cache directory, which the first download creates.
+    #[cfg(feature = "http")]
+    pub model_cache: Option<llm::files::ModelCache>,
 }
 
 /// Builds the services that the catalog's node types need, with default settings. Starts nothing. Relative file paths
@@ -139,6 +150,16 @@ pub fn default_services_in(folder: PathBuf) -> Result<Services> {
 /// None at present.
 pub fn services(options: ServiceOptions) -> Result<Services> {
     let python = options.policy.python_settings();
+    #[cfg(feature = "http")]
+    let model_cache = match (options.model_cache, options.policy.settings()) {
+        (Some(cache), None) => cache,
+        (cache, _) => cache.unwrap_or_else(llm::files::ModelCache::of_user).with_policy(options.policy.clone()),
+    };
+    #[cfg(feature = "embeddings")]
+    let embedder = {
+        let folder = data::WorkDir(options.folder.clone().unwrap_or_default());
+        llm::LocalEmbedder::confined(model_cache.clone(), options.policy.clone(), folder)
+    };
     let services = Services::builder()
         .with(options.policy)?
         .with(code::python::PythonPool::new(python))?
@@ -160,12 +181,19 @@ pub fn services(options: ServiceOptions) -> Result<Services> {
     #[cfg(feature = "http")]
     let services = services
         .with(http::HttpClient::default())?
+        .with(llm::LanguageModels::default())?
         .with(http::OAuthTokens::default())?
         .with(http::RateLimits::default())?;
+    #[cfg(feature = "http")]
+    let services = services.with(model_cache)?;
+    #[cfg(feature = "embeddings")]
+    let services = services.with(embedder)?;
     #[cfg(feature = "kafka")]
     let services = services.with(kafka::KafkaProducers::default())?;
     #[cfg(feature = "mqtt")]
     let services = services.with(mqtt::MqttClients::default())?;
+    #[cfg(feature = "pipelines")]
+    let services = services.with(pipeline::Environment::default())?;
     #[cfg(feature = "sql")]
     let services = services.with(sql::SqlPools::default())?;
     #[cfg(all(feature = "edge", feature = "sql"))]

@@ -23,15 +23,16 @@ const BY_FEATURE: &[(&str, &[&str])] = &[
     ("gateway", &["Gateway"]),
     ("gateway,http", &["HTTPRequests", "HTTPReply"]),
     ("http", &["HTTPRequest", "RESTClient", "RateLimitedAPI", "GraphQL", "WebSocket"]),
+    ("http", &["LLMAgent", "Embedding", "EmbeddingGenerator"]),
     ("kafka", &["KafkaConsumer", "StreamPublisher"]),
     ("mqtt", &["MQTTPublish", "MQTTSubscribe"]),
+    ("pipelines", &["PipelineStage", "PipelineControl", "PipelineLoop"]),
     ("sql", &["SQLDatabase", "AsyncSQLDatabase", "SQLBulkUpsert"]),
     ("vision", &["VideoReader", "MJPEGCamera", "FaceDetector"]),
 ];
 
 /// The node types of each family that is not implemented yet.
-const PLANNED: &[(&str, &[&str])] =
-    &[("resources", &["Kubernetes", "Docker", "Cloud", "Platform"]), ("llm", &["LLMAgent", "Embedding"])];
+const PLANNED: &[(&str, &[&str])] = &[("resources", &["Kubernetes", "Docker", "Cloud", "Platform"])];
 
 /// Declares every type that may be missing, with a hint that names its feature or family.
 pub(crate) fn declare(registry: &mut Registry) {
@@ -96,6 +97,7 @@ mod tests {
                 "http" => cfg!(feature = "http"),
                 "kafka" => cfg!(feature = "kafka"),
                 "mqtt" => cfg!(feature = "mqtt"),
+                "pipelines" => cfg!(feature = "pipelines"),
                 "sql" => cfg!(feature = "sql"),
                 "vision" => cfg!(feature = "vision"),
                 other => panic!("{other}"),

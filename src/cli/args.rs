@@ -54,6 +54,9 @@ pub(super) enum Command {
     Place(place::Args),
     Migrate(migrate::Args),
     Data(data::Args),
+    Edge(super::edge::Args),
+    #[cfg(feature = "sql")]
+    Hub(super::hub::Args),
     Artifact(artifact::Args),
     Monitor(monitor::Args),
     Keys(keys::Args),
@@ -79,6 +82,7 @@ impl Command {
     pub(super) fn is_server(&self) -> bool {
         match self {
             Self::Serve(_) => true,
+            Self::Edge(args) => args.is_server(),
             #[cfg(feature = "redis")]
             Self::Worker(_) => true,
             _ => false,

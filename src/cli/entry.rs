@@ -85,6 +85,9 @@ pub fn main() -> ExitCode {
         Command::Migrate(args) => migrate::main(args),
         Command::Artifact(args) => artifact::main(args),
         Command::Data(args) => data::main(args),
+        Command::Edge(args) => super::edge::main(args, cli.verbose),
+        #[cfg(feature = "sql")]
+        Command::Hub(args) => super::hub::main(args),
         Command::Monitor(args) => monitor::main(args),
         Command::Keys(args) => keys::main(args),
         Command::Audit(args) => audit::main(args),

@@ -31,6 +31,7 @@ mod custom_tool;
 mod data;
 mod detect;
 mod diagnostics;
+mod edge;
 mod entry;
 mod file;
 #[cfg(feature = "redis")]
@@ -38,6 +39,8 @@ mod fleet;
 mod flow;
 mod forecast;
 mod graph;
+#[cfg(feature = "sql")]
+mod hub;
 mod journal;
 mod json_output;
 mod keys;

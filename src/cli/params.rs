@@ -77,7 +77,8 @@ impl LoadedParams<'_> {
                 let (name, value) = split_assignment(text)?;
                 values.insert(name, parse_value(name, value, workflow));
             }
-            return Ok(pipeline::params(workflow, values));
+            // Without parameters, the pipeline runs with its `sample_input`.
+            return Ok(if values.is_empty() { Params::new() } else { pipeline::params(workflow, values) });
         }
         let mut params = workflow.params(values);
         let mut flags = Params::new();

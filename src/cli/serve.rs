@@ -9,11 +9,13 @@ use crate::{
         exposure,
         keys::Keys,
     },
-    http::{Listener, Socket},
+    http::{ControlSocket, Listener, OwnerApi, Socket},
 };
 use anyhow::{Context, Result};
+use futures_util::future::OptionFuture;
 use kailash_core::{path_text, validate::Issue};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -102,9 +104,9 @@ pub(super) fn env_variables() -> impl Iterator<Item = (String, String)> {
 /// Runs the command.
 pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
     let config = args.config().map_err(Refusal::from)?;
-    logs::filter(&config.telemetry).map_err(Refusal::from)?;
     if args.check {
         use std::io::Write;
+        logs::filter(&config.telemetry).map_err(Refusal::from)?;
         let tls = Tls::open(&config).map_err(Refusal::from)?;
         check_cluster_token(&config).map_err(Refusal::from)?;
         let mut registry = super::load::registry();
@@ -134,11 +136,17 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
         }
         return Ok(ExitCode::SUCCESS);
     }
+    run_host(config, verbose)
+}
+
+/// Runs a host with its HTTP API until a stop signal arrives.
+pub(super) fn run_host(config: Config, verbose: u8) -> Result<ExitCode> {
+    logs::filter(&config.telemetry).map_err(Refusal::from)?;
     raise_file_limit();
     let telemetry = TelemetryGuard::init(&config.telemetry, verbose).map_err(Refusal::from)?;
     let executor = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let executor = executor.context("cannot start the async runtime")?;
-    let served = executor.block_on(serve(config));
+    let served = executor.block_on(serve(config, &telemetry));
     // Abandoned tasks must not keep the process alive.
     executor.shutdown_timeout(Duration::from_secs(1));
     telemetry.shutdown();
@@ -167,11 +175,27 @@ fn log_status(format: LogFormat, message: &str) -> Result<()> {
     Ok(())
 }
 
-async fn serve(mut config: Config) -> Result<ExitCode> {
+/// Lets this program run the isolated nodes of flows, unless the config names another.
+pub(super) fn default_to_own_program(config: &mut Config) -> std::io::Result<()> {
     if config.flows.part.is_empty() {
         let program = path_text::encode(&std::env::current_exe()?).into_owned();
         config.flows.part = vec![program, "flow".into(), "part".into()];
     }
+    Ok(())
+}
+
+/// Returns the task that answers `kailash edge` until `stop`, if the host is a device.
+fn serve_commands(host: &Arc<Host>, stop: &CancellationToken) -> Option<JoinHandle<()>> {
+    host.device.as_ref()?;
+    let socket = ControlSocket::bind(host).inspect_err(|error| {
+        tracing::warn!(%error, "cannot create a socket in the data folder, so commands cannot reach this device");
+    });
+    let socket = socket.ok()?;
+    Some(tokio::spawn(OwnerApi::new(Arc::clone(host)).serve(socket, stop.clone(), RESPONSE_DRAIN_TIMEOUT)))
+}
+
+async fn serve(mut config: Config, telemetry: &TelemetryGuard) -> Result<ExitCode> {
+    default_to_own_program(&mut config)?;
     let format = config.telemetry.log_format;
     let mut signals = StopSignals::new()?;
     // Runs resume as soon as the host starts, so first do everything that can refuse the start.
@@ -179,9 +203,11 @@ async fn serve(mut config: Config) -> Result<ExitCode> {
     let socket = Socket::bind(&config.http, &keys).await.map_err(Refusal::from)?;
     let registry = super::load::registry();
     let host = Arc::new(Host::start_with(config, registry).await.map_err(Refusal::from)?);
+    telemetry.forward_warnings(&host);
     let listener = Listener::on(socket, Arc::clone(&host)).map_err(Refusal::from)?;
-    log_status(format, &format!("kailash serves {}", listener.url()))?;
     let stop = CancellationToken::new();
+    let commands = serve_commands(&host, &stop);
+    log_status(format, &format!("kailash serves {}", listener.url()))?;
     let serving = tokio::spawn(listener.serve(stop.clone(), RESPONSE_DRAIN_TIMEOUT));
     let failed = tokio::select! {
         _ = signals.next() => false,
@@ -192,7 +218,7 @@ async fn serve(mut config: Config) -> Result<ExitCode> {
     let shutdown = async {
         host.shutdown().await;
         stop.cancel();
-        let served = serving.await;
+        let served = serving.await.and(OptionFuture::from(commands).await.unwrap_or(Ok(())));
         // Stop explicitly, because a stuck response may still hold a reference to the host.
         host.stop().await;
         served

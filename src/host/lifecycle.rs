@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kailash_core::{DEFAULT_MAX_VALUE_BYTES, Registry, Result, Services};
+use kailash_core::{DEFAULT_MAX_VALUE_BYTES, Registry, Result, RunStatus, Services};
 use kailash_edge::{
     coordination::Coordination, data::DataService, lifecycle::Signal, monitor::Monitoring,
     monitor::collect::usable_memory, resources::Allocation, warming::Warming,
@@ -17,6 +17,7 @@ use super::{
     clock::HostClock,
     config::Config,
     confinement, data, directory, exposure,
+    device::{AlertForwarder, Device, DeviceParts},
     flows::Flows,
     keys::Keys,
     metrics::MachineMetrics,
@@ -58,6 +59,17 @@ pub struct Host {
     pub models: crate::model::ModelService,
     /// The artifacts.
     pub artifacts: Artifacts,
+    /// The files of language and embedding models.
+    #[cfg(feature = "http")]
+    pub model_cache: kailash_nodes::llm::files::ModelCache,
+    /// The language models: the default server, and the token counts.
+    #[cfg(feature = "http")]
+    pub language_models: kailash_nodes::llm::LanguageModels,
+    /// The pipelines, results and uplink of a host with `[edge]`.
+    pub device: Option<Device>,
+    /// The devices, their results and their pipelines, on a host with `[devices]`.
+    #[cfg(feature = "sql")]
+    pub hub: Option<super::hub::Hub>,
     /// The Prometheus metrics.
     pub metrics: Metrics,
     /// The events of all runs.
@@ -102,15 +114,27 @@ impl Host {
         let monitoring = Some(monitor::open(&config, &unusable).await?);
         let coordination = Some(cluster.coordination().clone());
         let prices = super::prices::open_or_empty(config.resources.prices.as_deref(), &unusable)?;
+        let saved_in = |name: &str| (!config.spares_flash()).then(|| data.join(name));
         let allocation = Some(persistence::open(
-            &data.join("resources"),
+            saved_in("resources").as_deref(),
             |folder| Allocation::with_prices(folder, prices.clone()),
             || Allocation::temporary_with_prices(prices.clone()),
             &unusable,
         )?);
         let warming =
-            Some(persistence::open(&data.join("warming"), Warming::open, Warming::temporary, &unusable)?);
-        let services = ServiceOptions { folder, policy, coordination, monitoring, allocation, warming };
+            Some(persistence::open(saved_in("warming").as_deref(), Warming::open, Warming::temporary, &unusable)?);
+        #[allow(clippy::needless_update, reason = "the features of the nodes decide which other fields exist")]
+        let services = ServiceOptions {
+            folder,
+            policy,
+            coordination,
+            monitoring,
+            allocation,
+            warming,
+            ..ServiceOptions::default()
+        };
+        #[cfg(feature = "http")]
+        let services = ServiceOptions { model_cache: Some(config.open_model_cache()?), ..services };
         Self::assemble(
             config,
             identity,
@@ -163,7 +187,7 @@ impl Host {
         };
         let allocation = services.get::<Allocation>().cloned();
         let warming = services.get::<Warming>().cloned();
-        let webhook = Webhook::from_config(&config.monitor, &monitoring, &identity.id, &unusable)?;
+        let mut webhook = Webhook::from_config(&config.monitor, &monitoring, &identity.id, &unusable)?;
         let clock = HostClock::open(&config);
         cluster.signal(Signal::Warm);
         cluster.start_if_configured().await?;
@@ -205,6 +229,10 @@ impl Host {
         metrics.add_unusable_files(&unusable);
         #[cfg(feature = "sql")]
         let models = super::models::open(&config, &data, &services);
+        #[cfg(feature = "http")]
+        let model_cache = services.get().cloned().map_or_else(|| config.open_model_cache(), Ok)?;
+        #[cfg(feature = "http")]
+        let language_models = super::language_models::open(&config, &services, &metrics)?;
         let flow_services = services.clone();
         let runtime = runtime::build(&config, services, settings, &metrics, &mut supervisor).await?;
         if let Some(warming) = &warming {
@@ -213,9 +241,28 @@ impl Host {
         }
         let usage = RunUsageRecorder::new(monitoring.clone(), warming.clone());
         let recorders = (metrics.clone(), spans, usage, audit.clone());
+        let result_recorder = storage.as_ref().and_then(|storage| storage.recorder.clone());
         let runs = Runs::new(runtime, storage, workflows.clone(), recorders, &config.runs, clock.clone());
         runs.recover(&config.host.data.join("journal"), &unusable).await?;
-        supervisor.start("clock", FailurePolicy::Restart, move |stop| clock.clone().save_until(stop));
+        #[cfg(feature = "sql")]
+        let hub =
+            super::hub::Hub::start(&config, &workflows, &runs, clock.clone(), &metrics, &mut supervisor).await?;
+        let mut device = None;
+        if let Some(recorder) = result_recorder {
+            let (config, services, workflows) = (&config, &flow_services, &workflows);
+            let parts = DeviceParts { config, services, workflows, runs: &runs, clock: &clock, unusable: &unusable };
+            let opened = Device::open(&recorder, &parts).await?;
+            let alerts = AlertForwarder::new(&recorder, &monitoring, webhook.is_some());
+            opened.spawn(&monitoring, &alerts, &mut supervisor);
+            webhook.iter_mut().for_each(|webhook| webhook.uplink = Some(alerts.clone()));
+            metrics.add_device(&opened);
+            device = Some(opened);
+        }
+        let (waiting_runs, spares_flash) = (runs.clone(), config.spares_flash());
+        supervisor.start("clock", FailurePolicy::Restart, move |stop| {
+            let runs = waiting_runs.clone();
+            clock.clone().save_until(move || !spares_flash || runs.count(RunStatus::Suspended) > 0, stop)
+        });
         metrics.add_runs(runs.downgrade());
         cluster.register_metrics(&metrics);
         if let Some(tls) = identity.tls.clone() {
@@ -284,6 +331,13 @@ impl Host {
             #[cfg(feature = "sql")]
             models,
             artifacts,
+            device,
+            #[cfg(feature = "sql")]
+            hub,
+            #[cfg(feature = "http")]
+            model_cache,
+            #[cfg(feature = "http")]
+            language_models,
             metrics,
             bus,
             keys,
@@ -325,6 +379,9 @@ impl Host {
     pub async fn stop(&self) {
         self.supervisor.stop(TASK_STOP_TIMEOUT).await;
         self.data.close().await;
+        if let Some(device) = &self.device {
+            device.close().await;
+        }
         monitor::shutdown(&self.monitoring, TASK_STOP_TIMEOUT).await;
         if let Some(allocation) = &self.allocation {
             persistence::shutdown(allocation, TASK_STOP_TIMEOUT).await;

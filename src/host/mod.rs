@@ -16,6 +16,7 @@ mod cluster_token;
 pub mod config;
 mod confinement;
 mod data;
+pub mod device;
 mod directory;
 mod event_bus;
 pub mod exposure;
@@ -24,8 +25,12 @@ mod finding;
 pub mod flows;
 mod formats;
 mod http_client;
+#[cfg(feature = "sql")]
+pub mod hub;
 mod identity;
 pub mod keys;
+#[cfg(feature = "http")]
+mod language_models;
 mod lifecycle;
 mod metrics;
 #[cfg(feature = "sql")]
@@ -45,6 +50,7 @@ mod supervisor;
 mod tls;
 pub mod trace;
 mod unusable_files;
+pub mod uplink;
 mod warming;
 mod webhook;
 pub mod workflows;

@@ -10,8 +10,8 @@ use axum::{
 use kailash_core::Error;
 
 use super::{
-    artifacts, cluster, data, events, execute, flows, graph, guard::guard, migrations, monitor, nodes,
-    openapi, page, placement, problem::Problem, runs, state::App, system, workflows,
+    artifacts, cluster, data, device, events, execute, flows, graph, guard::guard, migrations, monitor,
+    nodes, openapi, page, placement, problem::Problem, runs, state::App, system, workflows,
 };
 
 /// A route: one method of one path.
@@ -28,19 +28,23 @@ pub(super) struct ApiRoute {
     handler: MethodRouter<App>,
 }
 
-fn route<T: 'static>(method: MethodFilter, path: &'static str, handler: impl Handler<T, App>) -> ApiRoute {
+pub(super) fn route<T: 'static>(
+    method: MethodFilter,
+    path: &'static str,
+    handler: impl Handler<T, App>,
+) -> ApiRoute {
     ApiRoute { method, path, handler: on(method, handler) }
 }
 
-/// Returns every API route; the OpenAPI document lists exactly these. The first parameter of each handler sets the
-/// required scope.
+/// Returns the API routes of every host. The OpenAPI document lists exactly these and [`device::routes`]. The first
+/// parameter of each handler sets the required scope.
 pub(super) fn routes() -> Vec<ApiRoute> {
     const GET: MethodFilter = MethodFilter::GET;
     const POST: MethodFilter = MethodFilter::POST;
     const PUT: MethodFilter = MethodFilter::PUT;
     const PATCH: MethodFilter = MethodFilter::PATCH;
     const DELETE: MethodFilter = MethodFilter::DELETE;
-    vec![
+    let routes = [
         route(GET, "/health", system::health),
         route(GET, "/ready", system::ready),
         route(GET, "/metrics", system::metrics),
@@ -59,7 +63,7 @@ pub(super) fn routes() -> Vec<ApiRoute> {
         route(POST, "/workflows/{name}/execute", execute::execute_registered),
         route(GET, "/workflows/{name}/status/{run}", runs::workflow_run_status),
         route(POST, "/execute", execute::execute_any),
-        route(GET, "/status/{run}", runs::status),
+        route(GET, "/status/{run}", device::run_status),
         route(GET, "/runs", runs::list),
         route(GET, "/runs/{run}", runs::status),
         route(DELETE, "/runs/{run}", runs::delete),
@@ -124,12 +128,16 @@ pub(super) fn routes() -> Vec<ApiRoute> {
         route(PUT, "/cluster/leases/{lease}", cluster::renew),
         route(DELETE, "/cluster/leases/{lease}", cluster::release),
         route(GET, "/cluster/watch", cluster::watch),
-    ]
+    ];
+    let routes = routes.into_iter();
+    #[cfg(feature = "sql")]
+    let routes = routes.chain(super::hub::routes());
+    routes.collect()
 }
 
 /// Builds the router for the API and the web UI.
 pub(super) fn router(app: App) -> Router {
-    let routes = routes().into_iter();
+    let routes = routes().into_iter().chain(app.0.host.device.iter().flat_map(|_| device::routes()));
     let router = routes.fold(Router::new(), |router, route| router.route(route.path, route.handler));
     router
         .route("/", get(page::index))

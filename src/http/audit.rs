@@ -95,7 +95,7 @@ impl<'a> AuditedRequest<'a> {
 }
 
 fn starts_a_run(route: &str) -> bool {
-    matches!(route, "/execute" | "/workflows/{name}/execute")
+    matches!(route, "/execute" | "/workflows/{name}/execute" | "/execute/{name}" | "/run/{name}")
 }
 
 impl Drop for AuditedRequest<'_> {

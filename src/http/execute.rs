@@ -14,7 +14,7 @@ use super::{
     audit::RunStarted,
     body::RequestBody,
     caller::{Caller, ExecuteAccess},
-    events,
+    device, events,
     path::PathParams,
     problem::Problem,
     run_response::{RunResponse, json_response, mark_replayed, outcome_response, with_status_location},
@@ -62,8 +62,8 @@ struct ExecuteRequest {
 
 /// The `Idempotency-Key` and `traceparent` headers of an execute request.
 pub(super) struct ExecuteHeaders {
-    key: Option<HeaderValue>,
-    parent: Option<TraceParent>,
+    pub(super) key: Option<HeaderValue>,
+    pub(super) parent: Option<TraceParent>,
 }
 
 impl FromRequestParts<App> for ExecuteHeaders {
@@ -111,7 +111,13 @@ pub(super) async fn execute_any(
     headers: ExecuteHeaders,
     content: RequestBody,
 ) -> Result<Response, Problem> {
-    let body = content.json::<ExecuteRequest>()?;
+    let body = match content.json::<ExecuteRequest>() {
+        Ok(body) => body,
+        // Boxed, so that the future of a request for a workflow does not grow.
+        Err(rejection) => {
+            return Box::pin(device::execute_body(&app, &caller, headers, &content, rejection)).await;
+        }
+    };
     let (workflow, version) = match &body.workflow {
         Some(Value::Str(name)) => {
             caller.require_workflow(name)?;
@@ -213,7 +219,7 @@ async fn accepted_response(app: &App, submitted: SubmittedRun) -> Result<Respons
 }
 
 /// Builds the submit key from the `Idempotency-Key` header, which has up to 255 printable characters.
-fn submit_key(
+pub(super) fn submit_key(
     caller: &Caller,
     workflow: &Workflow,
     version: u32,

@@ -12,11 +12,14 @@ mod caller;
 mod cluster;
 mod connections;
 mod data;
+mod device;
 mod events;
 mod execute;
 mod flows;
 mod graph;
 mod guard;
+#[cfg(feature = "sql")]
+mod hub;
 mod migrations;
 mod monitor;
 mod nodes;
@@ -39,4 +42,6 @@ mod workflows;
 
 #[cfg(feature = "cli")]
 pub(crate) use artifacts::{ContentRange, read_signature, signature_headers};
+#[cfg(feature = "cli")]
+pub(crate) use device::{ControlSocket, OwnerApi, SocketPath};
 pub use server::{Listener, Socket};

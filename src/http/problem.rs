@@ -40,6 +40,11 @@ impl Problem {
         self.body.into()
     }
 
+    /// Returns the member `name` of the body; empty unless it is text.
+    pub(super) fn text(&self, name: &str) -> &str {
+        self.body.get(name).and_then(Json::as_str).unwrap_or_default()
+    }
+
     /// Adds a member to the body.
     pub(super) fn with(mut self, name: &str, value: impl Into<Json>) -> Self {
         self.body.insert(name.into(), value.into());

@@ -55,7 +55,7 @@ pub(super) async fn list(
     json_response(StatusCode::OK, &json!({ "runs": page, "next": next }))
 }
 
-/// `GET /status/{run}` and `GET /runs/{run}`
+/// `GET /runs/{run}`
 pub(super) async fn status(
     ReadAccess { 0: caller }: ReadAccess,
     State(app): State<App>,
@@ -78,12 +78,20 @@ pub(super) async fn workflow_run_status(
     status_response(&app, &caller, run).await
 }
 
-async fn status_response(app: &App, caller: &Caller, run: RunId) -> Result<Response, Problem> {
+pub(super) async fn status_response(app: &App, caller: &Caller, run: RunId) -> Result<Response, Problem> {
+    with_status(app, caller, run, |response| json_response(StatusCode::OK, response)).await
+}
+
+/// Passes the status of `run`, as `caller` may see it, to `encode`.
+pub(super) async fn with_status<T>(
+    app: &App,
+    caller: &Caller,
+    run: RunId,
+    encode: fn(&RunResponse<'_>) -> Result<T, Problem>,
+) -> Result<T, Problem> {
     let runs = &app.0.host.runs;
     let (summary, origin) = (runs.summary(run)?, runs.origin(run).await);
-    let respond = |response: RunResponse<'_>| {
-        json_response(StatusCode::OK, &response.started_by(origin).visible_to(caller))
-    };
+    let respond = |response: RunResponse<'_>| encode(&response.started_by(origin).visible_to(caller));
     match summary.status {
         status if status.is_end() => respond(RunResponse::from_outcome(&*runs.load_outcome(run).await?)),
         RunStatus::Suspended => {

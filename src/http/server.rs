@@ -29,7 +29,7 @@ const MAX_HEAD_BYTES: usize = 64 << 10;
 const MAX_HEADERS: usize = 100;
 
 /// The delay after a failed `accept`. The usual cause is too many open files.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+pub(super) const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// How long an evicted connection may take to send its last response.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(120);
@@ -209,7 +209,7 @@ impl Listener {
 }
 
 /// Serves the requests of one connection until it closes or `stopping` is cancelled.
-async fn serve_connection<S>(
+pub(super) async fn serve_connection<S>(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     service: TowerToHyperService<S>,
     head_timeout: Duration,

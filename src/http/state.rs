@@ -27,6 +27,16 @@ pub(super) struct AppState {
 impl App {
     pub(super) fn new(host: Arc<Host>, address: SocketAddr, stopping: CancellationToken) -> Self {
         let config = host.config.http.clone();
+        Self::with_section(host, config, address, stopping)
+    }
+
+    /// Like [`App::new`], with other settings than the host's.
+    pub(super) fn with_section(
+        host: Arc<Host>,
+        config: HttpSection,
+        address: SocketAddr,
+        stopping: CancellationToken,
+    ) -> Self {
         let guard = RequestGuard::new(&config, address, &host.keys);
         Self(Arc::new(AppState {
             host,

@@ -15,6 +15,8 @@ mod convert;
 mod damaged_files;
 mod data;
 mod diagnostics;
+#[cfg(feature = "http")]
+mod edge;
 mod editor_schema;
 mod files;
 mod flow;
@@ -29,6 +31,8 @@ mod fuzz_documents;
 mod graph;
 #[cfg(target_os = "linux")]
 mod hang_up;
+#[cfg(feature = "sql")]
+mod hub;
 mod inputs;
 mod invalid_documents;
 mod journal;

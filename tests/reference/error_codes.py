@@ -32,7 +32,7 @@ PUBLIC_TEST_SUPPORT = ("kailash-core/src/testing/node.rs", "src/testing/")
 # A literal that is passed to a constructor of errors, issues or findings always counts.
 NOT_CODES = {
     "files": """*.css *.js *.svg addresses.json audit.jsonl catalog.json clock.json content.xml formats.json index.html keys.json
-        kailash.toml models.sqlite sensors.csv today.jsonl workflow.test.yaml workflow.yaml cpu.cfs_* memory.current memory.max memory.stat""",
+        kailash.toml models.sqlite tokenizer.json sensors.csv today.jsonl workflow.test.yaml workflow.yaml cpu.cfs_* memory.current memory.max memory.stat""",
     "settings": """*.tls.* audit.max_bytes host.data host.drain_s host.folder http.*_timeout_s
         http.listen http.max_body_bytes http.max_connections http.max_requests http.max_streams_per_client
         journal.cluster_bytes journal.keep_runs nodes.python runs.max_* runs.slow_start_s runs.timeout_s
@@ -47,6 +47,7 @@ NOT_CODES = {
         node.skipped node.started node.suspended node.woken peer.back peer.lost proposal.accepted quorum.lost
         quorum.regained run.finished run.resumed run.started run.suspended""",
     "peer requests": "run.cancel run.signal state.all state.append state.delete state.get state.increment state.put",
+    "host names": "api.openai.com",
     "telemetry": "error.kind error.type otel.* system.cpu* system.disk system.memory system.network",
 }
 

@@ -13,6 +13,7 @@ GROUPS = {
     "Machine and monitor": ("host", "alerts", "monitor"),
     "Cluster": ("cluster",),
     "Edge data": ("data",),
+    "Language models, after the first answer": ("llm",),
     "Queues, on a host with the distributed runtime": ("broker", "queue", "workers", "dead"),
 }
 WORKERS = "Workers"

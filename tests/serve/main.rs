@@ -9,6 +9,8 @@ mod cluster;
 mod data_api;
 mod declared_inputs;
 mod declared_outputs;
+#[cfg(feature = "http")]
+mod device;
 mod edge_data_node;
 #[cfg(feature = "sql")]
 mod edge_models;
@@ -19,11 +21,14 @@ mod failed_run_status;
 mod flows;
 mod fuzz;
 mod guard;
+#[cfg(feature = "sql")]
+mod hub;
 mod input_rights;
 mod key_restrictions;
 mod load;
 mod metrics;
 mod monitor;
+mod pipelines;
 mod retention;
 mod runs;
 mod support;

@@ -33,11 +33,13 @@ const EXAMPLES: &[&[(&str, &str)]] = &[
     #[cfg(all(feature = "gateway", feature = "http"))]
     embed! { HTTPReply HTTPRequests },
     #[cfg(feature = "http")]
-    embed! { GraphQL HTTPRequest RESTClient RateLimitedAPI WebSocket },
+    embed! { Embedding GraphQL HTTPRequest LLMAgent RESTClient RateLimitedAPI WebSocket },
     #[cfg(feature = "kafka")]
     embed! { KafkaConsumer StreamPublisher },
     #[cfg(feature = "mqtt")]
     embed! { MQTTPublish MQTTSubscribe },
+    #[cfg(feature = "pipelines")]
+    embed! { PipelineControl PipelineLoop PipelineStage },
     #[cfg(feature = "sql")]
     embed! { AsyncSQLDatabase SQLBulkUpsert SQLDatabase },
     #[cfg(feature = "vision")]

@@ -90,7 +90,8 @@ pub fn is_translated(workflow: &Workflow) -> bool {
 }
 
 /// Converts `inputs` to run parameters. A translated pipeline reads them as `{{input.NAME}}` or `$inputs.NAME`, and
-/// uses its `sample_input` if there are none. For any other workflow this is [`Workflow::params`].
+/// gets them even if there are none: its `sample_input` applies only to a run without parameters.
+/// For any other workflow this is [`Workflow::params`].
 #[must_use]
 pub fn params(workflow: &Workflow, inputs: Map) -> Params {
     if !is_translated(workflow) {
@@ -98,8 +99,7 @@ pub fn params(workflow: &Workflow, inputs: Map) -> Params {
     }
     // Callers that follow the workflow's input schema have wrapped the inputs already.
     let wrapped = inputs.get(INPUTS).and_then(Value::as_map).filter(|_| inputs.len() == 1).cloned();
-    let inputs = wrapped.unwrap_or(inputs);
-    if inputs.is_empty() { Params::new() } else { Params::new().at(INPUTS, inputs) }
+    Params::new().at(INPUTS, wrapped.unwrap_or(inputs))
 }
 
 /// Returns the names that the templates of a translated pipeline read as `{{env.NAME}}`.

@@ -52,6 +52,7 @@ fn fields(type_name: &str) -> &'static [(&'static str, FieldKind)] {
             ("auth.oauth2.client_secret", Secret),
             ("auth.oauth2.token_url", Url),
         ],
+        "LLMAgent" | "Embedding" => &[("base_url", Url), ("api_key", Secret)],
         "HealthCheck" => &[
             ("targets.url", Url),
             ("targets.address", Endpoints(0)),

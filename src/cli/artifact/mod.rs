@@ -4,7 +4,7 @@ mod download;
 mod keyfile;
 mod list;
 mod manifest;
-mod progress;
+pub(super) mod progress;
 mod transfer;
 mod upload;
 

@@ -15,7 +15,7 @@ const TEMPLATE: &str =
     "[{bar:24}] {percent:>3}% {decimal_bytes} of {decimal_total_bytes}, {decimal_bytes_per_sec}, {eta} left";
 
 /// The progress of the artifacts of one command, which are transferred one after another.
-pub(super) struct TransferProgress {
+pub(in crate::cli) struct TransferProgress {
     is_shown: bool,
     bar: Option<ProgressBar>,
     last_line: Instant,
@@ -26,17 +26,17 @@ pub(super) struct TransferProgress {
 }
 
 impl TransferProgress {
-    pub(super) fn new(is_shown: bool) -> Self {
+    pub(in crate::cli) fn new(is_shown: bool) -> Self {
         Self { is_shown, bar: None, last_line: Instant::now(), total: 0, finished: 0, has_started: false }
     }
 
     /// Announces `bytes` more to transfer.
-    pub(super) fn add_to_total(&mut self, bytes: u64) {
+    pub(in crate::cli) fn add_to_total(&mut self, bytes: u64) {
         self.total = self.total.saturating_add(bytes);
     }
 
     /// Reports that the first `offset` bytes of the current artifact have arrived.
-    pub(super) fn reach(&mut self, offset: u64) {
+    pub(in crate::cli) fn reach(&mut self, offset: u64) {
         self.has_started |= offset > 0;
         if !self.is_shown {
             return;
@@ -74,7 +74,7 @@ impl TransferProgress {
     }
 
     /// Clears the bar. Returns whether any content has arrived.
-    pub(super) fn finish(self) -> bool {
+    pub(in crate::cli) fn finish(self) -> bool {
         if let Some(bar) = self.bar {
             bar.finish_and_clear();
         }

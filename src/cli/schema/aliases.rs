@@ -22,6 +22,7 @@ const KEYS: &[AliasRow] = &[
     (&["KafkaConsumer", "MQTTSubscribe", "StreamPublisher"], "timeout_s", &["timeout"]),
     (&["KafkaConsumer", "StreamPublisher"], "brokers", &["bootstrap_servers"]),
     (&["KafkaConsumer"], "start_from", &["auto_offset_reset"]),
+    (&["Embedding", "LLMAgent"], "timeout_s", &["timeout"]),
     (&["SQLBulkUpsert", "SQLDatabase"], "timeout_s", &["timeout"]),
     (&["AsyncSQLDatabase"], "timeout", &["timeout_s"]),
     (&["Cache"], "ttl_s", &["ttl"]),

@@ -10,9 +10,9 @@ use kailash_nodes::policy::PolicySettings;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ArtifactsSection, AuditSection, ClusterSection, Config, DataSection, DiscoverySection,
-    DistributedSection, FlowsSection, HostSection, HttpSection, IdentitySection, JournalSection,
-    ModelsSection, MonitorSection, PlacementSection, ResourcesSection, RunsSection, ScheduleSection,
+    ArtifactsSection, AuditSection, ClusterSection, Config, DataSection, DevicesSection, DiscoverySection,
+    DistributedSection, EdgeSection, FlowsSection, HostSection, HttpSection, IdentitySection, JournalSection,
+    ModelCacheSection, LlmSection, ModelsSection, MonitorSection, PlacementSection, ResourcesSection, RunsSection, ScheduleSection,
     TelemetrySection, WorkflowsSection, schedules::utc,
 };
 
@@ -70,8 +70,14 @@ config_file! {
     placement: PlacementSection,
     data: DataSection,
     models: ModelsSection,
+    llm: LlmSection,
     artifacts: ArtifactsSection,
+    model_cache: ModelCacheSection,
     discovery: DiscoverySection,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    edge: Option<EdgeSection>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    devices: Option<DevicesSection>,
     monitor: MonitorSection,
     resources: ResourcesSection,
     telemetry: TelemetrySection,

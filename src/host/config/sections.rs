@@ -11,8 +11,8 @@ use kailash_nodes::{SecretRef, policy::PolicySettings};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ArtifactsSection, AuditSection, ClusterSection, DataSection, DiscoverySection, DistributedSection,
-    FailedRunStatus, ModelsSection, MonitorSection, PlacementSection, ScheduleSection, TelemetrySection,
+    ArtifactsSection, AuditSection, ClusterSection, DataSection, DevicesSection, DiscoverySection, DistributedSection,
+    EdgeSection, FailedRunStatus, ModelCacheSection, LlmSection, ModelsSection, MonitorSection, PlacementSection, ScheduleSection, TelemetrySection,
     file::ConfigFile, profile,
 };
 
@@ -48,10 +48,18 @@ pub struct Config {
     pub data: DataSection,
     /// The tables of edge models.
     pub models: ModelsSection,
+    /// The default server and models of the nodes that call language models.
+    pub llm: LlmSection,
     /// The limits and the signers of artifacts.
     pub artifacts: ArtifactsSection,
+    /// The files of language and embedding models.
+    pub model_cache: ModelCacheSection,
     /// The hosts outside the cluster.
     pub discovery: DiscoverySection,
+    /// The hub and the results of a device. Without this section, the host is no device.
+    pub edge: Option<EdgeSection>,
+    /// The database and the limits of a hub. Without this section, the host is no hub of devices.
+    pub devices: Option<DevicesSection>,
     /// Monitoring and alert notifications.
     pub monitor: MonitorSection,
     /// The prices of resources.

@@ -54,8 +54,12 @@ impl Config {
         self.placement.validate()?;
         self.data.validate()?;
         self.models.validate()?;
+        self.llm.validate()?;
         self.artifacts.validate()?;
+        self.validate_model_cache()?;
         self.discovery.validate()?;
+        self.validate_edge()?;
+        self.devices.as_ref().map_or(Ok(()), super::DevicesSection::validate)?;
         self.monitor.validate()?;
         for (name, schedule) in &self.schedules {
             schedule.times().map_err(|error| error.at(format!("schedules.{name}")))?;

@@ -5,6 +5,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
     sync::Mutex,
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -18,6 +19,12 @@ use crate::host::{
     uplink::{DeviceRecord, MAX_RECORD_BYTES, RecordContent, RecordKind},
     write_atomically,
 };
+
+/// The code of the error for a letter that does not fit.
+pub(super) const FULL: &str = "outbox.dead_letters";
+
+/// How long a retry waits for the disk. It holds up the sync that could free a full one.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 const MAX_LETTERS: usize = 10_000;
 const MAX_REASON_CHARS: usize = 1000;
@@ -80,7 +87,7 @@ impl DeadLetters {
     /// Stores an encoded record durably. Blocks.
     ///
     /// # Errors
-    /// Code `outbox.dead_letters` at the limit. The record then stays in the outbox, and none is lost.
+    /// Code [`FULL`] at the limit; a storage failure.
     pub(super) fn add(&self, record: &[u8], reason: &str) -> Result<()> {
         let (id, ..) = DeviceRecord::peek(record)?;
         let (count, bytes) = {
@@ -92,7 +99,7 @@ impl DeadLetters {
         if count >= MAX_LETTERS || bytes + record.len() as u64 > self.max_bytes {
             let message =
                 format!("the hub rejects another record ({reason}), and {count} fill the dead letters");
-            return Err(Error::new(ErrorKind::Limit, "outbox.dead_letters", message)
+            return Err(Error::new(ErrorKind::Limit, FULL, message)
                 .with_retry(Retry::Never)
                 .with_hint("remove the cause at the hub, then run `kailash edge sync --retry-rejected`"));
         }
@@ -178,7 +185,8 @@ impl Device {
             let Some(letter) = self.blocking(move |device| device.0.dead_letters.read(id)).await? else {
                 continue;
             };
-            self.0.log.append(&letter.record, true).await?;
+            let appended = tokio::time::timeout(RETRY_TIMEOUT, self.0.log.append(&letter.record, true)).await;
+            appended.map_err(|_| Error::io(&self.0.folder, std::io::ErrorKind::StorageFull.into()))??;
             self.blocking(move |device| device.0.dead_letters.remove(id)).await?;
             count += 1;
         }

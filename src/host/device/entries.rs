@@ -1,6 +1,6 @@
 //! The entries that a device shares with its hub: one replica of the sync engine for pipelines, settings and state.
 
-use std::{path::Path, sync::Arc};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use kailash_core::{Error, Map, Result, Text, Value, exec::SystemClock, log::Folder};
 use kailash_edge::sync::{
@@ -19,6 +19,7 @@ pub(super) fn open(folder: &Path, section: &EdgeSection, unusable: &UnusableFile
     let mut settings = Settings::new(DEVICE, MergeType::LastWrite);
     // No clock decides a conflict, so both sides show the same version however wrong the device's clock is.
     (settings.strategy, settings.home) = (ConflictStrategy::LocalWins, HUB.into());
+    settings.max_drift = Duration::MAX;
     settings.max_bytes = section.pipeline_cache_size_mb << 20;
     let path = folder.join("replica");
     let open = || {

@@ -54,6 +54,15 @@ pub struct StageResult {
 }
 
 impl PipelineRun {
+    pub(crate) fn new(workflow: &Workflow, outcome: Arc<RunOutcome>) -> Self {
+        let (times, error) = ((outcome.began, outcome.at), outcome.error.as_ref());
+        let result = match &outcome.results {
+            Some(results) => recorder::result_of(results, outcome.status, times, error),
+            None => recorder::result_without_output(workflow.document(), outcome.status, times, error),
+        };
+        Self { result: StoredResult::new(outcome.run, outcome.at, result, DeliveryState::Pending), outcome }
+    }
+
     /// Returns the stages that have ended, by id.
     #[must_use]
     pub fn stages(&self) -> BTreeMap<Text, StageResult> {
@@ -139,13 +148,7 @@ impl Device {
     ) -> Result<PipelineRun> {
         let request = request(workflow.clone(), version, inputs, options.priority);
         let outcome = self.0.runs.execute_as(request, options.submitter).await.map_err(flatten)?.ended;
-        let (times, error) = ((outcome.began, outcome.at), outcome.error.as_ref());
-        let result = match &outcome.results {
-            Some(results) => recorder::result_of(results, outcome.status, times, error),
-            None => recorder::result_without_output(workflow.document(), outcome.status, times, error),
-        };
-        let result = StoredResult::new(outcome.run, outcome.at, result, DeliveryState::Pending);
-        Ok(PipelineRun { result, outcome })
+        Ok(PipelineRun::new(&workflow, outcome))
     }
 
     fn workflow_for(&self, name: &str, options: &ExecuteOptions) -> Result<(Workflow, u32)> {

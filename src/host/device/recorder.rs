@@ -72,10 +72,10 @@ impl ResultRecorder {
     }
 
     /// Returns those of `runs` whose results the log has. Blocks while it reads the whole log.
-    pub(in crate::host) fn ended_among(&self, runs: &HashSet<RunId>) -> Result<Vec<RunId>> {
-        let mut ended = Vec::new();
+    pub(in crate::host) fn ended_among(&self, runs: &HashSet<RunId>) -> Result<HashSet<RunId>> {
+        let mut ended = HashSet::new();
         if !runs.is_empty() {
-            self.log.scan_ids(0, u64::MAX, |_, id| ended.extend(runs.get(&id)))?;
+            self.log.scan_ids(0, u64::MAX, |_, id| ended.extend(runs.get(&id).copied()))?;
         }
         Ok(ended)
     }

@@ -10,7 +10,7 @@
 use std::{
     path::Path,
     sync::{
-        Mutex,
+        Mutex, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -23,7 +23,7 @@ use kailash_core::{
     log::{Appended, Folder, LogSettings, SegmentLog},
     value,
 };
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 use super::{cursor::DeliveryCursor, lock, results::IdRanges, salvage};
 use crate::host::{
@@ -39,6 +39,9 @@ const SEGMENT_BYTES_RANGE: (u64, u64) = (64 << 10, 64 << 20);
 /// The size of a record's header in the segment log, and of its number.
 const OVERHEAD_BYTES: u64 = 24 + 8;
 
+/// Less than the segment log's own limit, at which it would also refuse the deletions that free a full disk.
+const MAX_QUEUED_BYTES: u32 = 32 << 20;
+
 /// The bit of a record's number that marks a dead letter which is sent again.
 const REPEATED: u64 = 1 << 63;
 
@@ -51,6 +54,10 @@ pub(super) struct ResultLog {
     segment_bytes: u64,
     policy: OutboxPolicy,
     tail: Mutex<QueuedTail>,
+    /// One permit for each byte that may wait for the disk.
+    queue: Semaphore,
+    /// The first damage that a read has found.
+    damage: OnceLock<Error>,
     /// The size of the log, including queued records.
     bytes: AtomicU64,
     cursor: Mutex<DeliveryCursor>,
@@ -100,13 +107,19 @@ impl ResultLog {
     ) -> Result<Self> {
         let max_bytes = section.outbox_mb << 20;
         let segment_bytes = (max_bytes / SEGMENTS).clamp(SEGMENT_BYTES_RANGE.0, SEGMENT_BYTES_RANGE.1);
-        let settings = LogSettings { segment_bytes, wait_for_room: true, ..LogSettings::default() };
-        let open = |path: &Path| SegmentLog::open(Folder::open(path)?, settings.clone());
+        let open = |path: &Path, wait_for_room| {
+            SegmentLog::open(
+                Folder::open(path)?,
+                LogSettings { segment_bytes, wait_for_room, ..LogSettings::default() },
+            )
+        };
         let log = salvage::open_or_salvage(&folder.join("log"), open, unusable)?;
         let this = Self {
             tail: Mutex::new(QueuedTail { next: log.next(), results: 0 }),
             bytes: AtomicU64::new(log.segments().iter().map(|(_, bytes)| bytes).sum()),
             log,
+            queue: Semaphore::new(MAX_QUEUED_BYTES as usize),
+            damage: OnceLock::new(),
             max_bytes,
             segment_bytes,
             policy: section.when_full,
@@ -128,14 +141,10 @@ impl ResultLog {
             // Boxed, because few appends take this branch.
             Box::pin(self.make_room()).await?;
         }
-        let index = loop {
-            match self.enqueue(encoded, is_repeated) {
-                Err(error) if error.code() == "log.busy" => {
-                    tokio::time::sleep(Duration::from_millis(100)).await
-                }
-                queued => break queued?.await?,
-            }
-        };
+        let bytes = u32::try_from(encoded.len()).unwrap_or(u32::MAX).min(MAX_QUEUED_BYTES);
+        let _queued =
+            self.queue.acquire_many(bytes).await.map_err(|error| Error::internal(error.to_string()))?;
+        let index = self.enqueue(encoded, is_repeated)?.await?;
         if index.saturating_sub(self.delivered()) >= BACKLOG_RECORDS {
             self.backlog.notify_one();
         }
@@ -179,17 +188,18 @@ impl ResultLog {
         Ok(())
     }
 
-    fn report_drop(&self, dropped: u64) -> Result<()> {
+    /// Counts undelivered results that are given up, and queues an alert.
+    pub(super) fn report_drop(&self, dropped: u64) -> Result<()> {
         let total = self.update_cursor(|cursor| cursor.dropped_results += dropped).dropped_results;
         tracing::warn!(
             dropped,
             total,
-            "the outbox is full, and its oldest results were dropped; raise `edge.outbox_mb`"
+            "undelivered results were dropped for lack of room; raise `edge.outbox_mb`"
         );
         let notice = value!({"event": "results_dropped", "results": dropped, "total": total});
         let (id, at) = (RunId::generate(), SystemClock::default().now());
         let record = DeviceRecord { id, at, content: RecordContent::Alert(notice) };
-        // The append that needed the room waits for both records.
+        // Waiting for a full disk here would hold up the upload that frees it.
         self.enqueue(&record.encode()?, false).map(drop)
     }
 
@@ -238,7 +248,17 @@ impl ResultLog {
 
     /// Reads the record `index`, if the log has it. Blocks.
     pub(super) fn read(&self, index: u64) -> Result<Option<LoggedRecord>> {
-        self.log.read(index)?.as_ref().map(LoggedRecord::parse).transpose()
+        let body = self.log.read(index).inspect_err(|error| {
+            if matches!(error.code(), "log.damaged" | "log.io") {
+                self.damage.get_or_init(|| error.clone().with_hint("the next start salvages the result log"));
+            }
+        });
+        body?.as_ref().map(LoggedRecord::parse).transpose()
+    }
+
+    /// Returns the error after which the log must be opened again, if there was one.
+    pub(super) fn fatal_error(&self) -> Option<Error> {
+        self.log.broken().or_else(|| self.damage.get().cloned())
     }
 
     /// Calls `visit` with the index and the id of each record in `from..to`. Blocks.

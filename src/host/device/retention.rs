@@ -43,13 +43,13 @@ impl Device {
         ResultExpiry { cutoff, outbox, surplus: surplus.unwrap_or(0) }
     }
 
-    /// Maintains the log until `stop`. Fails if the log no longer accepts writes.
+    /// Maintains the log until `stop`. Fails if the log is damaged or no longer accepts writes.
     pub(super) async fn maintain_log(self, stop: CancellationToken) -> Result<()> {
         let mut swept: Option<Instant> = None;
         loop {
-            self.0.log.segment_log().broken().map_or(Ok(()), Err)?;
+            self.0.log.fatal_error().map_or(Ok(()), Err)?;
             let is_due = swept.is_none_or(|swept| swept.elapsed() >= SWEEP_INTERVAL);
-            if (is_due || self.0.log.is_disk_full())
+            if (is_due || self.is_disk_full())
                 && let Some(Err(error)) = stop.run_until_cancelled(self.delete_expired()).await
             {
                 tracing::warn!(%error, "cannot delete old results");
@@ -64,12 +64,16 @@ impl Device {
         }
     }
 
+    /// Returns whether runs wait for free disk space, for their journals or their results.
+    pub(super) fn is_disk_full(&self) -> bool {
+        self.0.log.is_disk_full() || self.0.runs.is_blocked_on_journal()
+    }
+
     pub(super) async fn delete_expired(&self) -> Result<()> {
-        let log = &self.0.log;
+        let expired = self.blocking(Self::end_of_expired).await?;
         // New results matter more than copies of delivered ones.
-        let to =
-            if log.is_disk_full() { log.delivered() } else { self.blocking(Self::end_of_expired).await? };
-        log.delete_before(to).await
+        let to = if self.is_disk_full() { expired.max(self.0.log.delivered()) } else { expired };
+        self.0.log.delete_before(to).await
     }
 
     /// Returns the end of the oldest segments whose first and last records have expired.

@@ -19,10 +19,11 @@ use crate::host::unusable_files::{UnusableFiles, rename_damaged};
 /// The number of records that are copied with one sync.
 const COPY_BATCH_RECORDS: usize = 1024;
 
-/// Opens the log at `path`, and salvages it first if it is damaged. Blocks.
+/// Opens the log at `path`, and salvages it first if it is damaged. The flag of `open` says whether writes wait for a
+/// full disk. Blocks.
 pub(super) fn open_or_salvage(
     path: &Path,
-    open: impl Fn(&Path) -> Result<SegmentLog>,
+    open: impl Fn(&Path, bool) -> Result<SegmentLog>,
     unusable: &UnusableFiles,
 ) -> Result<SegmentLog> {
     let copy = path.with_extension("salvaged");
@@ -30,12 +31,14 @@ pub(super) fn open_or_salvage(
         // The process crashed between the two renames below.
         rename_durably(&copy, path)?;
     }
-    let damage = match open(path) {
+    let damage = match open(path, true) {
         Err(damage) if matches!(damage.code(), "log.damaged" | "log.io") => damage,
         opened => return opened,
     };
     let lost = copy_intact_records(path, &copy, &open).map_err(|error| {
         tracing::error!(%error, "cannot salvage the result log");
+        // Otherwise the next attempt removes it.
+        drop(fs::remove_dir_all(&copy));
         damage.clone().with_hint("salvaging it needs free disk space of its size")
     })?;
     let original = rename_damaged(path)?;
@@ -45,13 +48,13 @@ pub(super) fn open_or_salvage(
         original.display()
     );
     unusable.report(path, consequence, damage.with_hint("delete the original when it is no longer needed"));
-    open(path)
+    open(path, true)
 }
 
 fn copy_intact_records(
     damaged: &Path,
     copy: &Path,
-    open: impl Fn(&Path) -> Result<SegmentLog>,
+    open: impl Fn(&Path, bool) -> Result<SegmentLog>,
 ) -> Result<u64> {
     // Its lock keeps other processes out until the copy is complete.
     let folder = ReadOnlyFolder::open(damaged)?;
@@ -59,7 +62,7 @@ fn copy_intact_records(
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(Error::io(copy, error)),
         _ => {}
     }
-    let log = open(copy)?;
+    let log = open(copy, false)?;
     salvage_records(&folder, |bodies| {
         for batch in bodies.chunks(COPY_BATCH_RECORDS) {
             pollster::block_on(log.append(batch.iter().copied().map(Bytes::copy_from_slice).collect())?)?;

@@ -28,7 +28,7 @@ pub struct DeviceStatus {
     pub outbox_bytes: u64,
     /// Its limit.
     pub outbox_max_bytes: u64,
-    /// Whether results are waiting for free disk space.
+    /// Whether runs are waiting for free disk space.
     pub is_disk_full: bool,
     /// The time since the start.
     pub uptime_seconds: f64,
@@ -105,7 +105,7 @@ impl Device {
             conflicts: self.0.entries.replica().size().conflicts,
             outbox_bytes: log.bytes(),
             outbox_max_bytes: log.max_bytes(),
-            is_disk_full: log.is_disk_full(),
+            is_disk_full: self.is_disk_full(),
             uptime_seconds: self.0.started.elapsed().as_secs_f64(),
             sync,
         }

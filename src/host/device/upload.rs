@@ -11,10 +11,14 @@ use kailash_core::{Error, ErrorKind, Result, Text};
 use super::{
     Device, SyncReport,
     client::{HubClient, TOO_LARGE},
+    dead_letters,
 };
-use crate::host::uplink::{
-    self, DeviceRecord, LogPosition, MAX_BATCH_RECORDS, RecordBatch, RecordKind, RejectedRecord, Upload,
-    UploadReply,
+use crate::host::{
+    config::OutboxPolicy,
+    uplink::{
+        self, DeviceRecord, LogPosition, MAX_BATCH_RECORDS, RecordBatch, RecordKind, RejectedRecord, Upload,
+        UploadReply,
+    },
 };
 
 /// The size of the first batch, and the bounds of later ones.
@@ -55,13 +59,13 @@ impl Device {
         report: &mut SyncReport,
     ) -> Result<Text> {
         let (end, mut repositions) = (self.0.log.next(), 0);
-        // Set once it is known that the hub needs nothing before the cursor.
-        let mut is_forced = false;
+        // A position of the hub other than the cursor, at which it needs nothing before the cursor.
+        let mut checked = None;
         loop {
             let was_in_step = std::mem::replace(&mut state.is_in_step, false);
-            let max_bytes = if was_in_step || is_forced { state.batch_bytes } else { 0 };
+            let max_bytes = if was_in_step || checked.is_some() { state.batch_bytes } else { 0 };
             let (upload, message) =
-                self.blocking(move |device| device.next_upload(max_bytes, is_forced)).await?;
+                self.blocking(move |device| device.next_upload(max_bytes, checked)).await?;
             let (started, sent_bytes) = (Instant::now(), upload.records.bytes() + upload.samples.bytes());
             let reply = match client.exchange::<UploadReply>(uplink::UPLOAD_PATH, key, message).await {
                 Ok(reply) => reply,
@@ -75,9 +79,9 @@ impl Device {
                     state.is_in_step = was_in_step;
                     if upload.records.len() == 1 && upload.samples.is_empty() {
                         let rejected = vec![RejectedRecord { index: 0, reason: error.message().to_owned() }];
+                        // The hub stays where it is.
+                        checked = checked.or(Some(upload.from));
                         self.advance(upload, rejected, report).await?;
-                        // The hub was at this record, and must now accept the next one.
-                        is_forced = true;
                     } else if sent_bytes <= BATCH_BYTES_RANGE.0 {
                         return Err(error);
                     }
@@ -91,14 +95,14 @@ impl Device {
                     return Err(wandering_hub());
                 }
                 self.follow(reply.position).await?;
-                is_forced = true;
+                checked = Some(reply.position);
                 continue;
             }
             if sent_bytes >= state.batch_bytes / 2 && started.elapsed() < FAST_BATCH_TIME {
                 state.resize(state.batch_bytes * 2);
             }
             self.advance(upload, reply.rejected, report).await?;
-            (state.is_in_step, is_forced) = (true, false);
+            (state.is_in_step, checked) = (true, None);
             if self.0.log.delivered() >= end && max_bytes > 0 || self.has_nothing_to_send() {
                 return Ok(reply.revision);
             }
@@ -110,10 +114,9 @@ impl Device {
     }
 
     /// Reads a batch of about `max_bytes` at the cursor, and encodes it. Blocks.
-    fn next_upload(&self, max_bytes: usize, is_forced: bool) -> Result<(Upload, Bytes)> {
+    fn next_upload(&self, max_bytes: usize, checked: Option<LogPosition>) -> Result<(Upload, Bytes)> {
         let log = &self.0.log;
-        let mut from = log.position(log.delivered())?;
-        from.last = from.last.filter(|_| !is_forced);
+        let from = log.position(log.delivered())?;
         let mut records = RecordBatch::default();
         while max_bytes > 0
             && records.len() < MAX_BATCH_RECORDS
@@ -124,7 +127,7 @@ impl Device {
         }
         let samples = self.0.events.oldest_samples(max_bytes.saturating_sub(records.bytes()));
         let report = self.report(from.next + records.len() as u64);
-        let upload = Upload { from, records, samples, report };
+        let upload = Upload { from, checked, records, samples, report };
         let message = uplink::encode(&upload)?;
         Ok((upload, message))
     }
@@ -133,17 +136,34 @@ impl Device {
     async fn advance(
         &self,
         upload: Upload,
-        rejected: Vec<RejectedRecord>,
+        mut rejected: Vec<RejectedRecord>,
         report: &mut SyncReport,
     ) -> Result<()> {
         let is_result = |record: &&[u8]| matches!(DeviceRecord::peek(record), Ok((_, RecordKind::Result, _)));
         let (results, rejected_results) = self
             .blocking(move |device| {
                 let (records, mut rejected_results) = (upload.records.iter().collect::<Vec<_>>(), 0);
+                let mut dropped = 0;
+                rejected.sort_by_key(|rejected| rejected.index);
                 for RejectedRecord { index, reason } in rejected {
                     let Some(record) = records.get(index as usize) else { continue };
-                    device.0.dead_letters.add(record, &reason)?;
+                    if let Err(error) = device.0.dead_letters.add(record, &reason) {
+                        if error.code() != dead_letters::FULL
+                            || device.0.section.when_full != OutboxPolicy::DropOldest
+                        {
+                            // The records before it can make room on a full disk.
+                            return device
+                                .0
+                                .log
+                                .set_delivered(upload.from.next + u64::from(index))
+                                .and(Err(error));
+                        }
+                        dropped += u64::from(is_result(record));
+                    }
                     rejected_results += u64::from(is_result(record));
+                }
+                if dropped > 0 {
+                    device.0.log.report_drop(dropped)?;
                 }
                 device.0.log.set_delivered(upload.end().next)?;
                 Ok((records.into_iter().filter(is_result).count() as u64, rejected_results))

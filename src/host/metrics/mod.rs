@@ -2,7 +2,12 @@
 
 mod cluster;
 mod data;
+mod device;
 mod flows;
+#[cfg(feature = "sql")]
+mod hub;
+#[cfg(feature = "http")]
+mod llm;
 mod machine;
 mod nodes;
 #[cfg(feature = "otlp")]
@@ -28,6 +33,8 @@ use prometheus_client::{
     registry::{Registry, Unit},
 };
 
+#[cfg(feature = "sql")]
+pub(super) use self::hub::HubMetrics;
 #[cfg(feature = "redis")]
 pub(crate) use self::worker::WorkerMetrics;
 pub(super) use self::{
@@ -233,6 +240,23 @@ impl Metrics {
     /// Adds the flow metrics.
     pub(super) fn add_flows(&self, flows: &Flows) {
         lock(&self.0.registry).register_collector(Box::new(FlowMetrics::new(flows)));
+    }
+
+    /// Adds the token counts of language models.
+    #[cfg(feature = "http")]
+    pub(super) fn add_language_models(&self, models: &kailash_nodes::llm::LanguageModels) {
+        lock(&self.0.registry).register_collector(Box::new(llm::LlmMetrics(models.clone())));
+    }
+
+    /// Adds the metrics of a device.
+    pub(super) fn add_device(&self, device: &super::device::Device) {
+        lock(&self.0.registry).register_collector(Box::new(device::DeviceMetrics(device.downgrade())));
+    }
+
+    /// Adds the metrics of a hub, and returns them.
+    #[cfg(feature = "sql")]
+    pub(super) fn add_hub(&self) -> HubMetrics {
+        HubMetrics::register(&mut lock(&self.0.registry))
     }
 
     /// Adds the metrics of collections.

@@ -1,11 +1,11 @@
 //! Loads the runs from the local journal at startup, and queues interrupted runs for resumption.
 
-use std::{collections::HashSet, path::Path};
+use std::{collections::HashMap, path::Path};
 
 use kailash_core::{Map, Result, RunId, RunStatus, exec::Timestamp};
-use kailash_runtime::Summary;
+use kailash_runtime::{RunEnd, Summary};
 
-use super::{RunSummary, Runs, SubmitKey, label};
+use super::{RunStorage, RunSummary, Runs, SubmitKey, label};
 use crate::host::unusable_files::UnusableFiles;
 
 /// How many runs are read at a time.
@@ -23,7 +23,7 @@ impl Runs {
             return Ok(());
         };
         let (mut last, mut total, mut interrupted): (Option<RunId>, u64, u64) = (None, 0, 0);
-        let (now, mut open) = (self.timer_now(), HashSet::new());
+        let (now, mut unsettled) = (self.timer_now(), HashMap::new());
         loop {
             let page = storage.journal.runs(last, PAGE_SIZE).await?;
             let Some(newest) = page.last() else { break };
@@ -38,8 +38,8 @@ impl Runs {
                 };
                 (total, interrupted) =
                     (total + 1, interrupted + u64::from(summary.status() == RunStatus::Running));
-                if storage.recorder.is_some() && summary.end.is_none() {
-                    open.insert(run);
+                if storage.recorder.is_some() && summary.end.as_ref().is_none_or(was_salvaged) {
+                    unsettled.insert(run, summary.end.clone());
                 }
                 let entry = to_run_summary(&summary, now);
                 let mut state = self.lock();
@@ -47,15 +47,7 @@ impl Runs {
                 state.table.recover(run, entry, now);
             }
         }
-        if let Some(recorder) = &storage.recorder {
-            // A crash came between the result of such a run and the deletion of its journal.
-            for run in recorder.ended_among(&open)? {
-                self.lock().table.remove(run);
-                if let Err(error) = storage.journal.prune(run).await {
-                    tracing::warn!(%run, %error, "cannot delete the journal of an ended run");
-                }
-            }
-        }
+        self.settle_pipeline_runs(storage, unsettled).await?;
         if self.count(RunStatus::Suspended) == 0 {
             self.0.clock.reset();
         }
@@ -70,6 +62,35 @@ impl Runs {
         }
         Ok(())
     }
+
+    /// Deletes the journals of those `runs` that have a result, because a crash came between the two. A run that ended
+    /// when its journal was salvaged gets its result first.
+    async fn settle_pipeline_runs(
+        &self,
+        storage: &RunStorage,
+        runs: HashMap<RunId, Option<RunEnd>>,
+    ) -> Result<()> {
+        let Some(recorder) = &storage.recorder else { return Ok(()) };
+        let with_result = recorder.ended_among(&runs.keys().copied().collect())?;
+        for (run, end) in runs {
+            let has_result = match end {
+                _ if with_result.contains(&run) => true,
+                Some(end) => storage.record_result(run, &end).await?,
+                None => false,
+            };
+            if has_result {
+                self.lock().table.remove(run);
+                if let Err(error) = storage.journal.prune(run).await {
+                    tracing::warn!(%run, %error, "cannot delete the journal of an ended run");
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn was_salvaged(end: &RunEnd) -> bool {
+    end.error.as_ref().is_some_and(|error| error.code() == "journal.salvaged")
 }
 
 /// Converts a journal summary to a table entry. An interrupted run is due `now`.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kailash_core::{Error, Result, RunId, exec::Timestamp, workflow::Document};
+use kailash_core::{Error, ErrorKind, Result, RunId, RunStatus, exec::Timestamp, workflow::Document};
 use kailash_edge::coordination::Coordination;
 use kailash_runtime::{Journal, RunEnd};
 
@@ -72,16 +72,30 @@ impl RunStorage {
         self.recorder.as_ref().filter(|_| ResultRecorder::records(document))
     }
 
-    /// Ends a run that has no driver as cancelled. A pipeline of a device gets its result, too.
+    /// Ends a run that has no driver as cancelled.
     pub(super) async fn cancel(&self, run: RunId, at: Timestamp) -> Result<RunEnd> {
-        let end = self.journal.cancel(run, at).await?;
-        if self.recorder.is_some()
-            && let Ok(journaled) = self.journal.load(run).await
-            && let Some(recorder) = self.recorder_for(journaled.document())
-        {
-            recorder.record_without_outputs(run, journaled.document(), journaled.began(), &end).await?;
+        // The result comes first: after a crash in between, the next start deletes the journal.
+        let error = Some(Error::new(ErrorKind::Cancelled, "run.cancelled", "the run was cancelled"));
+        self.record_result(run, &RunEnd { at, status: RunStatus::Cancelled, error }).await?;
+        self.journal.cancel(run, at).await
+    }
+
+    /// Stores the result of a run that ends without a driver, if it is a pipeline of this device. Returns whether it is.
+    pub(super) async fn record_result(&self, run: RunId, end: &RunEnd) -> Result<bool> {
+        if self.recorder.is_none() {
+            return Ok(false);
         }
-        Ok(end)
+        let loaded = self.journal.load(run).await;
+        let Ok(journaled) =
+            loaded.inspect_err(|error| tracing::warn!(%run, %error, "an unreadable run gets no result"))
+        else {
+            return Ok(false);
+        };
+        let Some(recorder) = self.recorder_for(journaled.document()) else { return Ok(false) };
+        recorder
+            .record_without_outputs(run, journaled.document(), journaled.began(), end)
+            .await
+            .map(|()| true)
     }
 
     /// Returns the journals of all hosts, if the cluster stores them.

@@ -48,6 +48,9 @@ pub struct LogPosition {
 pub struct Upload {
     /// The position before `records`.
     pub from: LogPosition,
+    /// Where the hub last said it was, if that is not `from` but the hub then needed no record before `from`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checked: Option<LogPosition>,
     /// Consecutive records of the device's log.
     pub records: RecordBatch,
     /// Records that have no place in the log: samples. The hub stores them even if it does not accept `records`.
@@ -59,11 +62,11 @@ pub struct Upload {
 }
 
 impl Upload {
-    /// Returns whether a hub at `stored` accepts the records: they follow its last one, or the device has no earlier
-    /// ones. The hub is then at [`Upload::end`].
+    /// Returns whether a hub at `stored` accepts the records: it is where the device expects it, or the device has no
+    /// earlier records. The hub is then at [`Upload::end`].
     #[must_use]
     pub fn continues(&self, stored: LogPosition) -> bool {
-        self.from.last.is_none() || self.from == stored
+        self.from.last.is_none() || self.checked.unwrap_or(self.from) == stored
     }
 
     /// Returns the position after the records.
@@ -170,6 +173,8 @@ mod tests {
         assert_eq!(upload.end(), position(6, 9));
         let stored = [position(5, 4), position(5, 3), position(4, 3), position(6, 9), LogPosition::default()];
         assert_eq!(stored.map(|stored| upload.continues(stored)), [true, false, false, false, false]);
+        upload.checked = Some(position(6, 9));
+        assert_eq!(stored.map(|stored| upload.continues(stored)), [false, false, false, true, false]);
         upload.from.last = None;
         assert!(stored.into_iter().all(|stored| upload.continues(stored)));
     }

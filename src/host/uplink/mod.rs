@@ -13,9 +13,9 @@
 //! # Exactly once
 //!
 //! The hub stores a batch and the device's new [`LogPosition`] in one transaction, and ignores records whose id it
-//! already has. It accepts only a batch that [continues](Upload::continues) what it has. The device follows the position
-//! in the reply, forwards after a lost reply and backwards after the hub was restored from a backup. If the position is
-//! not in the device's log, because the device was restored, the device sends all that it has.
+//! already has. It accepts only a batch that [continues](Upload::continues) what it has. Otherwise the device looks up
+//! the hub's position in its log, and repeats from there or from its own cursor, whichever is earlier. If the position is
+//! not in its log, because the device was restored from a backup, it sends all that it has.
 
 mod batch;
 mod codec;

@@ -196,7 +196,7 @@ mod tests {
     #[test]
     fn records_survive_a_round_trip() {
         let result = DeviceRecord::example(7);
-        let alert = DeviceRecord { content: RecordContent::Alert("hot".into()), ..result.clone() };
+        let alert = DeviceRecord { content: RecordContent::Alert("hot".into()), ..result };
         for record in [result, alert] {
             let bytes = record.encode().unwrap();
             assert_eq!(DeviceRecord::peek(&bytes).unwrap(), (record.id, record.content.kind(), record.at));

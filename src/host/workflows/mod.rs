@@ -17,6 +17,7 @@ use kailash_core::{
     workflow::Document,
 };
 
+pub(super) use self::name::check as check_name;
 use self::store::WorkflowStore;
 use super::{config::Config, flows, unusable_files::UnusableFiles};
 

@@ -8,7 +8,7 @@ const MAX_LEN: usize = 100;
 ///
 /// # Errors
 /// Kind `Invalid`, code `workflow.name`.
-pub(super) fn check(name: &str) -> Result<()> {
+pub(in crate::host) fn check(name: &str) -> Result<()> {
     let character =
         |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '_' | '.');
     let has_valid_start = name.starts_with(|character: char| character.is_ascii_alphanumeric());

@@ -5,9 +5,11 @@ use serde_json::{Map as JsonMap, Value as Json, json};
 
 use super::{
     super::{caller::Caller, problem::Problem, run_response::json_response, state::App},
-    artifacts, cluster, data, data_schemas, events, execute, flows, migrations, monitor, nodes, placement,
-    runs, schemas, system, workflow_operations, workflows,
+    artifacts, cluster, data, data_schemas, device, device_schemas, events, execute, flows, migrations,
+    monitor, nodes, placement, runs, schemas, system, workflow_operations, workflows,
 };
+#[cfg(feature = "sql")]
+use super::{hub, hub_schemas};
 use crate::host::{config::FailedRunStatus, keys::Scope};
 
 const API_DESCRIPTION: &str = "\
@@ -32,6 +34,10 @@ pub(in crate::http) async fn serve(
     State(app): State<App>,
 ) -> Result<Response, Problem> {
     let mut document = document(app.0.guard.key_needed(&app.0.host.keys), app.0.config.failed_run_status);
+    match app.0.host.device {
+        Some(_) => device::extend_shared_operations(&mut document),
+        None => device::remove_from(&mut document),
+    }
     if let Some(Extension(caller)) = caller.filter(|caller| caller.allows(Scope::Read)) {
         workflow_operations::add_operations(&mut document, &app.0.host.workflows, &caller);
     }
@@ -54,6 +60,15 @@ pub(super) fn document(key_needed: bool, on_failure: FailedRunStatus) -> Json {
         monitor::paths(),
         events::paths(),
         cluster::paths(),
+        device::paths(),
+        #[cfg(feature = "sql")]
+        hub::hub_paths(),
+        #[cfg(feature = "sql")]
+        hub::device_paths(),
+        #[cfg(feature = "sql")]
+        hub::entry_paths(),
+        #[cfg(feature = "sql")]
+        hub::uplink_paths(),
     ]);
     if !key_needed {
         paths.values_mut().for_each(make_key_optional);
@@ -74,6 +89,13 @@ pub(super) fn document(key_needed: bool, on_failure: FailedRunStatus) -> Json {
         monitor::schemas(),
         events::schemas(),
         cluster::schemas(),
+        device_schemas::schemas(),
+        #[cfg(feature = "sql")]
+        hub_schemas::device_schemas(),
+        #[cfg(feature = "sql")]
+        hub_schemas::history_schemas(),
+        #[cfg(feature = "sql")]
+        hub_schemas::pipeline_schemas(),
     ]);
     json!({
         "openapi": "3.1.0",
@@ -91,6 +113,9 @@ pub(super) fn document(key_needed: bool, on_failure: FailedRunStatus) -> Json {
             { "name": "migrations", "description": "Moving nodes of flows, runs, data sets and models to another host." },
             { "name": "artifacts", "description": "Files by the hash of their content, with resumable transfers." },
             { "name": "data", "description": "Collections whose replicas take writes on every host, with their entries and conflicts." },
+            { "name": "hub", "description": "The devices of a hub, with their results, entries and pipelines." },
+            { "name": "uplink", "description": "The routes that devices call on their hub, with a device key instead of an API key." },
+            { "name": "device", "description": "The pipelines, results, settings and sync of a device, with the routes of FlowMason Edge. Problems repeat `detail` as `error`." },
             { "name": "monitor", "description": "Samples, edge health and alerts." },
             { "name": "events", "description": "Live events of runs." },
             { "name": "cluster", "description": "Cluster members, the replicated map, leases and the stream of changes." },
@@ -105,17 +130,18 @@ pub(super) fn document(key_needed: bool, on_failure: FailedRunStatus) -> Json {
                 "bearer": {
                     "type": "http", "scheme": "bearer", "description": "An API key: `kailash keys add NAME`.",
                 },
+                "device": { "type": "http", "scheme": "bearer", "description": "The key of a device. `X-API-Key` works, too." },
                 "key": { "type": "apiKey", "in": "header", "name": "X-API-Key", "description": "An API key, sent in this header instead of `Authorization`." },
             },
         },
     })
 }
 
-/// Marks the API key as optional on each operation of `path` that has a security requirement.
+/// Marks the API key as optional on each operation of `path` that takes one.
 fn make_key_optional(path: &mut Json) {
     for operation in path.as_object_mut().into_iter().flat_map(JsonMap::values_mut) {
         if let Some(requirements) =
-            operation["security"].as_array_mut().filter(|requirements| !requirements.is_empty())
+            operation["security"].as_array_mut().filter(|all| all.iter().any(|one| one["bearer"].is_array()))
         {
             requirements.push(json!({}));
         }

@@ -50,7 +50,7 @@ pub(super) fn paths(on_failure: FailedRunStatus) -> Json {
     })
 }
 
-fn idempotency_key() -> Json {
+pub(super) fn idempotency_key() -> Json {
     json!({
         "name": "Idempotency-Key", "in": "header",
         "description": "A request to the same workflow with the same key and inputs returns the run of the first request. \

@@ -8,10 +8,16 @@ mod artifacts;
 mod cluster;
 mod data;
 mod data_schemas;
+mod device;
+mod device_schemas;
 mod document;
 mod events;
 mod execute;
 mod flows;
+#[cfg(feature = "sql")]
+mod hub;
+#[cfg(feature = "sql")]
+mod hub_schemas;
 mod migrations;
 mod monitor;
 mod nodes;

@@ -45,6 +45,7 @@ fn document_has_exactly_the_routes_of_the_router() {
     // OpenAPI has no notation for a parameter that may contain slashes.
     let served: BTreeSet<String> = routes()
         .iter()
+        .chain(&crate::http::device::routes())
         .map(|route| format!("{} {}", route.path.replace("{*", "{"), method(route.method)))
         .collect();
     assert_eq!(documented, served);
@@ -97,6 +98,12 @@ fn key_is_optional_only_if_the_host_needs_none() {
         let document = document(needed, FailedRunStatus::ByKind);
         for (path, _, operation) in operations(&document) {
             let requirements = operation["security"].as_array().unwrap();
+            if path.starts_with("/api/v1/") {
+                let is_open = matches!(path, "/api/v1/health" | "/api/v1/edge/enrol");
+                let expected = (!is_open).then(|| serde_json::json!({ "device": [] }));
+                assert_eq!(requirements, &Vec::from_iter(expected), "{path}");
+                continue;
+            }
             let open = matches!(path, "/health" | "/ready" | "/openapi.json" | "/flows/{name}/links");
             assert_eq!(requirements.is_empty(), open, "{path}");
             assert_eq!(requirements.contains(&serde_json::json!({})), !needed && !open, "{path}");
@@ -110,12 +117,13 @@ fn security_guide_lists_every_route_with_its_scope() {
     let mut table = String::from("| route | methods | scope | with `--workflows` |\n|---|---|---|---|\n");
     let mut rows = BTreeMap::<(&str, &str), Vec<String>>::new();
     for (path, method, operation) in operations(&document) {
-        let scope = operation["security"][0]["bearer"][0].as_str().unwrap_or("none");
+        let other = if operation["security"][0]["device"].is_array() { "device key" } else { "none" };
+        let scope = operation["security"][0]["bearer"][0].as_str().unwrap_or(other);
         rows.entry((path, scope)).or_default().push(method.to_uppercase());
     }
     for ((path, scope), methods) in rows {
         let listed = match scope {
-            "none" | "manage" => "",
+            "none" | "manage" | "device key" => "",
             _ if is_filtered_by_workflow(path) => "filtered",
             _ => "denied",
         };

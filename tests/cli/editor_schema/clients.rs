@@ -24,6 +24,8 @@ fn web_service() -> Router {
         .route("/alarms", post(|Json(alarm): Json<Value>| async move { Json(json!({"received": alarm})) }))
         .route("/v1/devices/{id}", get(move |Path(id): Path<String>| async move { Json(device(&id)) }))
         .route("/weather", get(|Query(query): Query<HashMap<String, String>>| async move { Json(query) }))
+        .route("/api/chat", post(|| async { Json(json!({"message": {"content": "urgent"}, "done": true})) }))
+        .route("/api/embed", post(|| async { Json(json!({"embeddings": [[3, 4], [0, 2]]})) }))
         .route("/health", get(|| async { "ok" }))
         .route("/feed", get(|upgrade: WebSocketUpgrade| async move { upgrade.on_upgrade(echo) }))
 }

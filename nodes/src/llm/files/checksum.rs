@@ -3,6 +3,7 @@
 use std::fmt;
 
 use kailash_core::{Error, Result};
+use sha1::Sha1;
 use sha2::{Digest, Sha256};
 
 pub(super) const MISMATCH: &str = "model_file.checksum";
@@ -66,9 +67,9 @@ impl ChecksumVerifier {
 
     /// Returns the SHA-256 checksum, or an error about `file` if the content is not the expected one.
     pub(super) fn finish(self, file: &str) -> Result<String> {
-        let sha256: String = self.sha256.finalize().iter().map(|byte| format!("{byte:02x}")).collect();
+        let sha256 = to_hex(&self.sha256.finalize());
         let actual = match self.git_blob {
-            Some(sha1) => Checksum::GitBlob(sha1.finish()),
+            Some(sha1) => Checksum::GitBlob(to_hex(&sha1.finalize())),
             None => Checksum::Sha256(sha256.clone()),
         };
         match self.expected {
@@ -82,57 +83,8 @@ pub(super) fn is_hex(text: &str, digits: usize) -> bool {
     text.len() == digits && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// SHA-1 (RFC 3174). It detects damaged transfers of small files, and is no defence against a forger.
-struct Sha1 {
-    state: [u32; 5],
-    /// The start of an incomplete block.
-    pending: Vec<u8>,
-    len: u64,
-}
-
-impl Sha1 {
-    fn new() -> Self {
-        let state = [0x6745_2301, 0xefcd_ab89, 0x98ba_dcfe, 0x1032_5476, 0xc3d2_e1f0];
-        Self { state, pending: Vec::new(), len: 0 }
-    }
-
-    fn update(&mut self, bytes: &[u8]) {
-        self.len += bytes.len() as u64;
-        self.pending.extend_from_slice(bytes);
-        let (blocks, _) = self.pending.as_chunks::<64>();
-        self.state = blocks.iter().fold(self.state, Self::compress);
-        let consumed = blocks.len() * 64;
-        self.pending.drain(..consumed);
-    }
-
-    fn compress(state: [u32; 5], block: &[u8; 64]) -> [u32; 5] {
-        let mut words = [0_u32; 80];
-        for (word, bytes) in words.iter_mut().zip(block.as_chunks::<4>().0) {
-            *word = u32::from_be_bytes(*bytes);
-        }
-        for t in 16..80 {
-            words[t] = (words[t - 3] ^ words[t - 8] ^ words[t - 14] ^ words[t - 16]).rotate_left(1);
-        }
-        let mixed = words.into_iter().enumerate().fold(state, |[a, b, c, d, e], (t, word)| {
-            let (f, k) = match t {
-                0..20 => ((b & c) | (!b & d), 0x5a82_7999),
-                20..40 => (b ^ c ^ d, 0x6ed9_eba1),
-                40..60 => ((b & c) | (b & d) | (c & d), 0x8f1b_bcdc),
-                _ => (b ^ c ^ d, 0xca62_c1d6),
-            };
-            let next = a.rotate_left(5).wrapping_add(f).wrapping_add(e).wrapping_add(k).wrapping_add(word);
-            [next, a, b.rotate_left(30), c, d]
-        });
-        std::array::from_fn(|index| state[index].wrapping_add(mixed[index]))
-    }
-
-    fn finish(mut self) -> String {
-        let bits = self.len * 8;
-        self.update(&[0x80]);
-        self.update(&[0; 64][..(120 - self.pending.len()) % 64]);
-        self.update(&bits.to_be_bytes());
-        self.state.iter().map(|word| format!("{word:08x}")).collect()
-    }
+fn to_hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]
@@ -141,7 +93,7 @@ mod tests {
 
     #[test]
     fn git_object_ids_are_those_of_git() {
-        // From `git hash-object`, for lengths on both sides of the end of a block.
+        // From `git hash-object`.
         for (len, id) in [
             (0, "e69de29bb2d1d6434b8b29ae775ad8c2e48c5391"),
             (47, "5e3bf7e629b4908cce461530c17a64365cb47303"),

@@ -50,6 +50,16 @@ async fn run_that_is_submitted_as_a_workflow_is_stored_and_an_unstored_one_is_no
 }
 
 #[tokio::test]
+async fn run_without_inputs_does_not_store_a_result_of_the_sample_input() {
+    let data = tempfile::tempdir().unwrap();
+    let (_host, device) = start(data.path(), &[]).await;
+    let stage = value!({"id": "copy", "component_type": "variable_set", "config": {"name": "c", "value": "{{input.c}}"}});
+    let pipeline = value!({"name": "probe", "sample_input": {"c": 4}, "stages": [stage]});
+    let run = device.execute_document(pipeline, Map::new(), ExecuteOptions::default()).await.unwrap().result;
+    assert_eq!((run.status, run.error.unwrap().stage), (RunStatus::Failed, Some("copy".into())));
+}
+
+#[tokio::test]
 async fn run_that_waits_across_a_restart_ends_with_one_result_even_if_its_journal_survives() {
     let data = tempfile::tempdir().unwrap();
     let running = start(data.path(), &[]).await;

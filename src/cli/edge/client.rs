@@ -1,0 +1,233 @@
+//! Calls the API of a device: in the process that holds its data folder, or else in this one.
+
+use std::{
+    io::{self, Write},
+    os::unix::net::UnixStream,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use axum::http::Request;
+use bytes::Bytes;
+use kailash_core::{Error, ErrorKind, Value, from_value, validate::Issue};
+use reqwest::{Client, Method, StatusCode, header};
+use serde::{Deserialize, de::DeserializeOwned};
+
+use super::settings::DeviceSettings;
+use crate::{
+    cli::{
+        load,
+        refusal::Refusal,
+        remote::ClientError,
+        serve,
+        term::{TermPainter, err},
+    },
+    host::{Host, config::Config},
+    http::{OwnerApi, SocketPath},
+};
+
+/// How long a command waits for a process that holds the folder and has no socket, such as another command.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// The time after which the user learns why the command waits.
+const LOCK_NOTICE_DELAY: Duration = Duration::from_secs(1);
+
+/// The API of the device in one data folder.
+pub(super) struct DeviceClient {
+    /// The config of this command. A running device may have another.
+    pub(super) config: Config,
+    transport: DeviceTransport,
+}
+
+enum DeviceTransport {
+    Socket { http: Client, _location: SocketPath },
+    InProcess { api: OwnerApi, host: Arc<Host> },
+}
+
+/// The members of a problem response that a diagnostic shows, and those of its issues.
+#[derive(Deserialize)]
+struct DeviceIssue {
+    code: String,
+    #[serde(alias = "detail")]
+    message: String,
+    place: Option<String>,
+    hint: Option<String>,
+    severity: Option<String>,
+    #[serde(default)]
+    issues: Vec<DeviceIssue>,
+}
+
+impl DeviceClient {
+    pub(super) async fn open(settings: &DeviceSettings) -> Result<Self, Refusal> {
+        let config = settings.config()?;
+        settings.prepare_folder()?;
+        let (started, mut has_noted) = (Instant::now(), false);
+        loop {
+            if let Some(transport) = connect(settings)? {
+                let client = Self { config, transport };
+                client.check_overrides(settings).await?;
+                return Ok(client);
+            }
+            match Host::start_with(for_one_command(config.clone())?, load::registry()).await {
+                Ok(host) => {
+                    let host = Arc::new(host);
+                    let api = OwnerApi::new(Arc::clone(&host));
+                    return Ok(Self { config, transport: DeviceTransport::InProcess { api, host } });
+                }
+                Err(error) if error.code() != "log.locked" => return Err(error.into()),
+                Err(error) if started.elapsed() > LOCK_TIMEOUT => {
+                    let hint =
+                        "wait for the other command, or use `kailash edge start`, which serves many at once";
+                    return Err(error.with_hint(hint).into());
+                }
+                Err(_) => {}
+            }
+            if started.elapsed() > LOCK_NOTICE_DELAY && !std::mem::replace(&mut has_noted, true) {
+                drop(writeln!(err(), "waiting for the process that uses {}", settings.data.display()));
+            }
+            tokio::time::sleep(LOCK_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Rejects flags that a running device would ignore. Those that repeat its hub are harmless.
+    async fn check_overrides(&self, settings: &DeviceSettings) -> Result<(), Refusal> {
+        for change in &settings.overrides {
+            let is_harmless = match change.key.split_once('.') {
+                Some(("edge", "cloud_url")) => {
+                    let status = self.get("/status").await?;
+                    let hub = status.get("sync").and_then(|sync| sync.get("hub")?.as_str());
+                    let trimmed = |url: Option<&str>| url.map(|url| url.trim_end_matches('/').to_owned());
+                    trimmed(hub) == trimmed(change.value.as_str())
+                }
+                Some(("edge", "api_key")) => {
+                    let label = TermPainter::stderr().yellow("warning");
+                    drop(writeln!(
+                        err(),
+                        "{label}: the running device uses its own key, not the one in the arguments"
+                    ));
+                    true
+                }
+                _ => false,
+            };
+            if !is_harmless {
+                let message =
+                    format!("a command cannot change `{}` while the device is running", change.name);
+                let hint =
+                    "leave it out, or stop the device; `kailash edge config set` applies at its next start";
+                return Err(Error::new(ErrorKind::Conflict, "device.running", message)
+                    .with_hint(hint)
+                    .into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether another process holds the folder.
+    pub(super) fn is_running(&self) -> bool {
+        matches!(self.transport, DeviceTransport::Socket { .. })
+    }
+
+    /// Stops the host if this process has started it.
+    pub(super) async fn close(self) {
+        if let DeviceTransport::InProcess { host, .. } = self.transport {
+            host.shutdown().await;
+            host.stop().await;
+        }
+    }
+
+    pub(super) async fn get(&self, path: &str) -> Result<Value, Refusal> {
+        self.send(Method::GET, path, None, None).await
+    }
+
+    /// Sends a request, and returns the JSON of its successful response; null if it has none.
+    pub(super) async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+        idempotency_key: Option<&str>,
+    ) -> Result<Value, Refusal> {
+        let mut request = Request::builder()
+            .method(method)
+            .uri(format!("http://localhost{path}"))
+            .header(header::HOST, "localhost")
+            .header(header::CONTENT_TYPE, "application/json");
+        if let Some(key) = idempotency_key {
+            request = request.header("idempotency-key", key);
+        }
+        let body = body.map(Value::to_json).transpose()?.unwrap_or_default().into_bytes();
+        let request = request
+            .body(body)
+            .map_err(|error| Error::internal(format!("cannot build a request: {error}")))?;
+        let (status, body) = match &self.transport {
+            DeviceTransport::InProcess { api, .. } => api.call(request).await?,
+            DeviceTransport::Socket { http, .. } => over_socket(http, request).await.map_err(|_| {
+                ClientError::disconnected(
+                    "the device has stopped before it answered; a run resumes at its next start",
+                )
+            })?,
+        };
+        match (status.is_success(), body.is_empty()) {
+            (true, true) => Ok(Value::Null),
+            (true, false) => Ok(Value::from_json_slice(&body)?),
+            (false, _) => Err(refusal_of(status, &body)),
+        }
+    }
+}
+
+/// Reads the members of a response that a command needs.
+pub(super) fn decode<T: DeserializeOwned>(response: &Value) -> Result<T, Refusal> {
+    from_value(response).map_err(|error| {
+        let message = format!("cannot read the answer of the device: {}", error.message());
+        let hint = "restart the device if it runs another release of Kailash";
+        Refusal::from_issue(Issue::error("host.stranger", message).hint(hint))
+    })
+}
+
+/// Returns a transport to the process that listens in the data folder, if one does.
+fn connect(settings: &DeviceSettings) -> Result<Option<DeviceTransport>, Error> {
+    let location = SocketPath::of(&settings.data).map_err(|error| Error::io(&settings.data, error))?;
+    match UnixStream::connect(&location.path) {
+        Ok(_) => {}
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            return Err(Error::io(&location.path, error)
+                .with_hint("run the command as the user that runs the device"));
+        }
+        Err(_) => return Ok(None),
+    }
+    // Without roots, the client does not read the certificates of the system. A run may take any time, so there is no
+    // timeout.
+    let http = Client::builder().unix_socket(location.path.as_path()).tls_certs_only([]).no_proxy().build();
+    let http = http.map_err(|error| Error::internal(format!("cannot create the HTTP client: {error}")))?;
+    Ok(Some(DeviceTransport::Socket { http, _location: location }))
+}
+
+async fn over_socket(http: &Client, request: Request<Vec<u8>>) -> reqwest::Result<(StatusCode, Bytes)> {
+    let response = http.execute(request.try_into()?).await?;
+    Ok((response.status(), response.bytes().await?))
+}
+
+/// Turns off what only a device that keeps running should start.
+fn for_one_command(mut config: Config) -> Result<Config, Error> {
+    config.edge.get_or_insert_default().auto_sync = false;
+    config.schedules.clear();
+    serve::default_to_own_program(&mut config)
+        .map_err(|error| Error::internal(format!("cannot find this program: {error}")))?;
+    Ok(config)
+}
+
+fn refusal_of(status: StatusCode, body: &[u8]) -> Refusal {
+    let Ok(mut problem) = serde_json::from_slice::<DeviceIssue>(body) else {
+        return ClientError::from_response("the data folder's socket", status, body).into();
+    };
+    let mut issues = std::mem::take(&mut problem.issues);
+    issues.retain(|issue| issue.severity.as_deref() != Some("warning"));
+    if issues.is_empty() {
+        issues.push(problem);
+    }
+    let issues = issues.into_iter().map(|DeviceIssue { code, message, place, hint, .. }| {
+        let issue = place.into_iter().fold(Issue::error(&code, message), Issue::at);
+        hint.into_iter().fold(issue, Issue::hint)
+    });
+    Refusal { name: None, source: None, issues: issues.collect() }
+}

@@ -1,0 +1,162 @@
+//! Handlers for the settings and the state that a device shares with its hub, and for their conflicts.
+
+use std::cell::Cell;
+
+use axum::{
+    extract::State,
+    http::StatusCode,
+    response::{IntoResponse, Response},
+};
+use kailash_core::{Error, Value, secrets::mask_json};
+use kailash_edge::sync::{Change, Entry};
+use serde_json::{Value as Json, json};
+
+use super::{detached, device_of, problem::DeviceProblem, results::members_of};
+use crate::{
+    host::{
+        keys::Scope,
+        uplink::{SETTINGS_PREFIX, STATE_PREFIX},
+    },
+    http::{
+        body::RequestBody,
+        caller::{ExecuteAccess, ManageAccess, ReadAccess},
+        data::{
+            reads::{conflict_value, entry_map},
+            writes::parse_resolution,
+        },
+        path::PathParams,
+        problem::Problem,
+        run_response::json_response,
+        state::App,
+    },
+    json::Lenient,
+};
+
+/// The entries with one prefix.
+pub(super) trait EntryFamily: 'static {
+    const PREFIX: &'static str;
+    /// The extractor that checks the scope of a write.
+    type WriteAccess: Send;
+}
+
+/// The values of `{{env.KEY}}`. They can redirect a pipeline, so a write needs the scope that a change of it needs.
+pub(super) struct SettingEntries;
+
+impl EntryFamily for SettingEntries {
+    const PREFIX: &'static str = SETTINGS_PREFIX;
+    type WriteAccess = ManageAccess;
+}
+
+/// Values that programs on the device share with operators.
+pub(super) struct StateEntries;
+
+impl EntryFamily for StateEntries {
+    const PREFIX: &'static str = STATE_PREFIX;
+    type WriteAccess = ExecuteAccess;
+}
+
+/// `GET /settings` and `GET /state`
+pub(super) async fn list<F: EntryFamily>(
+    ReadAccess { 0: caller }: ReadAccess,
+    State(app): State<App>,
+) -> Result<Response, DeviceProblem> {
+    let entries = device_of(&app)?.list_shared(F::PREFIX)?.into_iter();
+    let entries = entries.map(|entry| entry_json::<F>(entry, caller.allows(Scope::Manage)));
+    Ok(json_response(StatusCode::OK, &json!({ "entries": entries.collect::<Result<Vec<_>, _>>()? }))?)
+}
+
+/// `GET /settings/{key}` and `GET /state/{key}`
+pub(super) async fn get<F: EntryFamily>(
+    ReadAccess { 0: caller }: ReadAccess,
+    State(app): State<App>,
+    PathParams(key): PathParams<String>,
+) -> Result<Response, DeviceProblem> {
+    let key = format!("{}{key}", F::PREFIX);
+    let entry = device_of(&app)?.shared(&key)?;
+    let entry = entry.ok_or_else(|| Error::missing("sync.missing", format!("there is no entry {key:?}")))?;
+    Ok(json_response(StatusCode::OK, &entry_json::<F>(entry, caller.allows(Scope::Manage))?)?)
+}
+
+/// `PUT /settings/{key}` and `PUT /state/{key}`
+pub(super) async fn put<F: EntryFamily>(
+    _: F::WriteAccess,
+    State(app): State<App>,
+    PathParams(key): PathParams<String>,
+    content: RequestBody,
+) -> Result<Response, DeviceProblem> {
+    let value = content.any_json()?;
+    write(&app, format!("{}{key}", F::PREFIX), Some(value)).await
+}
+
+/// `DELETE /settings/{key}` and `DELETE /state/{key}`
+pub(super) async fn delete<F: EntryFamily>(
+    _: F::WriteAccess,
+    State(app): State<App>,
+    PathParams(key): PathParams<String>,
+) -> Result<Response, DeviceProblem> {
+    write(&app, format!("{}{key}", F::PREFIX), None).await
+}
+
+async fn write(app: &App, key: String, value: Option<Value>) -> Result<Response, DeviceProblem> {
+    let device = device_of(app)?.clone();
+    detached(async move { device.set_shared(&key, value).await }).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// `GET /conflicts`
+pub(super) async fn conflicts(
+    ReadAccess { 0: caller }: ReadAccess,
+    State(app): State<App>,
+) -> Result<Response, DeviceProblem> {
+    let mut conflicts = Vec::new();
+    for conflict in device_of(&app)?.conflicts()? {
+        let key = conflict.key.clone();
+        let mut conflict = lenient_json(&conflict_value(conflict))?;
+        if !caller.allows(Scope::Manage) {
+            let versions = conflict["versions"].as_array_mut().into_iter().flatten();
+            versions.for_each(|version| mask_secrets(&key, &mut version["value"]));
+        }
+        conflicts.push(conflict);
+    }
+    Ok(json_response(StatusCode::OK, &json!({ "conflicts": conflicts }))?)
+}
+
+/// `POST /conflicts/{*key}`. It needs `manage`, because the value may be a pipeline.
+pub(super) async fn resolve(
+    _: ManageAccess,
+    State(app): State<App>,
+    PathParams(key): PathParams<String>,
+    content: RequestBody,
+) -> Result<Response, DeviceProblem> {
+    let Change::Resolve { with, conflict } = parse_resolution(content.json()?)? else {
+        return Err(Error::internal("a resolution was parsed as another change").into());
+    };
+    let device = device_of(&app)?.clone();
+    detached(async move { device.resolve(&key, with, conflict).await }).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+fn entry_json<F: EntryFamily>(entry: Entry, shows_secrets: bool) -> Result<Json, Problem> {
+    let key = entry.key.clone();
+    let mut json = lenient_json(&entry_map(entry).into())?;
+    json["key"] = key.strip_prefix(F::PREFIX).into();
+    if !shows_secrets {
+        mask_secrets(&key, &mut json["value"]);
+    }
+    Ok(json)
+}
+
+fn lenient_json(object: &Value) -> Result<Json, Problem> {
+    members_of(&Lenient(object, &Cell::new(0))).map(Json::from)
+}
+
+/// Masks the secrets in the value of a setting or a pipeline. The name of a setting can show that it is one.
+fn mask_secrets(key: &str, value: &mut Json) {
+    if key.starts_with(STATE_PREFIX) {
+        return;
+    }
+    let name = key.strip_prefix(SETTINGS_PREFIX).unwrap_or_default();
+    let mut named = json!({ name: value.take() });
+    mask_json(&mut named);
+    *value = named[name].take();
+}

@@ -1,0 +1,217 @@
+//! Handlers that run a pipeline and answer as FlowMason does: a run that fails is a 200 with its `status`.
+
+use std::sync::Arc;
+
+use axum::{
+    extract::State,
+    http::StatusCode,
+    response::{IntoResponse, Response},
+};
+use kailash_core::{Error, Map, RunId, RunStatus, Value, Workflow, exec::Priority};
+use kailash_nodes::pipeline::Includes;
+use serde::{Deserialize, de::IgnoredAny};
+use serde_json::json;
+
+use super::{device_of, problem::DeviceProblem, results::ResultResponse};
+use crate::{
+    host::{
+        caller_params,
+        device::PipelineRun,
+        keys::Scope,
+        runs::{Request, RunOutcome, SubmittedRun, Submitter},
+    },
+    http::{
+        audit::RunStarted,
+        body::RequestBody,
+        caller::{Caller, ExecuteAccess},
+        execute::{ExecuteHeaders, submit_key},
+        path::PathParams,
+        problem::Problem,
+        run_response::{json_response, mark_replayed, with_status_location},
+        state::App,
+    },
+};
+
+/// The body of a request that runs a pipeline.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct PipelineRequest {
+    /// The name of a cached pipeline, or a pipeline.
+    pipeline: Option<Value>,
+    /// What an inline pipeline extends, calls or composes, besides the cached pipelines.
+    includes: Includes,
+    inputs: Option<Map>,
+    mode: ResponseMode,
+    priority: Priority,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum ResponseMode {
+    /// Respond when the result is stored.
+    #[default]
+    Sync,
+    /// Respond when the run is in the journal.
+    Async,
+}
+
+/// The member that distinguishes a request for a pipeline from one for a workflow.
+#[derive(Deserialize)]
+struct PipelineMember {
+    pipeline: Option<IgnoredAny>,
+}
+
+/// A request that has passed the guard.
+struct PipelineCall<'a> {
+    app: &'a App,
+    caller: &'a Caller,
+    route: &'static str,
+    headers: ExecuteHeaders,
+}
+
+/// `POST /execute/{name}`
+pub(super) async fn execute_named(
+    ExecuteAccess { 0: caller }: ExecuteAccess,
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+    headers: ExecuteHeaders,
+    content: RequestBody,
+) -> Result<Response, DeviceProblem> {
+    let call = PipelineCall { app: &app, caller: &caller, route: "POST /execute/{name}", headers };
+    Ok(call.with_name(&name, &content).await?)
+}
+
+/// `POST /run/{name}`
+pub(super) async fn run_named(
+    ExecuteAccess { 0: caller }: ExecuteAccess,
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+    headers: ExecuteHeaders,
+    content: RequestBody,
+) -> Result<Response, DeviceProblem> {
+    let call = PipelineCall { app: &app, caller: &caller, route: "POST /run/{name}", headers };
+    Ok(call.with_name(&name, &content).await?)
+}
+
+/// Handles a body of `POST /execute` that is no request for a workflow. Returns `rejection` unless this is a device and
+/// the body has a `pipeline` or is no JSON object.
+pub(in crate::http) async fn execute_body(
+    app: &App,
+    caller: &Caller,
+    headers: ExecuteHeaders,
+    content: &RequestBody,
+    rejection: Problem,
+) -> Result<Response, Problem> {
+    let lacks_pipeline = || content.json::<PipelineMember>().is_ok_and(|member| member.pipeline.is_none());
+    if app.0.host.device.is_none() || lacks_pipeline() {
+        return Err(rejection);
+    }
+    let call = PipelineCall { app, caller, route: "POST /execute", headers };
+    Ok(call.with_body(content).await.unwrap_or_else(|problem| DeviceProblem::from(problem).into_response()))
+}
+
+impl PipelineCall<'_> {
+    async fn with_name(self, name: &str, content: &RequestBody) -> Result<Response, Problem> {
+        let body = if content.bytes.is_empty() { PipelineRequest::default() } else { content.json()? };
+        if body.pipeline.is_some() {
+            return Err(Error::invalid("http.json", "the path already names the pipeline")
+                .at("pipeline")
+                .into());
+        }
+        let selected = self.find_cached(name, &body)?;
+        self.execute(selected, body).await
+    }
+
+    async fn with_body(self, content: &RequestBody) -> Result<Response, Problem> {
+        let mut body = content.json::<PipelineRequest>()?;
+        let selected = match body.pipeline.take().unwrap_or_default() {
+            Value::Str(name) => self.find_cached(&name, &body)?,
+            document @ Value::Map(_) => {
+                self.caller.require(Scope::Manage)?;
+                (device_of(self.app)?.build_document(document, &body.includes, true)?, 0)
+            }
+            other => {
+                let message = format!("`pipeline` must be a name or a pipeline, not {}", other.kind());
+                return Err(Error::invalid("http.json", message).at("pipeline").into());
+            }
+        };
+        self.execute(selected, body).await
+    }
+
+    fn find_cached(&self, name: &str, body: &PipelineRequest) -> Result<(Workflow, u32), Problem> {
+        self.caller.require_workflow(name)?;
+        if !body.includes.is_empty() {
+            return Err(Error::invalid("http.json", "a cached pipeline has its own includes")
+                .at("includes")
+                .into());
+        }
+        let version = device_of(self.app)?.workflow(name)?;
+        Ok((version.workflow, version.number))
+    }
+
+    async fn execute(
+        self,
+        (workflow, version): (Workflow, u32),
+        body: PipelineRequest,
+    ) -> Result<Response, Problem> {
+        let Self { app, caller, route, headers: ExecuteHeaders { key, parent } } = self;
+        let inputs = body.inputs.unwrap_or_default();
+        let key = key.map(|key| submit_key(caller, &workflow, version, &inputs, &key)).transpose()?;
+        let params = caller_params::params(&workflow, inputs, caller.input_rights(&app.0.config))?;
+        let priority = body.priority;
+        let request =
+            Request { workflow: workflow.clone(), version, params, priority, key, listened: false, parent };
+        let address = Some(caller.connection.address());
+        let submitter = Submitter { key: caller.key.clone(), address, route: route.into() };
+        let runs = &app.0.host.runs;
+        let mut response = if body.mode == ResponseMode::Sync && key.is_none() {
+            outcome_response(&workflow, runs.execute_as(request, submitter).await?.ended)?
+        } else {
+            let submitted = runs.submit_as(request, submitter).await?;
+            let is_replay = submitted.repeated;
+            // Boxed, because few requests take this branch.
+            let response = Box::pin(submitted_response(app, &workflow, submitted, body.mode)).await?;
+            if is_replay {
+                return Ok(mark_replayed(response));
+            }
+            response
+        };
+        response.extensions_mut().insert(RunStarted);
+        Ok(response)
+    }
+}
+
+async fn submitted_response(
+    app: &App,
+    workflow: &Workflow,
+    submitted: SubmittedRun,
+    mode: ResponseMode,
+) -> Result<Response, Problem> {
+    let (device, run) = (device_of(app)?, submitted.run);
+    // The host forgets the outcome of an earlier request long before its result expires.
+    if submitted.repeated
+        && !submitted.is_live()
+        && let Some(result) = device.result(run).await?
+    {
+        return json_response(StatusCode::OK, &ResultResponse::of(&result));
+    }
+    match mode {
+        ResponseMode::Sync => outcome_response(workflow, submitted.ended().await?),
+        ResponseMode::Async => {
+            submitted.recorded().await?;
+            accepted_response(run, app.0.host.runs.summary(run).map_or(RunStatus::Running, |run| run.status))
+        }
+    }
+}
+
+fn outcome_response(workflow: &Workflow, outcome: Arc<RunOutcome>) -> Result<Response, Problem> {
+    if !outcome.status.is_end() {
+        return accepted_response(outcome.run, outcome.status);
+    }
+    json_response(StatusCode::OK, &ResultResponse::of(&PipelineRun::new(workflow, outcome).result))
+}
+
+fn accepted_response(run: RunId, status: RunStatus) -> Result<Response, Problem> {
+    let body = json!({ "run_id": run, "status": status, "duration_ms": null, "output": null, "error": null });
+    Ok(with_status_location(run, json_response(StatusCode::ACCEPTED, &body)?))
+}

@@ -1,0 +1,94 @@
+//! Handlers that cache, list, show and remove the pipelines of a device.
+
+use axum::{
+    extract::State,
+    http::{HeaderValue, StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use kailash_core::{Error, Map, Value, secrets::mask_json};
+use kailash_nodes::pipeline::Includes;
+use serde::Deserialize;
+use serde_json::{Value as Json, json};
+
+use super::{detached, device_of, problem::DeviceProblem, results::members_of};
+use crate::http::{
+    body::RequestBody,
+    caller::{ManageAccess, ReadAccess},
+    path::PathParams,
+    run_response::json_response,
+    state::App,
+};
+
+/// The body of `POST /pipelines`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct CacheRequest {
+    /// The default is the pipeline's own.
+    name: Option<String>,
+    /// The pipeline.
+    config: Map,
+    /// The default is the pipeline's own.
+    version: Option<String>,
+    /// What the pipeline extends, calls or composes, besides the cached pipelines.
+    #[serde(default)]
+    includes: Includes,
+}
+
+/// `GET /pipelines`
+pub(super) async fn list(
+    ReadAccess { 0: caller }: ReadAccess,
+    State(app): State<App>,
+) -> Result<Response, DeviceProblem> {
+    let mut pipelines = device_of(&app)?.pipelines();
+    pipelines.retain(|pipeline| caller.can_see_workflow(&pipeline.name));
+    Ok(json_response(StatusCode::OK, &json!({ "pipelines": pipelines }))?)
+}
+
+/// `POST /pipelines`
+pub(super) async fn cache(
+    _: ManageAccess,
+    State(app): State<App>,
+    content: RequestBody,
+) -> Result<Response, DeviceProblem> {
+    let CacheRequest { name, config, version, includes } = content.json()?;
+    let own_name = || config.get("name").and_then(Value::as_str).map(str::to_owned);
+    let Some(name) = name.filter(|name| !name.is_empty()).or_else(own_name) else {
+        let error = Error::invalid("http.json", "neither the request nor the pipeline has a `name`");
+        return Err(error.at("name").into());
+    };
+    let device = device_of(&app)?.clone();
+    let caching =
+        async move { device.cache_pipeline(&name, config.into(), version.as_deref(), &includes).await };
+    let pipeline = detached(caching).await?;
+    let mut body = members_of(&pipeline)?;
+    body.insert("cached".into(), pipeline.name.as_str().into());
+    let mut response = json_response(StatusCode::OK, &body)?;
+    // The audit log takes its target from this header.
+    let location = HeaderValue::try_from(format!("/pipelines/{}", pipeline.name));
+    response.headers_mut().extend(location.ok().map(|location| (header::LOCATION, location)));
+    Ok(response)
+}
+
+/// `GET /pipelines/{name}`
+pub(super) async fn get(
+    _: ReadAccess,
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+) -> Result<Response, DeviceProblem> {
+    let (pipeline, document) = device_of(&app)?.pipeline(&name)?;
+    let (mut body, mut config) = (members_of(&pipeline)?, Json::from(members_of(&document)?));
+    mask_json(&mut config);
+    body.insert("config".into(), config);
+    Ok(json_response(StatusCode::OK, &body)?)
+}
+
+/// `DELETE /pipelines/{name}`
+pub(super) async fn remove(
+    _: ManageAccess,
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+) -> Result<Response, DeviceProblem> {
+    let device = device_of(&app)?.clone();
+    detached(async move { device.remove_pipeline(&name).await }).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}

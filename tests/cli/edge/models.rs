@@ -1,0 +1,48 @@
+//! `kailash edge download-model`, against a server that serves one file under every path.
+
+use std::{
+    io::{BufRead, BufReader, Write},
+    net::TcpListener,
+};
+
+use serde_json::json;
+
+use super::{EdgeFolder, assert_fails};
+
+const CONTENT: &str = "abc";
+/// The SHA-256 checksum of [`CONTENT`], the first example of FIPS 180.
+const SHA256: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+
+fn start_file_server() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().map(Result::unwrap) {
+            let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            let body = if head[0].starts_with("HEAD") { "" } else { CONTENT };
+            write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: 3\r\nconnection: close\r\n\r\n{body}")
+                .unwrap();
+        }
+    });
+    url
+}
+
+#[test]
+fn model_is_verified_listed_and_cleared() {
+    let site = EdgeFolder::new();
+    site.json(&["config", "set", "model_cache.hub_url", &start_file_server()]);
+    let download = ["download-model", "acme/tiny", "tinyllama.Q4_0.gguf", "-n", "tiny", "--sha256"];
+    let wrong = site.edge(&[&download[..], &["0".repeat(64).as_str()]].concat());
+    assert!(wrong.code != 0 && wrong.err.contains("model_file.checksum"), "{wrong:?}");
+    assert_fails(&site.edge(&["download-model", "acme/tiny", "../escaped.gguf"]), 2, "model_file.name");
+    assert_eq!(site.json(&["list", "-m"]), json!({ "models": [] }));
+
+    let model = site.json(&[&download[..], &[SHA256]].concat());
+    assert_eq!(std::fs::read_to_string(model["path"].as_str().unwrap()).unwrap(), CONTENT);
+    let listed = &site.json(&["list", "-m"])["models"][0];
+    let described = json!([listed["name"], listed["quantization"], listed["family"], listed["size_gb"]]);
+    assert_eq!(described, json!(["tiny", "Q4_0", "llama", 3e-9]));
+    assert_eq!(site.json(&["clear-cache"]), json!({ "pipelines": 0, "models": 1 }));
+    assert_eq!(site.json(&["status"])["cached_models"], 0);
+}
