@@ -153,7 +153,9 @@ pub fn services(options: ServiceOptions) -> Result<Services> {
     #[cfg(feature = "http")]
     let model_cache = match (options.model_cache, options.policy.settings()) {
         (Some(cache), None) => cache,
-        (cache, _) => cache.unwrap_or_else(llm::files::ModelCache::of_user).with_policy(options.policy.clone()),
+        (cache, _) => {
+            cache.unwrap_or_else(llm::files::ModelCache::of_user).with_policy(options.policy.clone())
+        }
     };
     #[cfg(feature = "embeddings")]
     let embedder = {

@@ -119,7 +119,8 @@ pub(super) fn columns(text: &str) -> usize {
 
 /// Pads `text` with trailing spaces to `width` columns. The widths of `format!` count characters instead.
 pub(super) fn padded(text: &str, width: usize) -> String {
-    format!("{text}{:1$}", "", width.saturating_sub(columns(text)))
+    // `format!` also panics for a width above 65,535.
+    text.to_owned() + &" ".repeat(width.saturating_sub(columns(text)))
 }
 
 /// Fits `text` into one line of at most `width` columns.

@@ -16,8 +16,9 @@ use super::{
     audit::AuditLog,
     clock::HostClock,
     config::Config,
-    confinement, data, directory, exposure,
+    confinement, data,
     device::{AlertForwarder, Device, DeviceParts},
+    directory, exposure,
     flows::Flows,
     keys::Keys,
     metrics::MachineMetrics,
@@ -121,9 +122,16 @@ impl Host {
             || Allocation::temporary_with_prices(prices.clone()),
             &unusable,
         )?);
-        let warming =
-            Some(persistence::open(saved_in("warming").as_deref(), Warming::open, Warming::temporary, &unusable)?);
-        #[allow(clippy::needless_update, reason = "the features of the nodes decide which other fields exist")]
+        let warming = Some(persistence::open(
+            saved_in("warming").as_deref(),
+            Warming::open,
+            Warming::temporary,
+            &unusable,
+        )?);
+        #[allow(
+            clippy::needless_update,
+            reason = "the features of the nodes decide which other fields exist"
+        )]
         let services = ServiceOptions {
             folder,
             policy,
@@ -246,11 +254,13 @@ impl Host {
         runs.recover(&config.host.data.join("journal"), &unusable).await?;
         #[cfg(feature = "sql")]
         let hub =
-            super::hub::Hub::start(&config, &workflows, &runs, clock.clone(), &metrics, &mut supervisor).await?;
+            super::hub::Hub::start(&config, &workflows, &runs, clock.clone(), &metrics, &mut supervisor)
+                .await?;
         let mut device = None;
         if let Some(recorder) = result_recorder {
             let (config, services, workflows) = (&config, &flow_services, &workflows);
-            let parts = DeviceParts { config, services, workflows, runs: &runs, clock: &clock, unusable: &unusable };
+            let parts =
+                DeviceParts { config, services, workflows, runs: &runs, clock: &clock, unusable: &unusable };
             let opened = Device::open(&recorder, &parts).await?;
             let alerts = AlertForwarder::new(&recorder, &monitoring, webhook.is_some());
             opened.spawn(&monitoring, &alerts, &mut supervisor);

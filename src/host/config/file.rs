@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use super::{
     ArtifactsSection, AuditSection, ClusterSection, Config, DataSection, DevicesSection, DiscoverySection,
     DistributedSection, EdgeSection, FlowsSection, HostSection, HttpSection, IdentitySection, JournalSection,
-    ModelCacheSection, LlmSection, ModelsSection, MonitorSection, PlacementSection, ResourcesSection, RunsSection, ScheduleSection,
-    TelemetrySection, WorkflowsSection, schedules::utc,
+    LlmSection, ModelCacheSection, ModelsSection, MonitorSection, PlacementSection, ResourcesSection,
+    RunsSection, ScheduleSection, TelemetrySection, WorkflowsSection, schedules::utc,
 };
 
 #[derive(Serialize, Deserialize)]

@@ -11,9 +11,9 @@ use kailash_nodes::{SecretRef, policy::PolicySettings};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ArtifactsSection, AuditSection, ClusterSection, DataSection, DevicesSection, DiscoverySection, DistributedSection,
-    EdgeSection, FailedRunStatus, ModelCacheSection, LlmSection, ModelsSection, MonitorSection, PlacementSection, ScheduleSection, TelemetrySection,
-    file::ConfigFile, profile,
+    ArtifactsSection, AuditSection, ClusterSection, DataSection, DevicesSection, DiscoverySection,
+    DistributedSection, EdgeSection, FailedRunStatus, LlmSection, ModelCacheSection, ModelsSection,
+    MonitorSection, PlacementSection, ScheduleSection, TelemetrySection, file::ConfigFile, profile,
 };
 
 /// The complete config of a host.

@@ -160,8 +160,8 @@ impl Device {
                 let readings = machine.readings();
                 if !readings.is_empty() {
                     self.0.events.add_sample(new_record(RecordContent::Sample(readings.into())).encode()?);
+                    sampled = Some(Instant::now());
                 }
-                sampled = Some(Instant::now());
             }
         }
     }

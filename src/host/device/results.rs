@@ -87,6 +87,8 @@ pub struct ResultPage {
 impl StoredResult {
     pub(super) fn new(run: RunId, at: Timestamp, result: RunResult, delivery: DeliveryState) -> Self {
         let micros = i64::try_from(result.duration_us).unwrap_or(i64::MAX);
+        // The log has this precision, and a caller must get the same result now and later.
+        let at = Timestamp::from_unix_micros(at.unix_micros());
         Self {
             run_id: run,
             pipeline_name: result.pipeline,
@@ -143,7 +145,7 @@ impl Device {
         self.blocking(move |device| {
             let Some(index) = device.0.log.find(run)? else { return Ok(None) };
             let record = device.0.log.read(index)?.filter(|record| !device.expiry().applies(index, record));
-            record.map_or(Ok(None), |record| device.stored_result(index, &record))
+            Ok(record.and_then(|record| device.stored_result(index, &record)))
         })
         .await
     }
@@ -174,17 +176,23 @@ impl Device {
             let is_wanted = |result: &StoredResult| {
                 filter.pipeline.as_ref().is_none_or(|name| *name == result.pipeline_name)
             };
-            page.results.extend(self.stored_result(index, &record)?.filter(is_wanted));
+            page.results.extend(self.stored_result(index, &record).filter(is_wanted));
         }
         Ok(page)
     }
 
-    fn stored_result(&self, index: u64, record: &LoggedRecord) -> Result<Option<StoredResult>> {
+    fn stored_result(&self, index: u64, record: &LoggedRecord) -> Option<StoredResult> {
         if record.kind != RecordKind::Result {
-            return Ok(None);
+            return None;
         }
-        let RecordContent::Result(result) = DeviceRecord::decode(&record.encoded)?.content else {
-            return Ok(None);
+        let result = match DeviceRecord::decode(&record.encoded) {
+            Ok(DeviceRecord { content: RecordContent::Result(result), .. }) => result,
+            Ok(_) => return None,
+            // A malformed `$bytes` or `$array` from outside can be written but not read. It must not fail the page.
+            Err(error) => {
+                tracing::warn!(run = %record.id, %error, "a stored result cannot be read");
+                return None;
+            }
         };
         let delivery = if self.0.dead_letters.contains(record.id) {
             DeliveryState::Rejected
@@ -193,6 +201,6 @@ impl Device {
         } else {
             DeliveryState::Pending
         };
-        Ok(Some(StoredResult::new(record.id, record.at, result, delivery)))
+        Some(StoredResult::new(record.id, record.at, result, delivery))
     }
 }

@@ -7,7 +7,10 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use kailash_core::{Error, Value, secrets::mask_json};
+use kailash_core::{
+    Error, Value,
+    secrets::{MASK, is_sensitive_name, mask_json},
+};
 use kailash_edge::sync::{Change, Entry};
 use serde_json::{Value as Json, json};
 
@@ -155,8 +158,9 @@ fn mask_secrets(key: &str, value: &mut Json) {
     if key.starts_with(STATE_PREFIX) {
         return;
     }
-    let name = key.strip_prefix(SETTINGS_PREFIX).unwrap_or_default();
-    let mut named = json!({ name: value.take() });
-    mask_json(&mut named);
-    *value = named[name].take();
+    if key.strip_prefix(SETTINGS_PREFIX).is_some_and(is_sensitive_name) && !value.is_null() {
+        *value = MASK.into();
+    } else {
+        mask_json(value);
+    }
 }

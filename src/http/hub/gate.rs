@@ -11,6 +11,7 @@ use std::{
 
 use axum::{
     body::Bytes,
+    body::HttpBody as _,
     extract::Request,
     http::{Method, StatusCode, header},
     middleware::Next,
@@ -18,7 +19,7 @@ use axum::{
 };
 use governor::{DefaultDirectRateLimiter, Quota};
 use kailash_core::{Error, ErrorKind, Result, Text};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 use super::{off_executor, size_problem};
 use crate::{
@@ -26,7 +27,7 @@ use crate::{
         audit::{AuditEntry, Series},
         config::HttpSection,
         hub::{DeviceIdentity, Hub},
-        uplink::{ENROL_PATH, HEALTH_PATH},
+        uplink::{ENROL_PATH, HEALTH_PATH, MAX_MESSAGE_BYTES},
     },
     http::{
         body::discard,
@@ -46,6 +47,11 @@ const MAX_INLINE_BYTES: usize = 512;
 /// How many larger messages are decoded and not yet stored. It bounds the memory that compressed messages can take.
 const MAX_DECODED_MESSAGES: usize = 64;
 
+/// The memory for the bodies of all requests in progress. Small ones do not count, so that large ones cannot keep other
+/// devices out: a device that is refused halves its batch.
+const MAX_BODIES_BYTES: usize = 512 << 20;
+const SMALL_BODY_BYTES: u64 = 64 << 10;
+
 /// Refusals beyond this rate are only counted, so that guessed keys cannot flood the audit log.
 const AUDITED_REFUSALS: Quota =
     Quota::per_second(NonZeroU32::MIN).allow_burst(NonZeroU32::MIN.saturating_add(99));
@@ -56,6 +62,8 @@ pub(in crate::http) struct DeviceGate {
     /// Permits for reading a body before any secret has been checked.
     without_key: Semaphore,
     by_device: Mutex<HashMap<Text, usize>>,
+    /// One permit for each byte of the large bodies in progress.
+    body_bytes: Semaphore,
     decoded: Arc<Semaphore>,
     refusals: DefaultDirectRateLimiter,
 }
@@ -73,6 +81,7 @@ impl DeviceGate {
             with_key: Semaphore::new(section.max_connections.saturating_sub(2 * eighth).max(1)),
             without_key: Semaphore::new(eighth),
             by_device: Mutex::default(),
+            body_bytes: Semaphore::new(MAX_BODIES_BYTES),
             decoded: Arc::new(Semaphore::new(MAX_DECODED_MESSAGES)),
             refusals: DefaultDirectRateLimiter::direct(AUDITED_REFUSALS),
         }
@@ -101,6 +110,16 @@ impl DeviceGate {
         }
         *count += 1;
         Ok(DeviceRequestSlot { gate: self, device: device.clone() })
+    }
+
+    /// Reserves the memory for the body of `request`. One without a stated length counts as the largest.
+    fn reserve_body(&self, request: &Request) -> Result<Option<SemaphorePermit<'_>>, Problem> {
+        let bytes = request.body().size_hint().upper().unwrap_or(u64::MAX).min(MAX_MESSAGE_BYTES as u64);
+        if bytes <= SMALL_BODY_BYTES {
+            return Ok(None);
+        }
+        let busy = |_| Problem::busy("http.requests", "too many large uploads are in progress");
+        self.body_bytes.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX)).map(Some).map_err(busy)
     }
 
     /// Drains the body of a rejected request, so that a device that is still sending learns why.
@@ -137,7 +156,10 @@ pub(in crate::http) async fn admit(
     next: Next,
 ) -> Result<Response, Problem> {
     // The handlers report that there is no hub. A 401 would make the device take its key for revoked.
-    let Some(hub) = &app.0.host.hub else { return Ok(next.run(request).await) };
+    let Some(hub) = &app.0.host.hub else {
+        app.0.guard.check_rate(None, address)?;
+        return Ok(next.run(request).await);
+    };
     let (method, mut device) = (request.method().clone(), None);
     let token = extract_token(request.headers()).map(str::to_owned);
     let served = match (route, token) {
@@ -194,6 +216,7 @@ async fn serve_device(
     // The id of an API key has no space.
     app.0.guard.check_client_rate(|| ClientId::Key(format!("device {}", device.name())))?;
     let _slot = gate.take_slot(device.name())?;
+    let _memory = gate.reserve_body(&request)?;
     request.extensions_mut().insert(device);
     Ok(next.run(request).await)
 }

@@ -7,7 +7,7 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
-use kailash_core::{RunStatus, Text, Value};
+use kailash_core::{MAX_DEPTH, RunStatus, Text, Value};
 use serde::Deserialize;
 
 use super::{HostHub, off_executor};
@@ -25,6 +25,9 @@ use crate::{
     },
     json::Lenient,
 };
+
+/// The levels of JSON around a value in a page, and one to spare.
+const PAGE_DEPTH: usize = 4;
 
 /// The query parameters of a list of results.
 #[derive(Deserialize)]
@@ -78,7 +81,8 @@ async fn results(
         }
     }
     let respond = move || {
-        page.results.iter_mut().for_each(|result| make_finite(&mut result.output));
+        let values = page.results.iter_mut().flat_map(|result| [&mut result.output, &mut result.metadata]);
+        values.for_each(fit_json);
         json_response(StatusCode::OK, &page)
     };
     off_executor(respond).await?
@@ -99,16 +103,20 @@ pub(super) async fn events(
         logs.for_each(|event| event.content = Value::Null);
     }
     let respond = move || {
-        page.events.iter_mut().for_each(|event| make_finite(&mut event.content));
+        page.events.iter_mut().for_each(|event| fit_json(&mut event.content));
         json_response(StatusCode::OK, &page)
     };
     off_executor(respond).await?
 }
 
 /// Replaces NaN and infinite numbers with null. JSON lacks them, and one such reading must not make a whole page fail.
-pub(super) fn make_finite(value: &mut Value) {
+/// For the same reason, a value that is nested too deeply for clients becomes its JSON text.
+pub(super) fn fit_json(value: &mut Value) {
     if serde_json::to_writer(std::io::sink(), &*value).is_err() {
         *value = serde_json::to_value(Lenient(value, &Cell::new(0))).unwrap_or_default().into();
+    }
+    if value.is_deeper(MAX_DEPTH - PAGE_DEPTH) {
+        *value = serde_json::to_string(value).unwrap_or_default().into();
     }
 }
 

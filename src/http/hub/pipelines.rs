@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::{
     HostHub,
-    history::{hide_message, make_finite},
+    history::{fit_json, hide_message},
     masking::mask_document,
     size_problem, with_location,
 };
@@ -87,7 +87,7 @@ pub(super) async fn test(
     body: RequestBody,
 ) -> Result<Response, Problem> {
     let mut report = hub.test_pipeline(&name, optional_json(&body)?).await?;
-    make_finite(&mut report.output);
+    fit_json(&mut report.output);
     json_response(StatusCode::OK, &report)
 }
 

@@ -126,7 +126,9 @@ async fn idle_device_writes_nothing_in_ten_minutes() {
 
     let samples = device.samples_at_hub().await - samples;
     println!("no write in {seconds} s with {syncs} syncs and {samples} samples");
-    assert!(syncs.min(samples) as u64 >= seconds / 120, "the timers of the device have run");
+    assert!(syncs as u64 >= seconds / 120, "the timers of the device have run");
+    // A stepped clock does not wake the thread that reads the machine.
+    assert!(real_seconds.is_none() || samples as u64 >= seconds / 120, "samples have reached the hub");
     device.scenario.client.check_exactly_once().await;
 }
 

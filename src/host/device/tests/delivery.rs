@@ -3,18 +3,25 @@
 use std::{
     collections::BTreeSet,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use axum::{Router, extract::State, http::StatusCode, routing::post};
 use bytes::Bytes;
 use kailash_core::exec::{Clock as _, SystemClock};
-use kailash_edge::sync::{MergeType, Pull, Replica, SessionId, Settings};
+use kailash_edge::{
+    monitor::Measurement,
+    sync::{MergeType, Pull, Replica, SessionId, Settings},
+};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use super::*;
 use crate::host::{
     device::DeliveryState,
-    uplink::{self, DeviceRecord, LogPosition, RejectedRecord, SyncReply, SyncRequest, Upload, UploadReply},
+    uplink::{
+        self, DeviceRecord, LogPosition, RecordContent, RecordKind, RejectedRecord, SyncReply, SyncRequest,
+        Upload, UploadReply,
+    },
 };
 
 /// Texts with which a result is rejected by the hub, or is too large for the proxy before it.
@@ -34,6 +41,8 @@ struct ScriptedHub {
     /// The probability of each fault at each request.
     fault_rate: f64,
     is_strict: bool,
+    /// The alerts, log lines and samples that have arrived.
+    events: Vec<RecordContent>,
     /// The numbers of lost requests, lost replies and restores.
     faults: [u32; 3],
 }
@@ -68,6 +77,9 @@ impl ScriptedHub {
             }
             self.database.position = upload.end();
         }
+        let records = upload.records.iter().chain(upload.samples.iter());
+        let contents = records.map(|record| DeviceRecord::decode(record).unwrap().content);
+        self.events.extend(contents.filter(|content| content.kind() != RecordKind::Result));
         reply.position = self.database.position;
         if self.has_fault(1) { Err(StatusCode::GATEWAY_TIMEOUT) } else { Ok(reply) }
     }
@@ -90,6 +102,7 @@ async fn serve(seed: u64) -> (SharedHub, String) {
         random: StdRng::seed_from_u64(seed),
         fault_rate: 0.15,
         is_strict: true,
+        events: Vec::new(),
         faults: [0; 3],
     }));
     let upload = async |State(hub): State<SharedHub>, body: Bytes| {
@@ -143,4 +156,34 @@ async fn each_result_reaches_the_hub_or_the_dead_letters_whatever_fails() {
         assert_eq!(hub.lock().unwrap().database.ids, &wanted | &unwanted, "seed {seed}");
         assert_eq!(all_ids(device).await.len(), wanted.len() + unwanted.len(), "seed {seed}");
     }
+}
+
+#[tokio::test]
+async fn alerts_warnings_and_samples_reach_the_hub() {
+    let ((hub, url), data) = (serve(0).await, tempfile::tempdir().unwrap());
+    hub.lock().unwrap().fault_rate = 0.0;
+    hub.lock().unwrap().is_strict = false;
+    let (host, device) = start(data.path(), &[&url, "edge.api_key=k", "monitor.interval_s=1"]).await;
+    let slow = Measurement { edge_node: "press", metric: "latency", tags: &[], value: 60.0, at: None };
+    host.monitoring.with(|monitor, now| monitor.record_metric(now, &slow)).unwrap();
+    (0..500).for_each(|number| device.forward_log(value!({"message": number})));
+
+    let count = |is_wanted: fn(&RecordContent) -> bool| {
+        hub.lock().unwrap().events.iter().filter(|event| is_wanted(event)).count()
+    };
+    let is_sample: fn(&RecordContent) -> bool = |event| matches!(event, RecordContent::Sample(readings) if readings.get("host_memory_usage").is_some());
+    let sampled = async {
+        while count(is_sample) == 0 {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            device.sync().await.unwrap();
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), sampled).await.unwrap();
+    device.sync().await.unwrap();
+    assert!(
+        count(
+            |event| matches!(event, RecordContent::Alert(alert) if alert.to_json().unwrap().contains("press"))
+        ) > 0
+    );
+    assert_eq!(count(|event| event.kind() == RecordKind::Log), 100);
 }
