@@ -116,7 +116,11 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
         if !issues.is_empty() {
             return Err(Refusal { name: None, source: None, issues }.into());
         }
-        let text = toml::to_string(&config).context("cannot serialize the config")?;
+        let mut shown = config.clone();
+        if let Some(key) = shown.edge.as_mut().and_then(|edge| edge.api_key.as_mut()) {
+            *key = key.masked();
+        }
+        let text = toml::to_string(&shown).context("cannot serialize the config")?;
         super::term::out().write_all(text.as_bytes())?;
         let findings =
             Keys::open(&config.host.data).and_then(|keys| exposure::findings(&config, &keys, tls.as_ref()));

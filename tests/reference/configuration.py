@@ -19,12 +19,12 @@ INTRODUCTION = """\
 
 - The value of a variable or of `--set` is parsed as TOML, or else taken as a string.
 - An unknown key is an error, which names the line, the variable or the setting.
-- A secret is a reference, `env:NAME` or `file:PATH`, and never the value itself.
+- A secret is a reference, `env:NAME` or `file:PATH`, and never the value itself. Only `edge.api_key` also takes the value.
 - `kailash serve --check` prints the effective config, and its security findings on stderr, without starting the host.
 - A renamed key also works under its former name, which is the one that `--check` prints."""
 
 # Makes `--check` print the optional tables. It sets only the required keys.
-MINIMAL_CONFIG = f'[nodes]\n[schedules.{PLACEHOLDER}]\nworkflow = "example"\ncron = "@daily"\n'
+MINIMAL_CONFIG = f'[nodes]\n[edge]\n[devices]\n[schedules.{PLACEHOLDER}]\nworkflow = "example"\ncron = "@daily"\n'
 # Defaults that `--check` prints, but that depend on the machine.
 MACHINE_DEFAULTS = {"nodes.python.max_processes": "the number of cores, at least 2"}
 # The default of a key that `--check` omits, by its Rust type.
@@ -42,6 +42,7 @@ TYPES = {
     "SocketAddr": "`IP:port`",
     "Endpoint": "URL",
     "SecretRef": "secret",
+    "DeviceKey": "string or secret",
     "Map": "table",
     "Coordinates": "`{ latitude, longitude }`",
     "FailedRunStatus": "`by_kind`, `500`",

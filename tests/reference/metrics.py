@@ -13,6 +13,8 @@ GROUPS = {
     "Machine and monitor": ("host", "alerts", "monitor"),
     "Cluster": ("cluster",),
     "Edge data": ("data",),
+    "On a device": ("outbox", "uplink"),
+    "On a hub": ("hub",),
     "Language models, after the first answer": ("llm",),
     "Queues, on a host with the distributed runtime": ("broker", "queue", "workers", "dead"),
 }

@@ -2,7 +2,7 @@
 
 use std::{fmt, path::PathBuf};
 
-use kailash_core::{Error, Result, path_text};
+use kailash_core::{Error, Result, path_text, secrets::MASK};
 use kailash_nodes::SecretRef;
 use serde::{Deserialize, Serialize};
 
@@ -80,6 +80,12 @@ impl DeviceKey {
         Self(key.into())
     }
 
+    /// Returns this if it is a reference, and otherwise a mask to show in its place.
+    #[must_use]
+    pub fn masked(&self) -> Self {
+        if SecretRef::parse(&self.0).is_some() { self.clone() } else { Self::new(MASK) }
+    }
+
     /// Returns the key. Blocks while it reads a file.
     pub(in crate::host) fn read(&self) -> Result<String> {
         SecretRef::parse(&self.0)
@@ -145,6 +151,7 @@ impl Config {
 
 #[cfg(test)]
 mod tests {
+    use super::DeviceKey;
     use crate::host::config::Layers;
 
     #[test]
@@ -159,6 +166,8 @@ mod tests {
     fn key_does_not_appear_in_debug_output() {
         let config = Layers::new().text("[edge]\napi_key = 'very-secret'").unwrap().config().unwrap();
         assert!(!format!("{config:?}").contains("very-secret"));
-        assert_eq!(config.edge.unwrap().api_key.unwrap().read().unwrap(), "very-secret");
+        let key = config.edge.unwrap().api_key.unwrap();
+        assert_eq!((key.read().unwrap().as_str(), key.masked()), ("very-secret", DeviceKey::new("***")));
+        assert_eq!(DeviceKey::new("env:KEY").masked(), DeviceKey::new("env:KEY"));
     }
 }
