@@ -67,6 +67,10 @@ pub(super) struct StageSetup<'a> {
     /// All settings as written, with their templates.
     pub(super) written: &'a Map,
     /// The stage's `llm_settings`, or an empty map.
+    #[cfg_attr(
+        not(feature = "http"),
+        expect(dead_code, reason = "only the components that call servers use it")
+    )]
     pub(super) llm_settings: &'a Map,
 }
 
@@ -104,5 +108,9 @@ pub(super) enum ComponentWork {
     /// Work without I/O that may take long.
     Compute(SyncWork),
     /// Work that waits.
+    #[cfg_attr(
+        not(feature = "http"),
+        expect(dead_code, reason = "only the components that call servers use it")
+    )]
     Future(AsyncWork),
 }
