@@ -7,6 +7,7 @@ use axum::{
     http::StatusCode,
     response::IntoResponse,
 };
+use futures_util::{StreamExt, stream};
 use kailash::llm::{GenerationRequest, LanguageModel, Ollama, conformance};
 use serde_json::json;
 
@@ -79,7 +80,7 @@ async fn silent_server_times_out() {
 #[tokio::test]
 async fn endless_reply_ends_at_the_size_limit() {
     let chunk = Ok::<_, Infallible>(Bytes::from(vec![b'x'; 1 << 20]));
-    let endless = move || Body::from_stream(futures_util::stream::repeat(chunk.clone())).into_response();
+    let endless = move || Body::from_stream(stream::repeat(chunk.clone())).into_response();
     let server = ScriptedServer::start(move |_| endless()).await;
     let (ollama, request) = (Ollama::new(server.address()), GenerationRequest::new("hi"));
     assert_eq!(ollama.generate(MODEL, &request).await.unwrap_err().code(), "llm.too_large");
@@ -128,4 +129,18 @@ async fn embedding_falls_back_to_the_endpoint_of_older_servers() {
     let result = Ollama::new(server.address()).embed(MODEL, &["a".into(), "b".into()]).await.unwrap();
     assert_eq!(result.vectors, [[1.0, 2.0], [3.0, 4.0]]);
     assert_eq!(server.paths(), ["/api/embed", "/api/embeddings", "/api/embeddings"]);
+}
+
+#[tokio::test]
+async fn connection_that_breaks_inside_an_answer_is_a_truncated_reply() {
+    // The pause makes the server send the head and the first bytes.
+    let broken = stream::once(async {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        Err::<&'static str, _>(std::io::Error::other("the server stopped"))
+    });
+    let body =
+        Body::from_stream(stream::iter([Ok::<_, std::io::Error>("{\"response\": \"Hel")]).chain(broken));
+    let server = ScriptedServer::replying(vec![body.into_response()]).await;
+    let (ollama, request) = (Ollama::new(server.address()), GenerationRequest::new("hi"));
+    assert_eq!(ollama.generate(MODEL, &request).await.unwrap_err().code(), "llm.truncated");
 }

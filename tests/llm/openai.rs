@@ -15,6 +15,7 @@ async fn stream_is_complete_only_after_its_end_or_a_finish_reason() {
         ("data: [DONE]\n\n", Ok("stop")),
         ("data: {\"choices\": [{\"delta\": {}, \"finish_reason\": \"length\"}]}\n\n", Ok("length")),
         ("", Err("llm.truncated")),
+        ("data: {\"choices\": [{\"finish_reason\": \"abort\"}]}\n\ndata: [DONE]\n\n", Err("llm.truncated")),
         ("data: {\"choi", Err("llm.truncated")),
         ("data: {\"error\": {\"message\": \"overloaded\"}}\n\ndata: [DONE]\n\n", Err("llm.server")),
         ("error: {\"code\": 400, \"message\": \"too long\"}\n\ndata: [DONE]\n\n", Err("llm.server")),
@@ -66,4 +67,17 @@ async fn redirect_is_not_followed() {
     let error = OpenAiCompatible::new(server.address()).generate("m", &GenerationRequest::new("hi")).await;
     assert_eq!(error.unwrap_err().code(), "llm.server");
     assert!(target.requests().is_empty());
+}
+
+#[tokio::test]
+async fn aborted_or_absent_answer_is_an_error() {
+    for (choice, code) in [
+        (json!({"message": {"content": "Hel"}, "finish_reason": "abort"}), "llm.truncated"),
+        (json!({"message": {"content": "Hel"}, "finish_reason": "error"}), "llm.truncated"),
+        (json!({}), "llm.reply"),
+    ] {
+        let server = ScriptedServer::replying(vec![reply(200, json!({"choices": [choice]}))]).await;
+        let (api, request) = (OpenAiCompatible::new(server.address()), GenerationRequest::new("hi"));
+        assert_eq!(api.generate("m", &request).await.unwrap_err().code(), code);
+    }
 }

@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 use super::{
     ChatMessage, EmbeddingResult, GenerationConfig, GenerationRequest, GenerationResult, LanguageModel,
     ModelInfo, ModelServer, TextListener,
-    failure::{TRUNCATED, bad_reply},
+    failure::{TRUNCATED, bad_reply, truncated},
     server::{MAX_REPLY_BYTES, without_nulls},
     types::validate_chat,
 };
@@ -60,7 +60,7 @@ impl OpenAiCompletion {
             result.tokens_generated = usage.completion_tokens.unwrap_or(0);
         }
         let Some(choice) = self.choices.into_iter().flatten().next() else { return String::new() };
-        if let Some(reason) = choice.finish_reason {
+        if let Some(reason) = choice.finish_reason.filter(|reason| !reason.is_empty()) {
             result.finish_reason = reason;
         }
         let content = choice.message.or(choice.delta).and_then(|message| message.content.or(message.refusal));
@@ -151,12 +151,13 @@ impl OpenAiCompatible {
     async fn answer(&self, path: &str, model: &str, body: &Json) -> Result<GenerationResult> {
         let start = Instant::now();
         let completion: OpenAiCompletion = self.0.post(path, body).await?;
-        if completion.choices.as_ref().is_none_or(Vec::is_empty) {
-            return Err(bad_reply("it has no choices"));
+        let first = completion.choices.iter().flatten().next();
+        if first.is_none_or(|choice| choice.message.is_none() && choice.text.is_none()) {
+            return Err(bad_reply("it has no choice with a message or a text"));
         }
         let mut result = empty_result(model);
         completion.add_to(&mut result);
-        Ok(finished(result, start))
+        finished(result, start)
     }
 }
 
@@ -164,11 +165,15 @@ fn empty_result(model: &str) -> GenerationResult {
     GenerationResult { model: model.to_owned(), ..GenerationResult::default() }
 }
 
-fn finished(mut result: GenerationResult, start: Instant) -> GenerationResult {
+fn finished(mut result: GenerationResult, start: Instant) -> Result<GenerationResult> {
+    // The server gave up in the middle of the answer, with the status 200.
+    if matches!(result.finish_reason.as_str(), "abort" | "error") {
+        return Err(truncated());
+    }
     if result.finish_reason.is_empty() {
         result.finish_reason.push_str("stop");
     }
-    GenerationResult { latency: start.elapsed(), ..result }
+    Ok(GenerationResult { latency: start.elapsed(), ..result })
 }
 
 #[async_trait]
@@ -216,7 +221,7 @@ impl LanguageModel for OpenAiCompatible {
         match ended {
             // Some servers omit `[DONE]`. The text is complete once it has a finish reason.
             Err(error) if error.code() != TRUNCATED || result.finish_reason.is_empty() => Err(error),
-            _ => Ok(finished(result, start)),
+            _ => finished(result, start),
         }
     }
 

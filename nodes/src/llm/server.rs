@@ -10,8 +10,8 @@ use reqwest::{
     Method, Response, Url,
     header::{AUTHORIZATION, HeaderValue},
 };
-use serde::de::DeserializeOwned;
-use serde_json::Value as Json;
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::{Value as Json, json};
 
 use super::{failure, lines::LineBuffer};
 use crate::{
@@ -104,6 +104,7 @@ impl ModelServer {
             let response = call.send(body).await?;
             read_body(response, MAX_REPLY_BYTES, true).await.map_err(|error| match error.kind() {
                 ErrorKind::Limit => call.too_large(MAX_REPLY_BYTES),
+                _ if error.code() == "http.io" => call.truncated(),
                 _ => error,
             })
         };
@@ -180,6 +181,12 @@ impl ModelServer {
     }
 }
 
+/// The field of a reply in which a server reports a failure.
+#[derive(Default, Deserialize)]
+struct ReportedError {
+    error: Option<Json>,
+}
+
 /// One request to a server.
 pub(super) struct ServerCall<'a> {
     server: &'a ModelServer,
@@ -230,10 +237,16 @@ impl ServerCall<'_> {
             let reason = failure::printable(&error.to_string(), self.key.as_deref());
             failure::bad_reply(&reason).at(redacted_url(&self.url))
         };
-        let json: Json = serde_json::from_slice(bytes).map_err(malformed)?;
-        match failure::from_reply(&json, self.key.as_deref()) {
+        // Two passes, because a tree of the whole reply needs 32 bytes or more for each number of a vector.
+        let is_object = bytes.trim_ascii_start().starts_with(b"{");
+        let reported: ReportedError = if is_object {
+            serde_json::from_slice(bytes).map_err(malformed)?
+        } else {
+            ReportedError::default()
+        };
+        match failure::from_reply(&json!({"error": reported.error}), self.key.as_deref()) {
             Some(error) => Err(error.at(redacted_url(&self.url))),
-            None => serde_json::from_value(json).map_err(malformed),
+            None => serde_json::from_slice(bytes).map_err(malformed),
         }
     }
 

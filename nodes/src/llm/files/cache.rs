@@ -152,12 +152,8 @@ impl ModelCache {
             ));
         }
         let filename = file.file_name().unwrap_or_default().to_string_lossy().replace(char::is_control, "?");
-        let (len, mut verifier) = (metadata.len(), ChecksumVerifier::default());
-        read_chunks(&path, len, |chunk| {
-            verifier.update(chunk);
-            Ok(())
-        })?;
-        let sha256 = verifier.finish(&filename)?;
+        let len = metadata.len();
+        let sha256 = file_sha256(&path, len)?;
         let label = ModelLabel { name, filename, origin: None, source_url: None };
         if copy {
             return self.copy(&path, &IncomingFile { label, len, checksum: Some(Checksum::Sha256(sha256)) });
@@ -171,10 +167,14 @@ impl ModelCache {
     fn copy(&self, source: &Path, file: &IncomingFile) -> Result<CachedModel> {
         match self.folder.reserve(file)? {
             Reservation::Stored(model) => Ok(*model),
-            Reservation::Open(mut part) => match part.copy_from(source, file.len) {
-                Ok(()) => self.folder.commit(part, file),
-                Err(error) => self.folder.discard(part).and(Err(error)),
-            },
+            Reservation::Open(mut part) => {
+                let copied =
+                    self.folder.make_room(file, &part).and_then(|()| part.copy_from(source, file.len));
+                match copied {
+                    Ok(()) => self.folder.commit(part, file),
+                    Err(error) => self.folder.discard(part).and(Err(error)),
+                }
+            }
             Reservation::Busy(_) => {
                 let message = format!("another transfer is storing the content of {}", source.display());
                 Err(Error::new(ErrorKind::Conflict, "model_file.busy", message)
@@ -217,10 +217,7 @@ impl ModelCache {
         let cached = blocking(move || {
             cache.use_if(&wanted.cached_name(), |record| {
                 record.label.origin.as_ref().is_none_or(|origin| *origin == wanted.origin())
-                    && wanted
-                        .sha256
-                        .as_ref()
-                        .is_none_or(|sum| sum.eq_ignore_ascii_case(&record.content.sha256))
+                    && wanted.sha256.as_ref().is_none_or(|sum| has_sha256(&record.content, sum))
             })
         });
         match cached.await? {
@@ -245,4 +242,24 @@ impl ModelCache {
     pub fn clear(&self) -> Result<usize> {
         self.folder.clear()
     }
+}
+
+fn file_sha256(path: &Path, len: u64) -> Result<String> {
+    let mut verifier = ChecksumVerifier::default();
+    read_chunks(path, len, |chunk| {
+        verifier.update(chunk);
+        Ok(())
+    })?;
+    verifier.finish(&path.to_string_lossy())
+}
+
+/// Returns whether `content` has the checksum `digits`. A file of the user is read again, because it may have changed.
+fn has_sha256(content: &ModelContent, digits: &str) -> bool {
+    digits.eq_ignore_ascii_case(&content.sha256)
+        && match &content.location {
+            ContentLocation::Artifact(_) => true,
+            ContentLocation::UserFile(path) => {
+                file_sha256(path, content.len).is_ok_and(|actual| actual == content.sha256)
+            }
+        }
 }

@@ -101,7 +101,8 @@ impl CacheFolder {
         Ok(stored + list_parts(&self.downloads)?.iter().map(|part| part.written_bytes).sum::<u64>())
     }
 
-    /// Makes room for `file` and opens its part, unless the cache already has the content.
+    /// Opens the part of `file` if it can fit, unless the cache already has the content. Evicts nothing: call
+    /// [`Self::make_room`] before the first write.
     pub(super) fn reserve(&self, file: &IncomingFile) -> Result<Reservation> {
         let (_lock, store) = (self.lock()?, self.store()?);
         if let Some(content) = self.find_intact(&store, file)? {
@@ -113,8 +114,8 @@ impl CacheFolder {
         let Some(part) = PartWriter::open(path.clone(), file.len)? else {
             return Ok(Reservation::Busy(fs::metadata(&path).map_or(0, |part| part.len())));
         };
-        match self.make_room(&store, file, &part) {
-            Ok(()) => Ok(Reservation::Open(part)),
+        match self.plan_eviction(&store, &self.index.records()?, file, &part) {
+            Ok(_) => Ok(Reservation::Open(part)),
             Err(error) if part.offset == 0 => remove_part(&path).and(Err(error)),
             Err(error) => Err(error),
         }
@@ -138,8 +139,32 @@ impl CacheFolder {
     }
 
     /// Evicts the least recently used files until `file` fits. Evicts nothing if it cannot fit.
-    fn make_room(&self, store: &FolderArtifactStore, file: &IncomingFile, own: &PartWriter) -> Result<()> {
+    pub(super) fn make_room(&self, file: &IncomingFile, own: &PartWriter) -> Result<()> {
+        let (_lock, store) = (self.lock()?, self.store()?);
         let records = self.index.records()?;
+        for evictable in self.plan_eviction(&store, &records, file, own)? {
+            match evictable {
+                Evictable::Part(path) => remove_part(&path)?,
+                Evictable::Artifact(hash) => {
+                    for record in records.iter().filter(|record| record.content.artifact() == Some(hash)) {
+                        tracing::info!(model = record.label.name, "evicting a model from the cache");
+                        self.index.remove(&record.label.name)?;
+                    }
+                    store.remove(&hash)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns what must go for `file` to fit. Fails if it cannot fit.
+    fn plan_eviction(
+        &self,
+        store: &FolderArtifactStore,
+        records: &[ModelRecord],
+        file: &IncomingFile,
+        own: &PartWriter,
+    ) -> Result<Vec<Evictable>> {
         let names_of = |hash| records.iter().filter(move |record| record.content.artifact() == Some(hash));
         let mut candidates: Vec<(SystemTime, u64, Evictable)> = Vec::new();
         for artifact in store.list()? {
@@ -166,19 +191,7 @@ impl CacheFolder {
             }
         }
         self.check_fit(file, used, (file.len - own.offset).saturating_sub(freed))?;
-        for evictable in evicted {
-            match evictable {
-                Evictable::Part(path) => remove_part(&path)?,
-                Evictable::Artifact(hash) => {
-                    for record in names_of(hash) {
-                        tracing::info!(model = record.label.name, "evicting a model from the cache");
-                        self.index.remove(&record.label.name)?;
-                    }
-                    store.remove(&hash)?;
-                }
-            }
-        }
-        Ok(())
+        Ok(evicted)
     }
 
     /// Checks that the cache may hold `used` bytes, and that the disk has room for `growth` more.
@@ -229,10 +242,20 @@ impl CacheFolder {
         removed
     }
 
-    /// Names a file that stays where it is.
-    pub(super) fn link(&self, label: ModelLabel, content: ModelContent) -> Result<CachedModel> {
-        let _lock = self.lock()?;
-        self.insert(&self.store()?, label, content)
+    /// Names a file that stays where it is. A file of the cache remains an artifact, so that eviction sees its uses.
+    pub(super) fn link(&self, label: ModelLabel, mut content: ModelContent) -> Result<CachedModel> {
+        let (_lock, store) = (self.lock()?, self.store()?);
+        let is_linked = |hash: &ArtifactHash| match &content.location {
+            ContentLocation::UserFile(path) => {
+                fs::canonicalize(store.content_path(hash)).is_ok_and(|own| own == *path)
+            }
+            ContentLocation::Artifact(_) => false,
+        };
+        let linked = store.list()?.iter().map(|artifact| artifact.hash).find(is_linked);
+        if let Some(hash) = linked {
+            content.location = ContentLocation::Artifact(hash);
+        }
+        self.insert(&store, label, content)
     }
 
     fn insert(
@@ -250,12 +273,7 @@ impl CacheFolder {
     /// Removes the artifact of a former record, unless another record needs it.
     fn release(&self, store: &FolderArtifactStore, former: Option<ModelRecord>) -> Result<()> {
         let Some(hash) = former.and_then(|record| record.content.artifact()) else { return Ok(()) };
-        let path = fs::canonicalize(store.content_path(&hash)).ok();
-        let needs_it = |record: &ModelRecord| match &record.content.location {
-            ContentLocation::Artifact(other) => *other == hash,
-            ContentLocation::UserFile(other) => Some(other) == path.as_ref(),
-        };
-        if !self.index.records()?.iter().any(needs_it) {
+        if !self.index.records()?.iter().any(|record| record.content.artifact() == Some(hash)) {
             store.remove(&hash)?;
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! Model files: a cache of artifacts with names, filled from a Hugging Face hub or from local files.
 //!
 //! ```text
-//! hub ──HEAD: size, checksum──> evict ──GET, resumable──> downloads/ ──verify, rename──> store/ <── index/ (names)
+//! hub ──HEAD: size, checksum──> GET, resumable ──evict──> downloads/ ──verify, rename──> store/ <── index/ (names)
 //! ```
 
 mod cache;

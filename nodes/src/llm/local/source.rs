@@ -8,11 +8,12 @@ use serde::Deserialize;
 use super::{
     encoder::{MAX_JSON_BYTES, read_file},
     model_error,
+    tokenizer::BertTokenizer,
 };
 use crate::{
     llm::{
         ModelInfo, PullListener, PullProgress,
-        files::{DownloadProgress, ModelCache, ModelDownload},
+        files::{DownloadProgress, ModelCache, ModelDownload, blocking},
     },
     policy::NodePolicy,
 };
@@ -72,6 +73,9 @@ pub(super) async fn in_cache(
     listener: PullListener<'_>,
 ) -> Result<EncoderFiles> {
     let tokenizer = ensure(cache, repository, TOKENIZER, listener).await?;
+    // The weights of an unusable model would evict other models for nothing.
+    let path = tokenizer.clone();
+    blocking(move || BertTokenizer::parse(&read_file(&path, MAX_JSON_BYTES)?).map(drop)).await?;
     let weights = ensure(cache, repository, WEIGHTS, listener).await?;
     Ok(EncoderFiles { tokenizer, weights, max_tokens: DEFAULT_MAX_TOKENS })
 }

@@ -54,6 +54,12 @@ impl WorkBudget {
         self.spend(1 + text.len() / BYTES_PER_STEP)
     }
 
+    /// Counts one pass over `value` and everything in it.
+    pub(crate) fn visit(&mut self, value: &Value) -> Result<(), Error> {
+        let bytes = usize::try_from(Size::of(value, MAX_MEMORY).bytes).unwrap_or(usize::MAX);
+        self.spend(bytes / size_of::<Value>())
+    }
+
     /// Counts a list of `items` values. Call it before the list is allocated.
     pub(crate) fn reserve_items(&mut self, items: usize) -> Result<(), Error> {
         self.reserve(items.saturating_mul(size_of::<Value>()))?;

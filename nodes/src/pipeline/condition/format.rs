@@ -6,6 +6,7 @@ use super::{
     budget::{EvalResult, WorkBudget, raise},
     builtins::CallArguments,
     object::{as_float, as_integer},
+    operators::integer,
 };
 use crate::pipeline::template::python;
 
@@ -82,7 +83,7 @@ pub(super) fn percent_format(pattern: &str, arguments: &Value, budget: &mut Work
         let (value, spec) = match (kind, value) {
             (Some('s'), _) => (python::to_text(value)?.into(), format!(">{flags}")),
             (Some('r'), _) => (python::repr(value)?.into(), format!(">{flags}")),
-            (Some('d' | 'i'), Value::Float(number)) => (Value::Int(*number as i64), format!("{flags}d")),
+            (Some('d' | 'i'), Value::Float(number)) => (integer(Some(*number as i128))?, format!("{flags}d")),
             (Some(kind @ ('d' | 'f' | 'e')), _) => (value.clone(), format!("{flags}{kind}")),
             _ => return raise("unsupported format character"),
         };
@@ -110,7 +111,11 @@ pub(super) fn format_value(value: &Value, spec: &str, budget: &mut WorkBudget) -
     let (precision, kind) = rest.strip_prefix('.').map_or((None, rest), leading_number);
     let places = precision.unwrap_or(6).min(MAX_PRECISION);
     let mut text = match (kind, as_integer(value), as_float(value)) {
-        ("d", Some(number), _) => number.to_string(),
+        ("d", Some(number), _) => {
+            // In `%.3d`, the precision is the least number of digits.
+            let length = precision.unwrap_or(0).min(MAX_PRECISION) + usize::from(number < 0);
+            format!("{number:0length$}")
+        }
         ("f", _, Some(number)) => format!("{number:.places$}"),
         ("%", _, Some(number)) => format!("{:.places$}%", number * 100.0),
         ("e", _, Some(number)) => python::with_python_exponent(format!("{number:.places$e}")),

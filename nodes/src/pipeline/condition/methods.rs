@@ -1,5 +1,7 @@
 //! The methods of texts, lists, dicts and sets that do not change their receiver.
 
+use std::ops::Range;
+
 use kailash_core::{Map, Text, Value};
 
 use super::{
@@ -70,8 +72,9 @@ pub(super) fn call(
         }
         (Value::List(items), "index") => {
             let wanted = arguments.required(0, name)?;
-            match find(items, &wanted, budget)? {
-                Some(position) => position.into(),
+            let range = search_range(items.len(), arguments)?.unwrap_or(0..0);
+            match find(&items[range.clone()], &wanted, budget)? {
+                Some(position) => (range.start + position).into(),
                 None => return raise(format!("{} is not in list", python::repr(&wanted)?)),
             }
         }
@@ -150,14 +153,27 @@ fn on_text(text: &str, name: &str, arguments: &CallArguments, budget: &mut WorkB
         "split" | "rsplit" | "splitlines" | "partition" | "rpartition" => {
             return split(text, name, arguments, budget);
         }
-        "startswith" | "endswith" => return has_affix(text, name, &arguments.required(0, name)?, budget),
-        "count" => return Ok(text.matches(first()?.as_str()).count().into()),
+        "startswith" | "endswith" => {
+            let affixes = arguments.required(0, name)?;
+            let Some((_, window)) = search_window(text, arguments)? else { return Ok(false.into()) };
+            return has_affix(window, name, &affixes, budget);
+        }
+        "count" => {
+            let (part, window) = (first()?, search_window(text, arguments)?);
+            return Ok(window.map_or(0, |(_, window)| window.matches(part.as_str()).count()).into());
+        }
         "find" | "rfind" | "index" | "rindex" => {
             let part = first()?;
-            let found =
-                if name.starts_with('r') { text.rfind(part.as_str()) } else { text.find(part.as_str()) };
+            let found = search_window(text, arguments)?.and_then(|(start, window)| {
+                let offset = if name.starts_with('r') {
+                    window.rfind(part.as_str())
+                } else {
+                    window.find(part.as_str())
+                };
+                offset.map(|offset| start + window[..offset].chars().count())
+            });
             return match found {
-                Some(offset) => Ok(text[..offset].chars().count().into()),
+                Some(position) => Ok(position.into()),
                 None if name.ends_with("find") => Ok(Value::Int(-1)),
                 None => raise("substring not found"),
             };
@@ -178,6 +194,28 @@ pub(crate) fn join(separator: &str, items: &[Value], budget: &mut WorkBudget) ->
         texts.iter().fold(0, |sum: usize, text| sum.saturating_add(text.len() + separator.len())),
     )?;
     Ok(texts.join(separator).into())
+}
+
+/// Reads the arguments `start` and `end` of a search among `length` items. `None` if the start lies after the end.
+fn search_range(length: usize, arguments: &CallArguments) -> EvalResult<Option<Range<usize>>> {
+    let bound = |position: usize, default: usize| -> EvalResult<usize> {
+        let Some(value) = arguments.optional(position, "") else { return Ok(default) };
+        let index = as_index(&value)?;
+        let distance = usize::try_from(index.unsigned_abs()).unwrap_or(usize::MAX);
+        Ok(if index < 0 { length.saturating_sub(distance) } else { distance })
+    };
+    let (start, end) = (bound(1, 0)?, bound(2, length)?.min(length));
+    Ok((start <= end).then_some(start..end))
+}
+
+/// Returns the part of `text` that a search covers, with the number of characters before it.
+fn search_window<'t>(text: &'t str, arguments: &CallArguments) -> EvalResult<Option<(usize, &'t str)>> {
+    if arguments.positional.len() < 2 {
+        return Ok(Some((0, text)));
+    }
+    let offset = |position: usize| text.char_indices().nth(position).map_or(text.len(), |(offset, _)| offset);
+    let range = search_range(text.chars().count(), arguments)?;
+    Ok(range.map(|range| (range.start, &text[offset(range.start)..offset(range.end)])))
 }
 
 /// Reads a count for which a negative number means no limit.

@@ -52,6 +52,7 @@ fn hostile_conditions_end_at_a_limit() {
     for source in [
         "9 ** 9 ** 9".to_owned(),
         "1 << 9999999".to_owned(),
+        "'%d' % 1e30".to_owned(),
         "'a' * 9999999999".to_owned(),
         "[0] * 9999999999".to_owned(),
         "[[[0] * 2000] * 2000] * 2000".to_owned(),
@@ -69,6 +70,22 @@ fn hostile_conditions_end_at_a_limit() {
     ] {
         let error = Condition::parse(&source).and_then(|condition| condition.holds(&Map::new())).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Limit, "{source:.40}");
+    }
+}
+
+#[test]
+fn search_bounds_and_integer_precision_work_as_in_python() {
+    for source in [
+        "'éaéa'.find('a', 2) == 3",
+        "'abab'.rfind('a', 0, -2) == 0",
+        "'é'.find('', 5) == -1",
+        "'abab'.count('a', 1) == 1",
+        "'abab'.startswith('b', 1)",
+        "'abab'.endswith('a', None, 3)",
+        "[1, 2, 1].index(1, 1) == 2",
+        "'%.3d %.3d %d' % (5, -5, 2.9) == '005 -005 2'",
+    ] {
+        assert!(Condition::parse(source).unwrap().holds(&Map::new()).unwrap(), "{source}");
     }
 }
 

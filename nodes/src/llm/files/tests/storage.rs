@@ -5,7 +5,8 @@ use std::{
     time::Duration,
 };
 
-use super::{CacheFixture, ModelCache, code, request};
+use super::{CacheFixture, ModelCache, ModelDownload, code, mock_hub::sha256, request};
+use crate::policy::{NodePolicy, PolicySettings};
 
 fn add_copy(fixture: &CacheFixture, name: &str, len: usize) {
     let file = fixture.user_file(name, &vec![name.as_bytes()[0]; len]);
@@ -117,4 +118,44 @@ async fn caches_that_share_a_folder_keep_one_index_and_one_limit() {
     for model in models {
         assert_eq!(fs::read(model.path).unwrap(), [model.name.parse::<u8>().unwrap(); 10]);
     }
+}
+
+#[tokio::test]
+async fn download_that_cannot_start_evicts_nothing() {
+    let fixture = CacheFixture::new(100).await;
+    add_copy(&fixture, "a", 60);
+    fixture.hub.put("b", &[0; 60]);
+    // The policy lists the hub, but not the target of its redirect.
+    let hosts = vec![fixture.hub.url.trim_start_matches("http://").to_owned()];
+    let settings = PolicySettings { hosts, private_addresses: true, ..Default::default() };
+    let confined = fixture.cache.clone().with_policy(NodePolicy::new(&settings, None).unwrap());
+    assert_eq!(code(confined.download(&request("b"), |_| ()).await), "policy.host");
+    assert_eq!(fixture.names(), ["a"]);
+    fixture.download("b").await.unwrap();
+    assert_eq!(fixture.names(), ["b"]);
+}
+
+#[tokio::test]
+async fn required_checksum_is_compared_with_the_current_content_of_a_local_file() {
+    let fixture = CacheFixture::new(100).await;
+    let file = fixture.user_file("a.bin", b"weights");
+    fixture.cache.add_local(&file, None, false).unwrap();
+    fixture.hub.put("a.bin", b"weights");
+    let pinned = ModelDownload { sha256: Some(sha256(b"weights")), ..request("a.bin") };
+    assert_eq!(fixture.cache.ensure(&pinned, |_| ()).await.unwrap().artifact, None);
+    fs::write(&file, "changed").unwrap();
+    let model = fixture.cache.ensure(&pinned, |_| ()).await.unwrap();
+    assert_eq!(fs::read(model.path).unwrap(), b"weights");
+    assert_eq!(fs::read(file).unwrap(), b"changed");
+}
+
+#[tokio::test]
+async fn second_name_for_a_file_of_the_cache_counts_as_its_use() {
+    let fixture = CacheFixture::new(100).await;
+    ["a", "b"].into_iter().for_each(|name| add_copy(&fixture, name, 40));
+    let first = fixture.cache.get("a").unwrap().unwrap();
+    assert_eq!(fixture.cache.add_local(&first.path, Some("alias"), false).unwrap().artifact, first.artifact);
+    assert!(fixture.cache.remove("a").unwrap());
+    add_copy(&fixture, "c", 40);
+    assert_eq!(fixture.names(), ["alias", "c"]);
 }

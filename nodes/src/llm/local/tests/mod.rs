@@ -4,13 +4,15 @@
 
 use std::{fs, os::unix::fs::symlink, path::PathBuf};
 
+use kailash_core::{Value, testing::NodeTest, value};
 use serde::Deserialize;
 
 use super::{LocalEmbedder, source, tokenizer::BertTokenizer};
 use crate::{
+    ServiceOptions,
     data::WorkDir,
     llm::{
-        GenerationRequest, LanguageModel,
+        Embedding, GenerationRequest, LanguageModel, LanguageModels,
         files::{ModelCache, tests::mock_hub::MockHub},
     },
     policy::{NodePolicy, PolicySettings},
@@ -75,6 +77,45 @@ async fn vectors_equal_the_reference_in_batches_and_alone_without_a_network() {
         embedder.unload(MODEL).await.unwrap();
     }
     assert!(hub.requests().is_empty());
+}
+
+#[tokio::test]
+async fn node_embeds_with_the_default_model_without_a_network_and_counts_tokens() {
+    real_files().await;
+    let hub = MockHub::start().await;
+    let model_cache = Some(shared_cache().with_hub_url(&hub.url).unwrap());
+    let services = crate::services(ServiceOptions { model_cache, ..ServiceOptions::default() }).unwrap();
+    let cases: Vec<_> =
+        reference().into_iter().filter(|case| case.vector.is_some() && !case.text.is_empty()).collect();
+    let texts: Value = cases.iter().map(|case| Value::from(case.text.as_str())).collect();
+    let tokens: u64 = cases.iter().map(|case| case.tokens.len() as u64).sum();
+
+    let config = value!({"provider": "local", "operation": "embed_batch", "batch_size": 2});
+    let node = NodeTest::new::<Embedding>(config, &services).unwrap();
+    let outputs = node.run(value!({"input_texts": texts})).await.unwrap();
+    let vectors = outputs.get("embeddings").and_then(Value::as_list).unwrap();
+    assert_eq!(vectors.len(), cases.len());
+    for (vector, case) in vectors.iter().zip(&cases) {
+        let numbers = vector.as_list().unwrap().iter().map(|number| number.as_f64().unwrap() as f32);
+        assert_close(&numbers.collect::<Vec<f32>>(), case);
+    }
+    assert_eq!(outputs.get("model").and_then(Value::as_str), Some(MODEL));
+    assert_eq!(outputs.get("dimensions"), Some(&Value::from(384_usize)));
+    assert_eq!(outputs.get("usage"), Some(&value!({"total_tokens": tokens})));
+    let usage = LanguageModels::of(&services).usage().remove(0);
+    assert_eq!((usage.backend, usage.model.as_str(), usage.tokens_prompt), ("local", MODEL, tokens));
+    assert!(hub.requests().is_empty());
+}
+
+#[tokio::test]
+async fn weights_of_a_model_with_another_tokenizer_are_not_downloaded() {
+    let (hub, folder) = (MockHub::start().await, tempfile::tempdir().unwrap());
+    hub.put("tokenizer.json", br#"{"normalizer": {"type": "Precompiled"}}"#);
+    hub.put("onnx/model.onnx", b"weights");
+    let cache = ModelCache::open(folder.path(), 1 << 20).unwrap().with_hub_url(&hub.url).unwrap();
+    let error = LocalEmbedder::new(cache).load("owner/repo").await.unwrap_err();
+    assert_eq!(error.code(), "model_file.format");
+    assert!(hub.requests().iter().all(|head| !head.contains("model.onnx")));
 }
 
 #[tokio::test]

@@ -22,6 +22,7 @@ pub(super) fn message(
     let complaint = match (keyword, data) {
         ("type", _) => {
             let names = rule.as_list().unwrap_or(std::slice::from_ref(rule));
+            budget.spend(names.len())?;
             if has_type(data, rule).ok_or_else(malformed)? {
                 return Ok(None);
             }
@@ -33,7 +34,7 @@ pub(super) fn message(
         }
         ("enum", _) => {
             let choices = rule.as_list().ok_or_else(malformed)?;
-            budget.spend(choices.len())?;
+            budget.visit(rule)?;
             if choices.contains(data) {
                 return Ok(None);
             }

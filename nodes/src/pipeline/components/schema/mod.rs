@@ -104,7 +104,8 @@ impl DataSchema {
         if patterns.len() >= MAX_PATTERNS {
             return Err(malformed(&format!("it has more than {MAX_PATTERNS} patterns")));
         }
-        let compiled = SchemaPattern::compile(pattern)?;
+        let used: usize = patterns.values().map(|compiled| compiled.bytes).sum();
+        let compiled = SchemaPattern::compile(pattern, used)?;
         Ok(patterns.entry(pattern.into()).or_insert(compiled).is_match(text))
     }
 

@@ -58,3 +58,24 @@ fn cyclic_and_multiplying_references_end_at_a_limit() {
     let text = Value::from("x".repeat(100_000));
     assert_eq!(failure(value!({"$ref": "#/levels/0", "levels": levels}), &text).kind(), ErrorKind::Limit);
 }
+
+#[test]
+fn long_type_lists_and_large_choices_count_as_work() {
+    let mut names = vec![Value::from("null"); 20_000];
+    names[0] = Value::from("string");
+    let (names, text) = (Value::list(names), Value::from("x".repeat(1 << 20)));
+    let data = Value::list(vec![text.clone(); 4000]);
+    let choices = Value::list(vec![text]);
+    for schema in [value!({"items": {"type": names}}), value!({"items": {"enum": choices}})] {
+        assert_eq!(failure(schema, &data).code(), "pipeline.work");
+    }
+}
+
+#[test]
+fn patterns_and_their_lookaheads_share_one_memory_limit() {
+    let used = pattern::MAX_TOTAL_BYTES - 2 * pattern::SIZE_LIMITS[0];
+    assert!(SchemaPattern::compile("^(?=a)a", used).unwrap().is_match("a"));
+    for source in ["^(?=a)(?!b)a", "[ab]{9000}"] {
+        assert_eq!(SchemaPattern::compile(source, used).map(drop).unwrap_err().code(), "pipeline.work");
+    }
+}
