@@ -262,7 +262,7 @@ impl Host {
             let parts =
                 DeviceParts { config, services, workflows, runs: &runs, clock: &clock, unusable: &unusable };
             let opened = Device::open(&recorder, &parts).await?;
-            let alerts = AlertForwarder::new(&recorder, &monitoring, webhook.is_some());
+            let alerts = AlertForwarder::new(&opened, &monitoring, webhook.is_some());
             opened.spawn(&monitoring, &alerts, &mut supervisor);
             webhook.iter_mut().for_each(|webhook| webhook.uplink = Some(alerts.clone()));
             metrics.add_device(&opened);

@@ -9,6 +9,8 @@ use crate::Results;
 ///
 /// The end is reported only once it is stored, and the run's other records are then deleted. A crash in between leaves
 /// the run in the journal, so check whether its end is stored before you resume it.
+///
+/// Such a run enters the journal only after 100 ms, or before its first side effect, or when a caller waits for that.
 #[async_trait]
 pub trait EndRecorder: Send + Sync {
     /// Returns when the end is durable.

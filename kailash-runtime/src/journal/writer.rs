@@ -243,6 +243,11 @@ impl JournalWriter {
         }
     }
 
+    /// Returns whether the log has no record of the run yet, and nothing waits for one.
+    pub(crate) fn can_defer(&self) -> bool {
+        self.submitted == 0 && self.waiters.is_empty() && !self.closed
+    }
+
     /// Returns whether the writer is closed.
     pub(crate) fn is_closed(&self) -> bool {
         self.closed

@@ -30,6 +30,10 @@ const RETRY_DELAY_RANGE: (Duration, Duration) = (Duration::from_millis(50), Dura
 /// How long a run that did not complete waits for its end record to become durable.
 const END_RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long a run with an [`EndRecorder`] stays out of the journal. One that ends sooner costs a single write, even if it
+/// waited for a permit or for the pool.
+const FIRST_WRITE_DELAY: Duration = Duration::from_millis(100);
+
 /// Exponential backoff for failed journal writes.
 struct JournalBackoff {
     run: RunId,
@@ -74,7 +78,22 @@ impl Run {
         self.driver_notify.notify_one();
     }
 
+    /// Waits until the run has lasted a while, or until something needs its records.
+    async fn defer_first_write(&self) {
+        let mut deferred = pin!(tokio::time::sleep(FIRST_WRITE_DELAY));
+        while self.lock().journal_writer.as_ref().is_some_and(JournalWriter::can_defer) {
+            tokio::select! {
+                () = &mut deferred => return,
+                () = self.journal_notify.notified() => {}
+            }
+        }
+    }
+
     async fn write_journal(self: Arc<Self>) -> Result<()> {
+        if self.shared.end_recorder.get().is_some() {
+            // Boxed, because most runs never get here.
+            Box::pin(self.defer_first_write()).await;
+        }
         loop {
             let batch = {
                 let mut state = self.lock();
@@ -182,7 +201,7 @@ impl Run {
         })
     }
 
-    /// Has `recorder` store the end, and then deletes the run's journal. A run that never waited has none.
+    /// Has `recorder` store the end, and then deletes the run's journal. A short run has none.
     pub(crate) async fn record_end(
         self: &Arc<Self>,
         recorder: &dyn EndRecorder,

@@ -14,7 +14,7 @@ use kailash_edge::monitor::Monitoring;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::{Device, ResultRecorder, lock, result_log::ResultLog};
+use super::{Device, lock, result_log::ResultLog};
 use crate::host::{
     metrics::MachineMetrics,
     uplink::{DeviceRecord, RecordBatch, RecordContent},
@@ -34,7 +34,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 #[derive(Default)]
 pub(super) struct EventBuffer {
-    /// Encoded records, oldest first.
+    /// Encoded samples and alerts about them, oldest first.
     samples: Mutex<VecDeque<Vec<u8>>>,
     warnings: Mutex<WarningQueue>,
 }
@@ -82,7 +82,7 @@ impl EventBuffer {
 /// Copies the monitor's notifications into the result log.
 #[derive(Clone)]
 pub(in crate::host) struct AlertForwarder {
-    log: Arc<ResultLog>,
+    device: Device,
     monitoring: Monitoring,
     /// Whether a webhook removes the notifications from the monitor. It calls [`AlertForwarder::copy_new`] first.
     has_webhook: bool,
@@ -91,17 +91,8 @@ pub(in crate::host) struct AlertForwarder {
 }
 
 impl AlertForwarder {
-    pub(in crate::host) fn new(
-        recorder: &ResultRecorder,
-        monitoring: &Monitoring,
-        has_webhook: bool,
-    ) -> Self {
-        Self {
-            log: Arc::clone(recorder.log()),
-            monitoring: monitoring.clone(),
-            has_webhook,
-            copied: Arc::default(),
-        }
+    pub(in crate::host) fn new(device: &Device, monitoring: &Monitoring, has_webhook: bool) -> Self {
+        Self { device: device.clone(), monitoring: monitoring.clone(), has_webhook, copied: Arc::default() }
     }
 
     /// Stores the notifications that were not stored yet.
@@ -113,7 +104,13 @@ impl AlertForwarder {
         });
         for notification in notifications {
             let alert = kailash_nodes::edge::readable(&notification)?;
-            append_event(&self.log, &new_record(RecordContent::Alert(alert))).await?;
+            let (record, device) = (new_record(RecordContent::Alert(alert)), &self.device.0);
+            // An idle device on a busy machine must not write. After a restart, a lasting cause raises the alert again.
+            if device.section.spare_flash && MachineMetrics::is_about_machine(&notification.alert) {
+                device.events.add_sample(record.encode()?);
+            } else {
+                append_event(&device.log, &record).await?;
+            }
             *copied = Some(notification.sequence);
             if !self.has_webhook {
                 self.monitoring.with(|monitor, _| monitor.alert_store_mut().delivered(notification.sequence));

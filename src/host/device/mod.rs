@@ -17,6 +17,7 @@ mod dead_letters;
 mod entries;
 mod events;
 mod execute;
+mod paged_disk;
 mod pipelines;
 mod recorder;
 mod result_log;

@@ -25,7 +25,7 @@ use kailash_core::{
 };
 use tokio::sync::{Notify, Semaphore};
 
-use super::{cursor::DeliveryCursor, lock, results::IdRanges, salvage};
+use super::{cursor::DeliveryCursor, lock, paged_disk::PagedDisk, results::IdRanges, salvage};
 use crate::host::{
     config::{EdgeSection, OutboxPolicy},
     unusable_files::UnusableFiles,
@@ -109,7 +109,7 @@ impl ResultLog {
         let segment_bytes = (max_bytes / SEGMENTS).clamp(SEGMENT_BYTES_RANGE.0, SEGMENT_BYTES_RANGE.1);
         let open = |path: &Path, wait_for_room| {
             SegmentLog::open(
-                Folder::open(path)?,
+                PagedDisk(Folder::open(path)?),
                 LogSettings { segment_bytes, wait_for_room, ..LogSettings::default() },
             )
         };

@@ -106,7 +106,8 @@ fn check(upload: &Upload, device: i64, now: Timestamp, max_bytes: usize) -> Chec
     }
     let newest = upload.samples.iter().skip(upload.samples.len().saturating_sub(KEPT_EVENTS));
     let samples = newest.filter_map(|bytes| Some(event(&decode(bytes, MAX_SAMPLE_BYTES).ok()?, bytes)));
-    let samples = samples.filter(|sample| sample.kind == RecordKind::Sample).collect();
+    let samples =
+        samples.filter(|sample| matches!(sample.kind, RecordKind::Sample | RecordKind::Alert)).collect();
     CheckedUpload { batch, samples, rejected }
 }
 

@@ -3,7 +3,11 @@
 use std::fmt;
 
 use kailash_core::Map;
-use kailash_edge::monitor::{LOCAL, Monitor, Monitoring, Severity, alerts::AlertFilter, series::Selector};
+use kailash_edge::monitor::{
+    LOCAL, Monitor, Monitoring, Severity,
+    alerts::{Alert, AlertFilter},
+    series::Selector,
+};
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric},
@@ -75,6 +79,12 @@ impl MachineMetrics {
     /// Creates a collector for the machine that `monitoring` watches.
     pub(in crate::host) fn new(monitoring: Monitoring, max_age_micros: i64) -> Self {
         Self { monitoring, max_age_micros }
+    }
+
+    /// Returns whether `alert` was raised by a reading of this machine.
+    pub(in crate::host) fn is_about_machine(alert: &Alert) -> bool {
+        alert.edge_node == LOCAL
+            && GAUGES.iter().any(|MachineGauge(.., series)| series.metric == alert.metric_type)
     }
 
     /// Returns the latest readings, named like their gauges, with the instance after a colon.

@@ -53,7 +53,8 @@ pub struct Upload {
     pub checked: Option<LogPosition>,
     /// Consecutive records of the device's log.
     pub records: RecordBatch,
-    /// Records that have no place in the log: samples. The hub stores them even if it does not accept `records`.
+    /// Records that have no place in the log: samples, and alerts about them.
+    /// The hub stores them even if it does not accept `records`.
     #[serde(default)]
     pub samples: RecordBatch,
     /// The state of the device.

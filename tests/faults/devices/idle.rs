@@ -10,15 +10,14 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use reqwest::Method;
-use serde_json::{Value as Json, json};
+use serde_json::Value as Json;
 use tokio::time::sleep;
 
 use super::{
     number_from_env,
     scenario::{DEVICE, DeviceScenario},
 };
-use crate::{clocks::with_fake_clock, edge_data::scenario::succeeds};
+use crate::clocks::with_fake_clock;
 
 /// The time in which the device saves the cursor of its last results.
 const SETTLING_SECONDS: u64 = 150;
@@ -56,16 +55,6 @@ impl IdleDevice {
             }
         }
         scenario.start().await;
-        // The machine of a test is busy, and an alert about that would be a reason to write.
-        for (severity, value) in [("critical", 4), ("error", 3), ("warning", 2)] {
-            let config = json!({
-                "operation": "set_threshold", "metric_type": "resource_usage",
-                "severity": severity, "threshold_value": value,
-            });
-            let run = json!({ "workflow": { "nodes": { "raise": { "type": "EdgeMonitoring", "config": config } } } });
-            let run = succeeds(scenario.client.device(Method::POST, "/execute").json(&run)).await;
-            assert_eq!(run["status"], "completed", "{run}");
-        }
         scenario.client.run(3, 10).await;
         let mut device = Self { scenario, clock };
         device.stay_idle(SETTLING_SECONDS).await;

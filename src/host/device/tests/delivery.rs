@@ -10,7 +10,7 @@ use axum::{Router, extract::State, http::StatusCode, routing::post};
 use bytes::Bytes;
 use kailash_core::exec::{Clock as _, SystemClock};
 use kailash_edge::{
-    monitor::Measurement,
+    monitor::{LOCAL, Measurement},
     sync::{MergeType, Pull, Replica, SessionId, Settings},
 };
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
@@ -166,6 +166,8 @@ async fn alerts_warnings_and_samples_reach_the_hub() {
     let (host, device) = start(data.path(), &[&url, "edge.api_key=k", "monitor.interval_s=1"]).await;
     let slow = Measurement { edge_node: "press", metric: "latency", tags: &[], value: 60.0, at: None };
     host.monitoring.with(|monitor, now| monitor.record_metric(now, &slow)).unwrap();
+    let busy = Measurement { edge_node: LOCAL, metric: "resource_usage", tags: &[], value: 1.0, at: None };
+    host.monitoring.with(|monitor, now| monitor.record_metric(now, &busy)).unwrap();
     (0..500).for_each(|number| device.forward_log(value!({"message": number})));
 
     let count = |is_wanted: fn(&RecordContent) -> bool| {
@@ -186,4 +188,11 @@ async fn alerts_warnings_and_samples_reach_the_hub() {
         ) > 0
     );
     assert_eq!(count(|event| event.kind() == RecordKind::Log), 100);
+    let is_about_machine = |event: &RecordContent| matches!(event, RecordContent::Alert(alert) if alert.to_json().unwrap().contains("resource_usage"));
+    let logged = (0..device.0.log.next()).map(|index| device.0.log.read(index).unwrap().unwrap().encoded);
+    let logged: Vec<_> = logged.map(|record| DeviceRecord::decode(&record).unwrap().content).collect();
+    assert!(
+        count(is_about_machine) > 0 && !logged.iter().any(is_about_machine),
+        "it travels without a write"
+    );
 }

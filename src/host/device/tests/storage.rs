@@ -35,6 +35,27 @@ async fn short_run_writes_one_record_and_no_journal() {
 }
 
 #[tokio::test]
+async fn run_that_waits_only_briefly_stays_out_of_the_journal() {
+    let data = tempfile::tempdir().unwrap();
+    let (_host, device) = start(data.path(), &[]).await;
+    let journal = || fs::read(data.path().join("journal/log/00000000000000000000.log")).unwrap_or_default();
+    // The pool runs a filter, so the run has to wait for it.
+    let stage = value!({"id": "warm", "component_type": "filter", "inputs": {"items": [3, 7]}, "config": {"condition": "item > 5"}});
+    device
+        .cache_pipeline("warm", value!({"name": "warm", "stages": [stage]}), None, &Includes::new())
+        .await
+        .unwrap();
+    let mut unjournaled = 0;
+    for _ in 0..20 {
+        let before = journal();
+        let run = device.execute("warm", Map::new(), ExecuteOptions::default()).await.unwrap();
+        assert_eq!(run.result.output, value!([7]));
+        unjournaled += usize::from(journal() == before);
+    }
+    assert!(unjournaled >= 15, "{unjournaled}; a busy machine may delay a few");
+}
+
+#[tokio::test]
 async fn run_that_is_submitted_as_a_workflow_is_stored_and_an_unstored_one_is_not() {
     let data = tempfile::tempdir().unwrap();
     let (host, device) = start(data.path(), &[]).await;
