@@ -102,7 +102,7 @@ impl TelemetryGuard {
         };
         let uplink = UplinkLayer::default();
         let warnings = filter_fn(UplinkLayer::is_wanted).with_max_level_hint(LevelFilter::WARN);
-        let logs = Registry::default().with(lines.and_then(uplink.clone().with_filter(warnings)).boxed());
+        let logs = Registry::default().with(lines).with(uplink.clone().with_filter(warnings));
         #[cfg(feature = "otlp")]
         {
             let exported = section.otlp_endpoint.as_ref();
