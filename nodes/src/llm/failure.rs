@@ -9,7 +9,7 @@ use crate::http::{
     throttling::requested_delay,
 };
 
-/// The server rejected the request for now, and generated nothing.
+/// The server rejected the request temporarily, and generated nothing.
 pub(super) const BUSY: &str = "llm.busy";
 /// The server accepts no requests until its model is loaded.
 pub(super) const LOADING: &str = "llm.loading";

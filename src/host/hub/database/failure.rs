@@ -1,4 +1,4 @@
-//! Turns failures of the database into one retryable error. Devices read it, so the cause goes only to the log.
+//! Turns failures of the database into one retryable error. Devices read it, so the cause is only logged.
 
 use std::{
     fmt::Display,
