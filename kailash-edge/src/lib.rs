@@ -7,7 +7,7 @@ mod deprecated;
 #[cfg(feature = "testing")]
 pub use kailash_cluster::testing;
 pub use kailash_cluster::{
-    coordination, data, desired, directory, lifecycle, orchestration, placement, sync, table,
+    coordination, data, desired, directory, fleet, lifecycle, orchestration, placement, sync, table,
 };
 pub use kailash_insights::{anomaly, resources, warming};
 

@@ -8,6 +8,7 @@ mod deprecated;
 pub mod desired;
 pub mod directory;
 pub mod failure_detector;
+pub mod fleet;
 pub mod lifecycle;
 pub mod orchestration;
 pub mod placement;

@@ -156,7 +156,9 @@ impl Coordinator {
                 Ok(PeerResponse::redirect(forward))
             }
             Err(RaftError::APIError(error)) => {
-                Err(Error::new(ErrorKind::Unavailable, "coordinate.no_quorum", error.to_string()))
+                tracing::debug!(target: "kailash_edge::coordinate::read", %error, "cannot confirm the leadership");
+                let message = "the leader cannot reach a majority";
+                Err(Error::new(ErrorKind::Unavailable, "coordinate.no_quorum", message))
             }
             Err(error) => Err(stopped_error(&error)),
         }

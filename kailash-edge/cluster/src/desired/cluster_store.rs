@@ -29,6 +29,19 @@ impl ClusterStore {
         Self(coordinator)
     }
 
+    /// Returns the records that this member has applied. It needs no quorum, so they may be outdated.
+    ///
+    /// # Errors
+    /// Failed or damaged storage.
+    pub async fn load_local(&self) -> Result<(DesiredState, u64)> {
+        loop {
+            if let Some(loaded) = self.read_pages().await? {
+                return Ok(loaded);
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
     /// Reads all records from the local state. Returns `None` if one changed between two pages.
     async fn read_pages(&self) -> Result<Option<(DesiredState, u64)>> {
         let (mut state, mut after, mut start) = (DesiredState::new(), String::new(), None);
@@ -67,12 +80,7 @@ impl ClusterStore {
 impl DesiredStore for ClusterStore {
     async fn load(&self) -> Result<(DesiredState, u64)> {
         self.0.catch_up().await?;
-        loop {
-            if let Some(loaded) = self.read_pages().await? {
-                return Ok(loaded);
-            }
-            tokio::task::yield_now().await;
-        }
+        self.load_local().await
     }
 
     async fn changes(&self, position: u64) -> Result<(Vec<RecordChange>, u64)> {

@@ -8,7 +8,7 @@ use super::{
     Candidate, PlacementRequest,
     pool::{Demand, GPU, GpuOutlook, ResourcePool, UNIT, Vacancy, thousandths},
 };
-use crate::directory::{HostLoad, HostProfile};
+use crate::directory::{HostLoad, HostProfile, mismatched_labels, missing_capabilities};
 
 /// The rule that closes a busy host to new workloads.
 pub(super) const LOAD: &str = "load";
@@ -110,7 +110,7 @@ fn check_profile(
         let region = profile.region.as_deref().unwrap_or("unknown");
         reject("regions", format_args!("its region is {region}, not {}", Alternatives(&rules.regions)))?;
     }
-    for capability in rules.capabilities.iter().filter(|name| !profile.capabilities.contains(*name)) {
+    for capability in missing_capabilities(&profile.capabilities, &rules.capabilities) {
         reject("capabilities", format_args!("it lacks the capability `{capability}`"))?;
     }
     if !profile.node_types.is_empty() {
@@ -118,9 +118,8 @@ fn check_profile(
             reject("node_types", format_args!("its program lacks the node type `{node_type}`"))?;
         }
     }
-    for (label, value) in &rules.labels {
-        match profile.labels.get(label) {
-            Some(own) if own == value => {}
+    for (label, value, own) in mismatched_labels(&profile.labels, &rules.labels) {
+        match own {
             Some(own) => reject("labels", format_args!("its label `{label}` is `{own}`, not `{value}`"))?,
             None => reject("labels", format_args!("it lacks the label `{label}` = `{value}`"))?,
         }

@@ -5,6 +5,7 @@
 mod admission;
 mod cleanup;
 mod fleet;
+mod fleet_rollout;
 mod local_store;
 mod rebalancing;
 mod reconcile;
