@@ -10,17 +10,28 @@ use std::{
 use serde_json::Value;
 
 /// For each crate of the workspace, the crates of the workspace that it may depend on.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 10] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 11] = [
     ("base2histogram", &[]),
     ("kailash-core", &[]),
     ("kailash-derive", &[]),
     ("kailash-runtime", &["kailash-core"]),
+    ("kailash-functions", &["kailash-core"]),
     ("kailash-sync", &["kailash-core"]),
     ("kailash-cluster", &["base2histogram", "kailash-core", "kailash-sync"]),
     ("kailash-insights", &["kailash-core"]),
     ("kailash-edge", &["kailash-cluster", "kailash-insights"]),
-    ("kailash-nodes", &["kailash-core", "kailash-edge"]),
-    ("kailash", &["kailash-core", "kailash-derive", "kailash-runtime", "kailash-edge", "kailash-nodes"]),
+    ("kailash-nodes", &["kailash-core", "kailash-edge", "kailash-functions"]),
+    (
+        "kailash",
+        &[
+            "kailash-core",
+            "kailash-derive",
+            "kailash-runtime",
+            "kailash-functions",
+            "kailash-edge",
+            "kailash-nodes",
+        ],
+    ),
 ];
 
 /// Crates that the core must never depend on: it has no executor and no network access.
@@ -109,7 +120,14 @@ fn core_depends_on_no_executor_or_network_crate() {
 #[test]
 fn source_files_have_a_module_doc_and_at_most_600_lines() {
     let mut long = Vec::new();
-    let trees = ["src", "kailash-core/src", "kailash-runtime/src", "kailash-edge/src", "nodes/src"];
+    let trees = [
+        "src",
+        "kailash-core/src",
+        "kailash-runtime/src",
+        "kailash-runtime/functions/src",
+        "kailash-edge/src",
+        "nodes/src",
+    ];
     for (path, text) in trees.into_iter().chain(EDGE_SOURCES).flat_map(sources) {
         assert!(text.starts_with("//!"), "{path} does not start with a module doc");
         if text.lines().count() > 600 {

@@ -1,0 +1,170 @@
+//! One deployed function, and the path of a call.
+
+use std::{
+    fmt,
+    future::poll_fn,
+    panic::{AssertUnwindSafe, catch_unwind},
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU32, Ordering},
+    },
+    task::Poll,
+    time::Duration,
+};
+
+use kailash_core::{
+    Error, Result, Value,
+    exec::{Clock, Monotonic},
+};
+
+use crate::{CallContext, CallStats, EdgeFunction, FunctionLog, Limits, errors, lock, metrics::SharedStats};
+
+/// The result of a successful call.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Invocation {
+    /// What the function returned.
+    pub output: Value,
+    /// How long the call took.
+    pub duration: Duration,
+    /// Whether it was a cold start.
+    pub is_cold: bool,
+}
+
+/// One version of a function on a host. A call in progress keeps its version when another one is deployed.
+pub struct DeployedFunction {
+    function: EdgeFunction,
+    limits: Limits,
+    clock: Arc<dyn Clock>,
+    stats: SharedStats,
+    log: FunctionLog,
+    active_calls: AtomicU32,
+    is_warm: AtomicBool,
+}
+
+impl fmt::Debug for DeployedFunction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DeployedFunction").field("spec", &self.function.spec).finish_non_exhaustive()
+    }
+}
+
+struct ActiveCall<'a>(&'a AtomicU32);
+
+impl Drop for ActiveCall<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl DeployedFunction {
+    pub(crate) fn new(
+        function: EdgeFunction,
+        clock: Arc<dyn Clock>,
+        stats: SharedStats,
+        log: FunctionLog,
+    ) -> Self {
+        let limits = function.spec.limits();
+        let (active_calls, is_warm) = (AtomicU32::new(0), AtomicBool::new(false));
+        Self { function, limits, clock, stats, log, active_calls, is_warm }
+    }
+
+    /// Returns the function.
+    #[must_use]
+    pub fn function(&self) -> &EdgeFunction {
+        &self.function
+    }
+
+    /// Returns the statistics of this version.
+    #[must_use]
+    pub fn stats(&self) -> CallStats {
+        lock(&self.stats).clone()
+    }
+
+    /// Returns the log, which includes the lines of earlier versions.
+    #[must_use]
+    pub fn log(&self) -> &FunctionLog {
+        &self.log
+    }
+
+    /// Returns the number of calls in progress.
+    #[must_use]
+    pub fn active_calls(&self) -> u32 {
+        self.active_calls.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a call has succeeded or the function was warmed up.
+    #[must_use]
+    pub fn is_warm(&self) -> bool {
+        self.is_warm.load(Ordering::Relaxed)
+    }
+
+    /// Prepares the body without calling it.
+    ///
+    /// # Errors
+    /// If the body cannot be loaded.
+    pub async fn warm_up(&self) -> Result<()> {
+        self.function.body.warm_up().await?;
+        self.is_warm.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Calls the function, and counts the call.
+    ///
+    /// # Errors
+    /// One of [`errors`]. A call that is refused with `function.busy` has not run, and is not counted.
+    pub async fn invoke(&self, mut input: Value) -> Result<Invocation> {
+        let id = &self.function.spec.id;
+        let add = |calls: u32| (calls < self.limits.instances).then(|| calls + 1);
+        if self.active_calls.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_err() {
+            return Err(errors::busy(id, self.limits.instances));
+        }
+        let _active = ActiveCall(&self.active_calls);
+        let (is_cold, start) = (!self.is_warm(), self.clock.monotonic());
+        let context = CallContext::new(&self.function.spec, &self.log);
+        let inline = catch_unwind(AssertUnwindSafe(|| self.function.body.call_inline(&mut input, &context)));
+        let inline = inline.unwrap_or_else(|panic| Some(Err(Error::panicked(&*panic))));
+        let result = match inline {
+            Some(result) => result,
+            None => self.call_until_timeout(input, &context, start).await,
+        };
+        let duration = self.clock.monotonic().saturating_since(start);
+        let result = match result {
+            // An inline body cannot be interrupted, but its caller must see the same limit.
+            Ok(_) if duration > self.limits.timeout => Err(errors::timeout(id, self.limits.timeout)),
+            Err(error) if error.code() == "function.busy" => return Err(error),
+            Err(error) => Err(errors::of_body(id, error)),
+            Ok(output) => Ok(Invocation { output, duration, is_cold }),
+        };
+        let mut stats = lock(&self.stats);
+        stats.record(duration, result.is_ok());
+        stats.cold_starts += u64::from(is_cold);
+        drop(stats);
+        match &result {
+            Ok(_) if is_cold => self.is_warm.store(true, Ordering::Relaxed),
+            Ok(_) => {}
+            Err(error) => self.log.append(error.message()),
+        }
+        result
+    }
+
+    async fn call_until_timeout(
+        &self,
+        input: Value,
+        context: &CallContext<'_>,
+        start: Monotonic,
+    ) -> Result<Value> {
+        let mut body = self.function.body.call(input, context);
+        let mut call = pin!(poll_fn(|waker| {
+            catch_unwind(AssertUnwindSafe(|| body.as_mut().poll(waker)))
+                .unwrap_or_else(|panic| Poll::Ready(Err(Error::panicked(&*panic))))
+        }));
+        // Most calls end at once, and a timer would cost more than they do.
+        if let Poll::Ready(result) = poll_fn(|waker| Poll::Ready(call.as_mut().poll(waker))).await {
+            return result;
+        }
+        let remaining = self.limits.timeout.saturating_sub(self.clock.monotonic().saturating_since(start));
+        let result = tokio::time::timeout(remaining, call).await;
+        result.unwrap_or_else(|_| Err(errors::timeout(&self.function.spec.id, self.limits.timeout)))
+    }
+}
