@@ -44,6 +44,8 @@ mod unavailable_types;
 #[cfg(feature = "vision")]
 pub mod vision;
 pub mod wait;
+#[cfg(feature = "wasm")]
+pub mod wasm;
 
 pub use data::{AtomicFile, TemporaryFolder};
 pub use secret::SecretRef;
@@ -98,6 +100,8 @@ pub fn register_all(registry: &mut Registry) -> Result<()> {
     model::register(registry)?;
     #[cfg(feature = "vision")]
     vision::register(registry)?;
+    #[cfg(feature = "wasm")]
+    wasm::register(registry)?;
     unavailable_types::declare(registry);
     Ok(())
 }
@@ -125,6 +129,9 @@ pub struct ServiceOptions {
     /// The model files. Defaults to `kailash/models` in the user's cache directory, which the first download creates.
     #[cfg(feature = "http")]
     pub model_cache: Option<llm::files::ModelCache>,
+    /// The sandbox of WebAssembly modules. Defaults to one without a cache on disk.
+    #[cfg(feature = "wasm")]
+    pub sandbox: Option<kailash_functions::sandbox::Sandbox>,
 }
 
 /// Builds the services that the catalog's node types need, with default settings. Starts nothing. Relative file paths
@@ -200,6 +207,11 @@ pub fn services(options: ServiceOptions) -> Result<Services> {
     let services = services.with(sql::SqlPools::default())?;
     #[cfg(all(feature = "edge", feature = "sql"))]
     let services = services.with(model::ModelDatabase::default())?;
+    #[cfg(feature = "wasm")]
+    let services = services
+        .with(options.sandbox.unwrap_or_default())?
+        .with(wasm::ModuleArtifacts::default())?
+        .with(wasm::ModuleCache::default())?;
     let services = match options.folder {
         Some(folder) => services.with(data::WorkDir(folder))?,
         None => services,

@@ -41,8 +41,10 @@ impl SecretRef {
             })?,
             Self::File(path) => {
                 let text = std::fs::read_to_string(path).map_err(|error| Error::io(path, error))?;
+                // Some editors begin a file with a byte order mark.
+                let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
                 let line = text.strip_suffix('\n').map(|line| line.strip_suffix('\r').unwrap_or(line));
-                line.unwrap_or(&text).to_owned()
+                line.unwrap_or(text).to_owned()
             }
         };
         if text.trim().is_empty() {
@@ -97,13 +99,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn file_secret_drops_one_trailing_line_ending() {
+    fn file_secret_drops_a_byte_order_mark_and_one_trailing_line_ending() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let secret = SecretRef::File(file.path().to_owned());
         for (text, expected) in [
             ("s3cret", "s3cret"),
             ("s3cret\n", "s3cret"),
             ("s3cret\r\n", "s3cret"),
+            ("\u{feff}s3cret\r\n", "s3cret"),
             (" s3cret \n", " s3cret "),
             ("two\nlines\n\n", "two\nlines\n"),
         ] {

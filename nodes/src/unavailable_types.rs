@@ -29,6 +29,7 @@ const BY_FEATURE: &[(&str, &[&str])] = &[
     ("pipelines", &["PipelineStage", "PipelineControl", "PipelineLoop"]),
     ("sql", &["SQLDatabase", "AsyncSQLDatabase", "SQLBulkUpsert"]),
     ("vision", &["VideoReader", "MJPEGCamera", "FaceDetector"]),
+    ("wasm", &["WebAssembly"]),
 ];
 
 /// The node types of each family that is not implemented yet.
@@ -100,6 +101,7 @@ mod tests {
                 "pipelines" => cfg!(feature = "pipelines"),
                 "sql" => cfg!(feature = "sql"),
                 "vision" => cfg!(feature = "vision"),
+                "wasm" => cfg!(feature = "wasm"),
                 other => panic!("{other}"),
             };
             assert!(names.iter().all(|name| registry.get(name).is_ok() == enabled), "{feature}");

@@ -46,6 +46,15 @@ impl WorkDir {
     }
 }
 
+/// Returns Kailash's folder in the user's cache directory. It is relative if the user has no home directory.
+#[cfg(any(feature = "http", feature = "wasm"))]
+pub(crate) fn user_cache_folder() -> PathBuf {
+    let variable = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
+    variable("XDG_CACHE_HOME")
+        .unwrap_or_else(|| variable("HOME").unwrap_or_default().join(".cache"))
+        .join("kailash")
+}
+
 /// Creates the parent directories of the file at `path`. Blocks.
 pub(super) fn create_parent_dirs(path: &Path) -> Result<()> {
     let Some(directory) = path.parent() else { return Ok(()) };
@@ -80,7 +89,7 @@ pub(super) fn open_bounded(path: &Path, max_bytes: u64) -> Result<File> {
 }
 
 /// Reads the file at `path`, and rejects it if it exceeds `max_bytes`. Blocks.
-pub(super) fn read(path: &Path, max_bytes: u64) -> Result<Vec<u8>> {
+pub(crate) fn read(path: &Path, max_bytes: u64) -> Result<Vec<u8>> {
     let file = open_bounded(path, max_bytes)?;
     let size = file.metadata().map_err(|error| Error::io(path, error))?.len();
     let mut content = Vec::with_capacity(usize::try_from(size).unwrap_or(0).saturating_add(1));

@@ -20,6 +20,10 @@ mod text;
 
 pub use atomic::AtomicFile;
 pub use files::WorkDir;
+#[cfg(feature = "wasm")]
+pub(crate) use files::read as read_file;
+#[cfg(any(feature = "http", feature = "wasm"))]
+pub(crate) use files::user_cache_folder;
 use kailash_core::{Registry, Result};
 pub use temporary::TemporaryFolder;
 

@@ -44,6 +44,8 @@ const EXAMPLES: &[&[(&str, &str)]] = &[
     embed! { AsyncSQLDatabase SQLBulkUpsert SQLDatabase },
     #[cfg(feature = "vision")]
     embed! { FaceDetector MJPEGCamera VideoReader },
+    #[cfg(feature = "wasm")]
+    embed! { WebAssembly },
 ];
 
 /// Returns a short YAML document that uses the node type `name`, or `None` if this build's catalog has no such type.

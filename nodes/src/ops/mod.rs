@@ -8,7 +8,7 @@ mod metrics;
 
 pub use audit::{AuditLog, AuditLogs};
 pub use batch::BatchProcessor;
-pub use cache::{Cache, CacheNode, CacheSettings};
+pub use cache::{Cache, CacheNode, CacheSettings, EdgeCache, EdgeCacheStats};
 pub use health::HealthCheck;
 use kailash_core::{Registry, Result};
 pub use metrics::{Family, MetricKind, MetricsCollector, MetricsLimits, NodeMetrics, Sample, Series};

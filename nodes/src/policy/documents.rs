@@ -39,6 +39,7 @@ fn fields(type_name: &str) -> &'static [(&'static str, FieldKind)] {
         "JSONLinesLog" => &[("folder", Write)],
         "DirectoryReader" | "FileDiscovery" => &[("directory_path", Read)],
         "FileSearch" => &[("search_paths", Read)],
+        "WebAssembly" => &[("module", Read), ("grants.folders.path", Read)],
         "FaceDetector" => &[("model_path", Read)],
         "PythonCode" | "AsyncPythonCode" | "DataTransformer" => &[("sandbox_mode", Sandbox)],
         "HTTPRequest" | "RateLimitedAPI" | "RESTClient" | "GraphQL" | "WebSocket" | "MJPEGCamera" => &[

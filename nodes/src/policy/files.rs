@@ -107,6 +107,22 @@ impl NodePolicy {
     pub fn check_write(&self, path: &Path) -> Result<()> {
         self.0.as_ref().map_or(Ok(()), |rules| rules.check_path(path, AccessKind::Write))
     }
+
+    /// Checks that code may use everything below `folder`, without a check for each file. Accesses the file system.
+    #[cfg(feature = "wasm")]
+    pub(crate) fn check_tree(&self, folder: &Path, writable: bool) -> Result<()> {
+        let Some(rules) = &self.0 else { return Ok(()) };
+        rules.check_path(folder, if writable { AccessKind::Write } else { AccessKind::Read })?;
+        let mut closed = (rules.data.iter().chain(&rules.settings.secret_files))
+            .map(PathBuf::as_path)
+            .chain([Path::new("/proc")]);
+        if resolve(folder).is_some_and(|resolved| !closed.any(|path| path.starts_with(&resolved))) {
+            return Ok(());
+        }
+        let reason = "it contains the data folder, secret files or the files of processes";
+        Err(denied("policy.file", format!("nodes may not use all of `{}`: {reason}", folder.display()))
+            .with_hint("grant a folder below it"))
+    }
 }
 
 /// Resolves the paths in a document and checks them against the policy.

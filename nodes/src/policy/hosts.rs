@@ -49,7 +49,7 @@ impl HostPattern {
         })
     }
 
-    fn try_parse(text: &str) -> Option<Self> {
+    pub(super) fn try_parse(text: &str) -> Option<Self> {
         let (host, port) = split_port(text)?;
         let names = match host.strip_prefix("*.") {
             _ if host == "*" => HostMatcher::All,
@@ -61,6 +61,18 @@ impl HostPattern {
             _ => return None,
         };
         Some(Self { names, port })
+    }
+
+    /// Returns whether this pattern matches every host and port that `other` matches.
+    #[cfg(feature = "wasm")]
+    pub(super) fn covers(&self, other: &Self) -> bool {
+        (self.port.is_none() || self.port == other.port)
+            && match (&self.names, &other.names) {
+                (HostMatcher::All, _) => true,
+                (HostMatcher::Subdomains(domain), HostMatcher::Subdomains(name)) => name.ends_with(domain),
+                (_, HostMatcher::Exact(host)) => self.matches(host, other.port.unwrap_or_default()),
+                _ => false,
+            }
     }
 
     pub(super) fn matches(&self, host: &Host, port: u16) -> bool {

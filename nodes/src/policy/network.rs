@@ -38,6 +38,24 @@ impl NodePolicy {
         self.check_host(host, port)
     }
 
+    /// Checks that one entry of `nodes.hosts` allows all that `pattern` matches, which has the same syntax.
+    #[cfg(feature = "wasm")]
+    pub(crate) fn check_host_pattern(&self, pattern: &str) -> Result<()> {
+        let Some(granted) = hosts::HostPattern::try_parse(pattern) else {
+            return Err(Error::invalid("function.invalid", format!("the grant `{pattern}` is not a host"))
+                .with_hint(
+                    "write a name, `*.domain` or an address, with an optional `:port` and no scheme",
+                ));
+        };
+        let Some(rules) = &self.0 else { return Ok(()) };
+        if !rules.hosts.iter().any(|listed| listed.covers(&granted)) {
+            let message =
+                format!("the grant `{pattern}` allows hosts or ports that `nodes.hosts` does not list");
+            return Err(denied("policy.host", message));
+        }
+        if pattern.starts_with('*') { Ok(()) } else { self.check_endpoint(pattern, 0) }
+    }
+
     fn check_address(&self, host: &str, address: IpAddr) -> Result<()> {
         let Some(settings) = self.settings() else { return Ok(()) };
         let (range, setting) = match AddressRange::of(address) {

@@ -1,7 +1,7 @@
 //! The public interface of the model cache.
 
 use std::{
-    env, fs,
+    fs,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -61,10 +61,8 @@ impl ModelCache {
 
     /// Returns the cache `kailash/models` in the user's cache directory.
     pub(crate) fn of_user() -> Self {
-        let variable = |name| env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-        let base =
-            variable("XDG_CACHE_HOME").unwrap_or_else(|| variable("HOME").unwrap_or_default().join(".cache"));
-        let folder = CacheFolder::new(base.join("kailash/models"), Self::DEFAULT_MAX_BYTES);
+        let folder =
+            CacheFolder::new(crate::data::user_cache_folder().join("models"), Self::DEFAULT_MAX_BYTES);
         Self { folder: Arc::new(folder), hub: HubClient::default() }
     }
 

@@ -22,6 +22,8 @@ pub(super) struct LruCache {
     entries: HashMap<(Text, Text), CacheEntry>,
     /// Keys by their last use.
     by_last_use: BTreeMap<u64, (Text, Text)>,
+    /// The keys that expire, by their expiry and the number of their write.
+    by_expiry: BTreeMap<(Monotonic, u64), (Text, Text)>,
     use_counter: u64,
 }
 
@@ -30,6 +32,7 @@ struct CacheEntry {
     value: Value,
     bytes: usize,
     expires_at: Option<Monotonic>,
+    first_use: u64,
     last_use: u64,
     /// The change that restored this entry, unless a later write replaced it.
     restored: Option<ReplayedChange>,
@@ -53,7 +56,15 @@ impl LruCache {
     /// Creates an empty cache.
     pub(super) fn new(max_entries: usize, max_bytes: usize) -> Self {
         let (entries, by_last_use) = (HashMap::new(), BTreeMap::new());
-        Self { max_entries, max_bytes, bytes: 0, entries, by_last_use, use_counter: 0 }
+        Self {
+            max_entries,
+            max_bytes,
+            bytes: 0,
+            entries,
+            by_last_use,
+            by_expiry: BTreeMap::new(),
+            use_counter: 0,
+        }
     }
 
     /// Returns the value of `key` and marks it as recently used.
@@ -76,8 +87,8 @@ impl LruCache {
         self.is_fresh(&(namespace.clone(), key.clone()), now)
     }
 
-    /// Stores `value` for `ttl`, or without expiry, and evicts other entries as needed. Returns false if the value
-    /// exceeds the capacity; the key then has no value.
+    /// Stores `value` for `ttl`, or without expiry, and evicts other entries as needed, expired ones first. Returns false
+    /// if the value exceeds the capacity; the key then has no value.
     pub(super) fn set(
         &mut self,
         namespace: &Text,
@@ -93,6 +104,9 @@ impl LruCache {
             return false;
         }
         while self.entries.len() >= self.max_entries || self.bytes + bytes > self.max_bytes {
+            if self.evict_one_expired(now) {
+                continue;
+            }
             let Some((_, oldest)) = self.by_last_use.pop_first() else { break };
             self.evict(&oldest);
         }
@@ -100,8 +114,9 @@ impl LruCache {
         self.bytes += bytes;
         self.by_last_use.insert(self.use_counter, id.clone());
         let expires_at = ttl.map(|ttl| now.after(ttl));
-        self.entries
-            .insert(id, CacheEntry { value, bytes, expires_at, last_use: self.use_counter, restored: None });
+        let (first_use, last_use) = (self.use_counter, self.use_counter);
+        self.by_expiry.extend(expires_at.map(|at| ((at, first_use), id.clone())));
+        self.entries.insert(id, CacheEntry { value, bytes, expires_at, first_use, last_use, restored: None });
         true
     }
 
@@ -158,8 +173,32 @@ impl LruCache {
         fresh
     }
 
+    /// Removes the expired entries and returns their number.
+    pub(super) fn purge_expired(&mut self, now: Monotonic) -> usize {
+        std::iter::from_fn(|| self.evict_one_expired(now).then_some(())).count()
+    }
+
+    /// Returns the key, the value and the remaining time of each unexpired entry, least recently used first.
+    pub(super) fn fresh_entries(
+        &self,
+        now: Monotonic,
+    ) -> impl Iterator<Item = (&Text, &Value, Option<Duration>)> {
+        self.by_last_use.values().filter(move |id| self.is_fresh(id, now)).filter_map(move |id| {
+            let entry = self.entries.get(id)?;
+            Some((&id.1, &entry.value, entry.expires_at.map(|at| at.saturating_since(now))))
+        })
+    }
+
+    fn evict_one_expired(&mut self, now: Monotonic) -> bool {
+        let Some(first) = self.by_expiry.first_entry().filter(|first| first.key().0 <= now) else {
+            return false;
+        };
+        let id = first.remove();
+        self.evict(&id);
+        true
+    }
+
     /// Returns the number of entries and their size in bytes.
-    #[cfg(test)]
     pub(super) fn size(&self) -> (usize, usize) {
         (self.entries.len(), self.bytes)
     }
@@ -171,6 +210,9 @@ impl LruCache {
     fn evict(&mut self, id: &(Text, Text)) {
         if let Some(entry) = self.entries.remove(id) {
             self.bytes -= entry.bytes;
+            if let Some(at) = entry.expires_at {
+                self.by_expiry.remove(&(at, entry.first_use));
+            }
             self.by_last_use.remove(&entry.last_use);
         }
     }
@@ -287,6 +329,8 @@ mod tests {
                 prop_assert!(entries <= 5 && bytes <= 1500);
                 prop_assert_eq!(bytes, cache.entries.values().map(|entry| entry.bytes).sum::<usize>());
                 prop_assert_eq!(cache.by_last_use.len(), entries);
+                let expiring = cache.entries.values().filter(|entry| entry.expires_at.is_some());
+                prop_assert_eq!(cache.by_expiry.len(), expiring.count());
             }
         }
     }

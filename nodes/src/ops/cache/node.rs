@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kailash_core::{
-    Error, ErrorKind, Kind, Map, Result, Retry, Text, Value,
+    Error, Kind, Map, Result, Text, Value,
     exec::Timestamp,
     import::SdkNode,
     node::{
@@ -15,7 +15,7 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{Cache, lru::ReplayedChange};
+use super::{Cache, lru::ReplayedChange, service::too_large};
 use crate::operation;
 
 /// Stores values by key in the memory of the host, for later nodes and runs.
@@ -310,8 +310,7 @@ impl CacheBody {
         if entries.set(&self.namespace, key, value.clone(), self.ttl, now) {
             return Ok(());
         }
-        let message = format!("the value of `{key}` is larger than the whole cache");
-        Err(Error::new(ErrorKind::Limit, "cache.too_large", message).with_retry(Retry::Never))
+        Err(too_large(key))
     }
 }
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use kailash_core::{
-    Text, Value,
+    Error, ErrorKind, Retry, Text, Value,
     exec::{Clock, Monotonic, SystemClock},
 };
 
@@ -33,7 +33,7 @@ pub struct Cache(Arc<CacheInner>);
 
 struct CacheInner {
     entries: Mutex<LruCache>,
-    clock: Box<dyn Clock>,
+    clock: Arc<dyn Clock>,
 }
 
 impl Cache {
@@ -46,8 +46,12 @@ impl Cache {
     /// Creates a cache that uses `clock` for expiry.
     #[must_use]
     pub fn with_clock(settings: CacheSettings, clock: impl Clock + 'static) -> Self {
+        Self::with_shared_clock(settings, Arc::new(clock))
+    }
+
+    pub(super) fn with_shared_clock(settings: CacheSettings, clock: Arc<dyn Clock>) -> Self {
         let entries = Mutex::new(LruCache::new(settings.max_entries, settings.max_bytes));
-        Self(Arc::new(CacheInner { entries, clock: Box::new(clock) }))
+        Self(Arc::new(CacheInner { entries, clock }))
     }
 
     /// Returns the value of `key` in `namespace`. For nodes in other modules.
@@ -67,6 +71,12 @@ impl Cache {
         let entries = self.0.entries.lock().unwrap_or_else(PoisonError::into_inner);
         (entries, self.0.clock.monotonic())
     }
+}
+
+/// Returns the error for a value that exceeds the capacity.
+pub(super) fn too_large(key: &str) -> Error {
+    let message = format!("the value of `{key}` is larger than the whole cache");
+    Error::new(ErrorKind::Limit, "cache.too_large", message).with_retry(Retry::Never)
 }
 
 impl Default for Cache {
