@@ -86,6 +86,7 @@ impl BenchCluster {
             format!("identity.id={}", host_name(index)),
             format!("cluster.listen={}", host.cluster_address),
             "placement.rebalance=false".to_owned(),
+            "placement.report_cpu=false".to_owned(),
             match index {
                 GATEWAY => "cluster.bootstrap_wait_ms=0".to_owned(),
                 _ => format!("cluster.join=[{:?}]", self.hosts[GATEWAY].cluster_address),

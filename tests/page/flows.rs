@@ -22,7 +22,7 @@ connections:
 );
 
 /// Starts edge-1, edge-2 and edge-3 as a cluster.
-fn start_cluster() -> [TestHost; 3] {
+pub(crate) fn start_cluster() -> [TestHost; 3] {
     let free_address = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     let first = free_address();
     [1, 2, 3].map(|number| {
@@ -31,7 +31,10 @@ fn start_cluster() -> [TestHost; 3] {
             _ => [format!("cluster.listen={}", free_address()), format!(r#"cluster.join=["{first}"]"#)],
         };
         let id = format!("identity.id=edge-{number}");
-        TestHost::with_settings(&[COUNTER], &[&id, &listen, &join, "placement.rebalance=false"])
+        TestHost::with_settings(
+            &[COUNTER],
+            &[&id, &listen, &join, "placement.rebalance=false", "placement.report_cpu=false"],
+        )
     })
 }
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::validate::MAX_SECONDS;
 
-/// The rebalancing of placed flows. The settings of the cluster's leader apply, so give all members the same.
+/// The choice of hosts. Rebalancing follows the settings of the cluster's leader, so give all members the same.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -21,12 +21,20 @@ pub struct PlacementSection {
     pub hold_s: u64,
     /// Time in seconds after a move of a node before the cluster moves it again. Failover does not wait.
     pub cooldown_s: u64,
+    /// Whether this host reports its CPU usage to placement and rollouts. Turn it off if all hosts share one machine.
+    pub report_cpu: bool,
 }
 
 impl Default for PlacementSection {
     fn default() -> Self {
         let ControllerSettings { rebalances, margin, hold, cooldown, .. } = ControllerSettings::default();
-        Self { rebalance: rebalances, margin, hold_s: hold.as_secs(), cooldown_s: cooldown.as_secs() }
+        Self {
+            rebalance: rebalances,
+            margin,
+            hold_s: hold.as_secs(),
+            cooldown_s: cooldown.as_secs(),
+            report_cpu: true,
+        }
     }
 }
 

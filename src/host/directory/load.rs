@@ -14,8 +14,12 @@ use tokio::{sync::Mutex, task::spawn_blocking, time::Instant};
 
 use crate::host::config::Config;
 
-/// The time for which a sample is reused. CPU usage over a much shorter time is noise.
+/// The time for which a sample is reused.
 const MAX_AGE: Duration = Duration::from_secs(1);
+
+/// The shortest and the longest time that CPU usage covers. Less is noise, and more hides the present load.
+const MIN_CPU_WINDOW: Duration = Duration::from_millis(250);
+const MAX_CPU_WINDOW: Duration = Duration::from_secs(30);
 
 /// The longest wait for a sample, since a network file system can block a measurement indefinitely.
 const MAX_WAIT: Duration = Duration::from_secs(1);
@@ -26,6 +30,7 @@ pub(in crate::host) struct LoadProbe(Arc<Mutex<LoadSampler>>);
 
 struct LoadSampler {
     data: PathBuf,
+    reports_cpu: bool,
     created: Instant,
     /// Created by the first sample, off the async threads.
     collector: Option<Collector>,
@@ -38,6 +43,7 @@ impl LoadProbe {
         let data = config.host.data.clone();
         Self(Arc::new(Mutex::new(LoadSampler {
             data,
+            reports_cpu: config.placement.report_cpu,
             created: Instant::now(),
             collector: None,
             latest: None,
@@ -45,13 +51,22 @@ impl LoadProbe {
     }
 
     /// Returns the load, without round trips. What cannot be measured is `None`. CPU usage covers the time since the
-    /// previous sample, so the first has none.
+    /// previous sample. Without a recent one, this takes [`MIN_CPU_WINDOW`].
     pub(in crate::host) async fn sample(&self) -> HostLoad {
         let sample = async {
             // The blocking task owns the lock, so at most one thread waits for a disk that hangs.
             let mut sampler = Arc::clone(&self.0).lock_owned().await;
             if let Some((_, load)) = sampler.latest.as_ref().filter(|(at, _)| at.elapsed() < MAX_AGE) {
                 return Some(load.clone());
+            }
+            // A host without a CPU figure would look idle, and attract the work of those that have one.
+            if sampler.needs_cpu_baseline() {
+                let read_baseline = move || {
+                    sampler.read();
+                    sampler
+                };
+                sampler = spawn_blocking(read_baseline).await.ok()?;
+                tokio::time::sleep(MIN_CPU_WINDOW).await;
             }
             spawn_blocking(move || sampler.measure()).await.ok()
         };
@@ -60,19 +75,28 @@ impl LoadProbe {
 }
 
 impl LoadSampler {
+    fn needs_cpu_baseline(&self) -> bool {
+        self.reports_cpu && self.latest.as_ref().is_none_or(|(at, _)| at.elapsed() >= MAX_CPU_WINDOW)
+    }
+
     /// Takes a new sample. Blocks.
     fn measure(&mut self) -> HostLoad {
+        let readings = self.read();
+        let mut load = HostLoad::default();
+        load.cpu = usage(&readings, "cpu").filter(|_| self.reports_cpu);
+        load.memory = usage(&readings, "memory");
+        load.free_disk_bytes = DiskSpace::of(&self.data).map(|disk| disk.free_bytes);
+        self.latest = Some((Instant::now(), load.clone()));
+        load
+    }
+
+    fn read(&mut self) -> Vec<Reading> {
         if self.collector.is_none() {
             self.collector = Collector::new().ok();
         }
         // The collector only subtracts these times from each other.
         let now = i64::try_from(self.created.elapsed().as_micros()).unwrap_or(i64::MAX);
-        let readings = self.collector.as_mut().map(|collector| collector.read(now)).unwrap_or_default();
-        let mut load = HostLoad::default();
-        (load.cpu, load.memory) = (usage(&readings, "cpu"), usage(&readings, "memory"));
-        load.free_disk_bytes = DiskSpace::of(&self.data).map(|disk| disk.free_bytes);
-        self.latest = Some((Instant::now(), load.clone()));
-        load
+        self.collector.as_mut().map(|collector| collector.read(now)).unwrap_or_default()
     }
 }
 
@@ -113,7 +137,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn probe_measures_the_machine_and_has_cpu_usage_from_its_second_sample() {
+    async fn first_sample_has_memory_disk_and_cpu() {
         let folder = tempfile::tempdir().unwrap();
         let mut config = Config::default();
         config.host.data = folder.path().join("not/yet/created");
@@ -122,9 +146,18 @@ mod tests {
         assert!(first.memory.is_some_and(|share| share > 0.0 && share <= 1.0), "{first:?}");
         let total = DiskSpace::of(folder.path()).unwrap().total_bytes;
         assert!(first.free_disk_bytes.is_some_and(|free| free > 0 && free <= total), "{first:?}");
-        tokio::time::sleep(MAX_AGE).await;
-        let second = measured(&probe).await;
-        assert!(second.cpu.is_some_and(|share| (0.0..=1.0).contains(&share)), "{second:?}");
+        assert!(first.cpu.is_some_and(|share| (0.0..=1.0).contains(&share)), "{first:?}");
+    }
+
+    #[tokio::test]
+    async fn cpu_is_left_out_if_the_config_says_so() {
+        let mut config = Config::default();
+        config.placement.report_cpu = false;
+        let probe = LoadProbe::new(&config);
+        let mut sampler = probe.0.lock().await;
+        for load in [sampler.measure(), sampler.measure()] {
+            assert!(load.cpu.is_none() && load.memory.is_some(), "{load:?}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -14,7 +14,7 @@ use crate::harness::{Launcher, TestCluster};
 /// The name of the flow.
 pub(super) const FLOW: &str = "ticks";
 /// The settings of every host. Parts move only when a test or a fault moves them.
-pub(super) const SETTINGS: [&str; 1] = ["placement.rebalance=false"];
+pub(super) const SETTINGS: [&str; 2] = ["placement.rebalance=false", "placement.report_cpu=false"];
 /// The number of ticks in a second.
 pub(super) const TICKS_PER_S: usize = 25;
 

@@ -35,6 +35,7 @@ impl PlacedCluster {
         {
             let mut settings = vec![
                 "placement.rebalance=false".to_owned(),
+                "placement.report_cpu=false".to_owned(),
                 format!("identity.location={{latitude={latitude}, longitude={longitude}}}"),
             ];
             if id == "edge-1" {
