@@ -39,7 +39,10 @@ impl ThreeHosts {
         let (first, mut processes, mut urls) = (free_address(), Vec::new(), Vec::new());
         for (id, zones) in [("edge-1", r#"["gdpr"]"#), ("edge-2", r#"["gdpr"]"#), ("edge-3", "[]")] {
             let mut settings = vec![format!("identity.id={id}"), format!("identity.zones={zones}")];
-            settings.extend(["placement.rebalance=false", "http.trust_loopback=true"].map(str::to_owned));
+            settings.extend(
+                ["placement.rebalance=false", "placement.report_cpu=false", "http.trust_loopback=true"]
+                    .map(str::to_owned),
+            );
             settings.extend(match id {
                 "edge-1" => [format!("cluster.listen={first}"), "cluster.bootstrap_wait_ms=0".to_owned()],
                 _ => ["cluster.listen=127.0.0.1:0".to_owned(), format!(r#"cluster.join=["{first}"]"#)],
@@ -64,19 +67,7 @@ impl ThreeHosts {
     /// Starts the cluster with the counter flow, whose node `count` runs on edge-1 and must stay in `gdpr`.
     async fn with_counter() -> Self {
         let cluster = Self::start().await;
-        let is_on = |flow: &Value, host: &str| flow["hosts"]["count"] == host;
-        // A preference yields to the measured load, and all hosts share one busy machine.
-        eventually("the counter on edge-1", async || {
-            cluster.succeed("flow deploy --place count=edge-1 count.zones=gdpr counter.yaml");
-            let flow = cluster
-                .wait_for("/flows/counter", |flow| is_on(flow, "edge-1") || is_on(flow, "edge-2"))
-                .await;
-            if !is_on(&flow, "edge-1") {
-                cluster.succeed("flow remove counter");
-            }
-            is_on(&flow, "edge-1").then_some(())
-        })
-        .await;
+        cluster.succeed("flow deploy --place count=edge-1 count.zones=gdpr counter.yaml");
         cluster.wait_until_counting_on("edge-1").await;
         cluster
     }
@@ -419,7 +410,10 @@ async fn reliable_links_lose_nothing_in_moves_and_stops_and_unsaved_state_is_ref
     cluster.succeed("migrate memory/total --to edge-2 --strategy emergency");
     cluster.succeed("flow stop memory");
     cluster.succeed("flow restart memory");
-    cluster.succeed("flow stop memory");
+    // A producer that has just started must stop before its consumers, too.
+    cluster.succeed("migrate memory/clock --to edge-1");
+    let stopped = cluster.succeed("flow stop memory");
+    assert!(has_line(&stopped.err, "clock on edge-1 stopped"), "{stopped:?}");
 
     let items = cluster.folder.logged("counts");
     assert!(!items.is_empty());

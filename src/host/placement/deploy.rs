@@ -18,9 +18,11 @@ use kailash_edge::{
     placement::Explanation,
 };
 use kailash_runtime::FlowRuntime;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::{PartStatus, PlacedFlow, Placement, agent::Agent, blocking, conflict, part::build_workflow};
+use super::{
+    PartState, PartStatus, PlacedFlow, Placement, agent::Agent, blocking, conflict, part::build_workflow,
+};
 use crate::host::flows::{FlowStatus, invalid_flow};
 
 /// The maximum number of parts of all placed flows. Each has a thread and files on its owner and its standbys.
@@ -28,6 +30,9 @@ const MAX_PARTS: usize = 1000;
 
 /// How long a change waits for the parts to follow. It takes effect either way.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How long a stop waits for parts that have just started.
+const START_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The interval at which a change checks the parts.
 const SETTLE_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -96,6 +101,10 @@ impl Placement {
     /// # Errors
     /// Kind `Missing`, code `flow.unknown`; kind `Unavailable` without a majority.
     pub async fn stop(&self, name: &str) -> Result<PlacedFlow> {
+        let agent = self.0.agent()?;
+        agent.fresh_view().await?;
+        // A consumer waits only for producers that are recorded as running. The items of others would stay in their links.
+        timeout(START_TIMEOUT, agent.starts_recorded(name)).await.unwrap_or(Ok(()))?;
         self.modify(name, |flow| flow.is_stopped = true).await
     }
 
@@ -174,6 +183,17 @@ impl Agent {
             Ok(FlowSpec { id, version: 1, document, parameters, topology, parts, is_stopped: false })
         })
         .await
+    }
+
+    /// Waits until each part of a flow that starts or runs has written that to its assignment.
+    async fn starts_recorded(&self, name: &str) -> Result<()> {
+        let is_unrecorded = |part: &PartState| {
+            matches!(part.status, PartStatus::Starting | PartStatus::Running) && part.version.is_none()
+        };
+        while self.placed_flow(name).await?.parts.iter().any(is_unrecorded) {
+            sleep(SETTLE_POLL_INTERVAL).await;
+        }
+        Ok(())
     }
 
     /// Waits until the parts of a flow do what its record says or have failed, and returns its state.
