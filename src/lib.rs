@@ -57,6 +57,7 @@ mod compose;
 mod deprecated;
 #[cfg(feature = "serve")]
 mod edge_runtime;
+pub mod functions;
 pub mod graph;
 #[cfg(feature = "serve")]
 pub mod host;
@@ -89,6 +90,9 @@ mod guides {
     mod edge_models {}
     #[doc = include_str!("../guides/flows-in-rust.md")]
     mod flows_in_rust {}
+    #[cfg(feature = "edge")]
+    #[doc = include_str!("../guides/functions-library.md")]
+    mod functions_library {}
     #[doc = include_str!("../guides/getting-started.md")]
     mod getting_started {}
     #[cfg(feature = "http")]

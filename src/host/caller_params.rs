@@ -8,7 +8,8 @@ use kailash_core::{
 use kailash_nodes::pipeline;
 
 /// The inputs that a caller may set in a workflow that declares no inputs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub(crate) enum InputRights {
     /// All inputs. A caller that may change the document gains nothing by overriding it.
     All,

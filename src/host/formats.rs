@@ -26,8 +26,10 @@ const PLACED: FormatVersion = FormatVersion::new(1, 0);
 const RESOURCES: FormatVersion = FormatVersion::new(1, 0);
 const WARMING: FormatVersion = FormatVersion::new(1, 0);
 const ARTIFACTS: FormatVersion = FormatVersion::new(1, 0);
+const ROLLOUTS: FormatVersion = FormatVersion::new(1, 0);
+const SCHEDULES: FormatVersion = FormatVersion::new(1, 0);
 
-const FORMATS: [(&str, FormatVersion); 14] = [
+const FORMATS: [(&str, FormatVersion); 16] = [
     ("host-id", HOST_ID),
     ("keys", KEYS),
     ("key-restrictions", KEY_RESTRICTIONS),
@@ -42,6 +44,8 @@ const FORMATS: [(&str, FormatVersion); 14] = [
     ("resources", RESOURCES),
     ("warming", WARMING),
     ("artifacts", ARTIFACTS),
+    ("rollouts", ROLLOUTS),
+    ("schedules", SCHEDULES),
 ];
 
 /// Checks that this release can read the data folder. Ignores unknown formats, because this release never opens their

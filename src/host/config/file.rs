@@ -11,9 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     ArtifactsSection, AuditSection, ClusterSection, Config, DataSection, DevicesSection, DiscoverySection,
-    DistributedSection, EdgeSection, FlowsSection, HostSection, HttpSection, IdentitySection, JournalSection,
-    LlmSection, ModelCacheSection, ModelsSection, MonitorSection, PlacementSection, ResourcesSection,
-    RunsSection, ScheduleSection, TelemetrySection, WorkflowsSection, schedules::utc,
+    DistributedSection, EdgeSection, FlowsSection, FunctionsSection, HostSection, HttpSection,
+    IdentitySection, JournalSection, LlmSection, ModelCacheSection, ModelsSection, MonitorSection,
+    PlacementSection, ResourcesSection, RunsSection, ScheduleSection, TelemetrySection, WorkflowsSection,
+    schedules::utc,
 };
 
 #[derive(Serialize, Deserialize)]
@@ -72,6 +73,7 @@ config_file! {
     models: ModelsSection,
     llm: LlmSection,
     artifacts: ArtifactsSection,
+    functions: FunctionsSection,
     model_cache: ModelCacheSection,
     discovery: DiscoverySection,
     #[serde(skip_serializing_if = "Option::is_none")]

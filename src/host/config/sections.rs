@@ -12,8 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     ArtifactsSection, AuditSection, ClusterSection, DataSection, DevicesSection, DiscoverySection,
-    DistributedSection, EdgeSection, FailedRunStatus, LlmSection, ModelCacheSection, ModelsSection,
-    MonitorSection, PlacementSection, ScheduleSection, TelemetrySection, file::ConfigFile, profile,
+    DistributedSection, EdgeSection, FailedRunStatus, FunctionsSection, LlmSection, ModelCacheSection,
+    ModelsSection, MonitorSection, PlacementSection, ScheduleSection, TelemetrySection, file::ConfigFile,
+    profile,
 };
 
 /// The complete config of a host.
@@ -52,6 +53,8 @@ pub struct Config {
     pub llm: LlmSection,
     /// The limits and the signers of artifacts.
     pub artifacts: ArtifactsSection,
+    /// The limits of functions and of WebAssembly.
+    pub functions: FunctionsSection,
     /// The files of language and embedding models.
     pub model_cache: ModelCacheSection,
     /// The hosts outside the cluster.

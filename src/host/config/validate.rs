@@ -56,6 +56,7 @@ impl Config {
         self.models.validate()?;
         self.llm.validate()?;
         self.artifacts.validate()?;
+        self.functions.validate()?;
         self.validate_model_cache()?;
         self.discovery.validate()?;
         self.validate_edge()?;

@@ -6,10 +6,13 @@
 //!                                        └────────────────────────────────┘
 //! ```
 
+mod changes;
 mod launcher;
 mod peers;
+mod prepare;
 #[cfg(feature = "redis")]
 mod redis_links;
+mod rollout;
 mod sampler;
 mod state;
 mod stats;
@@ -23,15 +26,14 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{Error, ErrorKind, Map, Result, Retry, Services, Text, nearest, workflow::Params};
-use kailash_runtime::{FlowControl, FlowRuntime};
+use kailash_core::{Error, Result, Services, Text, nearest};
+use kailash_runtime::FlowControl;
 
 pub(crate) use self::peers::{PROTOCOL, SECRET_HEADER};
 use self::{
-    launcher::{FlowLauncher, IsolationConfig},
-    peers::HostPeers,
-    store::{Deployment, DesiredState, FlowStore},
-    supervisor::{FlowDefinition, SupervisedFlow},
+    launcher::IsolationConfig,
+    store::{Deployment, FlowStore},
+    supervisor::SupervisedFlow,
 };
 pub use self::{
     peers::RemoteNodes,
@@ -39,11 +41,12 @@ pub use self::{
     store::Isolate,
 };
 pub(super) use self::{
+    prepare::invalid_flow,
+    rollout::FlowCounts,
     sampler::FlowSampler,
     stats::{FlowStats, MAX_NODES, WeakFlows, accumulate},
 };
 use super::{
-    caller_params::{self, InputRights},
     config::{Config, DistributedSection},
     unusable_files::UnusableFiles,
     workflows::{Version, Workflows},
@@ -51,9 +54,6 @@ use super::{
 
 #[doc(hidden)]
 pub use crate::deprecated::host_flows::*;
-
-/// The maximum number of flows on a host.
-const MAX_FLOWS: usize = 1000;
 
 /// How long a flow may take to stop before its work in flight is cancelled.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -70,9 +70,6 @@ pub struct NodePlacement {
 /// A handle to the flows of a host.
 #[derive(Clone)]
 pub struct Flows(Arc<Inner>);
-
-/// The launcher of a flow, and the connector to its other hosts if it has remote nodes.
-type LauncherWithPeers = (FlowLauncher, Option<Arc<HostPeers>>);
 
 struct Inner {
     workflows: Workflows,
@@ -123,142 +120,6 @@ impl Flows {
         this
     }
 
-    /// Deploys the newest version of workflow `name` as a flow, or version `number`.
-    ///
-    /// A running flow is reloaded in place if its links are unchanged, and is restarted otherwise. Its durable links
-    /// keep their items. An ended part of a multi-host flow stays ended until it is [removed](Self::remove).
-    ///
-    /// # Errors
-    /// Kind `Missing` for an unknown workflow; code `flow.unfit` if it cannot run as a flow; kind `Limit` for too many
-    /// flows; kind `Unavailable` while the host stops; a storage failure.
-    pub async fn deploy(
-        &self,
-        name: &str,
-        number: Option<u32>,
-        parameters: Map,
-        placement: NodePlacement,
-    ) -> Result<FlowState> {
-        self.change(name, move |this, name| async move {
-            let version = this.version(&name, number)?;
-            if version.workflow.document().place.is_some() {
-                let error = Error::new(
-                    ErrorKind::Conflict,
-                    "flow.unfit",
-                    "the document has `place`, so a cluster must place its nodes",
-                );
-                return Err(error
-                    .with_retry(Retry::Never)
-                    .with_hint("deploy it without `--engines` or `--isolate`, or with `Host::placement`"));
-            }
-            if this.lock().len() >= MAX_FLOWS && !this.lock().contains_key(&name) {
-                let message = format!("there are {MAX_FLOWS} flows already");
-                return Err(Error::new(ErrorKind::Limit, "flow.limit", message).with_retry(Retry::Never));
-            }
-            let nodes: Vec<_> = version.workflow.nodes().iter().map(|node| &node.id).collect();
-            let NodePlacement { elsewhere, isolate } = placement;
-            elsewhere.check(&nodes)?;
-            let (version_number, desired) = (version.number, DesiredState::Running);
-            let mut deployment =
-                Deployment { version: version_number, parameters, remote: elsewhere, isolate, desired };
-            if let Ok(previous) = this.load_deployment(&name).await
-                && previous.desired == DesiredState::Ended
-                && previous.is_multi_host()
-                && deployment.is_equivalent(&previous)
-            {
-                // The other parts have not ended, and would receive all items again.
-                deployment.desired = DesiredState::Ended;
-            }
-            let previous = this.lock().get(&name).cloned();
-            if let Some(flow) = previous {
-                let (launcher, _) = this.validate(&name, &version, &deployment)?;
-                // Save first: after the reload, the flow may end and store that at any time.
-                this.save_deployment(&name, &deployment).await?;
-                if flow.reload(&launcher, definition_of(&version, deployment.clone())?).await {
-                    return Ok(flow.state());
-                }
-            }
-            this.replace(name, deployment, version).await
-        })
-        .await
-    }
-
-    /// Stops a flow until it is restarted or deployed again.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `flow.unknown`; kind `Unavailable` while the host stops; a storage failure.
-    pub async fn stop(&self, name: &str) -> Result<FlowState> {
-        self.change(name, move |this, name| async move {
-            let flow = this.find(&name)?;
-            let deployment = this.load_deployment(&name).await?;
-            if deployment.desired == DesiredState::Ended && deployment.is_multi_host() {
-                // Other hosts may still need its output.
-                return Ok(flow.state());
-            }
-            let deployment = Deployment { desired: DesiredState::Stopped, ..deployment };
-            this.save_deployment(&name, &deployment).await?;
-            flow.stop(STOP_TIMEOUT).await;
-            Ok(flow.state())
-        })
-        .await
-    }
-
-    /// Stops a flow if it runs, and starts it.
-    ///
-    /// # Errors
-    /// As [`Flows::deploy`]; kind `Missing`, code `flow.unknown`.
-    pub async fn restart(&self, name: &str) -> Result<FlowState> {
-        self.change(name, move |this, name| async move {
-            this.find(&name)?;
-            let deployment = this.load_deployment(&name).await?;
-            if deployment.desired == DesiredState::Ended && deployment.is_multi_host() {
-                let message =
-                    "this host's part of the flow has ended, and the other parts would not restart with it";
-                let error = Error::new(ErrorKind::Conflict, "flow.ended", message).with_retry(Retry::Never);
-                return Err(error.with_hint("`kailash flow deploy` restarts it on all its engines"));
-            }
-            let deployment = Deployment { desired: DesiredState::Running, ..deployment };
-            let version = this.version(&name, Some(deployment.version))?;
-            this.replace(name, deployment, version).await
-        })
-        .await
-    }
-
-    /// Stops a flow and deletes it, with all items in its durable links.
-    ///
-    /// # Errors
-    /// As [`Flows::stop`].
-    pub async fn remove(&self, name: &str) -> Result<()> {
-        self.change(name, move |this, name| async move {
-            this.find(&name)?.stop(STOP_TIMEOUT).await;
-            this.lock().remove(&name);
-            this.blocking(move |store| store.remove(&name)).await
-        })
-        .await
-    }
-
-    /// Replaces a flow with a new deployment. If the validation fails, the previous flow is unaffected.
-    async fn replace(&self, name: Text, deployment: Deployment, version: Version) -> Result<FlowState> {
-        self.validate(&name, &version, &deployment)?;
-        self.save_deployment(&name, &deployment).await?;
-        let previous = self.lock().get(&name).cloned();
-        if let Some(flow) = previous {
-            flow.stop(STOP_TIMEOUT).await;
-            // The previous flow may have stored its end in the meantime.
-            self.save_deployment(&name, &deployment).await?;
-        }
-        let flow = self.supervise(&name, &deployment, &version)?;
-        flow.wait_for_start().await;
-        Ok(flow.state())
-    }
-
-    /// Validates a deployment without starting it, and returns its launcher.
-    fn validate(&self, name: &str, version: &Version, deployment: &Deployment) -> Result<LauncherWithPeers> {
-        let (launcher, peers) = self.build_launcher(name, version, deployment)?;
-        let checked = launcher.check(&version.workflow, &params_of(version, deployment)?);
-        checked.map_err(|issues| invalid_flow(&issues.into()))?;
-        Ok((launcher, peers))
-    }
-
     async fn load_deployment(&self, name: &Text) -> Result<Deployment> {
         let name = name.clone();
         self.blocking(move |store| store.load(&name)).await
@@ -276,27 +137,6 @@ impl Flows {
         let store = Arc::clone(&self.0.store);
         let result = tokio::task::spawn_blocking(move || operation(&store)).await;
         result.unwrap_or_else(|error| Err(Error::internal(format!("cannot access the flow store: {error}"))))
-    }
-
-    /// Runs a change to completion, even if the caller is cancelled.
-    async fn change<T, Fut>(
-        &self,
-        name: &str,
-        change: impl FnOnce(Self, Text) -> Fut + Send + 'static,
-    ) -> Result<T>
-    where
-        T: Send + 'static,
-        Fut: Future<Output = Result<T>> + Send,
-    {
-        let (this, name) = (self.clone(), Text::from(name));
-        let changed = tokio::spawn(async move {
-            let is_shut_down = this.0.is_shut_down.lock().await;
-            if *is_shut_down {
-                return Err(Error::new(ErrorKind::Unavailable, "host.stopping", "the host is stopping"));
-            }
-            change(this.clone(), name).await
-        });
-        changed.await.unwrap_or_else(|error| Err(Error::internal(format!("cannot change a flow: {error}"))))
     }
 
     /// Returns the state of every flow, ordered by name.
@@ -332,56 +172,6 @@ impl Flows {
         flow.ok_or_else(unknown)?.links()
     }
 
-    /// Puts a flow under supervision.
-    fn supervise(
-        &self,
-        name: &Text,
-        deployment: &Deployment,
-        version: &Version,
-    ) -> Result<Arc<SupervisedFlow>> {
-        let launcher = self.build_launcher(name, version, deployment)?;
-        let definition = definition_of(version, deployment.clone())?;
-        let flow = SupervisedFlow::spawn(name.clone(), launcher, definition, Arc::clone(&self.0.store));
-        self.lock().insert(name.clone(), Arc::clone(&flow));
-        Ok(flow)
-    }
-
-    /// Builds the launcher of a flow, and the connector to its other hosts if it has remote nodes.
-    fn build_launcher(
-        &self,
-        name: &str,
-        version: &Version,
-        deployment: &Deployment,
-    ) -> Result<LauncherWithPeers> {
-        let runtime =
-            FlowRuntime::new(self.0.services.clone()).in_folder(self.0.store.links(name)).retain_ledgers();
-        match (deployment.is_multi_host(), deployment.isolate) {
-            (false, None) => return Ok((FlowLauncher::in_process(runtime), None)),
-            (false, Some(Isolate::Process)) => {
-                return Ok((FlowLauncher::isolated(runtime, &self.0.isolation)?, None));
-            }
-            (true, None) => {}
-            (true, Some(_)) => {
-                let message = "a flow that spans several hosts cannot use process isolation";
-                return Err(Error::new(ErrorKind::Conflict, "flow.isolate", message).with_retry(Retry::Never));
-            }
-        }
-        let runtime =
-            if deployment.desired == DesiredState::Ended { runtime.already_ended() } else { runtime };
-        let nodes = version.workflow.nodes().iter().map(|node| node.id.clone());
-        let local_nodes = nodes.filter(|node| !deployment.remote.hosts.contains_key(node));
-        let peers = Arc::new(HostPeers::new(
-            name,
-            &deployment.remote,
-            self.0.isolation.policy.clone(),
-            &self.0.redis,
-        )?);
-        Ok((
-            FlowLauncher::in_process(runtime.only(local_nodes, Arc::clone(&peers) as _).standalone()),
-            Some(peers),
-        ))
-    }
-
     fn version(&self, name: &str, number: Option<u32>) -> Result<Version> {
         match number {
             Some(number) => self.0.workflows.version(name, number),
@@ -413,24 +203,4 @@ pub(super) fn deployed_version(data: &Path, name: &str) -> Option<u32> {
 /// Reports the flows in the data folder that cannot be read. Blocks.
 pub(super) fn check(data: &Path, unusable: &UnusableFiles) {
     FlowStore::new(data).read_all(unusable);
-}
-
-/// Builds the error for a valid workflow that cannot run as a flow with these parameters.
-pub(super) fn invalid_flow(error: &Error) -> Error {
-    let conflict = Error::new(ErrorKind::Conflict, "flow.unfit", error.message()).with_retry(Retry::Never);
-    match error.hint() {
-        Some(hint) => conflict.with_hint(hint),
-        None => conflict,
-    }
-}
-
-/// Builds the definition of a flow that runs `version` with `deployment`.
-fn definition_of(version: &Version, deployment: Deployment) -> Result<FlowDefinition> {
-    let params = params_of(version, &deployment)?;
-    Ok(FlowDefinition { deployment, workflow: Some((version.workflow.clone(), params)) })
-}
-
-fn params_of(version: &Version, deployment: &Deployment) -> Result<Params> {
-    let params = caller_params::params(&version.workflow, deployment.parameters.clone(), InputRights::All);
-    params.map_err(|issues| invalid_flow(&issues.into()))
 }

@@ -47,6 +47,15 @@ pub(super) struct Deployment {
     pub(super) isolate: Option<Isolate>,
     #[serde(rename = "wanted")]
     pub(super) desired: DesiredState,
+    /// Set if a rollout has deployed the flow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) rollout: Option<RolloutOrigin>,
+}
+
+/// What a host ran before a rollout took over a flow.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct RolloutOrigin {
+    pub(super) replaced: Option<Box<Deployment>>,
 }
 
 impl Deployment {

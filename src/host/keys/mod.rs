@@ -49,6 +49,12 @@ pub struct Key {
 }
 
 impl Key {
+    /// Returns a key without scopes or a secret, which counts runs against the limits of the key `id`.
+    pub(super) fn stand_in(id: &str, restrictions: Restrictions, created: Timestamp) -> Self {
+        let (name, hash) = Default::default();
+        Self { id: id.to_owned(), name, scopes: Scopes::new([]), created, restrictions, hash }
+    }
+
     fn check_expiry(&self) -> Result<()> {
         match self.restrictions.expires {
             Some(expires) if self.restrictions.is_expired(SystemClock::default().now()) => {

@@ -6,6 +6,7 @@ use kailash_core::{Error, Result, exec::Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{Scope, Scopes};
+use crate::host::functions::WORKFLOW_PREFIX;
 
 /// The restrictions of a key; none by default.
 // A restriction of a later release must not be ignored.
@@ -34,7 +35,8 @@ impl Restrictions {
     #[must_use]
     pub fn allow_workflow(&self, name: &str) -> bool {
         let matches = |pattern: &String| match pattern.strip_suffix('*') {
-            Some(prefix) => name.starts_with(prefix),
+            // The call of a function belongs to no workflow, although `f*` is a prefix of the name of its run.
+            Some(prefix) => name.starts_with(prefix) && !name.starts_with(WORKFLOW_PREFIX),
             None => name == pattern,
         };
         self.workflows.as_ref().is_none_or(|patterns| patterns.iter().any(matches))

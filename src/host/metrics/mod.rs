@@ -4,6 +4,7 @@ mod cluster;
 mod data;
 mod device;
 mod flows;
+mod functions;
 #[cfg(feature = "sql")]
 mod hub;
 #[cfg(feature = "http")]
@@ -235,6 +236,11 @@ impl Metrics {
     /// Adds the machine metrics.
     pub(super) fn add_machine(&self, machine: MachineMetrics) {
         lock(&self.0.registry).register_collector(Box::new(machine));
+    }
+
+    /// Adds the metrics of functions.
+    pub(super) fn add_functions(&self, calls: &kailash_functions::CallMetrics) {
+        lock(&self.0.registry).register_collector(Box::new(functions::FunctionMetrics(calls.clone())));
     }
 
     /// Adds the flow metrics.

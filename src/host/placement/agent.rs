@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     path::PathBuf,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, OnceLock, Weak},
     time::Duration,
 };
 
@@ -17,15 +17,15 @@ use kailash_edge::{
 };
 use kailash_runtime::FlowRuntime;
 use tokio::{
-    sync::{Notify, watch},
+    sync::{Notify, SetOnce, watch},
     task::JoinSet,
     time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    HostParts, files::FileStore, lease::HeldLease, measure::RoundTrips, migrations::Transfer,
-    part::PartHandle, peers::PeerStreams, runs::RunMover,
+    FunctionServer, HostParts, RolloutReporter, files::FileStore, lease::HeldLease, measure::RoundTrips,
+    migrations::Transfer, part::PartHandle, peers::PeerStreams, runs::RunMover,
 };
 use crate::host::{
     cluster::{ClusterStreams, StreamReceiver},
@@ -67,6 +67,10 @@ pub(super) struct Agent {
     pub(super) files: FileStore,
     pub(super) runs: RunMover,
     pub(super) data: DataService,
+    /// These two services start after placement and refer to it. As concrete types they would form a cycle, which
+    /// slows the compiler's proofs of `Send` and `Sync`.
+    pub(super) functions: SetOnce<Weak<dyn FunctionServer>>,
+    pub(super) rollouts: OnceLock<Weak<dyn RolloutReporter>>,
     pub(super) probe: LoadProbe,
     pub(super) round_trips: RoundTrips,
     /// The cluster as this host has applied it. It is empty until the host has caught up once, and never goes back.
@@ -106,6 +110,8 @@ impl Agent {
             files: FileStore::new(data),
             runs: RunMover::new(host.runs.clone()),
             data: host.data.clone(),
+            functions: SetOnce::new(),
+            rollouts: OnceLock::new(),
             probe,
             round_trips: RoundTrips::default(),
             views: watch::Sender::default(),

@@ -14,6 +14,7 @@ mod controller;
 mod data_links;
 mod deploy;
 mod files;
+mod function_streams;
 mod lease;
 mod measure;
 mod migrations;
@@ -24,6 +25,7 @@ mod peers;
 mod planner;
 mod protocol;
 mod reconciler;
+mod rollout_links;
 mod runs;
 mod server;
 mod spares;
@@ -41,6 +43,8 @@ use kailash_edge::{
 
 use self::agent::Agent;
 pub(super) use self::data_links::DataLinks;
+pub(super) use self::function_streams::FunctionServer;
+pub(super) use self::rollout_links::{RolloutLinks, RolloutReporter};
 pub use self::state::{PartState, PartStatus, PlacedFlow};
 use super::{
     Cluster,

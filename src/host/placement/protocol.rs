@@ -5,6 +5,7 @@ use kailash_edge::orchestration::{Failure, PartId, Workload};
 use serde::{Deserialize, Serialize};
 
 use super::{files::FilesRequest, runs::RunMoveRequest};
+use crate::host::rollouts::ReportRequest;
 
 /// The first message on a stream. The reply is a `Result<T, Failure>`, after which some streams stay open.
 #[derive(Debug, Serialize, Deserialize)]
@@ -33,6 +34,10 @@ pub(super) enum StreamRequest {
     Run(RunMoveRequest),
     /// Continues with requests to the data service, and their replies.
     Data,
+    /// Continues with one request about functions, and its reply.
+    Functions,
+    /// Returns what the host has staged and serves.
+    Rollouts(ReportRequest),
 }
 
 /// What the owner of a part reports about it.

@@ -97,7 +97,9 @@ impl Agent {
             }
             StreamRequest::Files(request) => self.files.serve(request, stream).await,
             StreamRequest::Run(request) => self.runs.serve(request, stream).await,
+            StreamRequest::Functions => self.serve_functions(stream).await,
             StreamRequest::Data => serve_data(&self.data, peer, stream).await,
+            StreamRequest::Rollouts(request) => self.serve_rollouts(request, stream).await,
         }
     }
 

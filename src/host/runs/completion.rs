@@ -102,6 +102,7 @@ impl Runs {
             }
             let stop = runs.record_outcome(run, version, parts, control.ended(), keeps_journal);
             let outcome = Arc::clone(&stop.outcome);
+            runs.0.workflows.record_run(&outcome);
             if !resumed {
                 runs.0.usage.record_end(&outcome);
             }

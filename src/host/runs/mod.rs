@@ -146,6 +146,8 @@ struct RunsState {
     reserving: HashSet<RunId>,
     /// The runs that count against the limit of each key. Some may have ended since.
     runs_by_key: HashMap<Text, HashSet<RunId>>,
+    /// The number of running synchronous function calls of each key with a limit, which count like its runs.
+    calls_by_key: HashMap<Text, usize>,
     /// The open runs of each schedule. Some may have ended since.
     runs_by_schedule: HashMap<Text, HashSet<RunId>>,
     /// The outcomes of the most recent runs that have no journal: all on a host without one, and a device's pipelines.
@@ -190,6 +192,11 @@ impl Runs {
             draining: AtomicBool::new(false),
             tasks: TaskTracker::new(),
         }))
+    }
+
+    /// Returns the runtime that executes the runs.
+    pub(super) fn runtime(&self) -> &Arc<dyn Runtime> {
+        &self.0.runtime
     }
 
     pub(super) fn downgrade(&self) -> WeakRuns {

@@ -82,27 +82,59 @@ impl RunsState {
     /// # Errors
     /// Kind `Limit`, code `key.runs`, at that limit.
     pub(super) fn count_for_key(&mut self, run: RunId, submitter: &Submitter) -> Result<()> {
-        let Some((key, limit)) =
-            submitter.key.as_ref().and_then(|key| Some((key, key.restrictions.max_runs?)))
-        else {
-            return Ok(());
+        if let Some(id) = self.check_key_limit(submitter.key.as_deref())? {
+            self.runs_by_key.entry(id).or_default().insert(run);
+        }
+        Ok(())
+    }
+
+    /// Checks that `key` may start another run or call. Returns its id if it has a limit.
+    fn check_key_limit(&mut self, key: Option<&Key>) -> Result<Option<Text>> {
+        let Some((key, limit)) = key.and_then(|key| Some((key, key.restrictions.max_runs?))) else {
+            return Ok(None);
         };
-        let runs = self.runs_by_key.entry(key.id.as_str().into()).or_default();
-        if runs.len() >= limit.get() {
+        let id = Text::from(key.id.as_str());
+        let calls = self.calls_by_key.get(&id).copied().unwrap_or_default();
+        let runs = self.runs_by_key.entry(id.clone()).or_default();
+        if runs.len() + calls >= limit.get() {
             runs.retain(|run| self.table.is_open(*run));
         }
-        if runs.len() >= limit.get() {
+        if runs.len() + calls >= limit.get() {
             let message = format!("this API key has {limit} runs that have not ended, which is its limit");
             return Err(Error::new(ErrorKind::Limit, "key.runs", message)
                 .with_retry(Retry::After(std::time::Duration::from_secs(1)))
                 .with_hint("wait for one to end, or cancel one"));
         }
-        runs.insert(run);
-        Ok(())
+        Ok(Some(id))
+    }
+}
+
+/// Counts a synchronous function call against the limit of its key until it is dropped.
+pub(crate) struct KeyCallPermit<'r> {
+    runs: &'r Runs,
+    key: Text,
+}
+
+impl Drop for KeyCallPermit<'_> {
+    fn drop(&mut self) {
+        if let Some(calls) = self.runs.lock().calls_by_key.get_mut(&self.key) {
+            *calls -= 1;
+        }
     }
 }
 
 impl Runs {
+    /// Counts a synchronous function call like a run of `key`. A key without a limit needs no permit.
+    ///
+    /// # Errors
+    /// Kind `Limit`, code `key.runs`, at that limit.
+    pub(crate) fn admit_call(&self, key: &Key) -> Result<Option<KeyCallPermit<'_>>> {
+        let mut state = self.lock();
+        let Some(key) = state.check_key_limit(Some(key))? else { return Ok(None) };
+        *state.calls_by_key.entry(key.clone()).or_default() += 1;
+        Ok(Some(KeyCallPermit { runs: self, key }))
+    }
+
     /// Returns who started a run, or `None` if the journal has not recorded it.
     pub async fn origin(&self, run: RunId) -> Option<RunOrigin> {
         RunOrigin::from_labels(&self.0.storage.as_ref()?.journal.summary(run).await.ok()?.labels)

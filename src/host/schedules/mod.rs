@@ -1,21 +1,31 @@
-//! Starts runs on cron schedules, once per occurrence across all hosts of a cluster.
+//! Starts runs on schedules, once per occurrence across all hosts of a cluster.
 //!
-//! `timetable` decides when an occurrence is due. In a cluster, the clock is the cluster time, and `claims` picks the
-//! host that starts the run. Occurrences during which no host was up are skipped.
+//! `timetable` decides when a cron time is due. In a cluster, the clock is the cluster time. Schedules have two sources:
+//!
+//! | source | state | one host is picked by | missed occurrences |
+//! |---|---|---|---|
+//! | the config (this file) | none but the last claim | `claims`, as in release 0.1.0 | are skipped |
+//! | the API (`stored`, `driver`) | a `record` of the desired state, advanced by `machine` | a write of the record | make one run |
 
 mod claims;
+mod driver;
+mod handover;
+pub(crate) mod machine;
+mod record;
+mod stored;
 mod timetable;
 
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use jiff::Timestamp;
-use kailash_core::{Error, Result, RunId, exec::Priority};
+use kailash_core::{Error, Map, Result, RunId, exec::Priority};
 use kailash_edge::coordination::Coordinator;
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::stored::{ListedSchedule, Schedules};
 use self::{
     claims::ClusterClaims,
     timetable::{DueOccurrence, Timetable, TimetableCursor},
@@ -25,7 +35,7 @@ use super::{
     caller_params::{self, InputRights},
     config::{Config, ScheduleSection},
     runs::{Request, Runs, SubmitKey, SubmittedRun, Submitter},
-    workflows::Workflows,
+    workflows::{Version, Workflows},
 };
 
 /// The longest time between two readings of the clock, which may jump.
@@ -234,23 +244,27 @@ impl CronScheduler {
         let ScheduleSection { workflow, parameters, .. } = &schedule.section;
         let version = self.workflows.newest(workflow)?;
         let with_location = |error: Error| error.at(format!("schedules.{}", schedule.name));
-        let params = caller_params::params(&version.workflow, parameters.clone(), InputRights::All)
-            .map_err(|issues| with_location(issues.into()))?;
-        let request = Request {
-            workflow: version.workflow,
-            version: version.number,
-            params,
-            priority: Priority::default(),
-            key,
-            listened: false,
-            parent: None,
-        };
+        let request =
+            workflow_request(version, parameters.clone(), InputRights::All).map_err(with_location)?;
+        let request = Request { key, ..request };
         let submitted = self.runs.submit_as(request, Submitter::schedule(&schedule.name)).await;
         let submitted = submitted
             .map_err(|error| with_location(Error::invalid("schedule.refused", error.to_string())))?;
         self.runs.add_scheduled(&schedule.name, submitted.run);
         Ok(submitted)
     }
+}
+
+fn workflow_request(version: Version, inputs: Map, rights: InputRights) -> Result<Request> {
+    Ok(Request {
+        params: caller_params::params(&version.workflow, inputs, rights)?,
+        workflow: version.workflow,
+        version: version.number,
+        priority: Priority::default(),
+        key: None,
+        listened: false,
+        parent: None,
+    })
 }
 
 fn occurrence_key(schedule: &Schedule, at: Timestamp) -> SubmitKey {

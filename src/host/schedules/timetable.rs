@@ -10,14 +10,14 @@ use crate::host::clock::is_set;
 /// How far the clock must be set back before a schedule with fixed times of day repeats occurrences, as in Vixie cron.
 const FIXED_REPEAT_LIMIT: SignedDuration = SignedDuration::from_hours(3);
 /// The same limit for a schedule with an interval. After a smaller correction, the schedule pauses.
-const INTERVAL_REPEAT_LIMIT: SignedDuration = SignedDuration::from_secs(10);
+pub(super) const INTERVAL_REPEAT_LIMIT: SignedDuration = SignedDuration::from_secs(10);
 
 /// The occurrences of a schedule.
 #[derive(Clone)]
 pub(super) struct Timetable {
     cron: Cron,
     zone: TimeZone,
-    repeat_limit: SignedDuration,
+    pub(super) repeat_limit: SignedDuration,
 }
 
 impl Timetable {

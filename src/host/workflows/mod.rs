@@ -2,6 +2,7 @@
 
 mod folder;
 mod name;
+mod rollout;
 mod store;
 
 use std::{
@@ -17,8 +18,11 @@ use kailash_core::{
     workflow::Document,
 };
 
-pub(super) use self::name::check as check_name;
-use self::store::WorkflowStore;
+pub(super) use self::{name::check as check_name, rollout::mark as mark_rollout};
+use self::{
+    rollout::{ObservedRuns, rollout_kind},
+    store::WorkflowStore,
+};
 use super::{config::Config, flows, unusable_files::UnusableFiles};
 
 /// The maximum numbers of workflows and of versions per workflow. A new version evicts the oldest.
@@ -51,6 +55,7 @@ struct Inner {
     highest: Mutex<HashMap<Text, u32>>,
     /// Serializes registrations and removals.
     registering: Arc<tokio::sync::Mutex<()>>,
+    observed: ObservedRuns,
 }
 
 impl Workflows {
@@ -60,10 +65,13 @@ impl Workflows {
         store.create(unusable);
         let names = RwLock::new(stored_versions(&store, &registry, unusable));
         let (data, highest, registering) = (config.host.data.clone(), Mutex::default(), Arc::default());
-        let this = Self(Arc::new(Inner { registry, store, data, names, highest, registering }));
+        let observed = ObservedRuns::default();
+        let this = Self(Arc::new(Inner { registry, store, data, names, highest, registering, observed }));
         if let Some(folder) = &config.workflows.folder {
             for (file, workflow) in folder::workflows(folder, this.registry(), unusable) {
-                if let Err(error) = this.put(workflow) {
+                if let Some(kind) = this.owner(workflow.name()) {
+                    tracing::info!(file = %file.display(), %kind, "a rollout owns this workflow; the file is skipped");
+                } else if let Err(error) = this.put(workflow) {
                     unusable.report(&file, folder::SKIPPED, error);
                 }
             }
@@ -91,33 +99,51 @@ impl Workflows {
     /// # Errors
     /// Kind `Invalid`, code `workflow.name`, for an invalid name, and `config.masked` if a mask would replace a stored
     /// secret; kind `Limit` for too many workflows; kind `Unavailable`, code `workflow.storage`, for a storage failure.
-    /// Its cause is only logged, because it names files of the host.
+    /// Its cause is only logged, because it names files of the host. Kind `Conflict`, code `workflow.rolled_out`, if a
+    /// rollout owns the name.
     pub async fn register(&self, workflow: Workflow) -> Result<(Version, bool)> {
+        self.check_masks(&workflow)?;
+        self.change(move |this| this.put(workflow)).await
+    }
+
+    /// Rejects a workflow in which a mask would replace a stored secret.
+    pub(super) fn check_masks(&self, workflow: &Workflow) -> Result<()> {
         // Otherwise it stays a warning, because a document that redacts data contains the same text.
         let has_secret =
             |stored: Version| stored.workflow.warnings().iter().any(|issue| issue.code == "config.secret");
-        if let Some(masked) = workflow.warnings().iter().find(|issue| issue.code == "config.masked")
-            && self.newest(workflow.name()).is_ok_and(has_secret)
-        {
-            return Err(masked.clone().into());
+        match workflow.warnings().iter().find(|issue| issue.code == "config.masked") {
+            Some(masked) if self.newest(workflow.name()).is_ok_and(has_secret) => Err(masked.clone().into()),
+            _ => Ok(()),
         }
+    }
+
+    /// Applies a change on a thread that may block, after all earlier changes.
+    async fn change<T: Send + 'static>(
+        &self,
+        change: impl FnOnce(&Self) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         let guard = Arc::clone(&self.0.registering).lock_owned().await;
         let this = self.clone();
-        let put = tokio::task::spawn_blocking(move || {
-            let put = this.put(workflow);
+        let changed = tokio::task::spawn_blocking(move || {
+            let changed = change(&this);
             // Held until the write completes, even if the caller is cancelled.
             drop(guard);
-            put
+            changed
         });
-        let put = put
+        let changed = changed
             .await
             .unwrap_or_else(|error| Err(Error::internal(format!("cannot register a workflow: {error}"))));
-        put.map_err(
-            |error| if error.code().split('.').next() == Some("io") { storage_error(&error) } else { error },
-        )
+        changed.map_err(|error| {
+            if error.code().split('.').next() == Some("io") { storage_error(&error) } else { error }
+        })
     }
 
     fn put(&self, workflow: Workflow) -> Result<(Version, bool)> {
+        self.check_owner(workflow.name(), None)?;
+        self.append(self.unmarked(workflow)?)
+    }
+
+    fn append(&self, workflow: Workflow) -> Result<(Version, bool)> {
         let name = workflow.name().clone();
         name::check(&name)?;
         let newest = {
@@ -151,7 +177,11 @@ impl Workflows {
             return;
         }
         let deployed = flows::deployed_version(&self.0.data, name);
-        let unused = versions.iter().map(|version| version.number).filter(|number| Some(*number) != deployed);
+        // A rollout deletes only its own versions, because it may return to the others.
+        let is_owned = self.owner(name).is_some();
+        let older = versions[..versions.len() - 1].iter();
+        let evictable = older.filter(|version| !is_owned || rollout_kind(&version.workflow).is_some());
+        let unused = evictable.map(|version| version.number).filter(|number| Some(*number) != deployed);
         for number in unused.take(versions.len() - MAX_VERSIONS) {
             if let Err(error) = self.remove_version(name, number) {
                 tracing::warn!(workflow = name, version = number, %error, "cannot delete an old version");
@@ -210,9 +240,10 @@ impl Workflows {
     /// Deletes workflow `name`, or only its version `number`. Runs that have started are not affected.
     ///
     /// # Errors
-    /// Kind `Missing`, code `workflow.unknown`; a storage failure.
+    /// Kind `Missing`, code `workflow.unknown`; code `workflow.rolled_out` if a rollout owns the name; a storage failure.
     pub async fn remove(&self, name: &str, number: Option<u32>) -> Result<()> {
         let guard = Arc::clone(&self.0.registering).lock_owned().await;
+        self.check_owner(name, None)?;
         let numbers: Vec<u32> = match number {
             Some(number) => vec![self.version(name, number)?.number],
             None => self.versions(name)?.iter().map(|version| version.number).collect(),

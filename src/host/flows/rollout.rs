@@ -1,0 +1,139 @@
+//! The deployments that a rollout makes. Each stores the deployment that the first of them replaced.
+
+use kailash_core::{Error, Map, Result, Text, Workflow, exec::Timestamp};
+
+use super::{
+    FlowStatus, Flows, RemoteNodes, STOP_TIMEOUT,
+    prepare::{definition_of, invalid_flow},
+    store::{Deployment, DesiredState, RolloutOrigin},
+    supervisor::SupervisedFlow,
+};
+use crate::host::workflows::Version;
+
+/// The work of a flow since it was deployed or restarted by request. A reload does not reset it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::host) struct FlowCounts {
+    /// The items that its busiest node has received or emitted.
+    pub(in crate::host) items: u64,
+    /// The items on which a node failed, and the failures of the whole flow.
+    pub(in crate::host) failures: u64,
+}
+
+impl FlowCounts {
+    fn of(flow: &SupervisedFlow) -> Self {
+        let (stats, is_failed) = (flow.stats(), flow.state().standing == FlowStatus::Failed);
+        let failed_items: u64 = stats.nodes.iter().map(|node| node.failed).sum();
+        Self {
+            items: stats.nodes.iter().map(|node| node.taken.max(node.given)).max().unwrap_or(0),
+            failures: failed_items + u64::from(stats.restarts) + u64::from(is_failed),
+        }
+    }
+}
+
+impl Flows {
+    /// Checks that `workflow` can run as a flow, in place of the flow of its name.
+    pub(in crate::host) async fn check_rollout(&self, workflow: &Workflow, parameters: Map) -> Result<()> {
+        let name = workflow.name();
+        let current = self.current_deployment(name).await?;
+        if workflow.document().place.is_some() || current.as_ref().is_some_and(Deployment::is_multi_host) {
+            let message =
+                format!("the flow `{name}` spans several hosts, and a rollout runs a whole flow on each");
+            let error =
+                Error::invalid("flow.unfit", message).with_hint("update it with `kailash flow deploy`");
+            return Err(invalid_flow(&error));
+        }
+        self.check_capacity(name)?;
+        let registered = Timestamp::from_unix_millis(0);
+        let version = Version { number: 0, workflow: workflow.clone(), registered };
+        self.validate(name, &version, &successor(current, 0, parameters)).map(drop)
+    }
+
+    /// Switches a flow to `version`, by a reload if its links allow one. Returns the counts at the switch, or `None` if
+    /// the flow had that version.
+    pub(in crate::host) async fn serve_rollout(
+        &self,
+        version: Version,
+        parameters: Map,
+    ) -> Result<Option<FlowCounts>> {
+        let name = version.workflow.name().clone();
+        self.change(&name, move |this, name| async move {
+            let current = this.current_deployment(&name).await?;
+            let mut counts = None;
+            if current.as_ref().is_none_or(|current| current.version != version.number) {
+                counts =
+                    Some(this.switch(&name, successor(current, version.number, parameters), version).await?);
+            }
+            let state = this.get(&name)?;
+            let has_never_run = state.standing == FlowStatus::Failed && state.nodes.is_empty();
+            match state.notes.last().filter(|_| has_never_run) {
+                Some(note) => {
+                    Err(invalid_flow(&Error::invalid("flow.unfit", format!("the flow {}", note.what))))
+                }
+                None => Ok(counts),
+            }
+        })
+        .await
+    }
+
+    /// Restores the deployment that a rollout replaced, or deletes the flow if there was none.
+    pub(in crate::host) async fn release_rollout(&self, name: &str) -> Result<()> {
+        self.change(name, move |this, name| async move {
+            let Some(origin) = this.current_deployment(&name).await?.and_then(|current| current.rollout)
+            else {
+                return Ok(());
+            };
+            // The replaced flow may have outlived its workflow.
+            let replaced = origin
+                .replaced
+                .and_then(|replaced| Some((this.version(&name, Some(replaced.version)).ok()?, *replaced)));
+            if let Some((version, replaced)) = replaced {
+                return this.switch(&name, replaced, version).await.map(drop);
+            }
+            this.find(&name)?.stop(STOP_TIMEOUT).await;
+            this.lock().remove(&name);
+            this.blocking(move |store| store.remove(&name)).await
+        })
+        .await
+    }
+
+    /// Returns the counts of flow `name`.
+    pub(in crate::host) fn counts(&self, name: &str) -> FlowCounts {
+        self.find(name).map(|flow| FlowCounts::of(&flow)).unwrap_or_default()
+    }
+
+    /// Reloads a running flow with `deployment` if its links are unchanged, and replaces it otherwise. Returns the
+    /// counts from which it continues.
+    pub(super) async fn switch(
+        &self,
+        name: &Text,
+        deployment: Deployment,
+        version: Version,
+    ) -> Result<FlowCounts> {
+        let previous = self.lock().get(name).cloned();
+        if let Some(flow) = previous.filter(|_| deployment.desired == DesiredState::Running) {
+            let (launcher, _) = self.validate(name, &version, &deployment)?;
+            // Save first: after the reload, the flow may end and store that at any time.
+            self.save_deployment(name, &deployment).await?;
+            if flow.reload(&launcher, definition_of(&version, deployment.clone())?).await {
+                return Ok(FlowCounts::of(&flow));
+            }
+        }
+        self.replace(name.clone(), deployment, version).await.map(|_| FlowCounts::default())
+    }
+
+    async fn current_deployment(&self, name: &Text) -> Result<Option<Deployment>> {
+        let exists = self.lock().contains_key(name);
+        if exists { self.load_deployment(name).await.map(Some) } else { Ok(None) }
+    }
+}
+
+/// Returns the deployment with which a rollout replaces `current`. Its nodes stay isolated as they were.
+fn successor(current: Option<Deployment>, version: u32, parameters: Map) -> Deployment {
+    let isolate = current.as_ref().and_then(|current| current.isolate);
+    let origin = match current {
+        Some(Deployment { rollout: Some(origin), .. }) => origin,
+        outside => RolloutOrigin { replaced: outside.map(Box::new) },
+    };
+    let (remote, desired) = (RemoteNodes::default(), DesiredState::Running);
+    Deployment { version, parameters, remote, isolate, desired, rollout: Some(origin) }
+}

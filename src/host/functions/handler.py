@@ -1,0 +1,33 @@
+# Runs the module `source` with `environment`, and calls its `handler`. Without `arguments`, it only loads the module.
+import os
+import sys
+import types
+
+os.environ.clear()
+os.environ.update(environment)
+# A worker serves one version of one function, so its module is loaded once.
+module = sys.modules.get("kailash_function")
+if module is None:
+    module = types.ModuleType("kailash_function")
+    # Classes such as dataclasses look up their module while they are defined.
+    sys.modules[module.__name__] = module
+    try:
+        exec(compile(source, "<python>", "exec"), module.__dict__)
+        if not callable(getattr(module, "handler", None)):
+            raise TypeError("the module defines no function `handler`")
+    except BaseException:
+        del sys.modules[module.__name__]
+        raise
+
+if "arguments" not in globals():
+    result = None
+elif isinstance(arguments, list):
+    result = module.handler(*arguments)
+elif isinstance(arguments, dict):
+    result = module.handler(**arguments)
+else:
+    result = module.handler() if arguments is None else module.handler(arguments)
+if isinstance(result, types.CoroutineType):
+    import asyncio
+
+    result = asyncio.run(result)

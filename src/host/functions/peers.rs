@@ -1,0 +1,133 @@
+//! The requests that hosts send each other about functions. Variant and field names are on the wire.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use kailash_core::{
+    Error, ErrorKind, Result, Retry, Text, Value,
+    artifact::{ArtifactHash, ArtifactInfo, missing_error},
+};
+use kailash_edge::orchestration::Failure;
+use kailash_runtime::{
+    LinkTransport,
+    standby::{read_chunk, write_chunk},
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use tokio::time::timeout;
+
+use super::{FunctionService, Functions};
+use crate::host::{
+    artifacts::on_disk,
+    placement::{FunctionServer, Placement},
+};
+
+/// How long a message may take to arrive, apart from the work that it asks for.
+pub(super) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The size of the pieces in which code is sent. Each has [`MESSAGE_TIMEOUT`].
+const PIECE_BYTES: usize = 256 << 10;
+
+pub(super) type FunctionStream = Box<dyn LinkTransport>;
+
+/// The one request of a stream. The reply is a `Result<T, Failure>`.
+#[derive(Serialize, Deserialize)]
+pub(super) enum FunctionRequest {
+    /// Returns a `FunctionCall`. The peer does not forward it.
+    Invoke { name: Text, input: Value },
+    /// Prepares a function for its first call, and returns whether the host serves it.
+    Warm { name: Text },
+    /// Returns a `ServedFunction` for one function, or for all.
+    Describe { name: Option<Text> },
+    /// Returns the `LogLine`s.
+    Logs { name: Text },
+    /// Returns the `ArtifactInfo`, followed by the content in pieces.
+    Code { hash: ArtifactHash },
+}
+
+/// Sends `request`, and waits at most `limit` for the reply.
+pub(super) async fn exchange<T: DeserializeOwned>(
+    stream: &mut FunctionStream,
+    host: &str,
+    request: &FunctionRequest,
+    limit: Duration,
+) -> Result<T> {
+    let reply = timeout(limit, async {
+        write_chunk(stream, request, Vec::new(), None).await?;
+        read_chunk::<Result<T, Failure>>(stream).await
+    });
+    let reply = reply.await.map_err(|_| no_reply(host, "the request timed out"))?;
+    Ok(reply.map_err(|error| no_reply(host, error.message()))?.0?)
+}
+
+/// Downloads the artifact `hash` from `host`, if `check_len` accepts its size. The caller checks the hash.
+pub(super) async fn download(
+    placement: &Placement,
+    host: &str,
+    hash: ArtifactHash,
+    check_len: impl Fn(u64) -> Result<()>,
+) -> Result<(ArtifactInfo, Vec<u8>)> {
+    let mut stream = placement.open_function_stream(host).await?;
+    let info: ArtifactInfo =
+        exchange(&mut stream, host, &FunctionRequest::Code { hash }, MESSAGE_TIMEOUT).await?;
+    check_len(info.len)?;
+    let mut content = Vec::new();
+    while (content.len() as u64) < info.len {
+        let piece = timeout(MESSAGE_TIMEOUT, read_chunk::<()>(&mut stream)).await;
+        content.extend_from_slice(&piece.map_err(|_| no_reply(host, "the transfer stalled"))??.1);
+    }
+    Ok((info, content))
+}
+
+fn no_reply(host: &str, reason: &str) -> Error {
+    Error::new(
+        ErrorKind::Unavailable,
+        "function.no_reply",
+        format!("the host `{host}` did not reply: {reason}"),
+    )
+    .with_retry(Retry::Never)
+    .with_hint("a call may have run; repeat it only if that does no harm")
+}
+
+impl FunctionServer for FunctionService {
+    fn serve_stream(self: Arc<Self>, stream: FunctionStream) -> BoxFuture<'static, Result<()>> {
+        Box::pin(async move { Functions(self).serve_peer(stream).await })
+    }
+}
+
+impl Functions {
+    async fn serve_peer(&self, mut stream: FunctionStream) -> Result<()> {
+        let Ok(request) = timeout(MESSAGE_TIMEOUT, read_chunk(&mut stream)).await else { return Ok(()) };
+        let (local, stream) = (&self.0.local, &mut stream);
+        match request?.0 {
+            FunctionRequest::Invoke { name, input } => reply(stream, local.invoke(&name, input).await).await,
+            FunctionRequest::Warm { name } => reply(stream, local.runtime.warm_up(&name).await).await,
+            FunctionRequest::Describe { name } => reply(stream, Ok(local.describe(name.as_deref()))).await,
+            FunctionRequest::Logs { name } => reply(stream, Ok(local.runtime.logs(&name, 0))).await,
+            FunctionRequest::Code { hash } => match self.read_code(hash).await {
+                Ok((info, content)) => {
+                    reply(stream, Ok(info)).await?;
+                    for piece in content.chunks(PIECE_BYTES) {
+                        send(stream, &(), vec![content.slice_ref(piece)]).await?;
+                    }
+                    Ok(())
+                }
+                Err(error) => reply::<()>(stream, Err(error)).await,
+            },
+        }
+    }
+
+    async fn read_code(&self, hash: ArtifactHash) -> Result<(ArtifactInfo, Bytes)> {
+        let loader = self.0.local.loader.clone();
+        on_disk(move || loader.read_stored(&hash)?.ok_or_else(|| missing_error(&hash))).await
+    }
+}
+
+async fn reply<T: Serialize>(stream: &mut FunctionStream, result: Result<T>) -> Result<()> {
+    send(stream, &result.map_err(|error| Failure::from(&error)), Vec::new()).await
+}
+
+async fn send(stream: &mut FunctionStream, header: &impl Serialize, body: Vec<Bytes>) -> Result<()> {
+    let sent = timeout(MESSAGE_TIMEOUT, write_chunk(stream, header, body, None)).await;
+    sent.map_err(|_| Error::internal("the peer does not read the reply"))?
+}

@@ -1,0 +1,123 @@
+//! Function bodies in Python, which run in confined worker processes.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use kailash_core::{Error, ErrorKind, Result, Value};
+use kailash_functions::{CallContext, FunctionBody, FunctionSpec, Grants, errors};
+use kailash_nodes::{
+    code::python::{Call, Mode, PythonError, PythonPool, PythonSettings, Reply, Sandbox},
+    policy::NodePolicy,
+};
+use serde_json::json;
+
+/// The address space that the interpreter needs before it runs a function.
+const INTERPRETER_BYTES: u64 = 48 << 20;
+
+/// The source is sent to the worker with each call.
+const MAX_SOURCE_BYTES: usize = 1 << 20;
+
+/// A Python module with a function `handler`.
+pub(super) struct PythonFunction {
+    spec: FunctionSpec,
+    source: String,
+    driver: Arc<str>,
+    /// Not shared with other functions: calls in one worker could read each other's environment, and the memory limit
+    /// is that of the worker.
+    pool: PythonPool,
+}
+
+impl PythonFunction {
+    /// Checks the function against `policy`, and loads its module once.
+    pub(super) async fn load(code: &[u8], spec: &FunctionSpec, policy: &NodePolicy) -> Result<Self> {
+        let settings = pool_settings(spec, policy)?;
+        let source = std::str::from_utf8(code).ok().filter(|source| source.len() <= MAX_SOURCE_BYTES);
+        let source =
+            source.ok_or_else(|| errors::invalid_module(&spec.id, "it is not UTF-8 of at most 1 MiB"))?;
+        let (driver, pool) = (include_str!("handler.py").into(), PythonPool::new(settings.clone()));
+        let checked = Self {
+            spec: spec.clone(),
+            source: source.trim_start_matches('\u{feff}').to_owned(),
+            driver,
+            pool,
+        };
+        let loaded = checked.run(None).await;
+        // A function that is not called keeps no process.
+        checked.pool.shutdown().await;
+        match loaded {
+            Ok(_) => Ok(Self { pool: PythonPool::new(settings), ..checked }),
+            Err(error @ PythonError::Raised { .. }) => Err(errors::invalid_module(&spec.id, error)),
+            Err(error) => Err(checked.error(error)),
+        }
+    }
+
+    async fn run(&self, arguments: Option<&Value>) -> Result<Reply, PythonError> {
+        let mut inputs = json!({ "source": self.source, "environment": self.spec.environment });
+        if let Some(arguments) = arguments {
+            let not_json = |error: serde_json::Error| PythonError::NotJson { message: error.to_string() };
+            inputs["arguments"] = serde_json::to_value(arguments).map_err(not_json)?;
+        }
+        let (code, inputs) = (Arc::clone(&self.driver), inputs.to_string().into_bytes());
+        let timeout = Some(self.spec.limits().timeout);
+        let call = Call { code, mode: Mode::Exec, inputs, sandbox: Sandbox::Restricted, timeout };
+        let mut reply = self.pool.call(call).await;
+        // The first frame is the driver's, whose line would mislead.
+        if let Err(PythonError::Raised { line, traceback, .. }) = &mut reply
+            && traceback.matches("\n  File ").count() == 1
+        {
+            *line = None;
+        }
+        reply
+    }
+
+    fn error(&self, error: PythonError) -> Error {
+        let (id, limits) = (&self.spec.id, self.spec.limits());
+        match error {
+            PythonError::Timeout { .. } => errors::timeout(id, limits.timeout),
+            PythonError::MemoryLimit => errors::memory_limit(id, limits.memory_bytes),
+            PythonError::OutputLimit { limit } => errors::output_limit(id, limit),
+            PythonError::Raised { exception, .. } if exception == "RecursionError" => errors::stack_limit(id),
+            other => errors::failed(id, other),
+        }
+    }
+}
+
+#[async_trait]
+impl FunctionBody for PythonFunction {
+    async fn call(&self, input: Value, call: &CallContext<'_>) -> Result<Value> {
+        let reply = self.run(Some(&input)).await.map_err(|error| self.error(error))?;
+        call.log(&reply.printed);
+        Value::from_json_slice(&reply.value)
+    }
+
+    async fn warm_up(&self) -> Result<()> {
+        self.run(None).await.map(drop).map_err(|error| self.error(error))
+    }
+}
+
+/// Returns the settings of workers with the limits of `spec`, unless `policy` forbids them.
+fn pool_settings(spec: &FunctionSpec, policy: &NodePolicy) -> Result<PythonSettings> {
+    if spec.grants != Grants::default() || spec.fuel.is_some() {
+        let error = errors::invalid(&spec.id, "`grants` and `fuel` apply only to WebAssembly");
+        return Err(error.with_hint("remove them, or build a component with `kailash fn build`"));
+    }
+    let (limits, mut settings) = (spec.limits(), policy.python_settings());
+    if let Some(rules) = policy.settings() {
+        let is_python = |name: &String| matches!(name.as_str(), "PythonCode" | "PythonCodeNode");
+        if rules.types.as_ref().is_some_and(|types| !types.iter().any(is_python)) {
+            let message =
+                format!("the function `{}` is Python, and `nodes.types` lacks `PythonCode`", spec.id);
+            return Err(Error::new(ErrorKind::Denied, "policy.type", message)
+                .with_hint("list it in the host's config, or deploy WebAssembly"));
+        }
+        let (memory_mb, timeout_s) = (rules.python.memory_mb, rules.python.timeout_s);
+        if spec.memory_mb > memory_mb || spec.timeout_seconds > f64::from(timeout_s) {
+            let reason =
+                format!("`nodes.python` of the host allows at most {memory_mb} MiB and {timeout_s} s");
+            return Err(errors::invalid(&spec.id, reason).with_hint("lower `memory_mb` or `timeout_seconds`"));
+        }
+    }
+    settings.memory = INTERPRETER_BYTES + limits.memory_bytes;
+    settings.max_reply = settings.max_reply.min(limits.output_bytes);
+    Ok(settings)
+}

@@ -1,0 +1,101 @@
+//! The constructors of a [`Host`]: they open the data folder, and prepare the cluster and the services of the nodes.
+
+use kailash_core::{Registry, Result, Services};
+use kailash_edge::{coordination::Coordination, resources::Allocation, warming::Warming};
+use kailash_nodes::{ServiceOptions, policy::NodePolicy};
+
+use super::Host;
+use crate::host::{
+    Cluster, Identity, config::Config, confinement, formats, keys::Keys, monitor, persistence, prices,
+    trace::Spans, unusable_files::UnusableFiles,
+};
+
+impl Host {
+    /// Builds a host with every node type of this build.
+    ///
+    /// # Errors
+    /// As [`Host::with`].
+    pub async fn start(config: Config) -> Result<Self> {
+        Self::start_with(config, crate::catalog()).await
+    }
+
+    /// Builds a host with the node types of `registry`, and the services that `config` describes.
+    ///
+    /// The [node policy](Config::node_policy) applies to every type of `registry`. [`Host::with`] takes other services.
+    ///
+    /// # Errors
+    /// As [`Host::with`].
+    pub async fn start_with(config: Config, registry: Registry) -> Result<Self> {
+        config.validate()?;
+        let policy = config.node_policy()?;
+        let ((identity, unusable), spans) = (open_data_folder(&config)?, Spans::default());
+        let cluster = Cluster::prepare(&config, &identity, spans.clone());
+        let services = open_services(&config, policy, &cluster, &unusable).await?;
+        // Without the box, the nested futures bring a caller's crate to the compiler's recursion limit.
+        Box::pin(Self::assemble(config, identity, registry, services, cluster, spans, unusable)).await
+    }
+
+    /// Builds a host with the node types of `registry` and their `services`, and resumes interrupted and due runs.
+    ///
+    /// If the services include a monitor, the host uses it, with the storage that its creator chose.
+    ///
+    /// Skips damaged files and documents that cannot be registered: see [`Host::unusable_files`].
+    ///
+    /// # Errors
+    /// An unusable data folder; damaged TLS or cluster files; a `[nodes]` section whose [policy](Config::node_policy)
+    /// is not among the services.
+    pub async fn with(config: Config, registry: Registry, services: Services) -> Result<Self> {
+        config.validate()?;
+        confinement::check_services(&config, &services)?;
+        let ((identity, unusable), spans) = (open_data_folder(&config)?, Spans::default());
+        let cluster = match services.get::<Coordination>() {
+            Some(provided) => Cluster::with_coordination(provided.clone(), &config)?,
+            None => Cluster::prepare(&config, &identity, spans.clone()),
+        };
+        Box::pin(Self::assemble(config, identity, registry, services, cluster, spans, unusable)).await
+    }
+}
+
+/// Creates or checks the data folder. Blocks.
+fn open_data_folder(config: &Config) -> Result<(Identity, UnusableFiles)> {
+    formats::check(&config.host.data)?;
+    let unusable = UnusableFiles::new(Keys::open_unchecked(&config.host.data));
+    let identity = Identity::open(config, &unusable)?;
+    unusable.check_layout(&config.host.data);
+    Ok((identity, unusable))
+}
+
+/// Opens the services of the nodes that `config` describes.
+async fn open_services(
+    config: &Config,
+    policy: NodePolicy,
+    cluster: &Cluster,
+    unusable: &UnusableFiles,
+) -> Result<Services> {
+    let mut options = ServiceOptions {
+        folder: config.host.folder.clone(),
+        policy,
+        monitoring: Some(monitor::open(config, unusable).await?),
+        coordination: Some(cluster.coordination().clone()),
+        ..ServiceOptions::default()
+    };
+    let prices = prices::open_or_empty(config.resources.prices.as_deref(), unusable)?;
+    let saved_in = |name: &str| (!config.spares_flash()).then(|| config.host.data.join(name));
+    options.allocation = Some(persistence::open(
+        saved_in("resources").as_deref(),
+        |folder| Allocation::with_prices(folder, prices.clone()),
+        || Allocation::temporary_with_prices(prices.clone()),
+        unusable,
+    )?);
+    options.warming =
+        Some(persistence::open(saved_in("warming").as_deref(), Warming::open, Warming::temporary, unusable)?);
+    #[cfg(feature = "wasm")]
+    {
+        options.sandbox = Some(config.sandbox());
+    }
+    #[cfg(feature = "http")]
+    {
+        options.model_cache = Some(config.open_model_cache()?);
+    }
+    kailash_nodes::services(options)
+}

@@ -1,0 +1,140 @@
+//! Gives rollouts the view of the cluster, and carries their reports over streams to the cluster's port.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, Weak},
+    time::Duration,
+};
+
+use futures_util::future::BoxFuture;
+use kailash_core::{Error, ErrorKind, Result, Text};
+use kailash_edge::{coordination::Coordinator, directory::HostProfile, orchestration::ClusterView};
+use kailash_runtime::standby::{read_chunk, write_chunk};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
+
+use super::{
+    Placement,
+    agent::Agent,
+    lock,
+    peers::{PeerStream, receive_reply, send_reply},
+    protocol::StreamRequest,
+};
+use crate::host::{
+    directory::LoadProbe,
+    rollouts::{ReportReply, ReportRequest},
+};
+
+/// For how long a stream is reused after a reply. The other host keeps it open for twice as long.
+const MAX_IDLE: Duration = Duration::from_secs(5);
+
+/// Answers the requests of other hosts for reports.
+pub(in crate::host) trait RolloutReporter: Send + Sync {
+    fn report<'a>(&'a self, request: &'a ReportRequest) -> BoxFuture<'a, ReportReply>;
+}
+
+/// The other hosts of the cluster, for rollouts.
+pub(in crate::host) struct RolloutLinks {
+    agent: Arc<Agent>,
+    /// The latest stream to each host, with the time of its last reply. A rollout asks several times a second.
+    idle: Mutex<BTreeMap<Text, (PeerStream, Instant)>>,
+}
+
+impl Placement {
+    /// Returns the profile of this host, and the probe of its load.
+    pub(in crate::host) fn own_host(&self) -> (HostProfile, LoadProbe) {
+        (self.0.profile.clone(), self.0.probe.clone())
+    }
+
+    /// Returns `None` if the host does not listen for peers.
+    pub(in crate::host) fn rollout_links(&self) -> Option<RolloutLinks> {
+        self.0.agent.clone().map(|agent| RolloutLinks { agent, idle: Mutex::default() })
+    }
+}
+
+impl RolloutLinks {
+    pub(in crate::host) fn coordinator(&self) -> &Coordinator {
+        &self.agent.coordinator
+    }
+
+    pub(in crate::host) fn view(&self) -> Arc<ClusterView> {
+        self.agent.view()
+    }
+
+    pub(in crate::host) fn views(&self) -> watch::Receiver<Arc<ClusterView>> {
+        self.agent.views.subscribe()
+    }
+
+    /// Waits until the view has every member and profile that the cluster has acknowledged.
+    pub(in crate::host) async fn refresh(&self) -> Result<()> {
+        self.agent.fresh_view().await.map(drop)
+    }
+
+    /// Returns whether the cluster has lost contact with `host`.
+    pub(in crate::host) fn is_offline(&self, host: &str) -> bool {
+        self.view().hosts.get(host).is_some_and(|host| host.unavailable.as_deref() == Some("offline"))
+    }
+
+    /// Returns whether `host` has published a profile. A release that publishes none accepts no streams either.
+    pub(in crate::host) fn has_profile(&self, host: &str) -> bool {
+        self.view().hosts.get(host).is_some_and(|host| host.profile.is_some())
+    }
+
+    /// Makes `service` answer the requests of other hosts.
+    pub(in crate::host) fn serve(&self, service: Weak<dyn RolloutReporter>) {
+        self.agent.rollouts.get_or_init(|| service);
+    }
+
+    pub(in crate::host) async fn call(
+        &self,
+        host: &str,
+        request: &ReportRequest,
+        limit: Duration,
+    ) -> Result<ReportReply> {
+        let idle = lock(&self.idle).remove(host).filter(|(_, replied)| replied.elapsed() < MAX_IDLE);
+        let mut reused = None;
+        if let Some((mut stream, _)) = idle
+            && write_chunk(&mut stream, request, Vec::new(), None).await.is_ok()
+            && let Ok(Ok(reply)) = timeout(limit, receive_reply::<ReportReply>(&mut stream)).await
+        {
+            reused = Some((reply, stream));
+        }
+        // The host may have restarted. A request only reads, so it can be repeated.
+        let (reply, stream) = match reused {
+            Some(answered) => answered,
+            None => self.agent.peers.open(host, &StreamRequest::Rollouts(request.clone()), limit).await?,
+        };
+        lock(&self.idle).insert(host.into(), (stream, Instant::now()));
+        Ok(reply)
+    }
+}
+
+impl Agent {
+    /// Answers `request`, and those that follow it on the stream.
+    pub(super) async fn serve_rollouts(
+        &self,
+        mut request: ReportRequest,
+        mut stream: PeerStream,
+    ) -> Result<()> {
+        loop {
+            send_reply(&mut stream, &self.report_rollouts(&request).await).await?;
+            match timeout(MAX_IDLE * 2, read_chunk::<ReportRequest>(&mut stream)).await {
+                Ok(Ok((next, _))) => request = next,
+                _ => return Ok(()),
+            }
+        }
+    }
+
+    async fn report_rollouts(&self, request: &ReportRequest) -> Result<ReportReply> {
+        match self.rollouts.get().and_then(Weak::upgrade) {
+            Some(service) => Ok(service.report(request).await),
+            None => Err(Error::new(
+                ErrorKind::Unavailable,
+                "rollout.unavailable",
+                "the host is starting or stopping",
+            )),
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! Rollouts: brings versions of workflows, functions, flows and pipelines to the hosts of a cluster, or to this one.
+//!
+//! The decisions are those of [`kailash_edge::desired::FleetRollout`] and [`kailash_edge::fleet`].
+//!
+//! ```text
+//! requests ──compare-and-set──> desired state ──> view ──> member: stages and serves through a subject
+//!                                    ^                        │ reports, when asked
+//!                                    └──compare-and-set── controller, on the leader
+//! ```
+//! Reports travel over the streams between hosts and are never stored, so only decisions write to Raft.
+
+mod controller;
+mod fleet;
+mod member;
+mod overview;
+mod records;
+mod requests;
+mod status;
+mod store;
+mod subject;
+pub(super) mod subjects;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use futures_util::future::BoxFuture;
+use kailash_core::{Error, Result, Text};
+pub use kailash_edge::{
+    desired::{DeploymentStrategy, RolloutOptions, RolloutState},
+    fleet::{FleetHost, FleetHostStatus, FunctionMove, HealthAdvice, HostSelector},
+};
+use kailash_edge::{directory::HostProfile, monitor::Monitoring};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+pub(super) use self::overview::SubjectOverview;
+pub(super) use self::status::{ReportReply, ReportRequest};
+pub(crate) use self::subject::RolloutSubject;
+pub(crate) use self::subjects::{DocumentKind, DocumentVersions};
+pub use self::{
+    fleet::FleetMember,
+    requests::RolloutRequest,
+    status::{RolloutHostStatus, RolloutStatus},
+    subject::SubjectVersion,
+};
+use self::{fleet::StatusChanges, member::MemberState, records::SubjectKey, store::RolloutStore};
+use super::{
+    clock::HostClock,
+    config::Config,
+    directory::LoadProbe,
+    placement::{Placement, RolloutLinks, RolloutReporter},
+    supervisor::{FailurePolicy, Supervisor},
+    unusable_files::UnusableFiles,
+};
+
+/// A handle to the rollouts of a host's cluster, or of the host alone if it does not listen for peers.
+#[derive(Clone)]
+pub struct Rollouts(Arc<RolloutService>);
+
+struct RolloutService {
+    profile: HostProfile,
+    probe: LoadProbe,
+    max_functions: usize,
+    monitoring: Monitoring,
+    /// `None` on a single host.
+    links: Option<RolloutLinks>,
+    store: RolloutStore,
+    subjects: Mutex<BTreeMap<Text, Arc<dyn RolloutSubject>>>,
+    /// What this host has staged and serves.
+    members: Mutex<BTreeMap<SubjectKey, MemberState>>,
+    status_changes: Mutex<BTreeMap<Text, StatusChanges>>,
+}
+
+impl Rollouts {
+    /// Creates the service. It does nothing until [`Rollouts::spawn`].
+    pub(super) fn new(
+        config: &Config,
+        placement: &Placement,
+        monitoring: &Monitoring,
+        clock: HostClock,
+    ) -> Self {
+        let ((profile, probe), links) = (placement.own_host(), placement.rollout_links());
+        let coordinator = links.as_ref().map(|links| links.coordinator().clone());
+        Self(Arc::new(RolloutService {
+            profile,
+            probe,
+            max_functions: config.functions.max_functions,
+            monitoring: monitoring.clone(),
+            links,
+            store: RolloutStore::new(config.host.data.join("rollouts"), coordinator, clock),
+            subjects: Mutex::default(),
+            members: Mutex::default(),
+            status_changes: Mutex::default(),
+        }))
+    }
+
+    /// Makes `subject` stage and serve the rollouts of `kind` on this host.
+    pub(crate) fn register(&self, kind: &str, subject: Arc<dyn RolloutSubject>) {
+        lock(&self.0.subjects).insert(kind.into(), subject);
+    }
+
+    /// Starts following the records, and waits briefly until the host serves what it served before its restart.
+    pub(super) async fn spawn(&self, unusable: &UnusableFiles, supervisor: &mut Supervisor) {
+        match self.0.store.restore().await {
+            Ok(installed) => {
+                let members =
+                    installed.into_iter().map(|(key, served)| (key, MemberState::installed(served)));
+                lock(&self.0.members).extend(members);
+            }
+            Err(error) => {
+                unusable.report(self.0.store.folder(), "the rollouts of this host are not restored", error);
+            }
+        }
+        if let Some(links) = &self.0.links {
+            links.serve(Arc::<RolloutService>::downgrade(&self.0));
+        }
+        let service = Arc::clone(&self.0);
+        supervisor.start("rollouts", FailurePolicy::Restart, move |stop| Arc::clone(&service).run(stop));
+        self.0.wait_until_restored().await;
+    }
+
+    /// Returns the reachable hosts that should serve a version now, each with the URL of its API if it has one.
+    /// It asks no other host.
+    #[must_use]
+    pub fn serving_hosts(&self, kind: &str, name: &str) -> Vec<(Text, Option<Text>)> {
+        let view = self.0.store.view();
+        let Some(record) = view.rollouts.get(&SubjectKey::new(kind, name)) else { return Vec::new() };
+        let serves = |(host, _): &(FleetHost, Option<Text>)| {
+            host.status != FleetHostStatus::Offline
+                && record.value.rollout.assignment(&host.id).serving.is_some()
+        };
+        self.0.directory().into_iter().filter(serves).map(|(host, url)| (host.id, url)).collect()
+    }
+}
+
+impl RolloutService {
+    /// Runs all tasks until `stop` is cancelled or one of them fails.
+    async fn run(self: Arc<Self>, stop: CancellationToken) -> Result<()> {
+        let (mut tasks, service) = (JoinSet::new(), Arc::clone(&self));
+        tasks.spawn(async move { service.store.follow().await });
+        tasks.spawn(Arc::clone(&self).run_members());
+        tasks.spawn(Arc::clone(&self).control());
+        tasks.spawn(Arc::clone(&self).track_statuses());
+        let ended = tokio::select! {
+            () = stop.cancelled() => Ok(()),
+            Some(ended) = tasks.join_next() => match ended {
+                Ok(Err(error)) => Err(error),
+                Err(error) => Err(task_failed(&error)),
+            },
+        };
+        tasks.shutdown().await;
+        if stop.is_cancelled() {
+            // A subject may hold a handle to this service.
+            lock(&self.subjects).clear();
+            self.store.close().await;
+        }
+        ended
+    }
+
+    fn subject(&self, kind: &str) -> Option<Arc<dyn RolloutSubject>> {
+        lock(&self.subjects).get(kind).cloned()
+    }
+}
+
+impl RolloutReporter for RolloutService {
+    fn report<'a>(&'a self, request: &'a ReportRequest) -> BoxFuture<'a, ReportReply> {
+        Box::pin(self.answer(request))
+    }
+}
+
+fn task_failed(error: &tokio::task::JoinError) -> Error {
+    Error::internal(format!("a rollout task failed: {error}"))
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

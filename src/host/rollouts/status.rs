@@ -1,0 +1,220 @@
+//! The reports that hosts send each other, and the status of a rollout that is built from them.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures_util::future::join_all;
+use kailash_core::{ErrorKind, Result, Text};
+use kailash_edge::{
+    desired::{DeploymentStrategy, FleetRollout, HostReport, RolloutOptions, RolloutState, VersionRole},
+    directory::HostLoad,
+    fleet::HostSelector,
+    monitor::LOCAL,
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use super::{
+    RolloutService,
+    records::{RolloutView, SelectedVersion, SubjectKey},
+    store::unavailable,
+};
+
+/// How long a host may take to report.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The latest rollout of a workflow, function, flow or pipeline.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct RolloutStatus {
+    /// What is rolled out, such as `function`.
+    pub kind: Text,
+    /// Its name.
+    pub name: Text,
+    /// How far the rollout has come.
+    pub state: RolloutState,
+    /// The strategy.
+    pub strategy: DeploymentStrategy,
+    /// The version that the rollout introduces.
+    pub version: Text,
+    /// The hash of that version.
+    pub hash: Text,
+    /// The version that a rollback returns to.
+    pub previous: Option<Text>,
+    /// Why the rollout has failed or was undone.
+    pub reason: Option<Text>,
+    /// The hosts that the new version is meant for.
+    pub selector: HostSelector,
+    /// The options that were set.
+    pub options: RolloutOptions,
+    /// The hosts that stage or serve a version, or should.
+    pub hosts: Vec<RolloutHostStatus>,
+}
+
+/// What one host does for a rollout.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct RolloutHostStatus {
+    /// The id of the host.
+    pub id: Text,
+    /// The version that it serves. `None` also if it does not answer.
+    pub serving: Option<Text>,
+    /// Whether that is the previous version, whose name may equal that of the new one.
+    #[serde(default)]
+    pub serves_previous: bool,
+    /// The version that it has prepared and does not serve yet.
+    pub staged: Option<Text>,
+    /// Whether it has done what the rollout asks of it now.
+    pub ready: bool,
+    /// The calls since it has served its version, or since its restart.
+    pub calls: u64,
+    /// The calls among them that have failed.
+    pub errors: u64,
+    /// The 95th percentile of the latency of the others.
+    pub p95_ms: Option<f64>,
+    /// Why it is not ready, if that is known.
+    pub error: Option<Text>,
+}
+
+/// Asks a host for its reports. Field names are on the wire.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::host) struct ReportRequest {
+    pub(super) keys: Vec<SubjectKey>,
+    pub(super) with_load: bool,
+}
+
+/// The answer to a [`ReportRequest`].
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::host) struct ReportReply {
+    /// A report for each key of the request, or `None` for a rollout that the host does not know yet.
+    pub(super) reports: Vec<Option<MemberReport>>,
+    pub(super) load: HostLoad,
+    pub(super) max_functions: Option<usize>,
+    /// The health of the machine according to its monitor.
+    pub(super) monitor: Option<Text>,
+}
+
+/// What a host has done for one rollout, with the names of its versions.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct MemberReport {
+    pub(super) progress: HostReport,
+    pub(super) serving: Option<Text>,
+    pub(super) staged: Option<Text>,
+    pub(super) error: Option<Text>,
+}
+
+/// The reports for one rollout, by host.
+pub(super) type MemberReports = BTreeMap<Text, MemberReport>;
+
+impl RolloutService {
+    /// Answers the request of a host, which may be this one.
+    pub(super) async fn answer(&self, request: &ReportRequest) -> ReportReply {
+        let view = self.store.view();
+        let report = |key| view.rollouts.get(key).map(|record| self.own_report(key, &record.value.rollout));
+        let mut reply =
+            ReportReply { reports: request.keys.iter().map(report).collect(), ..ReportReply::default() };
+        if request.with_load {
+            reply.max_functions = Some(self.max_functions);
+            reply.load = self.probe.sample().await;
+            reply.monitor = Some(
+                self.monitoring.with(|monitor, now| monitor.get_health(now, LOCAL)).status.name().into(),
+            );
+        }
+        reply
+    }
+
+    /// Sends `request` to `host`. An error of another kind than `Unavailable` means that its release has no rollouts.
+    pub(super) async fn ask(&self, host: &Text, request: &ReportRequest) -> Result<ReportReply> {
+        match self.links.as_ref().filter(|_| *host != self.profile.id) {
+            Some(links) if !links.is_offline(host) => {
+                timeout(REPORT_TIMEOUT, links.call(host, request, REPORT_TIMEOUT))
+                    .await
+                    .unwrap_or_else(|_| Err(unavailable(format!("the host `{host}` does not reply"))))
+            }
+            None if *host == self.profile.id => Ok(self.answer(request).await),
+            _ => Err(unavailable(format!("the host `{host}` is offline"))),
+        }
+    }
+
+    /// Returns whether `host` answers, and runs a release without rollouts.
+    pub(super) async fn lacks_rollouts(&self, host: &Text) -> bool {
+        self.ask(host, &ReportRequest::default())
+            .await
+            .is_err_and(|error| error.kind() != ErrorKind::Unavailable)
+    }
+
+    /// Returns the reports for each of `keys`, from the hosts that answer.
+    pub(super) async fn collect_reports(
+        &self,
+        view: &RolloutView,
+        keys: &[SubjectKey],
+    ) -> Vec<MemberReports> {
+        let (hosts, request) = (view.hosts_of(keys), ReportRequest { keys: keys.to_vec(), with_load: false });
+        let replies = join_all(hosts.iter().map(|host| self.ask(host, &request))).await;
+        let mut collected = vec![MemberReports::new(); keys.len()];
+        for (host, reply) in hosts.iter().zip(replies) {
+            for (reports, report) in collected.iter_mut().zip(reply.unwrap_or_default().reports) {
+                reports.extend(report.map(|report| (host.clone(), report)));
+            }
+        }
+        collected
+    }
+
+    /// Returns the statuses of those of `keys` that are in `view`.
+    pub(super) async fn statuses(&self, view: &RolloutView, keys: &[SubjectKey]) -> Vec<RolloutStatus> {
+        let reports = self.collect_reports(view, keys).await;
+        let statuses = keys.iter().zip(reports).filter_map(|(key, reports)| {
+            Some(RolloutStatus::new(key, &view.rollouts.get(key)?.value.rollout, &reports))
+        });
+        statuses.collect()
+    }
+}
+
+impl RolloutStatus {
+    fn new(key: &SubjectKey, rollout: &FleetRollout<SelectedVersion>, reports: &MemberReports) -> Self {
+        let host_status = |id: &Text| {
+            let (assignment, report) = (rollout.assignment(id), reports.get(id));
+            let ready = report.map(|report| &report.progress).is_some_and(|progress| {
+                progress.rollout == rollout.id()
+                    && progress.serving == assignment.serving
+                    && (progress.is_staged || !assignment.stages_candidate)
+            });
+            let silent =
+                || MemberReport { error: Some("the host does not report".into()), ..MemberReport::default() };
+            let MemberReport { progress: HostReport { sample, serving: role, .. }, serving, staged, error } =
+                report.cloned().unwrap_or_else(silent);
+            let is_involved =
+                assignment.serving.is_some() || assignment.stages_candidate || serving.is_some();
+            let (calls, errors) = (sample.calls, sample.errors);
+            let p95_ms = (sample.p95_ms > 0.0).then_some(sample.p95_ms);
+            is_involved.then(|| RolloutHostStatus {
+                id: id.clone(),
+                serving,
+                serves_previous: role == Some(VersionRole::Previous),
+                staged,
+                ready,
+                calls,
+                errors,
+                p95_ms,
+                error,
+            })
+        };
+        let SelectedVersion { subject, selector } = rollout.candidate();
+        Self {
+            kind: key.kind.clone(),
+            name: key.name.clone(),
+            state: rollout.state(),
+            strategy: rollout.options().strategy(),
+            version: subject.version.clone(),
+            hash: subject.hash.clone(),
+            previous: rollout.version(VersionRole::Previous).map(|previous| previous.subject.version.clone()),
+            reason: rollout.reason().cloned(),
+            selector: selector.clone(),
+            options: rollout.options().clone(),
+            hosts: rollout.hosts().into_iter().filter_map(host_status).collect(),
+        }
+    }
+}

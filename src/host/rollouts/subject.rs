@@ -1,0 +1,46 @@
+//! [`RolloutSubject`]: what a kind of thing, such as a function, must do on each host to be rolled out.
+
+use std::fmt;
+
+use async_trait::async_trait;
+use kailash_core::{Result, Text, Value};
+use kailash_functions::CallStats;
+use serde::{Deserialize, Serialize};
+
+/// One version of a workflow, function, flow or pipeline.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct SubjectVersion {
+    /// The name of the version, such as `1.2.0`.
+    pub version: Text,
+    /// The hash of its content.
+    pub hash: Text,
+    /// What a host needs to stage it, in at most 400 KiB. It may contain secrets, so no status shows it.
+    pub payload: Value,
+}
+
+impl fmt::Debug for SubjectVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SubjectVersion")
+            .field("version", &self.version)
+            .field("hash", &self.hash)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Stages and serves the versions of one kind on this host. Calls for one name never overlap.
+#[async_trait]
+pub(crate) trait RolloutSubject: Send + Sync {
+    /// Fetches, validates and compiles `version`, in place of the version that was staged before. It serves nothing,
+    /// is idempotent, and is cancelled if the version is no longer needed.
+    ///
+    /// An error that allows no retry fails the rollout at once. Others are retried until its deadline.
+    async fn stage(&self, name: &str, version: &SubjectVersion) -> Result<()>;
+
+    /// Switches atomically to `version`, which was the last one staged, and drops the others. Idempotent.
+    ///
+    /// `None` removes what rollouts have staged or served under `name`, also before a restart, and nothing else.
+    async fn serve(&self, name: &str, version: Option<&SubjectVersion>) -> Result<()>;
+
+    /// Returns the calls since the last switch to another version.
+    fn observed(&self, name: &str) -> CallStats;
+}
