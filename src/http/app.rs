@@ -10,8 +10,9 @@ use axum::{
 use kailash_core::Error;
 
 use super::{
-    artifacts, cluster, data, device, events, execute, flows, graph, guard::guard, migrations, monitor,
-    nodes, openapi, page, placement, problem::Problem, runs, state::App, system, workflows,
+    artifacts, cluster, data, device, events, execute, flows, functions, graph, guard::guard, migrations,
+    monitor, nodes, openapi, page, placement, problem::Problem, runs, schedules, state::App, system,
+    workflows,
 };
 
 /// A route: one method of one path.
@@ -62,6 +63,7 @@ pub(super) fn routes() -> Vec<ApiRoute> {
         route(GET, "/workflows/{name}/graph", graph::render_svg),
         route(POST, "/workflows/{name}/execute", execute::execute_registered),
         route(GET, "/workflows/{name}/status/{run}", runs::workflow_run_status),
+        route(POST, "/validate", workflows::validate),
         route(POST, "/execute", execute::execute_any),
         route(GET, "/status/{run}", device::run_status),
         route(GET, "/runs", runs::list),
@@ -79,6 +81,19 @@ pub(super) fn routes() -> Vec<ApiRoute> {
         route(GET, "/flows/{name}/links", flows::links),
         route(POST, "/flows/{name}/stop", flows::stop),
         route(POST, "/flows/{name}/restart", flows::restart),
+        route(GET, "/schedules", schedules::list),
+        route(GET, "/schedules/{schedule}", schedules::get),
+        route(PUT, "/schedules/{schedule}", schedules::put),
+        route(DELETE, "/schedules/{schedule}", schedules::remove),
+        route(POST, "/schedules/{schedule}/pause", schedules::set_paused::<true>),
+        route(POST, "/schedules/{schedule}/resume", schedules::set_paused::<false>),
+        route(GET, "/functions", functions::list),
+        route(GET, "/functions/{name}", functions::get),
+        route(PUT, "/functions/{name}", functions::deploy),
+        route(DELETE, "/functions/{name}", functions::remove),
+        route(POST, "/functions/{name}/invoke", functions::invoke),
+        route(POST, "/functions/{name}/warm", functions::warm),
+        route(GET, "/functions/{name}/logs", functions::logs),
         route(GET, "/artifacts", artifacts::list),
         route(GET, "/artifacts/{hash}", artifacts::get),
         route(PUT, "/artifacts/{hash}", artifacts::put),
@@ -129,7 +144,7 @@ pub(super) fn routes() -> Vec<ApiRoute> {
         route(DELETE, "/cluster/leases/{lease}", cluster::release),
         route(GET, "/cluster/watch", cluster::watch),
     ];
-    let routes = routes.into_iter();
+    let routes = routes.into_iter().chain(super::rollouts::routes());
     #[cfg(feature = "sql")]
     let routes = routes.chain(super::hub::routes());
     routes.collect()

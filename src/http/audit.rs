@@ -74,7 +74,10 @@ impl<'a> AuditedRequest<'a> {
     fn series(&self) -> Series {
         let is_activity = has_entries(self.route)
             || starts_a_run(self.route)
-            || ["/signal", "/cancel", "/acknowledge", "/placement", "/sync"]
+            // A key without `manage` must not be able to evict the changes of others.
+            || (self.route.starts_with("/schedules/") && !self.caller.allows(Scope::Manage))
+            || matches!(self.route, "/functions/{name}/invoke" | "/functions/{name}/warm")
+            || ["/signal", "/cancel", "/acknowledge", "/placement", "/validate", "/sync"]
                 .iter()
                 .any(|action| self.route.ends_with(action));
         if is_activity { Series::Activity } else { Series::Changes }

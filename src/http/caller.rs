@@ -96,7 +96,7 @@ impl Caller {
         Err(denied("key.workflow", format!("the API key does not list the workflow `{name}`")))
     }
 
-    fn has_workflow_list(&self) -> bool {
+    pub(super) fn has_workflow_list(&self) -> bool {
         self.restrictions().is_some_and(|restrictions| restrictions.workflows.is_some())
     }
 
@@ -148,7 +148,7 @@ pub(super) fn is_filtered_by_workflow(route: &str) -> bool {
     let first = route.split('/').nth(1).unwrap_or_default();
     ["workflows", "execute", "runs", "flows", "placement", "migrations", "events", "ws", "nodes"]
         .contains(&first)
-        || ["run", "pipelines", "results"].contains(&first)
+        || ["run", "pipelines", "results", "rollouts", "schedules"].contains(&first)
         || route == "/status/{run}"
 }
 

@@ -208,7 +208,7 @@ async fn execute(
     Ok(response)
 }
 
-async fn accepted_response(app: &App, submitted: SubmittedRun) -> Result<Response, Problem> {
+pub(super) async fn accepted_response(app: &App, submitted: SubmittedRun) -> Result<Response, Problem> {
     submitted.recorded().await?;
     let run = submitted.run;
     let summary = app.0.host.runs.summary(run)?;

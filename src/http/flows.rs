@@ -176,7 +176,7 @@ fn is_placed(host: &Host, name: &str) -> bool {
     host.placement.has_flow(name) && host.flows.get(name).is_err()
 }
 
-fn placement_conflict(message: String, hint: String) -> Problem {
+pub(super) fn placement_conflict(message: String, hint: String) -> Problem {
     Error::new(ErrorKind::Conflict, "flow.placed", message).with_retry(Retry::Never).with_hint(hint).into()
 }
 

@@ -105,6 +105,19 @@ pub(super) async fn put(
     register_document(&app, document).await
 }
 
+/// `POST /validate`: reports the issues that registering the document would report, and stores nothing.
+pub(super) async fn validate(
+    _: ManageAccess,
+    State(app): State<App>,
+    content: RequestBody,
+) -> Result<Response, Problem> {
+    let (text, syntax) = content.document()?;
+    let document = pipeline::read(text, syntax, &Includes::new());
+    let built = document.and_then(|document| app.0.host.workflows.build(document));
+    let issues = built.as_ref().map_or_else(|issues| issues.0.as_slice(), |workflow| workflow.warnings());
+    json_response(StatusCode::OK, &json!({ "valid": built.is_ok(), "issues": issues }))
+}
+
 /// Reads a workflow document, or translates a pipeline. That cannot use other pipelines: the caller's key may not be
 /// allowed to see them.
 fn parse_document(content: &RequestBody) -> Result<Document, Problem> {

@@ -11,6 +11,7 @@ mod data;
 mod devices;
 mod events;
 mod flows;
+mod functions;
 mod host;
 mod key;
 mod runs;

@@ -72,6 +72,7 @@ pub(super) async fn delete(
     if find(&app, hash).await?.is_some() {
         headers::check_preconditions(&request, Some(&hash))?;
     }
+    app.0.host.functions.check_unused(&hash).await?;
     on_disk(move || artifacts.remove(&hash)).await?;
     Ok(StatusCode::NO_CONTENT)
 }

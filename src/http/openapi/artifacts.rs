@@ -105,7 +105,7 @@ pub(super) fn paths() -> Json {
         .parameters([in_route()])
         .empty_response(204, "It is deleted.")
         .error_response(404, "There is no such artifact or upload.")
-        .error_response(409, "The upload is running.")
+        .error_response(409, "The upload is running, or a function has the artifact as its code.")
         .error_response(412, PRECONDITION);
     json!({
         "/artifacts": { "get": Json::from(list) },

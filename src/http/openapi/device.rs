@@ -2,7 +2,10 @@
 
 use serde_json::{Value as Json, json};
 
-use super::operation::{OperationBuilder, in_path, in_query, json_content, reference};
+use super::{
+    operation::{OperationBuilder, in_path, in_query, json_content, reference},
+    workflows::ROLLED_OUT,
+};
 use crate::host::keys::Scope;
 
 const MALFORMED: &str = "The request body is no valid JSON, or has an unknown or wrong member.";
@@ -42,7 +45,8 @@ pub(super) fn paths() -> Json {
         .description("Replaces a pipeline of the same name. The pipelines that it needs are copied with it.")
         .body(json_content("CachePipeline"))
         .response(200, "The pipeline is stored and can run.", json_content("CachedPipeline"))
-        .error_response(400, MALFORMED);
+        .error_response(400, MALFORMED)
+        .error_response(409, ROLLED_OUT);
     let get = operation(Scope::Read, "getCachedPipeline", "Get a cached pipeline with its document")
         .parameters([pipeline_parameter()])
         .response(200, "The pipeline. Secrets in `config` are masked.", json_content("CachedPipeline"))
@@ -50,7 +54,8 @@ pub(super) fn paths() -> Json {
     let remove = operation(Scope::Manage, "removeCachedPipeline", "Remove a cached pipeline")
         .parameters([pipeline_parameter()])
         .empty_response(204, "The pipeline is removed. Its results stay.")
-        .error_response(404, NO_PIPELINE);
+        .error_response(404, NO_PIPELINE)
+        .error_response(409, ROLLED_OUT);
     let results = operation(Scope::Read, "listStoredResults", "List the stored results, newest first")
         .parameters([
             in_query("pipeline", "Only results of this pipeline.", &json!({ "type": "string" })),

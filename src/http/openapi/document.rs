@@ -5,8 +5,8 @@ use serde_json::{Map as JsonMap, Value as Json, json};
 
 use super::{
     super::{caller::Caller, problem::Problem, run_response::json_response, state::App},
-    artifacts, cluster, data, data_schemas, device, device_schemas, events, execute, flows, migrations,
-    monitor, nodes, placement, runs, schemas, system, workflow_operations, workflows,
+    artifacts, cluster, data, data_schemas, device, device_schemas, events, execute, flows, functions,
+    migrations, monitor, nodes, placement, runs, schedules, schemas, system, workflow_operations, workflows,
 };
 #[cfg(feature = "sql")]
 use super::{hub, hub_schemas};
@@ -53,7 +53,10 @@ pub(super) fn document(key_needed: bool, on_failure: FailedRunStatus) -> Json {
         execute::paths(on_failure),
         runs::paths(),
         flows::paths(),
+        functions::paths(),
+        schedules::paths(),
         placement::paths(),
+        super::rollouts::paths(),
         migrations::paths(),
         data::paths(),
         artifacts::paths(),
@@ -81,7 +84,10 @@ pub(super) fn document(key_needed: bool, on_failure: FailedRunStatus) -> Json {
         execute::schemas(),
         runs::schemas(),
         flows::schemas(),
+        functions::schemas(),
+        schedules::schemas(),
         placement::schemas(),
+        super::rollouts::schemas(),
         migrations::schemas(),
         data_schemas::collection_schemas(),
         data_schemas::entry_schemas(),
@@ -109,7 +115,10 @@ pub(super) fn document(key_needed: bool, on_failure: FailedRunStatus) -> Json {
             { "name": "execute", "description": "Starting runs." },
             { "name": "runs", "description": "The status, outputs and control of runs." },
             { "name": "flows", "description": "Streaming workflows that the host keeps running." },
+            { "name": "schedules", "description": "Runs of workflows and functions at set times." },
+            { "name": "functions", "description": "WebAssembly and Python functions that hosts serve by name." },
             { "name": "placement", "description": "The hosts of the cluster, and why a node runs on one of them." },
+            { "name": "rollouts", "description": "Bringing versions to many hosts, and the hosts that get them." },
             { "name": "migrations", "description": "Moving nodes of flows, runs, data sets and models to another host." },
             { "name": "artifacts", "description": "Files by the hash of their content, with resumable transfers." },
             { "name": "data", "description": "Collections whose replicas take writes on every host, with their entries and conflicts." },

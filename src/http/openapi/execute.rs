@@ -55,7 +55,7 @@ pub(super) fn idempotency_key() -> Json {
         "name": "Idempotency-Key", "in": "header",
         "description": "A request to the same workflow with the same key and inputs returns the run of the first request. \
                         The same key with other inputs is rejected with 409.",
-        "schema": { "type": "string", "minLength": 1, "maxLength": 255, "pattern": "^[!-~]([ -~]*[!-~])?$" },
+        "schema": { "type": "string", "minLength": 1, "maxLength": 255, "pattern": "^[!-~][\\t -~]*$" },
     })
 }
 

@@ -6,7 +6,7 @@ use super::{
     operation::{OperationBuilder, json_content, list_of, nullable, object, reference},
     placement::place_section,
     schemas::{count, time},
-    workflows::name_parameter,
+    workflows::{ROLLED_OUT, name_parameter},
 };
 use crate::host::keys::Scope;
 
@@ -29,7 +29,7 @@ pub(super) fn paths() -> Json {
         }}))
         .response(200, "The flow was started.", json_content("Flow"))
         .error_response(404, "There is no such workflow or version.")
-        .error_response(409, "The workflow cannot run as a flow with these parameters or hosts, or other durable links still hold items. A placed flow is refused without a cluster (`place.no_cluster`), if no host satisfies its rules, or if the name belongs to a flow of this host, and the reverse (`flow.placed`).");
+        .error_response(409, "The workflow cannot run as a flow with these parameters or hosts, other durable links still hold items, or a rollout owns the name. A placed flow is refused without a cluster (`place.no_cluster`), if no host satisfies its rules, or if the name belongs to a flow of this host, and the reverse (`flow.placed`).");
     let links = OperationBuilder::unauthenticated("openLinks", "flows", "Open the links of a flow to another host")
         .description("Used by the other hosts of the flow, which authenticate with its secret and use a dedicated protocol.")
         .parameters([name_parameter()])
@@ -46,7 +46,8 @@ pub(super) fn paths() -> Json {
     let remove = manage("removeFlow", "Stop a flow and delete it, including the items in its durable links")
         .parameters([name_parameter()])
         .empty_response(204, "The flow was deleted.")
-        .error_response(404, NOT_FOUND);
+        .error_response(404, NOT_FOUND)
+        .error_response(409, ROLLED_OUT);
     json!({
         "/flows": { "get": Json::from(list) },
         "/flows/{name}": { "get": Json::from(get), "put": Json::from(deploy), "delete": Json::from(remove) },

@@ -14,6 +14,7 @@ mod document;
 mod events;
 mod execute;
 mod flows;
+mod functions;
 #[cfg(feature = "sql")]
 mod hub;
 #[cfg(feature = "sql")]
@@ -23,7 +24,9 @@ mod monitor;
 mod nodes;
 mod operation;
 mod placement;
+mod rollouts;
 mod runs;
+mod schedules;
 mod schemas;
 mod system;
 #[cfg(test)]

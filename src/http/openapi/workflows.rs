@@ -9,6 +9,7 @@ use super::{
 use crate::host::keys::Scope;
 
 const NOT_FOUND: &str = "There is no such workflow or version.";
+pub(super) const ROLLED_OUT: &str = "A rollout owns the name (`workflow.rolled_out`).";
 
 /// Returns the path parameter for a workflow name.
 pub(super) fn name_parameter() -> Json {
@@ -60,7 +61,8 @@ pub(super) fn paths() -> Json {
         .description("Runs that have already started continue.")
         .parameters([name_parameter(), version_parameter()])
         .empty_response(204, "The workflow or version was deleted.")
-        .error_response(404, NOT_FOUND);
+        .error_response(404, NOT_FOUND)
+        .error_response(409, ROLLED_OUT);
     let versions = read("listVersions", "List the versions of a workflow, oldest first")
         .parameters([name_parameter()])
         .response(200, "The versions.", json_content("Versions"))
@@ -75,7 +77,14 @@ pub(super) fn paths() -> Json {
         .parameters([name_parameter(), version_parameter()])
         .response(200, "The diagram.", json!({ "image/svg+xml": { "schema": { "type": "string" } } }))
         .error_response(404, NOT_FOUND);
+    let validate = manage("validateWorkflow", "Check a document without registering it")
+        .body(json!({
+            "application/json": { "schema": {}, "example": example_document() },
+            "application/yaml": { "schema": {}, "example": example_document() },
+        }))
+        .response(200, "The result, also for an invalid document.", json_content("Validation"));
     json!({
+        "/validate": { "post": Json::from(validate) },
         "/workflows": { "get": Json::from(list), "post": Json::from(register) },
         "/workflows/{name}": { "get": Json::from(get), "put": Json::from(put), "delete": Json::from(delete) },
         "/workflows/{name}/versions": { "get": Json::from(versions) },
@@ -97,6 +106,7 @@ fn with_register_responses(operation: OperationBuilder) -> OperationBuilder {
         )
         .response(201, "A new version was created.", json_content("Workflow"))
         .header(201, "Location", true, location)
+        .error_response(409, ROLLED_OUT)
         .error_response(
             429,
             "Too many requests, or there are 10 000 workflows already (then `retry` is `never`).",
@@ -128,6 +138,10 @@ pub(super) fn schemas() -> Json {
                 reference("SDKDocument"),
             ],
         },
+        "Validation": object("The errors and warnings of a document.", &json!({
+            "valid": { "type": "boolean", "description": "Whether there are no errors." },
+            "issues": { "type": "array", "items": reference("Issue") },
+        }), &[]),
         "Version": object("A version of a workflow.", &summary, &[]),
         "Workflow": object("A version of a workflow with its document.", &details, &[]),
         "Versions": object("The versions of a workflow.", &json!({

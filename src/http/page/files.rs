@@ -44,7 +44,7 @@ pub(super) static FILES: [StaticFile; 20] = files! {
 };
 
 /// The files that only some views load. They are served under `/page/`, too.
-pub(super) static ON_DEMAND_FILES: [StaticFile; 8] = files! {
+pub(super) static ON_DEMAND_FILES: [StaticFile; 13] = files! {
     SCRIPT "view.js"
     SCRIPT "live.js"
     SCRIPT "devices.js"
@@ -53,6 +53,11 @@ pub(super) static ON_DEMAND_FILES: [StaticFile; 8] = files! {
     STYLE "data.css"
     SCRIPT "flows.js"
     STYLE "flows.css"
+    SCRIPT "functions.js"
+    SCRIPT "rollouts.js"
+    SCRIPT "schedules.js"
+    SCRIPT "fleet.js"
+    STYLE "fleet.css"
 };
 
 #[cfg(test)]
@@ -67,9 +72,11 @@ mod tests {
 
     #[test]
     fn each_view_on_demand_loads_less_than_12_kb() {
-        for view in ["flows.", "data.", "devices.", "live."] {
-            let files =
-                ON_DEMAND_FILES.iter().filter(|file| file.name.starts_with(view) || file.name == "view.js");
+        for view in
+            ["flows", "data", "devices", "live", "functions fleet", "rollouts fleet", "schedules fleet"]
+        {
+            let is_loaded = |name: &str| view.split(' ').chain(["view"]).any(|stem| name.starts_with(stem));
+            let files = ON_DEMAND_FILES.iter().filter(|file| is_loaded(file.name));
             let bytes: usize = files.map(|file| file.text.len()).sum();
             assert!(bytes < 12_000, "{view}: {bytes} bytes");
         }

@@ -2,7 +2,7 @@
 
 import { api, send } from "./api.js";
 import { add, announce, fact, fill, h, link } from "./dom.js";
-import { moment, span } from "./format.js";
+import { moment, plural, span } from "./format.js";
 import { attempt } from "./problem.js";
 import { polledPage, redraw, size } from "./view.js";
 
@@ -13,7 +13,6 @@ const MAX_CHARS = 500;
 export const page = polledPage("/page/data.css", listView, collectionView);
 
 const mark = (style, text) => h(`span.badge.${style}`, text);
-const plural = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
 const typeOf = ({ strong, merge }) => (strong ? `strong ${merge}` : merge);
 const replicasOf = ({ spec, replicas }) => (spec.strong ? "every member" : replicas.join(", ") || "no host yet");
 

@@ -4,7 +4,7 @@ import { api, send } from "./api.js";
 import { RAW, add, announce, fact, fill, h, link } from "./dom.js";
 import { ago, badge, moment, span } from "./format.js";
 import { attempt } from "./problem.js";
-import { polledPage, redraw } from "./view.js";
+import { polledPage, redraw, table } from "./view.js";
 
 const DEVICES = 100;
 const ROWS = 20;
@@ -21,13 +21,6 @@ const pairs = (map, separator) => cut(Object.entries(map).map((pair) => pair.joi
 const contactOf = ({ last_contact }) => (last_contact ? ago(last_contact) : "never");
 const pendingOf = ({ report }) => report?.pending_results ?? "unknown";
 const search = (query) => new URLSearchParams(Object.entries(query).filter(([, value]) => value));
-
-/** On a phone, each cell shows the name of its column. */
-function table(label, columns, rows) {
-  if (rows.length === 0) return h("p.empty", `No ${label}.`);
-  return h("table.records", { "aria-label": label }, h("thead", h("tr", columns.map((name) => h("th", { scope: "col" }, name)))),
-    h("tbody", rows.map((cells) => h("tr", cells.map((cell, at) => h("td", { "data-column": columns[at] }, h("span", cell)))))));
-}
 
 /** Links to the first and the next page of a list, whose cursor is the query parameter `name`. */
 function pager(parts, wanted, name, next, [first, more]) {

@@ -16,6 +16,8 @@ export function hostTime(at) {
 
 export const now = () => Date.now() + skew;
 
+export const plural = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
+
 export function badge(state, text = state) {
   return h("span", { class: `badge ${STYLES[state] ?? "none"}` }, text);
 }

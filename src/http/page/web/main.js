@@ -19,6 +19,9 @@ const onDemand = (file, name) => [async (...args) => {
 
 function pageOf(first, second) {
   if (first === "flows") return onDemand("./flows.js", second || "Flows");
+  if (first === "functions") return onDemand("./functions.js", second || "Functions");
+  if (first === "rollouts") return onDemand("./rollouts.js", "Rollouts");
+  if (first === "schedules") return onDemand("./schedules.js", "Schedules");
   if (first === "data") return onDemand("./data.js", second || "Data");
   if (first === "devices") return onDemand("./devices.js", second || "Devices");
   if (first === "events") return onDemand("./live.js", "Events");

@@ -10,6 +10,13 @@ export function size(bytes) {
   return `${(Number(bytes) / 1000 ** power).toFixed(power && 1)} ${["B", "kB", "MB", "GB"][power]}`;
 }
 
+/** On a phone, each cell shows the name of its column. */
+export function table(label, columns, rows) {
+  if (rows.length === 0) return h("p.empty", `No ${label}.`);
+  return h("table.records", { "aria-label": label }, h("thead", h("tr", columns.map((name) => h("th", { scope: "col" }, name)))),
+    h("tbody", rows.map((cells) => h("tr", cells.map((cell, at) => h("td", { "data-column": columns[at] }, h("span", cell)))))));
+}
+
 /** Returns a page that shows a list, or the item that the route names. Each view fills `main`, which has its heading,
  * and returns a function that refreshes it. */
 export function polledPage(styles, listView, itemView) {
@@ -19,7 +26,7 @@ export function polledPage(styles, listView, itemView) {
     if (signal.aborted) return;
     const notice = h("div.notices");
     add(main, notice);
-    await poll(name ? itemView(main, name, signal, query) : listView(main, signal, query), notice, signal);
+    await poll(name && itemView ? itemView(main, name, signal, query) : listView(main, signal, query), notice, signal);
   };
 }
 

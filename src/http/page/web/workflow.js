@@ -3,7 +3,7 @@
 import { api, problemOf, request } from "./api.js";
 import { add, fact, fill, h, link, title } from "./dom.js";
 import { executeForm } from "./form.js";
-import { moment } from "./format.js";
+import { moment, plural } from "./format.js";
 import { attempt } from "./problem.js";
 import { tree } from "./tree.js";
 
@@ -27,7 +27,7 @@ export async function workflowPage(main, { parts: [, name], query }, signal) {
     picture, executeForm(name, info.version, info.document.inputs ? { "": schema } : schema.properties, connected(info.document)),
     schema.$defs?.outputs && outputList(schema.$defs.outputs),
     h("details.sheet", h("summary", "Document"), tree(info.document, 2)));
-  const alt = `The graph of ${name}: ${info.nodes} nodes, ${info.connections} connections`;
+  const alt = `The graph of ${name}: ${plural(info.nodes, "node")}, ${plural(info.connections, "connection")}`;
   await attempt(picture, signal, () => draw(picture, `${path}/graph?${at}`, alt, signal));
 }
 

@@ -1,0 +1,84 @@
+//! `POST /rollouts`: starts the rollout of a document, after the checks of registering it directly.
+
+use axum::{
+    extract::State,
+    http::{HeaderValue, StatusCode, header},
+    response::Response,
+};
+use kailash_core::{Error, Map, Text, Value};
+use serde::Deserialize;
+
+use super::redact;
+use crate::{
+    host::{
+        object_only,
+        rollouts::{
+            DocumentKind, DocumentVersions, HostSelector, RolloutOptions, RolloutRequest, SubjectVersion,
+        },
+    },
+    http::{
+        body::RequestBody, caller::ManageAccess, flows::placement_conflict, problem::Problem,
+        run_response::json_response, state::App,
+    },
+};
+
+/// The number of digits of its hash that name a version by default.
+const DEFAULT_VERSION_DIGITS: usize = 12;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct StartRolloutRequest {
+    kind: Text,
+    name: Text,
+    version: Option<Text>,
+    document: Value,
+    parameters: Option<Map>,
+    #[serde(default, deserialize_with = "object_only")]
+    selector: HostSelector,
+    #[serde(default, deserialize_with = "object_only")]
+    options: RolloutOptions,
+}
+
+pub(super) async fn start(
+    ManageAccess { 0: caller }: ManageAccess,
+    State(app): State<App>,
+    content: RequestBody,
+) -> Result<Response, Problem> {
+    let StartRolloutRequest { kind, name, version, document, parameters, selector, options } =
+        content.json()?;
+    let (host, mut payload) = (&app.0.host, Map::new());
+    let document_kind = DocumentKind::named(&kind).ok_or_else(|| {
+        let shown: String = kind.chars().take(40).collect();
+        Error::invalid("rollout.request", format!("this route cannot roll out the kind {shown:?}"))
+            .at("kind")
+            .with_hint("use `workflow`, `flow` or `pipeline`; `PUT /functions/{name}` rolls out a function")
+    })?;
+    payload.insert("document", document);
+    if let Some(parameters) = parameters {
+        if document_kind != DocumentKind::Flow {
+            let error =
+                Error::invalid("rollout.request", format!("a {kind} gets its parameters with each run"));
+            return Err(error.at("parameters").with_hint("omit them, or use the kind `flow`").into());
+        }
+        payload.insert("parameters", parameters);
+    }
+    if document_kind == DocumentKind::Flow && host.placement.has_flow(&name) {
+        let hint =
+            format!("update it with `kailash flow deploy`, or remove it: `kailash flow remove {name}`");
+        return Err(placement_conflict(format!("the cluster places the flow `{name}`"), hint));
+    }
+    let payload = Value::from(payload);
+    let hash = blake3::hash(payload.to_json()?.as_bytes()).to_hex();
+    let version = version.unwrap_or_else(|| hash[..DEFAULT_VERSION_DIGITS].into());
+    let version = SubjectVersion { version, hash: hash.as_str().into(), payload };
+
+    let versions = DocumentVersions::new(host, document_kind);
+    versions.check_name(&name)?;
+    versions.check_masks(&versions.build(&name, &version).await?)?;
+
+    let location = HeaderValue::try_from(format!("/rollouts/{kind}/{name}"));
+    let status = host.rollouts.start(RolloutRequest { kind, name, version, selector, options }).await?;
+    let mut response = json_response(StatusCode::ACCEPTED, &redact(status, &caller))?;
+    response.headers_mut().extend(location.ok().map(|location| (header::LOCATION, location)));
+    Ok(response)
+}
