@@ -4,7 +4,7 @@ use clap::{ArgAction, CommandFactory, Parser, Subcommand};
 
 use super::{
     artifact, audit, cluster, completions, convert, custom_tool::CustomTool, data, detect, flow, forecast,
-    graph, keys, man, migrate, monitor, new, nodes, place, resume, run, runs, schema, serve,
+    graph, keys, man, migrate, monitor, new, nodes, place, resume, run, runs, schedule, schema, serve,
     simulate_placement, simulate_warming, test, validate,
 };
 #[cfg(feature = "redis")]
@@ -40,6 +40,8 @@ pub(super) enum Command {
     Resume(resume::Args),
     Runs(runs::Args),
     Flow(flow::Args),
+    #[command(name = "fn")]
+    Function(super::function::Args),
     #[command(visible_alias = "engine")]
     Serve(serve::Args),
     #[cfg(feature = "redis")]
@@ -53,12 +55,16 @@ pub(super) enum Command {
     Cluster(cluster::Args),
     Place(place::Args),
     Migrate(migrate::Args),
+    Rollout(super::rollout::Args),
+    Fleet(super::rollout::FleetArgs),
     Data(data::Args),
     Edge(super::edge::Args),
     #[cfg(feature = "sql")]
     Hub(super::hub::Args),
+    Schedule(schedule::Args),
     Artifact(artifact::Args),
     Monitor(monitor::Args),
+    Mcp(super::mcp::Args),
     Keys(keys::Args),
     Audit(audit::Args),
     Validate(validate::Args),

@@ -89,7 +89,17 @@ pub(super) fn registry() -> Registry {
 pub(super) fn confined_nodes(policy: NodePolicy) -> Result<(Registry, Services)> {
     let mut registry = registry();
     policy.guard(&mut registry, None)?;
-    Ok((registry, kailash_nodes::services(ServiceOptions { policy, ..ServiceOptions::default() })?))
+    Ok((registry, services(policy)?))
+}
+
+/// Returns the services of a command that runs nodes outside a host.
+pub(super) fn services(policy: NodePolicy) -> Result<Services> {
+    kailash_nodes::services(ServiceOptions {
+        #[cfg(feature = "wasm")]
+        sandbox: Some(kailash_nodes::wasm::user_sandbox(&policy)),
+        policy,
+        ..ServiceOptions::default()
+    })
 }
 
 /// Reads the document from the file at `path`, or from stdin for `-`. A FlowMason pipeline is translated.

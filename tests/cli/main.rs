@@ -37,6 +37,12 @@ mod inputs;
 mod invalid_documents;
 mod journal;
 mod logs;
+#[cfg(feature = "mcp")]
+mod mcp;
+#[cfg(feature = "mcp")]
+mod mcp_client;
+#[cfg(not(feature = "mcp"))]
+mod mcp_unavailable;
 #[cfg(feature = "redis")]
 mod metrics;
 mod monitor;

@@ -8,7 +8,12 @@ pub(super) mod progress;
 mod transfer;
 mod upload;
 
-use std::{io::Write, path::PathBuf, process::ExitCode, time::Duration};
+use std::{
+    io::Write,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::Duration,
+};
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -24,6 +29,8 @@ use super::{
     term::{err, format_bytes, out},
 };
 use crate::host::artifacts::SignerKey;
+
+const DEFAULT_RETRY_SECONDS: u64 = 60;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -98,7 +105,7 @@ struct TransferArgs {
     #[command(flatten)]
     host: HostOptions,
     /// Time for which a broken transfer is retried without progress
-    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    #[arg(long, value_name = "SECONDS", default_value_t = DEFAULT_RETRY_SECONDS)]
     retry_for: u64,
     /// Print JSON, and no progress
     #[arg(long)]
@@ -160,6 +167,15 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
             print_line(keyfile::create(file).map_err(Refusal::from)?.public_key()).map(|()| ExitCode::SUCCESS)
         }
     }
+}
+
+/// Uploads the file at `path`, signed with the key in the file `sign`, and returns its hash.
+pub(super) fn put_file(host: &HostOptions, path: &Path, sign: Option<&Path>) -> Result<ArtifactHash> {
+    let key = sign.map(keyfile::read).transpose().map_err(Refusal::from)?;
+    let mut client = ArtifactClient::new(host.client()?, Duration::from_secs(DEFAULT_RETRY_SECONDS), true);
+    let report = block_on(upload::put(&mut client, path, key.as_ref()))?;
+    client.progress.finish();
+    Ok(report.map_err(Refusal::from)?.info.hash)
 }
 
 fn run<T>(

@@ -11,6 +11,7 @@ use std::{
 use crate::json::Lenient;
 use anyhow::{Context, Result};
 use kailash_core::{Error, Map, Value, Workflow, node::BoxFuture, validate::Issues, workflow::Params};
+use kailash_nodes::policy::NodePolicy;
 use kailash_runtime::{FlowCompletion, FlowRuntime, NodeStats};
 use serde_json::json;
 
@@ -115,7 +116,7 @@ fn execute(
     let started = Instant::now();
     let flow = {
         let _guard = executor.enter();
-        let services = kailash_nodes::default_services().map_err(Issues::from);
+        let services = crate::cli::load::services(NodePolicy::default()).map_err(Issues::from);
         services.and_then(|services| {
             let runtime = FlowRuntime::new(services).in_folder(state_dir).retain_ledgers();
             match args.isolate {

@@ -93,14 +93,14 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
 }
 
 /// Creates a file and its folder. Never overwrites: another process may have created the file since the check.
-fn write_new(path: &Path, text: &str) -> io::Result<()> {
+pub(super) fn write_new(path: &Path, text: &str) -> io::Result<()> {
     if let Some(parent) = path.parent() {
         fs::create_dir_all(parent)?;
     }
     fs::File::create_new(path)?.write_all(text.as_bytes())
 }
 
-fn ensure_empty(folder: &Path) -> Result<(), Refusal> {
+pub(super) fn ensure_empty(folder: &Path) -> Result<(), Refusal> {
     let occupied = match folder.read_dir() {
         Ok(mut entries) => entries.next().is_some(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -114,7 +114,7 @@ fn ensure_empty(folder: &Path) -> Result<(), Refusal> {
 }
 
 /// Derives a name that needs no escaping in YAML and that a host accepts.
-fn workflow_name(folder_name: &str) -> String {
+pub(super) fn workflow_name(folder_name: &str) -> String {
     let safe = |c: char| if c.is_ascii_alphanumeric() || "-_".contains(c) { c } else { '-' };
     let name: String =
         folder_name.chars().skip_while(|c| !c.is_ascii_alphanumeric()).take(100).map(safe).collect();
@@ -122,7 +122,7 @@ fn workflow_name(folder_name: &str) -> String {
 }
 
 /// Quotes a path for a shell if necessary.
-fn shell_quote(path: &str) -> String {
+pub(super) fn shell_quote(path: &str) -> String {
     if path.chars().all(|c| c.is_alphanumeric() || "-_./".contains(c)) {
         return path.to_owned();
     }

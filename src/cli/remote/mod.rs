@@ -33,7 +33,6 @@ impl HostOptions {
     }
 
     /// Returns a client for a request to which the host responds late.
-    #[cfg(feature = "sql")]
     pub(super) fn client_with_read_timeout(
         &self,
         timeout: std::time::Duration,

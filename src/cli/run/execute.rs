@@ -14,6 +14,7 @@ use kailash_core::{
     validate::{Issue, Issues},
     workflow::Params,
 };
+use kailash_nodes::policy::NodePolicy;
 use kailash_runtime::{Journal, JournaledRun, RunError, RunHandle, Settings, StartOptions};
 
 use super::{RunOptions, environment, listener::RunListener, runtime::SelectedRuntime, summary};
@@ -140,7 +141,7 @@ fn launch(
     workflow: &Workflow,
     request: RunRequest,
 ) -> Result<(SelectedRuntime, RunHandle), RunError> {
-    let services = kailash_nodes::default_services().map_err(Issues::from)?;
+    let services = crate::cli::load::services(NodePolicy::default()).map_err(Issues::from)?;
     environment::allow(&services, workflow, &options.allow_env);
     let (journal, journaled, params, priority) = match request {
         RunRequest::Start { params, priority, journal } => (journal, None, params, priority),

@@ -1,0 +1,183 @@
+//! `kailash fn deploy`: uploads the code of a function, and starts its rollout.
+
+use std::{
+    io::Write,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+use anyhow::{Context, Result};
+use kailash_core::{Error, Text, artifact::ArtifactHash};
+use kailash_functions::{FolderGrant, FunctionSpec};
+use reqwest::Method;
+use serde_json::{Value as Json, json};
+
+use super::{
+    code::{is_python, read_source},
+    manifest::{Manifest, project_folder},
+};
+use crate::{
+    cli::{
+        artifact,
+        journal::block_on,
+        refusal::Refusal,
+        remote::HostOptions,
+        rollout::{self, RolloutFlags},
+        term::{err, sanitize},
+    },
+    host::functions::{FunctionLanguage, check_name},
+};
+
+#[derive(Debug, clap::Args)]
+#[command(disable_version_flag = true)]
+pub(super) struct DeployFunctionArgs {
+    /// Folder of a project, or a file: .wasm, .wat, or .py with a function `handler`
+    #[arg(default_value = ".")]
+    path: PathBuf,
+    /// Name of the function [default: that of the project or the file]
+    #[arg(long)]
+    name: Option<String>,
+    /// Name of the version [default: that of the project, or the start of the hash]
+    #[arg(long = "version", value_name = "VERSION")]
+    version_name: Option<String>,
+    /// File with the secret key that signs the code, from `kailash artifact keygen`
+    #[arg(long, value_name = "KEYFILE")]
+    sign: Option<PathBuf>,
+    /// Return when the rollout has started
+    #[arg(long)]
+    no_wait: bool,
+    #[command(flatten)]
+    host: HostOptions,
+    #[command(flatten)]
+    spec: SpecFlags,
+    #[command(flatten)]
+    rollout: RolloutFlags,
+}
+
+/// Overrides and extends the project's `function.toml`.
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Limits and grants")]
+struct SpecFlags {
+    /// Most memory of one call [default: 128]
+    #[arg(long, value_name = "MIB")]
+    memory_mb: Option<u32>,
+    /// Longest duration of one call [default: 30]
+    #[arg(long, value_name = "SECONDS")]
+    timeout: Option<f64>,
+    /// Most fuel of one call, about one unit for each instruction [default: no limit]
+    #[arg(long, value_name = "UNITS")]
+    fuel: Option<u64>,
+    /// Largest output of one call [default: 4096]
+    #[arg(long, value_name = "KIB")]
+    max_output_kb: Option<u32>,
+    /// Most concurrent calls on one host [default: 100]
+    #[arg(long, value_name = "COUNT")]
+    max_concurrent: Option<u32>,
+    /// Environment value; NAME alone takes it from this shell, which hides it from other users; may be repeated
+    #[arg(long, value_name = "NAME[=VALUE]")]
+    env: Vec<String>,
+    /// Folder of the hosts that it may read, and the path at which it sees it; may be repeated
+    #[arg(long, value_name = "FOLDER=MOUNT", value_parser = parse_folder)]
+    allow_read: Vec<FolderGrant>,
+    /// Like --allow-read, for a folder that it may also change
+    #[arg(long, value_name = "FOLDER=MOUNT", value_parser = parse_folder)]
+    allow_write: Vec<FolderGrant>,
+    /// Host that it may send HTTP requests to; may be repeated
+    #[arg(long, value_name = "NAME[:PORT]")]
+    allow_host: Vec<String>,
+    /// Let it read the real time
+    #[arg(long)]
+    allow_clock: bool,
+    /// Give it unpredictable random numbers
+    #[arg(long)]
+    allow_random: bool,
+}
+
+fn parse_folder(text: &str) -> Result<FolderGrant, &'static str> {
+    let (folder, mount) =
+        text.rsplit_once('=').ok_or("expected FOLDER=MOUNT, such as `/srv/tables=/data`")?;
+    Ok(FolderGrant::new(folder, mount))
+}
+
+impl SpecFlags {
+    fn apply(&self, spec: &mut FunctionSpec) -> Result<(), Error> {
+        spec.memory_mb = self.memory_mb.unwrap_or(spec.memory_mb);
+        spec.timeout_seconds = self.timeout.unwrap_or(spec.timeout_seconds);
+        spec.fuel = self.fuel.or(spec.fuel);
+        spec.max_output_kb = self.max_output_kb.unwrap_or(spec.max_output_kb);
+        spec.max_concurrent = self.max_concurrent.unwrap_or(spec.max_concurrent);
+        for entry in &self.env {
+            let (name, value) = match entry.split_once('=') {
+                Some((name, value)) => (name, value.to_owned()),
+                None => (entry.as_str(), std::env::var(entry).map_err(|_| unset_variable(entry))?),
+            };
+            spec.environment.insert(name.into(), value.into());
+        }
+        let grants = &mut spec.grants;
+        grants.folders.extend(self.allow_read.iter().cloned());
+        for mut folder in self.allow_write.iter().cloned() {
+            folder.writable = true;
+            grants.folders.push(folder);
+        }
+        grants.hosts.extend(self.allow_host.iter().map(|host| Text::from(host.as_str())));
+        grants.clock |= self.allow_clock;
+        grants.random |= self.allow_random;
+        Ok(())
+    }
+}
+
+fn unset_variable(name: &str) -> Error {
+    Error::invalid("cli.usage", format!("the variable `{name}` is not set, or is not UTF-8"))
+        .with_hint("export it, or pass `--env NAME=VALUE`")
+}
+
+impl DeployFunctionArgs {
+    /// Returns the file with the code, and the definition.
+    fn read(&self) -> Result<(PathBuf, FunctionSpec), Error> {
+        let (file, mut spec) = if let Some(folder) = project_folder(&self.path) {
+            let Manifest { module, spec, .. } = Manifest::read(folder)?;
+            (module, spec)
+        } else {
+            let name = self.path.file_stem().unwrap_or_default().to_string_lossy();
+            (self.path.clone(), FunctionSpec::new(&*name))
+        };
+        if !file.is_file() {
+            let error = Error::io(&file, std::io::ErrorKind::NotFound.into());
+            return Err(error.with_hint("check the path; `kailash fn build` builds the module of a project"));
+        }
+        if let Some(name) = self.name.as_deref() {
+            (spec.id, spec.name) = (name.into(), name.into());
+        }
+        spec.version = self.version_name.as_deref().map_or(spec.version, Text::from);
+        self.spec.apply(&mut spec)?;
+        check_name(&spec.id)?;
+        spec.validate().map(|()| (file, spec))
+    }
+}
+
+/// Uploads the code in `file`. Hosts read source only as UTF-8 without a byte order mark.
+fn upload(args: &DeployFunctionArgs, file: &Path) -> Result<ArtifactHash> {
+    let Some(source) = read_source(file).map_err(Refusal::from)? else {
+        return artifact::put_file(&args.host, file, args.sign.as_deref());
+    };
+    let mut copy = tempfile::NamedTempFile::new().context("cannot create a temporary file")?;
+    copy.write_all(source.as_bytes()).context("cannot write a temporary file")?;
+    artifact::put_file(&args.host, copy.path(), args.sign.as_deref())
+}
+
+pub(super) fn run(args: &DeployFunctionArgs) -> Result<ExitCode> {
+    let (file, spec) = args.read().map_err(Refusal::from)?;
+    let hash = upload(args, &file)?;
+    let language = if is_python(&file) { FunctionLanguage::Python } else { FunctionLanguage::Wasm };
+    let request = json!({
+        "hash": hash, "language": language, "spec": spec,
+        "selector": args.rollout.selector(), "rollout": args.rollout.options(),
+    });
+    let (client, name) = (args.host.client()?, spec.id.as_str());
+    block_on(async {
+        let path = format!("functions/{name}");
+        let started: Json = client.send_json(Method::PUT, &path, &request).await.map_err(Refusal::from)?;
+        writeln!(err(), "rolling out {name} {}", sanitize(started["version"].as_str().unwrap_or_default()))?;
+        if args.no_wait { Ok(ExitCode::SUCCESS) } else { rollout::wait(&client, "function", name).await }
+    })?
+}

@@ -1,0 +1,57 @@
+//! Follows a rollout to its end, with a line for each change.
+
+use std::{
+    io::Write,
+    process::ExitCode,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Result, bail};
+use serde_json::Value as Json;
+
+use super::report::RolloutReport;
+use crate::cli::{
+    refusal::Refusal,
+    remote::{HostClient, encode_segment},
+    term::{err, sanitize},
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// For how long the host may be unavailable, as during an election, before the command gives up.
+const MAX_OUTAGE: Duration = Duration::from_secs(30);
+
+/// Reports the progress of a rollout on stderr until it has ended or is paused. Succeeds if it has completed.
+pub(in crate::cli) async fn wait(client: &HostClient, kind: &str, name: &str) -> Result<ExitCode> {
+    let (report, _) = follow(client, kind, name).await?;
+    report.details().iter().try_for_each(|line| writeln!(err(), "{line}"))?;
+    Ok(if report.state == "completed" { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Polls a rollout until it has ended or is paused. Returns its last status, also as the host wrote it.
+pub(super) async fn follow(client: &HostClient, kind: &str, name: &str) -> Result<(RolloutReport, Json)> {
+    let (path, started) = (path_of(kind, name), Instant::now());
+    let mut status: Json = client.get_json(&path, &[]).await.map_err(Refusal::from)?;
+    let (mut shown, mut answered_at) = (String::new(), Instant::now());
+    loop {
+        let report: RolloutReport = serde_json::from_value(status.clone())?;
+        let line = report.progress();
+        if line != shown {
+            writeln!(err(), "{:5.1} s  {line}", started.elapsed().as_secs_f64())?;
+            shown = line;
+        }
+        if report.is_settled() {
+            return Ok((report, status));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        match client.get_json(&path, &[]).await {
+            Ok(current) => (status, answered_at) = (current, Instant::now()),
+            Err(error) if error.transient && answered_at.elapsed() < MAX_OUTAGE => {}
+            Err(error) => bail!("{}", sanitize(&error.issue.message)),
+        }
+    }
+}
+
+pub(super) fn path_of(kind: &str, name: &str) -> String {
+    format!("rollouts/{}/{}", encode_segment(kind), encode_segment(name))
+}
