@@ -21,6 +21,7 @@ use tokio::{
         tcp::{OwnedReadHalf, OwnedWriteHalf},
     },
     sync::{mpsc, watch},
+    task::spawn_blocking,
     time::{Instant, sleep_until},
 };
 
@@ -116,11 +117,16 @@ impl FaultyLinks {
         let links = self.clone();
         tokio::spawn(async move {
             while let Ok((client, from)) = listener.accept().await {
-                let pids = links.0.pids.lock().unwrap().clone();
+                let (links, pids) = (links.clone(), links.0.pids.lock().unwrap().clone());
                 // A read of the kernel's table can skip a connection while others come and go.
-                let owner = (0..3).find_map(|_| connection_owner(from.port(), address.port(), &pids));
-                let Some(from) = owner else { continue };
-                tokio::spawn(links.clone().forward_connection(client, (from, host), backend));
+                let find_owner =
+                    move || (0..3).find_map(|_| connection_owner(from.port(), address.port(), &pids));
+                tokio::spawn(async move {
+                    // The search is slow on a busy machine, and must not stall the traffic of other connections.
+                    if let Ok(Some(from)) = spawn_blocking(find_owner).await {
+                        links.forward_connection(client, (from, host), backend).await;
+                    }
+                });
             }
         });
         address

@@ -1,6 +1,10 @@
 //! Signals to processes, and their state and sockets from `/proc`.
 
-use std::{collections::BTreeMap, fs};
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io::{BufRead, BufReader},
+};
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -19,12 +23,13 @@ pub(crate) fn state(pid: u32) -> char {
 
 /// Returns the index of the host whose process owns the loopback connection from `port` to `remote_port`.
 pub(super) fn connection_owner(port: u16, remote_port: u16, pids: &BTreeMap<u32, usize>) -> Option<usize> {
-    let connections = fs::read_to_string("/proc/net/tcp").ok()?;
+    // The kernel builds the table while it is read, so stopping at the match saves the rest.
+    let connections = BufReader::new(File::open("/proc/net/tcp").ok()?);
     let (local, remote) = (format!("0100007F:{port:04X}"), format!("0100007F:{remote_port:04X}"));
-    let inode = connections.lines().find_map(|line| {
+    let inode = connections.lines().map_while(Result::ok).find_map(|line| {
         let mut fields = line.split_whitespace().skip(1);
         let is_match = fields.next()? == local && fields.next()? == remote;
-        fields.nth(6).filter(|_| is_match)
+        fields.nth(6).filter(|_| is_match).map(str::to_owned)
     })?;
     let link = format!("socket:[{inode}]");
     pids.iter().find_map(|(pid, index)| {

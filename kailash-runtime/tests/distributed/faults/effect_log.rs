@@ -86,15 +86,18 @@ impl EffectLog {
 
     /// Returns the units of a node type that a process has started and not finished.
     pub(crate) fn in_flight_of_type(&self, pid: u32, node: &str) -> BTreeSet<String> {
-        let records = self.records().into_iter().filter(|record| record.node == node);
-        let units: BTreeSet<String> = records.map(|record| record.unit).collect();
-        &self.in_flight(pid) & &units
+        self.in_flight_where(|record| record.pid == pid && record.node == node)
     }
 
     /// Returns the units that a process has started and not finished.
     pub(crate) fn in_flight(&self, pid: u32) -> BTreeSet<String> {
+        self.in_flight_where(|record| record.pid == pid)
+    }
+
+    /// Reads the log once: on a busy machine, a unit can begin and end between two reads.
+    fn in_flight_where(&self, selects: impl Fn(&EffectRecord) -> bool) -> BTreeSet<String> {
         let mut units = BTreeSet::new();
-        for record in self.records().into_iter().filter(|record| record.pid == pid) {
+        for record in self.records().into_iter().filter(selects) {
             match &*record.phase {
                 "begin" => drop(units.insert(record.unit)),
                 "end" => drop(units.remove(&record.unit)),
