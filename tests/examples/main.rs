@@ -257,6 +257,27 @@ fn offline_script_keeps_working_without_a_network_and_delivers_each_result_once(
     }
 }
 
+/// The script starts three hosts on free ports, and stops them again.
+#[test]
+fn rollout_script_takes_back_a_bad_version_that_only_one_host_served() {
+    let output = script(&examples().join("rollout/run")).output().expect("the script runs");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{text}\n{}", String::from_utf8_lossy(&output.stderr));
+    let numbers = |label: &str| -> Vec<Vec<u32>> {
+        let lines = text.lines().filter_map(|line| line.strip_prefix(label));
+        lines.map(|line| line.split([' ', ',']).filter_map(|word| word.parse().ok()).collect()).collect()
+    };
+    assert_eq!(numbers("five pieces cost: "), [[60; 3], [60; 3], [66; 3]], "{text}");
+    let failed = numbers("failed orders: ");
+    let affected: Vec<_> =
+        failed.iter().map(|hosts| hosts.iter().filter(|count| **count > 0).count()).collect();
+    assert_eq!(affected, [1, 0], "{text}");
+    assert!(
+        text.contains("rolled back, version 2 on 0 of 3 hosts") && text.contains("the error rate is"),
+        "{text}"
+    );
+}
+
 /// The gateway serves the latest frame while the flow runs, and the detections are written to disk.
 #[cfg(feature = "vision")]
 #[test]

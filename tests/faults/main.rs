@@ -23,9 +23,16 @@ mod links;
 mod membership;
 mod paused;
 mod rejections;
+mod rollouts;
 mod schedules;
 mod snapshots;
+mod stored_schedules;
 mod takeover;
+
+/// Returns whether `KAILASH_FAULT_ROUNDS` is set, which adds the variants of a test that take too long for each build.
+fn is_thorough() -> bool {
+    std::env::var_os("KAILASH_FAULT_ROUNDS").is_some()
+}
 
 /// Returns how often a fault is injected: `KAILASH_FAULT_ROUNDS` if it is set, otherwise `default`.
 fn rounds(default: u32) -> u32 {

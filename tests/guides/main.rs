@@ -95,8 +95,9 @@ fn run_guide(guide: &str) {
 }
 
 macro_rules! guides {
-    ($($test:ident: $guide:literal;)*) => {
+    ($($(#[$attribute:meta])* $test:ident: $guide:literal;)*) => {
         $(
+            $(#[$attribute])*
             #[test]
             fn $test() {
                 run_guide($guide);
@@ -142,6 +143,8 @@ guides! {
     formats_works_as_written: "formats.md";
     former_names_works_as_written: "former-names.md";
     function_nodes_works_as_written: "function-nodes.md";
+    functions_library_works_as_written: "functions-library.md";
+    functions_works_as_written: "functions.md";
     getting_started_works_as_written: "getting-started.md";
     glossary_works_as_written: "glossary.md";
     hub_works_as_written: "hub.md";
@@ -152,6 +155,7 @@ guides! {
     language_models_works_as_written: "language-models.md";
     library_works_as_written: "library.md";
     limits_works_as_written: "limits.md";
+    mcp_works_as_written: "mcp.md";
     messaging_works_as_written: "messaging.md";
     metrics_and_traces_works_as_written: "metrics-and-traces.md";
     migration_works_as_written: "migration.md";
@@ -166,6 +170,7 @@ guides! {
     python_works_as_written: "python.md";
     queues_works_as_written: "queues.md";
     recovery_works_as_written: "recovery.md";
+    rollouts_works_as_written: "rollouts.md";
     runtimes_works_as_written: "runtimes.md";
     sagas_works_as_written: "sagas.md";
     schedules_works_as_written: "schedules.md";
@@ -177,7 +182,10 @@ guides! {
     testing_works_as_written: "testing.md";
     text_and_numbers_works_as_written: "text-and-numbers.md";
     warming_works_as_written: "warming.md";
+    webassembly_works_as_written: "webassembly.md";
     web_services_works_as_written: "web-services.md";
+    #[cfg(feature = "wasm")]
+    webassembly_node_works_as_written: "webassembly-node.md";
     workers_works_as_written: "workers.md";
     workflow_documents_works_as_written: "workflow-documents.md";
     writing_a_node_works_as_written: "writing-a-node.md";

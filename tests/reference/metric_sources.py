@@ -3,7 +3,7 @@
 A metric is declared in one of three ways:
 
 - `registry.register("name", help, value)`, where the Rust type of the value gives the type and the labels;
-- `encoder.encode_descriptor("name", help, None, type)`, followed by the code that encodes its labels;
+- `encoder.encode_descriptor("name", help, unit, type)`, followed by the code that encodes its labels;
 - a row `("name", "Help", ...)` that reaches an `encode_descriptor(name, ...)` through a loop or a closure.
 """
 
@@ -14,6 +14,7 @@ import rust
 
 REGISTER = re.compile(r"\bregistry\s*\.register(?:_with_unit)?\(")
 DESCRIPTOR = re.compile(r"\.encode_descriptor\(")
+TUPLE_BINDING = re.compile(r"let \(([\w, ]+)\) =\s*\(")
 ROW = re.compile(r'(\w*)(\()\s*"([a-z][a-z0-9_]*)",\s*("[A-Z])')
 
 
@@ -48,8 +49,12 @@ class MetricFile:
 
     def resolve(self, expression, at):
         """Replaces a variable with the expression of its last `let` before `at`."""
-        bindings = re.findall(rf"let {re.escape(expression)} =\s*({rust.STRING}|[^;]+);", self.text[:at], re.S)
-        return bindings[-1] if bindings else expression
+        before, plain = self.text[:at], rf"let {re.escape(expression)} =\s*({rust.STRING}|[^;]+);"
+        bindings = {binding.start(): binding[1] for binding in re.finditer(plain, before, re.S)}
+        for binding in TUPLE_BINDING.finditer(before):
+            if expression in (names := binding[1].split(", ")):
+                bindings[binding.start()] = rust.arguments(self.text, binding.end() - 1)[names.index(expression)]
+        return bindings[max(bindings)] if bindings else expression
 
     def string(self, expression, at):
         literal = self.resolve(expression, at)
@@ -79,15 +84,17 @@ class MetricFile:
         if not named:
             self.fail(at, f"cannot find the type `{expression}`")
         end = re.compile(r"\.encode_descriptor\(|^\}", re.M).search(self.text, at).start()
-        labels = re.compile(r"(?:encode_family\(&|let labels =\s*)\[").search(self.text, at, end)
+        labels = re.compile(r"(?:encode_family\(&|let labels =\s*|let \(labels, \w+\) =\s*\()\[").search(self.text, at, end)
         pairs = rust.arguments(self.text, labels.end() - 1) if labels else []
         return named[-1], [label for pair in pairs for label in re.findall(r'^\("(\w+)"', pair)]
 
     def described(self):
         for at in self.descriptors:
-            name, help_text, *_ = rust.arguments(self.text, at)
+            name, help_text, unit, _ = rust.arguments(self.text, at)
             if name.startswith('"'):
-                yield self.metric(rust.string_value(name), *self.encoding(at), self.string(help_text, at))
+                units = re.findall(r"Unit::(\w+)", self.resolve(unit, at))
+                name = "_".join([rust.string_value(name), *map(str.lower, units)])
+                yield self.metric(name, *self.encoding(at), self.string(help_text, at))
 
     def rows(self):
         shared = [at for at in self.descriptors if not rust.arguments(self.text, at)[0].startswith('"')]

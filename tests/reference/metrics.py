@@ -10,6 +10,7 @@ GROUPS = {
     "Runs and nodes": ("run", "runs", "node", "nodes", "schedule", "journal"),
     "HTTP, files and certificates": ("http", "audit", "certificate", "unusable"),
     "Flows": ("flow",),
+    "Functions": ("function",),
     "Machine and monitor": ("host", "alerts", "monitor"),
     "Cluster": ("cluster",),
     "Edge data": ("data",),

@@ -19,6 +19,7 @@ mod events;
 mod execute;
 mod failed_run_status;
 mod flows;
+mod functions;
 mod fuzz;
 mod guard;
 #[cfg(feature = "sql")]
@@ -30,7 +31,9 @@ mod metrics;
 mod monitor;
 mod pipelines;
 mod retention;
+mod rollouts;
 mod runs;
+mod schedules;
 mod support;
 mod tls;
 mod warming;

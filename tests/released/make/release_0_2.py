@@ -18,6 +18,7 @@ HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "lib"))
 from check_0_2 import artifact_command, converge, data_host, placing_hosts, replicas_of, run_model, upload_piece  # noqa: E402
 from devices import make_devices  # noqa: E402
+from functions import make_functions  # noqa: E402
 from kx import Host, clean_environment, kailash, logged, until  # noqa: E402
 
 PROGRAM = os.path.abspath(sys.argv[1])
@@ -270,6 +271,11 @@ def devices(root):
     return make_devices(PROGRAM, root)
 
 
+def functions(root):
+    """A host with rollouts of a workflow, a flow and a Python function, stored schedules, and the file of an `EdgeCache`."""
+    return make_functions(PROGRAM, root)
+
+
 def formats_of(name):
     """The present numbers of the formats for which guides/formats.md names the data set."""
     rows = re.findall(r"^\| `(\S+)` \|.*\| \[(\d+\.\d+)\]\(.*?\) \| (.*?) \|", (HERE.parents[2] / "guides/formats.md").read_text(), re.MULTILINE)
@@ -277,7 +283,7 @@ def formats_of(name):
 
 
 SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages, "signature-0.2": signature, "placed-0.2": placed, "data-0.2": edge_data,
-        "devices-0.2": devices}
+        "devices-0.2": devices, "functions-0.2": functions}
 for name in sys.argv[2:] or SETS:
     with tempfile.TemporaryDirectory() as folder:
         root = Path(folder) / name

@@ -76,7 +76,7 @@ pub(crate) fn listen(address: &str) -> String {
 }
 
 /// Starts three hosts: edge-1, edge-2 and edge-3.
-async fn start_three(data: &TempDir) -> Vec<ClusterMember> {
+pub(crate) async fn start_three(data: &TempDir) -> Vec<ClusterMember> {
     start_three_with(data, &[]).await
 }
 

@@ -20,6 +20,10 @@ async fn start_times(member: &ClusterMember) -> Vec<String> {
 #[tokio::test]
 async fn each_scheduled_time_starts_one_run_in_the_cluster() {
     let data = TempDir::new().unwrap();
+    // Only the log has the scheduled time of a run. Other tests share it, so this schedule has a name of its own.
+    let log = data.path().join("schedules.log");
+    let subscriber = tracing_subscriber::fmt().with_env_filter("kailash::host::schedules=info");
+    subscriber.with_ansi(false).with_writer(fs::File::create(&log).unwrap()).init();
     let folder = data.path().join("workflows");
     fs::create_dir(&folder).unwrap();
     let tick = r#"{"name": "tick", "nodes": {"n": {"type": "Expression", "config": {"expression": "1"}}}}"#;
@@ -28,7 +32,7 @@ async fn each_scheduled_time_starts_one_run_in_the_cluster() {
         vec![
             listen(address),
             format!("workflows.folder={}", folder.display()),
-            r#"schedules.tick={workflow = "tick", cron = "* * * * * *"}"#.to_owned(),
+            r#"schedules.shared={workflow = "tick", cron = "* * * * * *"}"#.to_owned(),
         ]
     };
     let first = free_address();
@@ -38,23 +42,27 @@ async fn each_scheduled_time_starts_one_run_in_the_cluster() {
         settings.push(format!("cluster.join=[\"{first}\"]"));
         members.push(ClusterMember::start(&data, id, &settings).await);
     }
-    let seen = loop {
-        let mut seen = Vec::new();
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
+    let runs = loop {
+        let mut runs = 0;
         for member in &members {
-            seen.extend(start_times(member).await);
+            runs += start_times(member).await.len();
         }
-        if seen.len() >= RUNS {
-            break seen;
+        if runs >= RUNS {
+            break runs;
         }
-        tokio::task::yield_now().await;
+        assert!(std::time::Instant::now() < deadline, "the schedule has started {runs} runs");
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     };
-    // A run starts within its scheduled second.
-    let seconds: BTreeSet<&str> = seen.iter().map(|time| &time[..19]).collect();
-    assert_eq!(seconds.len(), seen.len(), "{seen:?}");
     for mut member in members {
         member.stop.cancel();
         stop(member.host.take().unwrap()).await;
     }
+    let log = fs::read_to_string(log).unwrap();
+    let started = r#"a run began by the clock schedule="shared" at="#;
+    let times: Vec<_> = log.lines().filter_map(|line| Some(line.split_once(started)?.1)).collect();
+    assert!(times.len() >= runs, "not each of {runs} runs has a scheduled time:\n{log}");
+    assert_eq!(times.iter().collect::<BTreeSet<_>>().len(), times.len(), "{times:?}");
 }
 
 #[tokio::test]
@@ -83,4 +91,38 @@ async fn host_that_skipped_a_workflow_leaves_its_schedule_to_the_others() {
     }
     member.stop.cancel();
     stop(member.host.take().unwrap()).await;
+}
+
+#[tokio::test]
+async fn stored_schedule_runs_each_occurrence_once_in_the_cluster() {
+    let data = TempDir::new().unwrap();
+    let folder = data.path().join("workflows");
+    fs::create_dir(&folder).unwrap();
+    let tick = r#"{"name": "tick", "nodes": {"n": {"type": "Expression", "config": {"expression": "1"}}}}"#;
+    fs::write(folder.join("tick.json"), tick).unwrap();
+    let (first, workflows) = (free_address(), format!("workflows.folder={}", folder.display()));
+    let mut members = vec![ClusterMember::start(&data, "edge-1", &[listen(&first), workflows.clone()]).await];
+    for id in ["edge-2", "edge-3"] {
+        let settings = [listen(&free_address()), workflows.clone(), format!("cluster.join=[\"{first}\"]")];
+        members.push(ClusterMember::start(&data, id, &settings).await);
+    }
+    let url = |member: &ClusterMember| format!("{}/schedules/tick", member.http);
+    let definition = serde_json::json!({"workflow": "tick", "every_s": 0.1, "max_runs": RUNS});
+    let created = reqwest::Client::new().put(url(&members[1])).json(&definition).send().await.unwrap();
+    assert_eq!(created.status(), 201);
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
+    while reqwest::get(url(&members[2])).await.unwrap().json::<Json>().await.unwrap()["state"] != "completed"
+    {
+        assert!(std::time::Instant::now() < deadline, "the schedule does not complete");
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+    }
+    let mut runs = BTreeSet::new();
+    for member in &members {
+        runs.extend(start_times(member).await);
+    }
+    assert_eq!(runs.len(), RUNS, "{runs:?}");
+    for mut member in members {
+        member.stop.cancel();
+        stop(member.host.take().unwrap()).await;
+    }
 }

@@ -1,0 +1,9 @@
+# Adds shipping, and counts a box that is not full.
+format: "1.1"
+name: price
+inputs:
+  quantity: { type: integer, required: true, to: price.quantity }
+outputs:
+  euros: price.result
+nodes:
+  price: { type: Expression, config: { expression: "quantity * 12 + 6 // ((quantity + 9) // 10)" } }

@@ -1,0 +1,118 @@
+//! The operations that use the real program: the tools of `kailash mcp`, and the commands for nodes and deployments.
+//!
+//! Each node of a case becomes a `kailash serve` process in one cluster. A real fleet is never empty, because it has the
+//! host that answers. That host is not a node of the case, so the nodes get a label, and the tools select by it.
+
+#[expect(dead_code, reason = "these cases restart no host and need no key")]
+#[path = "../page/host.rs"]
+mod host;
+#[path = "../cli/mcp_client.rs"]
+mod mcp_client;
+
+use std::{
+    net::TcpListener,
+    process::Command,
+    time::{Duration, Instant},
+};
+
+use serde_json::{Value, json};
+
+use self::{host::TestHost, mcp_client::McpClient};
+use crate::world::{World, text};
+
+/// The code of every function. No case calls a function on a real host.
+const FUNCTION: &str = "def handler(a, b):\n    return a + b\n";
+
+#[derive(Default)]
+pub(crate) struct McpOps {
+    /// The host that answers, and then the nodes. They start at the first operation that needs them.
+    hosts: Vec<TestHost>,
+}
+
+impl McpOps {
+    pub(crate) async fn run(&mut self, world: &World, op: &Value) -> Option<Value> {
+        if !crate::PROGRAM_OPS.contains(&text(op, "op")) {
+            return None;
+        }
+        if self.hosts.is_empty() {
+            self.start(world).await;
+        }
+        Some(match (text(op, "op"), op["command"].as_str()) {
+            ("list_tools", _) => self.connect().tools().iter().map(|tool| tool["name"].clone()).collect(),
+            ("call_tool", _) => self.call_tool(text(op, "tool"), op["args"].clone()),
+            (_, Some("nodes")) => self.output(&["fleet", "list"]).into(),
+            (_, Some("deploy")) => {
+                self.deploy(world, op["args"][0].as_str().unwrap(), ["--label", "role=node"]).into()
+            }
+            _ => return None,
+        })
+    }
+
+    /// Starts a host for each node of the case, and deploys the node's functions to it.
+    async fn start(&mut self, world: &World) {
+        let free_address = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let (first, nodes) = (free_address(), world.cluster.list_nodes(None));
+        let settings =
+            ["identity.id=control", &format!("cluster.listen={first}"), "cluster.bootstrap_wait_ms=0"];
+        self.hosts.push(TestHost::with_settings(&[], &settings));
+        for node in &nodes {
+            let (id, listen) =
+                (format!("identity.id={}", node.id), format!("cluster.listen={}", free_address()));
+            let join = format!(r#"cluster.join=["{first}"]"#);
+            self.hosts
+                .push(TestHost::with_settings(&[], &[&id, &listen, &join, "identity.labels.role=node"]));
+        }
+        let started = Instant::now();
+        while self.online_hosts().await != self.hosts.len() {
+            assert!(started.elapsed() < Duration::from_secs(60), "the hosts do not form a cluster");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        let mut functions: Vec<_> =
+            nodes.iter().flat_map(|node| world.cluster.list_functions(&node.id).unwrap()).collect();
+        functions.sort();
+        functions.dedup();
+        for function in functions {
+            let hosts: Vec<_> = world.cluster.nodes_with(&function).iter().map(ToString::to_string).collect();
+            self.deploy(world, &function, ["--to", &hosts.join(",")]);
+        }
+    }
+
+    async fn online_hosts(&self) -> usize {
+        let client = reqwest::Client::builder().no_proxy().build().unwrap();
+        let fleet: Value = client.get(self.hosts[0].url("fleet")).send().await.unwrap().json().await.unwrap();
+        fleet["hosts"].as_array().into_iter().flatten().filter(|host| host["status"] == "online").count()
+    }
+
+    fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_kailash"));
+        command.args(arguments).args(["--url", &self.hosts[0].url("")]).env_remove("RUST_LOG");
+        command
+    }
+
+    /// Runs a command that must succeed, and returns what it prints.
+    fn output(&self, arguments: &[&str]) -> String {
+        let output = self.command(arguments).output().unwrap();
+        let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(output.status.success(), "{arguments:?}: {printed}");
+        printed
+    }
+
+    fn deploy(&self, world: &World, name: &str, [option, hosts]: [&str; 2]) -> String {
+        let file = world.folder.join("function.py");
+        std::fs::write(&file, FUNCTION).unwrap();
+        self.output(&["fn", "deploy", file.to_str().unwrap(), "--name", name, option, hosts])
+    }
+
+    fn connect(&self) -> McpClient {
+        McpClient::start(self.command(&["mcp"]))
+    }
+
+    fn call_tool(&self, name: &str, mut arguments: Value) -> Value {
+        let mut client = self.connect();
+        let takes_labels = |tool: &Value| tool["inputSchema"]["properties"]["labels"].is_object();
+        if client.tools().iter().any(|tool| tool["name"] == name && takes_labels(tool)) {
+            arguments["labels"] = json!({ "role": "node" });
+        }
+        client.call(name, &arguments).unwrap_or_else(|error| json!({ "error": error }))
+    }
+}

@@ -1,0 +1,110 @@
+//! Functions on real hosts, through the API and `kailash fn`.
+
+mod python;
+#[cfg(feature = "wasm")]
+mod scheduled;
+#[cfg(feature = "wasm")]
+mod wasm;
+
+use std::{path::Path, process::Command, time::Duration};
+
+use kailash::artifact::ArtifactHash;
+use reqwest::Method;
+use serde_json::{Value as Json, json};
+
+use crate::{cluster::ClusterMember, support::read_response};
+
+/// Returns the status and the JSON of the response. A null `body` is not sent.
+async fn send(host: &ClusterMember, method: Method, path: &str, body: Json) -> (u16, Json) {
+    let request = host.client.request(method, format!("{}{path}", host.http));
+    let request = if body.is_null() { request } else { request.json(&body) };
+    let (status, body) = read_response(request.send().await.unwrap()).await;
+    (status.as_u16(), body)
+}
+
+async fn invoke(host: &ClusterMember, name: &str, input: Json) -> Json {
+    send(host, Method::POST, &format!("/functions/{name}/invoke"), input).await.1
+}
+
+/// Polls `path` until `is_reached` accepts the response, and returns that.
+async fn wait_for(host: &ClusterMember, path: &str, is_reached: impl Fn(&Json) -> bool) -> Json {
+    let mut body = Json::Null;
+    for _ in 0..3000 {
+        body = send(host, Method::GET, path, Json::Null).await.1;
+        if is_reached(&body) {
+            return body;
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    panic!("{path} stays at {body}");
+}
+
+/// Uploads `code` and starts its rollout. Returns the response.
+async fn start_rollout(host: &ClusterMember, name: &str, code: &str, mut deployment: Json) -> (u16, Json) {
+    let hash = ArtifactHash::of(code.as_bytes());
+    let upload = host.client.put(format!("{}/artifacts/{hash}", host.http)).body(code.to_owned());
+    upload.send().await.unwrap().error_for_status().unwrap();
+    deployment["hash"] = json!(hash);
+    send(host, Method::PUT, &format!("/functions/{name}"), deployment).await
+}
+
+/// Deploys `code`, and returns the status of the rollout when it has ended.
+async fn deploy(host: &ClusterMember, name: &str, code: &str, deployment: Json) -> Json {
+    let (status, started) = start_rollout(host, name, code, deployment).await;
+    assert_eq!(status, 202, "{started}");
+    let has_ended = |rollout: &Json| rollout["state"] == "completed" || rollout["state"] == "rolled_back";
+    wait_for(host, started["rollout"].as_str().unwrap(), has_ended).await
+}
+
+/// Runs `kailash fn` in `folder`, with `arguments` separated by spaces. Returns the exit status, stdout and stderr.
+fn command(host: &ClusterMember, folder: &Path, arguments: &str) -> (i32, String, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kailash"));
+    command.current_dir(folder).env("KAILASH_URL", &host.http).arg("fn").args(arguments.split(' '));
+    let output = tokio::task::block_in_place(|| command.output()).unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap().trim().to_owned();
+    (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
+}
+
+/// Deploys `file`, which converts Celsius to Fahrenheit, to three hosts, and then to one of them.
+async fn check_quick_start(file: &str, code: &str) {
+    let data = tempfile::tempdir().unwrap();
+    let hosts = crate::cluster::start_three(&data).await;
+    wait_for(&hosts[0], "/fleet", |fleet| fleet["hosts"].as_array().is_some_and(|all| all.len() == 3)).await;
+    std::fs::write(data.path().join(file), code).unwrap();
+    let run = |host: usize, arguments: &str| command(&hosts[host], data.path(), arguments);
+
+    // Only the first host gets the upload; the others fetch the code from it.
+    let (status, _, progress) = run(0, &format!("deploy {file} --name convert --version 1"));
+    assert_eq!(status, 0, "{progress}");
+    for (host, id) in hosts.iter().zip(["edge-1", "edge-2", "edge-3"]) {
+        let call = invoke(host, "convert", json!([25])).await;
+        assert_eq!((call["output"].as_f64(), &call["host"]), (Some(77.0), &json!(id)), "{call}");
+    }
+    assert_eq!(run(1, "invoke convert [25]").1.parse(), Ok(77.0));
+    let function = send(&hosts[2], Method::GET, "/functions/convert", Json::Null).await.1;
+    assert_eq!(function["hosts"], json!(["edge-1", "edge-2", "edge-3"]));
+    assert_eq!((&function["calls"], &function["cold_starts"]), (&json!(4), &json!(3)));
+    assert!(run(2, "list").1.ends_with("edge-1,edge-2,edge-3"));
+
+    let (status, _, progress) = run(0, &format!("deploy {file} --name remote --to edge-3"));
+    assert_eq!(status, 0, "{progress}");
+    let call = invoke(&hosts[0], "remote", json!([100])).await;
+    assert_eq!((call["output"].as_f64(), &call["host"]), (Some(212.0), &json!("edge-3")), "{call}");
+    assert_eq!(run(0, "invoke remote [[]]").0, 1);
+    assert!(run(0, "logs remote").1.contains("edge-3  the function `remote` failed"));
+
+    // A version that cannot be loaded is taken back, also under the same name, and the command fails.
+    std::fs::write(data.path().join(file), "(((").unwrap();
+    let (status, _, progress) = run(0, &format!("deploy {file} --name convert --version 1"));
+    assert!(status == 1 && progress.contains("is not valid"), "{status}: {progress}");
+    assert!(progress.contains("rolled back, version 1 on 0 of 3 hosts"), "{progress}");
+    for host in &hosts {
+        assert_eq!(invoke(host, "convert", json!([25])).await["output"].as_f64(), Some(77.0));
+    }
+    assert_eq!(run(0, "rm remote").0, 0);
+    let (status, _, message) = run(0, "invoke remote [25]");
+    assert!(status == 2 && message.contains("function.not_found"), "{status}: {message}");
+    for host in hosts {
+        host.stop_host().await;
+    }
+}

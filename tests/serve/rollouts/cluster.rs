@@ -1,0 +1,173 @@
+//! Rollouts to three hosts. The checks share one cluster, and each has its own names.
+
+use reqwest::Method;
+use serde_json::{Value as Json, json};
+
+use super::{HostApi, computing, reason, serving, ticking};
+use crate::cluster::start_three;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rollouts_to_three_hosts_end_in_one_version() {
+    let data = tempfile::tempdir().unwrap();
+    let members = start_three(&data).await;
+    let hosts: Vec<_> = members.iter().map(|member| HostApi::new(member.http.clone())).collect();
+    let all_online = |fleet: &Json| {
+        fleet["hosts"].as_array().into_iter().flatten().filter(|host| host["status"] == "online").count() == 3
+    };
+    for host in &hosts {
+        host.poll("/fleet", all_online, async || {}).await;
+    }
+    tokio::join!(
+        Box::pin(each_strategy_completes(&hosts)),
+        Box::pin(failing_canary_is_taken_back(&hosts)),
+        Box::pin(paused_rollout_resumes_and_is_undone(&hosts)),
+        Box::pin(flow_is_reloaded_and_a_failing_one_taken_back(&hosts)),
+        Box::pin(pipeline_is_translated_on_each_host(&hosts)),
+    );
+    Box::pin(slow_canary_is_taken_back(&hosts)).await;
+    Box::pin(drained_host_hands_over_its_replica(&hosts)).await;
+}
+
+/// Returns the result of workflow `name` on each host.
+async fn results(hosts: &[HostApi], name: &str) -> Json {
+    let mut results = Vec::new();
+    for host in hosts {
+        results.push(host.execute(name).await["n"]["result"].clone());
+    }
+    results.into()
+}
+
+/// Rolls out version 1 of a workflow, which returns 1.
+async fn start_with_one(host: &HostApi, target: &str) {
+    host.start(target, "1", computing("1"), json!({})).await;
+    host.expect_end(target, "completed", &[]).await;
+}
+
+fn canary(min_calls: u64, max_latency_ratio: f64) -> Json {
+    let options = json!({
+        "strategy": "canary", "observe_s": 0, "min_calls": min_calls, "max_latency_ratio": max_latency_ratio,
+    });
+    json!({ "options": options })
+}
+
+async fn each_strategy_completes(hosts: &[HostApi]) {
+    for (index, strategy) in ["rolling", "blue_green", "canary"].into_iter().enumerate() {
+        let (host, version) = (&hosts[index], index.to_string());
+        let options = json!({"options": {"strategy": strategy, "observe_s": 0}});
+        host.start("workflow/each", &version, computing(&version), options).await;
+        let status = host.expect_end("workflow/each", "completed", &[]).await;
+        assert_eq!(status["strategy"], strategy);
+        assert_eq!(results(hosts, "each").await, json!([index, index, index]), "{strategy}");
+    }
+}
+
+async fn failing_canary_is_taken_back(hosts: &[HostApi]) {
+    start_with_one(&hosts[0], "workflow/failing").await;
+    hosts[0].start("workflow/failing", "2", computing("1 // 0"), canary(3, 1e6)).await;
+    let status = hosts[0].expect_end("workflow/failing", "rolled_back", hosts).await;
+    assert!(reason(&status).contains("error rate"), "{status}");
+    assert_eq!(results(hosts, "failing").await, json!([1, 1, 1]));
+    let mut untouched = 0;
+    for host in hosts {
+        untouched += usize::from(host.call(Method::GET, "/workflows/failing").await["version"] == 1);
+    }
+    assert_eq!(untouched, 2, "only the canary has registered the bad version");
+}
+
+async fn slow_canary_is_taken_back(hosts: &[HostApi]) {
+    start_with_one(&hosts[0], "workflow/slow").await;
+    for _ in 0..20 {
+        results(hosts, "slow").await;
+    }
+    let slow = json!({"format": "1.0", "nodes": {"n": {"type": "Delay", "config": {"seconds": 0.8}}}});
+    hosts[0].start("workflow/slow", "2", slow, canary(1, 1.0)).await;
+    let status = hosts[0].expect_end("workflow/slow", "rolled_back", hosts).await;
+    assert!(reason(&status).contains("latency"), "{status}");
+    assert_eq!(results(hosts, "slow").await, json!([1, 1, 1]));
+}
+
+async fn paused_rollout_resumes_and_is_undone(hosts: &[HostApi]) {
+    let (target, path) = ("workflow/steered", "/rollouts/workflow/steered");
+    start_with_one(&hosts[0], target).await;
+    // Without a call, the canary waits.
+    hosts[0].start(target, "2", computing("2"), canary(1, 1e6)).await;
+    hosts[0].poll(path, |status| serving(status, "2").len() == 1, async || {}).await;
+    assert_eq!(hosts[1].call(Method::POST, &format!("{path}/pause")).await["state"], "paused");
+    let mut during = results(hosts, "steered").await.as_array().unwrap().clone();
+    during.sort_by_key(Json::as_u64);
+    assert_eq!(during, [1, 1, 2]);
+    let has_call = |status: &Json| status["hosts"].as_array().unwrap().iter().all(|host| host["calls"] == 1);
+    let status = hosts[1].poll(path, has_call, async || {}).await;
+    assert_eq!((&status["state"], serving(&status, "2").len()), (&json!("paused"), 1), "{status}");
+
+    hosts[2].call(Method::POST, &format!("{path}/resume")).await;
+    hosts[2].expect_end(target, "completed", &[]).await;
+    assert_eq!(results(hosts, "steered").await, json!([2, 2, 2]));
+    hosts[0].call(Method::POST, &format!("{path}/undo")).await;
+    hosts[0].expect_end(target, "rolled_back", &[]).await;
+    assert_eq!(results(hosts, "steered").await, json!([1, 1, 1]));
+}
+
+async fn flow_is_reloaded_and_a_failing_one_taken_back(hosts: &[HostApi]) {
+    let first = &hosts[0];
+    first
+        .start("flow/ticks", "1", ticking("item.tick"), json!({"options": {"strategy": "blue_green"}}))
+        .await;
+    first.expect_end("flow/ticks", "completed", &[]).await;
+    first.start("flow/ticks", "2", ticking("item.tick + 1"), canary(5, 2.0)).await;
+    first.expect_end("flow/ticks", "completed", &[]).await;
+    first.start("flow/ticks", "3", ticking("item.tick // 0"), canary(5, 2.0)).await;
+    let status = first.expect_end("flow/ticks", "rolled_back", &[]).await;
+    assert!(reason(&status).contains("error rate"), "{status}");
+    for host in hosts {
+        let flow = host.call(Method::GET, "/flows/ticks").await;
+        assert_eq!(flow["status"], "running", "{flow}");
+        assert!(flow["notes"].to_string().contains("reloaded as version 2"), "{flow}");
+        let workflow = host.call(Method::GET, &format!("/workflows/ticks?version={}", flow["version"])).await;
+        assert!(workflow["document"].to_string().contains("item.tick + 1"), "{workflow}");
+    }
+    first.call(Method::DELETE, "/rollouts/flow/ticks").await;
+    for host in hosts {
+        host.poll("/flows/ticks", |flow| flow["code"] == "flow.unknown", async || {}).await;
+    }
+}
+
+async fn pipeline_is_translated_on_each_host(hosts: &[HostApi]) {
+    let stage =
+        json!({"id": "set", "component_type": "variable_set", "config": {"name": "x", "value": "hello"}});
+    hosts[1].start("pipeline/greet", "1", json!({"name": "greet", "stages": [stage]}), json!({})).await;
+    hosts[1].expect_end("pipeline/greet", "completed", &[]).await;
+    for host in hosts {
+        assert_eq!(host.execute("greet").await["output"]["value"], "hello");
+    }
+}
+
+async fn drained_host_hands_over_its_replica(hosts: &[HostApi]) {
+    let (first, path) = (&hosts[0], "/rollouts/workflow/pair");
+    first.start("workflow/pair", "1", computing("1"), json!({"selector": {"replicas": 2}})).await;
+    first.expect_end("workflow/pair", "completed", &[]).await;
+    let before = results(hosts, "pair").await;
+    assert_eq!(before.as_array().unwrap().iter().filter(|result| **result == 1).count(), 2, "{before}");
+    let index = before.as_array().unwrap().iter().position(|result| *result == 1).unwrap();
+    let drained = format!("edge-{}", index + 1);
+    let is_draining = async || {
+        let fleet = first.call(Method::GET, "/fleet").await;
+        fleet["hosts"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .any(|host| host["id"] == drained && host["is_draining"] == true)
+    };
+
+    first.call(Method::PUT, &format!("/fleet/{drained}/drain")).await;
+    assert!(is_draining().await);
+    hosts[index].poll("/workflows/pair", |body| body["code"] == "workflow.unknown", async || {}).await;
+    let mut expected = json!([1, 1, 1]);
+    expected[index] = Json::Null;
+    assert_eq!(results(hosts, "pair").await, expected, "the successor served before the host gave up");
+
+    first.call(Method::DELETE, &format!("/fleet/{drained}/drain")).await;
+    assert!(!is_draining().await);
+    let status = first.poll(path, |status| serving(status, "1").len() == 2, async || {}).await;
+    assert!(!serving(&status, "1").contains(&drained.as_str()), "nothing moves back: {status}");
+}
