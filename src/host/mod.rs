@@ -23,6 +23,7 @@ pub mod exposure;
 mod files;
 mod finding;
 pub mod flows;
+mod folder_lock;
 mod formats;
 pub mod functions;
 mod http_client;

@@ -13,13 +13,14 @@ use kailash_core::Result;
 use kailash_edge::monitor::{Detectors, LOCAL, Monitoring, alerts::AlertSettings};
 use tokio::{
     task::spawn_blocking,
-    time::{Instant, sleep, timeout},
+    time::{sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
 use super::{
     config::{Config, MonitorSection},
     flows::{FlowSampler, Flows},
+    folder_lock::when_unlocked,
     supervisor::{FailurePolicy, Supervisor},
     unusable_files::UnusableFiles,
     webhook::Webhook,
@@ -28,17 +29,12 @@ use super::{
 /// How often the monitor evaluates its checks and saves its history, even if the machine is not sampled.
 const TICK_INTERVAL: Duration = Duration::from_secs(15);
 
-/// How long to wait for the folder lock, which a host that just stopped in this process may still hold, and the retry
-/// delay.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
-const LOCK_RETRY_DELAY: Duration = Duration::from_millis(10);
-
 /// Opens the monitor with its saved history, and discards damaged parts. Blocks while it reads.
 ///
 /// # Errors
 /// Another process has locked the folder.
 pub(super) async fn open(config: &Config, unusable: &UnusableFiles) -> Result<Monitoring> {
-    let (folder, deadline) = (config.host.data.join("monitor"), Instant::now() + LOCK_TIMEOUT);
+    let folder = config.host.data.join("monitor");
     let detectors = || Some(Detectors::with_deep(config.monitor.deep.clone()));
     let settings = || {
         let mut settings = config.monitor.settings();
@@ -51,22 +47,18 @@ pub(super) async fn open(config: &Config, unusable: &UnusableFiles) -> Result<Mo
     if config.spares_flash() {
         return Ok(Monitoring::temporary(settings(), detectors()));
     }
-    loop {
-        match Monitoring::open(&folder, settings(), detectors()) {
-            Ok((monitoring, damage)) => {
-                if let Some(error) = damage {
-                    unusable.report(&folder, "a part of the monitor's history is lost", error);
-                }
-                return Ok(monitoring);
+    match when_unlocked(|| Monitoring::open(&folder, settings(), detectors())).await {
+        Ok((monitoring, damage)) => {
+            if let Some(error) = damage {
+                unusable.report(&folder, "a part of the monitor's history is lost", error);
             }
-            Err(error) if error.code() == "log.locked" && Instant::now() < deadline => {}
-            Err(error) if error.code() == "log.locked" => return Err(error),
-            Err(error) => {
-                unusable.report(&folder, "the monitor keeps its history in memory only", error);
-                return Ok(Monitoring::temporary(settings(), detectors()));
-            }
+            Ok(monitoring)
         }
-        sleep(LOCK_RETRY_DELAY).await;
+        Err(error) if error.code() == "log.locked" => Err(error),
+        Err(error) => {
+            unusable.report(&folder, "the monitor keeps its history in memory only", error);
+            Ok(Monitoring::temporary(settings(), detectors()))
+        }
     }
 }
 

@@ -33,6 +33,7 @@ use self::{
 use super::{
     Identity, Metrics, PeerTls, Tls,
     config::{ClusterSection, Config},
+    folder_lock::when_unlocked,
     metrics::ClusterGauges,
     trace::Spans,
 };
@@ -191,7 +192,7 @@ impl ClusterStarter {
             ..Settings::alone(identity.id.clone())
         }
         .with_heartbeat(Duration::from_millis(cluster.heartbeat_ms));
-        let disk: Arc<dyn Disk> = Arc::new(Folder::open(host.data.join("cluster"))?);
+        let disk: Arc<dyn Disk> = Arc::new(when_unlocked(|| Folder::open(host.data.join("cluster"))).await?);
         let tls = identity.tls.as_ref().and_then(Tls::peers);
         let dial = tls.as_ref().map_or_else(plain_dial, PeerTls::dial);
         let opened = Coordinator::open(disk, settings, dial, Arc::new(SystemClock::default())).await;

@@ -26,7 +26,7 @@ use super::{
     records::{ADOPTED, DRAIN, INSTALLED, ROLLOUT, RolloutRecord, RolloutView, SubjectKey},
     task_failed,
 };
-use crate::host::clock::HostClock;
+use crate::host::{clock::HostClock, folder_lock::when_unlocked};
 
 /// How long a request waits for this host to apply what the cluster has committed, and to learn the cluster's time.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(5);
@@ -197,8 +197,8 @@ impl RolloutStore {
         if *is_closed {
             return Err(unavailable("this host has stopped"));
         }
-        let folder = self.folder.clone();
-        let open = move || LocalStore::open(Folder::open(folder)?, LocalStoreSettings::default());
+        let folder = when_unlocked(|| Folder::open(&self.folder)).await?;
+        let open = move || LocalStore::open(folder, LocalStoreSettings::default());
         let store = Arc::new(spawn_blocking(open).await.map_err(|error| task_failed(&error))??);
         self.local.send_replace(Some(Arc::clone(&store)));
         Ok(store)

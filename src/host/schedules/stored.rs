@@ -22,6 +22,7 @@ use crate::host::{
     caller_params::InputRights,
     config::Config,
     files::private_folder,
+    folder_lock::when_unlocked,
     functions::Functions,
     keys::{Key, Keys, Restrictions, Scope},
     runs::Request,
@@ -322,11 +323,10 @@ impl Schedules {
     }
 
     pub(super) async fn open_local(&self) -> Result<LocalStore> {
-        let folder = self.0.folder.clone();
-        let opened = tokio::task::spawn_blocking(move || {
-            private_folder(&folder)?;
-            LocalStore::open(Folder::open(folder)?, LocalStoreSettings::default())
-        });
+        private_folder(&self.0.folder)?;
+        let folder = when_unlocked(|| Folder::open(&self.0.folder)).await?;
+        let opened =
+            tokio::task::spawn_blocking(move || LocalStore::open(folder, LocalStoreSettings::default()));
         opened.await.map_err(|error| Error::io(&self.0.folder, io::Error::other(error)))?
     }
 

@@ -107,6 +107,23 @@ async fn stop(mut host: Arc<Host>) {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn member_waits_for_the_lock_that_its_predecessor_in_this_process_still_holds() {
+    let data = TempDir::new().unwrap();
+    let lock = kailash::log::Folder::open(data.path().join("edge-1/cluster")).unwrap();
+    let address = free_address();
+    let settings = [listen(&address)];
+    let release = async {
+        // The member listens for its peers just before it takes the lock.
+        while tokio::net::TcpStream::connect(&address).await.is_err() {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
+        drop(lock);
+    };
+    let (member, ()) = tokio::join!(ClusterMember::start(&data, "edge-1", &settings), release);
+    member.stop_host().await;
+}
+
 #[test]
 fn exposed_unreachable_or_too_slow_cluster_config_is_rejected() {
     let rejection = |settings: &[&str]| -> Error {
