@@ -25,8 +25,8 @@ pub use distributed::{
     QueueWork, RateLimit, Route, Worker, WorkerInfo, WorkerSettings, WorkerStats,
 };
 pub use flow::{
-    Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, LinkTransport, NodeStats, PeerConnector,
-    standby,
+    Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, ItemAges, LinkTransport, NodeStats,
+    PeerConnector, standby,
 };
 #[cfg(feature = "isolated")]
 pub use flow::{FlowPart, IsolatedControl, IsolatedFlow, IsolatedRuntime, SocketFolder};

@@ -18,7 +18,7 @@ use super::{
     reload::NodeReloader,
     remote::{LinkServer, LinkTransport, serve, when_woken},
     scope::{FlowPhase, FlowScope},
-    stats::{NodeCounters, NodeStats},
+    stats::{ItemAges, NodeCounters, NodeStats},
     wiring::LinkGauge,
 };
 
@@ -188,6 +188,12 @@ impl FlowControl {
             counters.snapshot(&self.scope.plan.members[*index].id, waiting)
         };
         self.counters.iter().map(stats_of).collect()
+    }
+
+    /// Returns the ages of the items that each local node has received, in workflow order.
+    #[must_use]
+    pub fn ages(&self) -> Vec<ItemAges> {
+        self.counters.iter().map(|(_, counters)| counters.ages()).collect()
     }
 
     /// Serves a link to the process at the other end of `transport` until it disconnects. This also works after the

@@ -51,4 +51,4 @@ pub use remote::{LinkTransport, PeerConnector};
 #[cfg(feature = "redis")]
 pub use remote::{RedisListener, RedisSockets};
 pub use runtime::FlowRuntime;
-pub use stats::NodeStats;
+pub use stats::{ItemAges, NodeStats};

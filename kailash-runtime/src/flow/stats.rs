@@ -9,6 +9,7 @@ use std::{
 };
 
 use kailash_core::{Error, Text, exec::Timestamp, node::Item};
+use serde::{Deserialize, Serialize};
 
 /// The statistics of one node of a flow.
 #[derive(Clone, Debug)]
@@ -99,7 +100,12 @@ impl NodeCounters {
         self.running_replicas.load(Relaxed) == 0
     }
 
+    pub(super) fn ages(&self) -> ItemAges {
+        self.ages.snapshot()
+    }
+
     pub(super) fn snapshot(&self, node: &Text, waiting: usize) -> NodeStats {
+        let ages = self.ages();
         NodeStats {
             node: node.clone(),
             taken: self.received.load(Relaxed),
@@ -107,7 +113,7 @@ impl NodeCounters {
             failed: self.failed.load(Relaxed),
             missed: self.dropped.load(Relaxed),
             waiting,
-            age: [0.5, 0.99].map(|quantile| self.ages.quantile(quantile)),
+            age: [0.5, 0.99].map(|quantile| ages.quantile(quantile)),
             error: self.error.lock().unwrap_or_else(PoisonError::into_inner).clone(),
             ended: self.has_ended(),
         }
@@ -132,9 +138,28 @@ impl AgeHistogram {
         self.0[bucket_of(micros).min(BUCKETS - 1)].fetch_add(1, Relaxed);
     }
 
-    /// Returns an age that `fraction` of all items did not exceed.
-    fn quantile(&self, fraction: f64) -> Duration {
-        let counts: Vec<u64> = self.0.iter().map(|count| count.load(Relaxed)).collect();
+    fn snapshot(&self) -> ItemAges {
+        ItemAges(self.0.iter().map(|count| count.load(Relaxed)).collect())
+    }
+}
+
+/// The distribution of the ages of the items that a node has received.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ItemAges(Vec<u64>);
+
+impl ItemAges {
+    /// Returns the ages of the items that arrived after `earlier`. If the node has restarted since, that is all of them.
+    #[must_use]
+    pub fn since(&self, earlier: &Self) -> Self {
+        let earlier = earlier.0.iter().chain(std::iter::repeat(&0));
+        let counts = self.0.iter().zip(earlier).map(|(count, earlier)| count.checked_sub(*earlier));
+        counts.collect::<Option<_>>().map_or_else(|| self.clone(), Self)
+    }
+
+    /// Returns an age that `fraction` of the items did not exceed. It is at most 25 % too high, and zero without items.
+    #[must_use]
+    pub fn quantile(&self, fraction: f64) -> Duration {
+        let counts = &self.0[..self.0.len().min(BUCKETS)];
         let total: u64 = counts.iter().sum();
         #[expect(
             clippy::cast_precision_loss,
@@ -187,11 +212,22 @@ mod tests {
     #[test]
     fn quantiles_match_the_recorded_ages() {
         let ages = AgeHistogram::default();
-        assert_eq!(ages.quantile(0.5), Duration::ZERO);
+        assert_eq!(ages.snapshot().quantile(0.5), Duration::ZERO);
         for millis in 1..=100 {
             ages.record(Duration::from_millis(millis));
         }
-        let [p50, p99] = [0.5, 0.99].map(|quantile| ages.quantile(quantile).as_millis());
+        let [p50, p99] = [0.5, 0.99].map(|quantile| ages.snapshot().quantile(quantile).as_millis());
         assert!((50..=63).contains(&p50) && (99..=124).contains(&p99), "{p50} {p99}");
+    }
+
+    #[test]
+    fn ages_since_a_snapshot_leave_out_earlier_items_unless_the_node_has_restarted() {
+        let [ages, restarted] = [(); 2].map(|()| AgeHistogram::default());
+        ages.record(Duration::from_secs(1));
+        let earlier = ages.snapshot();
+        for histogram in [&ages, &restarted] {
+            histogram.record(Duration::from_micros(3));
+            assert_eq!(histogram.snapshot().since(&earlier).quantile(1.0), Duration::from_micros(3));
+        }
     }
 }

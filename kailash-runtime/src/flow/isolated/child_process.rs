@@ -119,7 +119,7 @@ async fn send_events(flow: Flow, events: &mut (impl AsyncWrite + Unpin)) -> Erro
             result = &mut ended => Some(result),
             _ = ticker.tick() => None,
         };
-        for stats in control.stats() {
+        for stats in control.stats().into_iter().zip(control.ages()) {
             if let Err(error) = write(events, &ChildEvent::Stats(stats.into()), &[]).await {
                 return error;
             }

@@ -5,7 +5,10 @@ use std::{path::PathBuf, time::Duration};
 use kailash_core::{Map, Text, Value, workflow::Params};
 use serde::{Deserialize, Serialize};
 
-use crate::{flow::NodeStats, journal::StoredError};
+use crate::{
+    flow::{ItemAges, NodeStats},
+    journal::StoredError,
+};
 
 /// The environment variables that give a child its socket folder and its node. The child also runs the other nodes on
 /// that node's cycle.
@@ -81,7 +84,7 @@ pub(super) enum ChildEvent {
     Failed(StoredError),
 }
 
-/// The serializable form of [`NodeStats`].
+/// The serializable form of [`NodeStats`] and [`ItemAges`].
 #[derive(Serialize, Deserialize)]
 pub(super) struct NodeReport {
     node: Text,
@@ -93,19 +96,34 @@ pub(super) struct NodeReport {
     age: [Duration; 2],
     error: Option<StoredError>,
     ended: bool,
+    #[serde(default)]
+    ages: ItemAges,
 }
 
-impl From<NodeStats> for NodeReport {
-    fn from(stats: NodeStats) -> Self {
+impl From<(NodeStats, ItemAges)> for NodeReport {
+    fn from((stats, ages): (NodeStats, ItemAges)) -> Self {
         let NodeStats { node, taken, given, failed, missed, waiting, age, error, ended } = stats;
         let error = error.as_ref().map(StoredError::from);
-        Self { node, taken, given, failed, missed, waiting, age, error, ended }
+        Self { node, taken, given, failed, missed, waiting, age, error, ended, ages }
     }
 }
 
-impl From<NodeReport> for NodeStats {
+impl From<NodeReport> for (NodeStats, ItemAges) {
     fn from(report: NodeReport) -> Self {
-        let NodeReport { node, taken, given, failed, missed, waiting, age, error, ended } = report;
-        Self { node, taken, given, failed, missed, waiting, age, error: error.map(Into::into), ended }
+        let NodeReport { node, taken, given, failed, missed, waiting, age, error, ended, ages } = report;
+        (
+            NodeStats {
+                node,
+                taken,
+                given,
+                failed,
+                missed,
+                waiting,
+                age,
+                error: error.map(Into::into),
+                ended,
+            },
+            ages,
+        )
     }
 }

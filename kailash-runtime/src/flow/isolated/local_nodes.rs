@@ -46,6 +46,8 @@ impl LocalNodes {
     pub(super) async fn run(self, shared: Arc<SupervisorState>) -> Result<()> {
         let Self { lead, flow, listeners } = self;
         let control = flow.control();
+        let report =
+            || control.stats().into_iter().zip(control.ages()).for_each(|node| shared.update_stats(node));
         let run_nodes = async {
             let mut ended = std::pin::pin!(flow.wait());
             let mut ticker = interval(STATS_INTERVAL);
@@ -53,10 +55,10 @@ impl LocalNodes {
             let results = loop {
                 tokio::select! {
                     results = &mut ended => break results,
-                    _ = ticker.tick() => control.stats().into_iter().for_each(|node| shared.update_stats(node)),
+                    _ = ticker.tick() => report(),
                 }
             };
-            control.stats().into_iter().for_each(|node| shared.update_stats(node));
+            report();
             shared.record_ended(&lead, results?, control.has_ended());
             // Other processes may still need the items on their links.
             std::future::pending().await

@@ -16,7 +16,7 @@ use tokio::{sync::watch, task::JoinSet};
 
 use super::{ipc::ParentCommand, local_nodes::LocalNodes, supervisor::supervise};
 use crate::{
-    flow::{FlowFolder, FlowRuntime, NodeStats, SocketFolder, node_task::cancelled},
+    flow::{FlowFolder, FlowRuntime, ItemAges, NodeStats, SocketFolder, node_task::cancelled},
     plan::colocation_groups,
 };
 
@@ -66,6 +66,7 @@ impl IsolatedRuntime {
         let states = nodes.iter().zip(&leads).map(|(node, lead)| IsolatedNodeState {
             lead: nodes[*lead].id.clone(),
             stats: NodeStats::new(node.id.clone()),
+            ages: ItemAges::default(),
             outcome: None,
         });
         let shared = Arc::new(SupervisorState {
@@ -120,6 +121,7 @@ struct IsolatedNodeState {
     /// The node whose id identifies its process.
     lead: Text,
     stats: NodeStats,
+    ages: ItemAges,
     /// Its final outputs, and whether it finished rather than paused.
     outcome: Option<(Map, bool)>,
 }
@@ -146,9 +148,9 @@ impl SupervisorState {
         ParentCommand::Start { document, params: (&self.params).into(), folder }
     }
 
-    pub(super) fn update_stats(&self, stats: NodeStats) {
+    pub(super) fn update_stats(&self, (stats, ages): (NodeStats, ItemAges)) {
         if let Some(node) = self.lock().iter_mut().find(|node| node.stats.node == stats.node) {
-            node.stats = stats;
+            (node.stats, node.ages) = (stats, ages);
         }
     }
 
@@ -239,5 +241,11 @@ impl IsolatedControl {
     #[must_use]
     pub fn stats(&self) -> Vec<NodeStats> {
         self.0.lock().iter().map(|node| node.stats.clone()).collect()
+    }
+
+    /// Returns the last reported ages of the items that each node has received, in workflow order.
+    #[must_use]
+    pub fn ages(&self) -> Vec<ItemAges> {
+        self.0.lock().iter().map(|node| node.ages.clone()).collect()
     }
 }
