@@ -7,7 +7,7 @@ use kailash_core::{
     exec::{Monotonic, Timestamp},
 };
 use kailash_edge::{
-    desired::{CallSample, FleetRollout, HostReport, VersionRole},
+    desired::{FleetRollout, HostReport, VersionRole},
     fleet,
 };
 use serde::Serialize;
@@ -15,6 +15,7 @@ use serde::Serialize;
 use super::{
     EdgeCluster, EdgeFunction, RolloutOptions, RolloutState,
     member::{ClusterMember, selector_of, unknown_node},
+    sample::function_sample,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -83,14 +84,13 @@ impl DeploymentPlan {
                 self.warm_up.clone().unwrap_or(Ok(())).and(member.check_accepts(&self.function.spec))
             }
         };
-        let stats = member.map(|member| member.runtime.stats(&self.function.spec.id)).unwrap_or_default();
-        let p95_ms = stats.quantile(0.95).unwrap_or_default().as_secs_f64() * 1000.0;
+        let sample = member.map(|member| function_sample(&member.runtime, &self.function.spec.id));
         HostReport {
             rollout: self.rollout.id(),
             serving: Some(if switch.is_some() { VersionRole::Candidate } else { VersionRole::Previous }),
             is_staged: staged.is_ok(),
             failure: staged.err().map(|error| error.message().into()),
-            sample: CallSample { calls: stats.calls, errors: stats.errors, p95_ms },
+            sample: sample.unwrap_or_default(),
             sampled_for: switch.map_or(Duration::ZERO, |switch| now.saturating_since(switch.time)),
         }
     }

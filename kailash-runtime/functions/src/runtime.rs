@@ -207,6 +207,21 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn call_is_listed_while_it_runs_and_fails_if_its_caller_gives_up() {
+        let never = |_, _| std::future::pending();
+        let runtime = runtime_with(EdgeFunction::native_async(FunctionSpec::new("f"), never));
+        let deployed = runtime.get("f").unwrap();
+        tokio::select! {
+            biased;
+            _ = deployed.invoke(Value::Null) => unreachable!("the body never returns"),
+            () = async { assert_eq!((deployed.running_times().len(), deployed.stats().calls), (1, 0)) } => {}
+        }
+        let stats = deployed.stats();
+        assert_eq!((deployed.running_times().len(), stats.calls, stats.errors), (0, 1, 1));
+        assert!(runtime.logs("f", 0)[0].text.contains("stopped waiting"));
+    }
+
+    #[tokio::test]
     async fn call_in_progress_keeps_its_version_and_is_not_counted_for_the_next() {
         let gate = Arc::new(Notify::new());
         let awaited = Arc::clone(&gate);

@@ -6,7 +6,7 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     pin::pin,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU32, Ordering},
     },
     task::Poll,
@@ -40,6 +40,8 @@ pub struct DeployedFunction {
     stats: SharedStats,
     log: FunctionLog,
     active_calls: AtomicU32,
+    /// The start of each call that did not end at once.
+    waiting_calls: Mutex<Vec<Monotonic>>,
     is_warm: AtomicBool,
 }
 
@@ -57,6 +59,41 @@ impl Drop for ActiveCall<'_> {
     }
 }
 
+/// A call that its caller waits for. If the caller gives up, it counts as failed: otherwise a version that is slower
+/// than its callers' timeouts would have no calls at all.
+struct WaitingCall<'a> {
+    function: &'a DeployedFunction,
+    start: Monotonic,
+    has_ended: bool,
+}
+
+impl<'a> WaitingCall<'a> {
+    fn new(function: &'a DeployedFunction, start: Monotonic) -> Self {
+        lock(&function.waiting_calls).push(start);
+        Self { function, start, has_ended: false }
+    }
+
+    fn end(mut self) {
+        self.has_ended = true;
+    }
+}
+
+impl Drop for WaitingCall<'_> {
+    fn drop(&mut self) {
+        let DeployedFunction { waiting_calls, stats, clock, log, .. } = self.function;
+        let mut starts = lock(waiting_calls);
+        if let Some(index) = starts.iter().position(|start| *start == self.start) {
+            starts.swap_remove(index);
+        }
+        drop(starts);
+        if !self.has_ended {
+            let duration = clock.monotonic().saturating_since(self.start);
+            lock(stats).record(duration, false);
+            log.append(&format!("the caller stopped waiting after {:.3} s", duration.as_secs_f64()));
+        }
+    }
+}
+
 impl DeployedFunction {
     pub(crate) fn new(
         function: EdgeFunction,
@@ -66,7 +103,7 @@ impl DeployedFunction {
     ) -> Self {
         let limits = function.spec.limits();
         let (active_calls, is_warm) = (AtomicU32::new(0), AtomicBool::new(false));
-        Self { function, limits, clock, stats, log, active_calls, is_warm }
+        Self { function, limits, clock, stats, log, active_calls, waiting_calls: Mutex::default(), is_warm }
     }
 
     /// Returns the function.
@@ -93,6 +130,13 @@ impl DeployedFunction {
         self.active_calls.load(Ordering::Relaxed)
     }
 
+    /// Returns for how long each call in progress has run, apart from those that are still on their caller's thread.
+    #[must_use]
+    pub fn running_times(&self) -> Vec<Duration> {
+        let now = self.clock.monotonic();
+        lock(&self.waiting_calls).iter().map(|start| now.saturating_since(*start)).collect()
+    }
+
     /// Returns whether a call has succeeded or the function was warmed up.
     #[must_use]
     pub fn is_warm(&self) -> bool {
@@ -109,7 +153,7 @@ impl DeployedFunction {
         Ok(())
     }
 
-    /// Calls the function, and counts the call.
+    /// Calls the function, and counts the call. Dropping the future stops the call, which then counts as failed.
     ///
     /// # Errors
     /// One of [`errors`]. A call that is refused with `function.busy` has not run, and is not counted.
@@ -164,7 +208,9 @@ impl DeployedFunction {
             return result;
         }
         let remaining = self.limits.timeout.saturating_sub(self.clock.monotonic().saturating_since(start));
+        let waiting = WaitingCall::new(self, start);
         let result = tokio::time::timeout(remaining, call).await;
+        waiting.end();
         result.unwrap_or_else(|_| Err(errors::timeout(&self.function.spec.id, self.limits.timeout)))
     }
 }

@@ -29,6 +29,7 @@ struct MemberReport {
     ready: bool,
     calls: u64,
     errors: u64,
+    running: u64,
     p95_ms: Option<f64>,
 }
 
@@ -56,7 +57,8 @@ impl RolloutReport {
     /// Returns the lines that explain the state: the reason, and a table of the hosts.
     pub(super) fn details(&self) -> Vec<String> {
         let or_dash = |version: &Option<String>| version.clone().unwrap_or_else(|| "-".to_owned());
-        let header = ["HOST", "SERVING", "STAGED", "READY", "CALLS", "ERRORS", "P95"].map(str::to_owned);
+        let header =
+            ["HOST", "SERVING", "STAGED", "READY", "CALLS", "ERRORS", "RUNNING", "P95"].map(str::to_owned);
         let rows = self.hosts.iter().map(|host| {
             let p95 = host.p95_ms.filter(|ms| *ms > 0.0);
             [
@@ -66,6 +68,7 @@ impl RolloutReport {
                 if host.ready { "yes" } else { "no" }.to_owned(),
                 host.calls.to_string(),
                 host.errors.to_string(),
+                host.running.to_string(),
                 or_dash(&p95.map(|ms| format!("{ms:.1} ms"))),
             ]
         });

@@ -10,7 +10,7 @@ use kailash_core::{
     Error, ErrorKind, Map, Result, Retry, Workflow, node::BoxFuture, validate::Issues, workflow::Params,
 };
 use kailash_nodes::policy::NodePolicy;
-use kailash_runtime::{FlowControl, FlowRuntime, IsolatedControl, IsolatedRuntime, NodeStats};
+use kailash_runtime::{FlowControl, FlowRuntime, IsolatedControl, IsolatedRuntime, ItemAges, NodeStats};
 
 /// The settings for spawning node processes.
 #[derive(Clone)]
@@ -117,6 +117,13 @@ impl LaunchedFlow {
         match self {
             Self::InProcess(flow) => flow.stats(),
             Self::Isolated(flow) => flow.stats(),
+        }
+    }
+
+    pub(super) fn ages(&self) -> Vec<ItemAges> {
+        match self {
+            Self::InProcess(flow) => flow.ages(),
+            Self::Isolated(flow) => flow.ages(),
         }
     }
 

@@ -1,6 +1,7 @@
 //! The deployments that a rollout makes. Each stores the deployment that the first of them replaced.
 
 use kailash_core::{Error, Map, Result, Text, Workflow, exec::Timestamp};
+use kailash_runtime::ItemAges;
 
 use super::{
     FlowStatus, Flows, RemoteNodes, STOP_TIMEOUT,
@@ -11,21 +12,35 @@ use super::{
 use crate::host::workflows::Version;
 
 /// The work of a flow since it was deployed or restarted by request. A reload does not reset it.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(in crate::host) struct FlowCounts {
     /// The items that its busiest node has received or emitted.
     pub(in crate::host) items: u64,
     /// The items on which a node failed, and the failures of the whole flow.
     pub(in crate::host) failures: u64,
+    /// The input of each node, in workflow order.
+    pub(in crate::host) nodes: Vec<NodeIntake>,
+}
+
+/// The items that a node has received, and those that are queued for it.
+#[derive(Clone, Debug, Default)]
+pub(in crate::host) struct NodeIntake {
+    pub(in crate::host) received: u64,
+    pub(in crate::host) queued: u64,
+    pub(in crate::host) ages: ItemAges,
 }
 
 impl FlowCounts {
     fn of(flow: &SupervisedFlow) -> Self {
         let (stats, is_failed) = (flow.stats(), flow.state().standing == FlowStatus::Failed);
         let failed_items: u64 = stats.nodes.iter().map(|node| node.failed).sum();
+        let nodes = stats.nodes.iter().zip(flow.ages());
+        let nodes =
+            nodes.map(|(node, ages)| NodeIntake { received: node.taken, queued: node.waiting as u64, ages });
         Self {
             items: stats.nodes.iter().map(|node| node.taken.max(node.given)).max().unwrap_or(0),
             failures: failed_items + u64::from(stats.restarts) + u64::from(is_failed),
+            nodes: nodes.collect(),
         }
     }
 }

@@ -12,7 +12,7 @@ use kailash_core::{
     validate::Issue,
     workflow::Params,
 };
-use kailash_runtime::{FlowControl, NodeStats};
+use kailash_runtime::{FlowControl, ItemAges, NodeStats};
 use tokio::{
     sync::watch,
     task::{JoinSet, spawn_blocking},
@@ -342,6 +342,11 @@ impl SupervisedFlow {
         let (is_running, nodes) =
             (progress.status == FlowStatus::Running, accumulate(progress.nodes(), &progress.previous_stats));
         FlowStats { name: self.name.clone(), is_running, restarts: progress.restarts, nodes }
+    }
+
+    /// Returns the ages of the items that each node has received since the last start.
+    pub(super) fn ages(&self) -> Vec<ItemAges> {
+        self.lock().control.as_ref().map(LaunchedFlow::ages).unwrap_or_default()
     }
 
     fn lock(&self) -> MutexGuard<'_, FlowProgress> {

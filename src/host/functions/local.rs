@@ -7,11 +7,15 @@ use std::{
 
 use async_trait::async_trait;
 use kailash_core::{Error, ErrorKind, Result, Retry, Text, Value};
+use kailash_edge::desired::CallSample;
 use kailash_functions::{CallStats, DeployedFunction, EdgeFunction, FunctionRuntime, errors};
 use serde::{Deserialize, Serialize};
 
 use super::{FunctionCall, deploy::FunctionPayload, loader::FunctionLoader};
-use crate::host::rollouts::{RolloutSubject, SubjectVersion};
+use crate::{
+    functions::sample::function_sample,
+    host::rollouts::{RolloutSubject, SubjectVersion},
+};
 
 /// What one host reports about a function that it serves.
 #[derive(Serialize, Deserialize)]
@@ -134,8 +138,8 @@ impl RolloutSubject for LocalFunctions {
         Ok(())
     }
 
-    fn observed(&self, name: &str) -> CallStats {
-        self.runtime.stats(name)
+    fn observed(&self, name: &str) -> CallSample {
+        function_sample(&self.runtime, name)
     }
 }
 

@@ -8,7 +8,7 @@ use std::{
 };
 
 use kailash_core::{Error, Result, Retry, Text};
-use kailash_edge::desired::{CallSample, FleetRollout, HostAssignment, HostReport, VersionRole};
+use kailash_edge::desired::{FleetRollout, HostAssignment, HostReport, VersionRole};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
@@ -276,8 +276,7 @@ impl RolloutService {
         };
         // The assigned role comes first, because both versions are equal if only the selector changes.
         let assigned = rollout.assignment(&self.profile.id).serving;
-        let stats = self.subject(&key.kind).map(|subject| subject.observed(&key.name)).unwrap_or_default();
-        let p95_ms = stats.quantile(0.95).unwrap_or_default().as_secs_f64() * 1e3;
+        let sample = self.subject(&key.kind).map(|subject| subject.observed(&key.name)).unwrap_or_default();
         let progress = HostReport {
             rollout: rollout.id(),
             serving: assigned
@@ -286,7 +285,7 @@ impl RolloutService {
                 .find(is_served),
             is_staged: state.staged.as_deref() == Some(&rollout.candidate().subject),
             failure: state.error.clone().filter(|_| state.failed_rollout == Some(rollout.id())),
-            sample: CallSample { calls: stats.calls, errors: stats.errors, p95_ms },
+            sample,
             sampled_for: state.serving.as_ref().map(|(_, since)| since.elapsed()).unwrap_or_default(),
         };
         MemberReport {

@@ -70,7 +70,10 @@ pub struct RolloutHostStatus {
     pub calls: u64,
     /// The calls among them that have failed.
     pub errors: u64,
-    /// The 95th percentile of the latency of the others.
+    /// The further calls that have not ended.
+    #[serde(default)]
+    pub running: u64,
+    /// The 95th percentile of the latency of the successful calls, and of the running ones so far.
     pub p95_ms: Option<f64>,
     /// Why it is not ready, if that is known.
     pub error: Option<Text>,
@@ -188,7 +191,7 @@ impl RolloutStatus {
                 report.cloned().unwrap_or_else(silent);
             let is_involved =
                 assignment.serving.is_some() || assignment.stages_candidate || serving.is_some();
-            let (calls, errors) = (sample.calls, sample.errors);
+            let (calls, errors, running) = (sample.calls, sample.errors, sample.running);
             let p95_ms = (sample.p95_ms > 0.0).then_some(sample.p95_ms);
             is_involved.then(|| RolloutHostStatus {
                 id: id.clone(),
@@ -198,6 +201,7 @@ impl RolloutStatus {
                 ready,
                 calls,
                 errors,
+                running,
                 p95_ms,
                 error,
             })

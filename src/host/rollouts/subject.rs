@@ -4,7 +4,7 @@ use std::fmt;
 
 use async_trait::async_trait;
 use kailash_core::{Result, Text, Value};
-use kailash_functions::CallStats;
+use kailash_edge::desired::CallSample;
 use serde::{Deserialize, Serialize};
 
 /// One version of a workflow, function, flow or pipeline.
@@ -42,5 +42,5 @@ pub(crate) trait RolloutSubject: Send + Sync {
     async fn serve(&self, name: &str, version: Option<&SubjectVersion>) -> Result<()>;
 
     /// Returns the calls since the last switch to another version.
-    fn observed(&self, name: &str) -> CallStats;
+    fn observed(&self, name: &str) -> CallSample;
 }

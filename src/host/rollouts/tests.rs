@@ -4,7 +4,7 @@ use std::{path::Path, time::Duration};
 
 use async_trait::async_trait;
 use kailash_core::Value;
-use kailash_functions::CallStats;
+use kailash_edge::desired::CallSample;
 
 use super::*;
 use crate::host::Host;
@@ -28,8 +28,8 @@ impl RolloutSubject for RecordingSubject {
         Ok(())
     }
 
-    fn observed(&self, _: &str) -> CallStats {
-        CallStats::default()
+    fn observed(&self, _: &str) -> CallSample {
+        CallSample::default()
     }
 }
 

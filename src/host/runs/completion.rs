@@ -4,6 +4,7 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use kailash_core::{Error, ErrorKind, Result, RunId, RunStatus, Workflow, exec::Timestamp, node::BoxFuture};
@@ -113,6 +114,14 @@ impl Runs {
             outcome
         };
         (active, RunFuture { run: Some(Box::pin(drive)), tokio: Handle::current() })
+    }
+
+    /// Returns the age of each active run of this version of a workflow. A suspended run is not active.
+    pub(in crate::host) fn running_times(&self, workflow: &str, version: u32) -> Vec<Duration> {
+        let (now, state) = (self.now(), self.lock());
+        let summaries = state.active.keys().filter_map(|run| state.table.get(*run));
+        let own = summaries.filter(|summary| summary.version == version && *summary.workflow == *workflow);
+        own.map(|summary| now.saturating_since(summary.began)).collect()
     }
 
     /// Waits until a run has ended, or until it is suspended after having been active.

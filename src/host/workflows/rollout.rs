@@ -119,9 +119,9 @@ impl Workflows {
         }
     }
 
-    /// Returns the runs of the observed version of `name` that have ended.
-    pub(in crate::host) fn observed(&self, name: &str) -> CallStats {
-        self.0.observed.lock().get(name).map(|(_, stats)| stats.clone()).unwrap_or_default()
+    /// Returns the observed version of `name`, and its runs that have ended.
+    pub(in crate::host) fn observed(&self, name: &str) -> Option<(u32, CallStats)> {
+        self.0.observed.lock().get(name).cloned()
     }
 
     /// Counts a run that completed or failed, if its version is observed. Its duration includes suspensions, because

@@ -1,8 +1,9 @@
 //! Functions in WebAssembly.
 
-use serde_json::json;
+use reqwest::Method;
+use serde_json::{Value as Json, json};
 
-use super::{check_quick_start, deploy, invoke};
+use super::{check_quick_start, deploy, invoke, send, start_rollout, wait_for};
 use crate::cluster::ClusterMember;
 
 const CONVERT: &str = include_str!("to_fahrenheit.wat");
@@ -37,5 +38,29 @@ async fn hostile_functions_do_not_disturb_a_good_one() {
         assert_eq!(good["output"], 77, "{good}");
     }
     drop(endless);
+    host.stop_host().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn endless_loop_is_taken_back_before_its_calls_time_out() {
+    let data = tempfile::tempdir().unwrap();
+    let host = ClusterMember::start(&data, "one", &[]).await;
+    assert_eq!(deploy(&host, "convert", CONVERT, json!({})).await["state"], "completed");
+    for _ in 0..20 {
+        assert_eq!(invoke(&host, "convert", json!([25])).await["output"], 77);
+    }
+    let path = "/rollouts/function/convert";
+    let deployment =
+        json!({"version": "loop", "spec": {"timeout_seconds": 300}, "rollout": {"deadline_s": 10}});
+    start_rollout(&host, "convert", include_str!("loop_forever.wat"), deployment).await;
+    wait_for(&host, path, |rollout| rollout["hosts"][0]["serving"] == "loop").await;
+    let has_ended = |rollout: &Json| rollout["state"] == "completed" || rollout["state"] == "rolled_back";
+    let rollout = tokio::select! {
+        call = invoke(&host, "convert", json!([25])) => panic!("the call has ended: {call}"),
+        rollout = wait_for(&host, path, has_ended) => rollout,
+    };
+    assert!(rollout["reason"].as_str().is_some_and(|reason| reason.contains("not ended")), "{rollout}");
+    assert_eq!(invoke(&host, "convert", json!([25])).await["output"], 77);
+    assert_eq!(send(&host, Method::GET, "/functions/convert", Json::Null).await.1["state"], "rolled_back");
     host.stop_host().await;
 }

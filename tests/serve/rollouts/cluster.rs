@@ -114,9 +114,9 @@ async fn flow_is_reloaded_and_a_failing_one_taken_back(hosts: &[HostApi]) {
         .start("flow/ticks", "1", ticking("item.tick"), json!({"options": {"strategy": "blue_green"}}))
         .await;
     first.expect_end("flow/ticks", "completed", &[]).await;
-    first.start("flow/ticks", "2", ticking("item.tick + 1"), canary(5, 2.0)).await;
+    first.start("flow/ticks", "2", ticking("item.tick + 1"), canary(5, 1e6)).await;
     first.expect_end("flow/ticks", "completed", &[]).await;
-    first.start("flow/ticks", "3", ticking("item.tick // 0"), canary(5, 2.0)).await;
+    first.start("flow/ticks", "3", ticking("item.tick // 0"), canary(5, 1e6)).await;
     let status = first.expect_end("flow/ticks", "rolled_back", &[]).await;
     assert!(reason(&status).contains("error rate"), "{status}");
     for host in hosts {

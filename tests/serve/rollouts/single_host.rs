@@ -159,3 +159,46 @@ async fn single_host_keeps_its_rollouts_under_another_id() {
     api.poll("/rollouts/workflow/price", is_served, async || {}).await;
     assert_eq!(api.execute("price").await["n"]["result"], 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn version_whose_runs_do_not_end_is_taken_back() {
+    let server = TestServer::new().await;
+    let api = HostApi::new(server.url(""));
+    let hanging = api.call(Method::GET, "/workflows/hold").await["document"].clone();
+    api.start("workflow/hold", "quick", computing("1"), json!({})).await;
+    api.expect_end("workflow/hold", "completed", &[]).await;
+    for _ in 0..20 {
+        api.execute("hold").await;
+    }
+
+    let path = "/rollouts/workflow/hold";
+    api.start("workflow/hold", "hanging", hanging, json!({"options": {"deadline_s": 10}})).await;
+    api.poll(path, |status| status["hosts"][0]["serving"] == "hanging", async || {}).await;
+    server.start_run("hold").await;
+    api.poll(path, |status| status["hosts"][0]["running"] == 1, async || {}).await;
+    let status = api.expect_end("workflow/hold", "rolled_back", &[]).await;
+    assert!(reason(&status).contains("1 of 1 calls have not ended"), "{status}");
+    assert_eq!(api.execute("hold").await["n"]["result"], 1);
+    server.probe.release(1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn flow_that_delays_its_items_is_taken_back() {
+    let server = TestServer::new().await;
+    let api = HostApi::new(server.url(""));
+    let delaying = |seconds: f64| {
+        let mut flow = ticking("item");
+        flow["nodes"]["delay"] = json!({"type": "Delay", "config": {"seconds": seconds}});
+        let link = |from: &str, to: &str| json!({"from": from, "to": to, "stream": "balanced"});
+        flow["connections"] = json!([link("tick.ticks", "delay.data"), link("delay.data", "n.item")]);
+        flow
+    };
+    let path = "/rollouts/flow/ticks";
+    api.start("flow/ticks", "quick", delaying(0.0), json!({})).await;
+    api.expect_end("flow/ticks", "completed", &[]).await;
+    api.poll(path, |status| status["hosts"][0]["calls"].as_u64() >= Some(100), async || {}).await;
+
+    api.start("flow/ticks", "slow", delaying(2.0), json!({"options": {"observe_s": 5}})).await;
+    let status = api.expect_end("flow/ticks", "rolled_back", &[]).await;
+    assert!(reason(&status).contains("p95 latency"), "{status}");
+}

@@ -80,10 +80,10 @@ pub struct RolloutOptions {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min_calls: Option<u64>,
     /// For how many seconds a step is observed. The default is 30 for a canary. Other strategies wait up to 10 s for
-    /// 20 calls if the previous version had as many, and otherwise not at all.
+    /// 20 calls if the previous version had as many. Without this option, a high latency also has 10 s to settle.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observe_s: Option<f64>,
-    /// For how many seconds the rollout waits for a host, or for `min_calls`. The default is 120.
+    /// For how many seconds the rollout waits for a host, for `min_calls`, or for running calls. The default is 120.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deadline_s: Option<f64>,
     /// Whether a failure returns all hosts to the previous version. Otherwise the rollout stops in the state `failed`

@@ -6,14 +6,16 @@ use kailash_core::{Text, exec::Timestamp};
 
 use super::{
     CallSample, DeploymentStrategy, FleetRollout, HostReport, MemberHealth, Rollout, RolloutMember,
-    RolloutStep, RolloutStrategy, VersionRole, fleet_rollout::RolloutPhase, rollout_gates::HealthGates,
+    RolloutStep, RolloutStrategy, VersionRole,
+    fleet_rollout::RolloutPhase,
+    rollout_gates::{GatePatience, HealthGates},
 };
 
 /// How long a rollback waits for a host that does not report. That host follows the record when it returns.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a step without options waits for calls, if the previous version had some.
-const TRAFFIC_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a step without `observe_s` waits for calls, and for the latency of a cold version to settle.
+const WARM_UP: Duration = Duration::from_secs(10);
 
 /// How many observations and deadlines a step may take in total, so that a flapping host cannot prolong it forever.
 const MAX_STEP_ATTEMPTS: u32 = 3;
@@ -145,24 +147,24 @@ impl<V> FleetRollout<V> {
             (now.saturating_since(self.phase_started), observation + self.options.deadline());
         let is_observed =
             observed >= observation && serving.iter().all(|(_, report)| report.sampled_for >= observation);
+        let is_warming_up = self.options.observe_s.is_none() && observed < WARM_UP;
         // Otherwise the defaults would judge a version under traffic before any call has reached it.
-        let expects_calls = self.options.observe_s.is_none()
+        let awaits_calls = is_warming_up
             && self.options.min_calls.is_none()
             && !is_after_canary
-            && gates.is_representative(gates.baseline);
-        if expects_calls && !gates.is_representative(total) && observed < TRAFFIC_TIMEOUT {
-            return Ok(false);
+            && gates.is_representative(gates.baseline)
+            && !gates.is_representative(total);
+        if is_observed && !awaits_calls {
+            let patience = match observed >= limit {
+                true => GatePatience::None,
+                false if is_warming_up => GatePatience::CallsAndLatency,
+                false => GatePatience::Calls,
+            };
+            if gates.pass(total, min_calls, patience).map_err(|problem| self.gate_failure(problem))? {
+                return Ok(true);
+            }
         }
-        if is_observed && total.calls >= min_calls {
-            let problem = gates.check_errors(total).or_else(|| gates.check_latency(total));
-            return problem.map_or(Ok(true), |problem| Err(self.gate_failure(problem)));
-        }
-        if is_observed && observed >= limit {
-            let problem =
-                format!("too few calls to judge: {} arrived, and `min_calls` is {min_calls}", total.calls);
-            return Err(self.gate_failure(problem));
-        }
-        if now.saturating_since(self.step_started) >= limit * MAX_STEP_ATTEMPTS {
+        if now.saturating_since(self.step_started) >= limit.max(WARM_UP) * MAX_STEP_ATTEMPTS {
             return Err(self.gate_failure("the new version was not served for one whole observation"));
         }
         Ok(false)

@@ -17,8 +17,31 @@ enum Build {
     Good,
     Failing,
     Slow,
+    /// Every call fails.
+    Down,
+    /// It is slow for its first five seconds.
+    Cold,
+    /// No call ends.
+    Hanging,
     /// It cannot be staged.
     Broken,
+}
+
+impl Build {
+    /// Returns the sample of `calls` that have started within `elapsed`.
+    fn sample(self, calls: u64, elapsed: Duration) -> CallSample {
+        let good = CallSample { calls, errors: 0, running: 0, p95_ms: 10.0 };
+        match self {
+            Self::Failing => CallSample { errors: calls / 2, ..good },
+            Self::Down => CallSample { errors: calls, p95_ms: 0.0, ..good },
+            Self::Slow => CallSample { p95_ms: 200.0, ..good },
+            Self::Cold if elapsed < TICK * 5 => CallSample { p95_ms: 200.0, ..good },
+            Self::Hanging => {
+                CallSample { calls: 0, running: calls, p95_ms: elapsed.as_secs_f64() * 1e3, ..good }
+            }
+            _ => good,
+        }
+    }
 }
 
 /// The memory of a host, which a crash erases.
@@ -70,10 +93,8 @@ impl SimulatedFleet {
             report.is_staged = assignment.stages_candidate && !is_broken;
             report.failure = is_broken.then(|| "the module is malformed".into());
             if let Some(build) = wanted {
-                let calls = report.sample.calls + self.calls_per_tick;
-                let errors = if build == Build::Failing { calls / 2 } else { 0 };
-                report.sample =
-                    CallSample { calls, errors, p95_ms: if build == Build::Slow { 200.0 } else { 10.0 } };
+                let started = report.sample.calls + report.sample.running + self.calls_per_tick;
+                report.sample = build.sample(started, report.sampled_for);
             }
             reports.insert(id.clone(), report.clone());
         }
@@ -259,8 +280,8 @@ fn simulate(seed: u64) -> (Build, RolloutState) {
     let mut rng = StdRng::seed_from_u64(seed);
     let (count, strategy) =
         (rng.random_range(1..8_usize), DeploymentStrategy::ALL[rng.random_range(0..3_usize)]);
-    let candidate =
-        [Build::Good, Build::Good, Build::Failing, Build::Slow, Build::Broken][rng.random_range(0..5_usize)];
+    let builds = [Build::Good, Build::Good, Build::Failing, Build::Slow, Build::Hanging, Build::Broken];
+    let candidate = builds[rng.random_range(0..builds.len())];
     let previous = (candidate == Build::Slow || rng.random_bool(0.8)).then_some(Build::Old);
     let options = RolloutOptions { min_calls: Some(10), canary_percent: Some(30), ..options(strategy) };
     let mut fleet = SimulatedFleet::new(count, previous, candidate, options);
@@ -330,4 +351,49 @@ fn default_options_wait_for_calls_only_if_the_previous_version_had_some() {
     idle.calls_per_tick = 0;
     (0..3).for_each(|_| idle.tick());
     assert_eq!(idle.rollout.state(), RolloutState::Completed);
+}
+
+#[test]
+fn version_that_hangs_does_not_pass_its_first_step() {
+    for strategy in [DeploymentStrategy::Rolling, DeploymentStrategy::Canary] {
+        // Either enough calls for a p95, or a single one that outlasts the deadline.
+        for (further_calls, cause) in [(10, "the p95 latency"), (0, "1 of 1 calls have not ended")] {
+            let options = RolloutOptions { strategy: Some(strategy), ..RolloutOptions::default() };
+            let mut fleet = SimulatedFleet::new(3, Some(Build::Old), Build::Hanging, options);
+            fleet.calls_per_tick = 1;
+            fleet.run_until(|fleet| fleet.count(Build::Hanging) == 1);
+            fleet.calls_per_tick = further_calls;
+            fleet.run_until(|fleet| fleet.count(Build::Hanging) != 1);
+            assert_eq!((fleet.finish(), fleet.count(Build::Old)), (RolloutState::RolledBack, 3));
+            assert!(fleet.reason().contains(cause), "{strategy}: {}", fleet.reason());
+        }
+    }
+}
+
+#[test]
+fn long_calls_pass_at_the_deadline_if_no_previous_version_was_quicker() {
+    let mut fleet = SimulatedFleet::new(2, None, Build::Hanging, options(DeploymentStrategy::BlueGreen));
+    (0..13).for_each(|_| fleet.tick());
+    assert_eq!(fleet.rollout.state(), RolloutState::InProgress);
+    assert_eq!(fleet.finish(), RolloutState::Completed);
+}
+
+#[test]
+fn version_that_fails_every_call_sets_no_latency_limit_for_its_repair() {
+    let mut fleet =
+        SimulatedFleet::new(3, Some(Build::Down), Build::Slow, options(DeploymentStrategy::Rolling));
+    assert_eq!(fleet.finish(), RolloutState::Completed, "{:?}", fleet.rollout.reason());
+}
+
+#[test]
+fn cold_version_has_time_to_settle_unless_the_observation_is_set() {
+    for (candidate, observe_s, expected) in [
+        (Build::Cold, None, RolloutState::Completed),
+        (Build::Cold, Some(3.0), RolloutState::RolledBack),
+        (Build::Slow, None, RolloutState::RolledBack),
+    ] {
+        let options = RolloutOptions { observe_s, ..RolloutOptions::default() };
+        let mut fleet = SimulatedFleet::new(3, Some(Build::Old), candidate, options);
+        assert_eq!(fleet.finish(), expected, "{candidate:?}, {observe_s:?}");
+    }
 }

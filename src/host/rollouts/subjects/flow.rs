@@ -1,15 +1,14 @@
 //! Rolls out flows: each host runs the whole flow under its supervisor. A call is an item.
-//!
-//! There is no latency, because a node's ages of items cannot be split at a reload.
 
 use std::{
     collections::HashMap,
     sync::{Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
 };
 
 use async_trait::async_trait;
 use kailash_core::{Map, Result, Text, Value};
-use kailash_functions::CallStats;
+use kailash_edge::desired::CallSample;
 
 use super::document::DocumentVersions;
 use crate::host::{
@@ -17,20 +16,61 @@ use crate::host::{
     rollouts::{RolloutSubject, SubjectVersion},
 };
 
+/// For how long a node may leave its queue untouched before that counts as latency. Some need many seconds for an item.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
 pub(super) struct FlowSubject {
     versions: DocumentVersions,
     flows: Flows,
-    /// The counts of each flow when it got its version.
-    at_switch: Mutex<HashMap<Text, FlowCounts>>,
+    samplers: Mutex<HashMap<Text, VersionSampler>>,
+}
+
+/// Derives the samples of a flow's current version from the counts of the flow.
+#[derive(Default)]
+struct VersionSampler {
+    at_switch: FlowCounts,
+    /// For each node with a queue, the number of items that it has received, and since when that is known.
+    last_intake: HashMap<usize, (u64, Instant)>,
+}
+
+impl VersionSampler {
+    /// The latency is the age of the items at the node that gets them last. Queued items are running calls.
+    fn sample(&mut self, counts: &FlowCounts, now: Instant) -> CallSample {
+        if counts.items < self.at_switch.items || counts.failures < self.at_switch.failures {
+            // The flow was restarted on request, and counts from 0.
+            *self = Self::default();
+        }
+        let mut latency = Duration::ZERO;
+        for (index, node) in counts.nodes.iter().enumerate() {
+            let recent = self.at_switch.nodes.get(index).map(|earlier| node.ages.since(&earlier.ages));
+            latency = latency.max(recent.as_ref().unwrap_or(&node.ages).quantile(0.95));
+            // An item has no age until it is received, which a node that hangs never does.
+            let last = self.last_intake.remove(&index).filter(|(received, _)| *received == node.received);
+            if node.queued > 0 {
+                let since = last.map_or(now, |(_, since)| since);
+                self.last_intake.insert(index, (node.received, since));
+                if now - since >= STALL_TIMEOUT {
+                    latency = latency.max(now - since);
+                }
+            }
+        }
+        let errors = counts.failures - self.at_switch.failures;
+        CallSample {
+            calls: (counts.items - self.at_switch.items).max(errors),
+            errors,
+            running: counts.nodes.iter().map(|node| node.queued).sum(),
+            p95_ms: latency.as_secs_f64() * 1e3,
+        }
+    }
 }
 
 impl FlowSubject {
     pub(super) fn new(versions: DocumentVersions, flows: Flows) -> Self {
-        Self { versions, flows, at_switch: Mutex::default() }
+        Self { versions, flows, samplers: Mutex::default() }
     }
 
-    fn at_switch(&self) -> MutexGuard<'_, HashMap<Text, FlowCounts>> {
-        self.at_switch.lock().unwrap_or_else(PoisonError::into_inner)
+    fn samplers(&self) -> MutexGuard<'_, HashMap<Text, VersionSampler>> {
+        self.samplers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -45,38 +85,52 @@ impl RolloutSubject for FlowSubject {
         let Some(version) = version else {
             // The flow first: after a crash in between, it would refer to a deleted version.
             self.flows.release_rollout(name).await?;
-            self.at_switch().remove(name);
+            self.samplers().remove(name);
             return self.versions.release(name).await;
         };
         let registered = self.versions.serve(name, version).await?;
         let served = self.flows.serve_rollout(registered, parameters(version)).await;
         if served.is_err() {
             // The supervisor may still start the flow, which then counts from 0.
-            self.at_switch().remove(name);
+            self.samplers().remove(name);
         }
-        if let Some(counts) = served? {
-            self.at_switch().insert(name.into(), counts);
+        if let Some(at_switch) = served? {
+            self.samplers().insert(name.into(), VersionSampler { at_switch, ..VersionSampler::default() });
         }
         Ok(())
     }
 
-    fn observed(&self, name: &str) -> CallStats {
-        let (now, mut at_switch) = (self.flows.counts(name), self.at_switch());
-        let since = at_switch.get(name).copied().unwrap_or_default();
-        let counts = match (now.items.checked_sub(since.items), now.failures.checked_sub(since.failures)) {
-            (Some(items), Some(failures)) => FlowCounts { items, failures },
-            // The flow was restarted on request, and counts from 0.
-            _ => {
-                at_switch.remove(name);
-                now
-            }
-        };
-        let mut stats = CallStats::default();
-        (stats.calls, stats.errors) = (counts.items.max(counts.failures), counts.failures);
-        stats
+    fn observed(&self, name: &str) -> CallSample {
+        let counts = self.flows.counts(name);
+        match self.samplers().get_mut(name) {
+            Some(sampler) => sampler.sample(&counts, Instant::now()),
+            None => VersionSampler::default().sample(&counts, Instant::now()),
+        }
     }
 }
 
 fn parameters(version: &SubjectVersion) -> Map {
     version.payload.get("parameters").and_then(Value::as_map).cloned().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn queue_that_a_node_leaves_untouched_becomes_latency() {
+        let (mut sampler, start) = (VersionSampler::default(), Instant::now());
+        let mut sample = |seconds, received, queued| {
+            let mut counts =
+                FlowCounts { items: received + queued, failures: 0, nodes: vec![Default::default()] };
+            (counts.nodes[0].received, counts.nodes[0].queued) = (received, queued);
+            let sample = sampler.sample(&counts, start + Duration::from_secs(seconds));
+            (sample.running, sample.p95_ms)
+        };
+        assert_eq!(sample(0, 1, 0), (0, 0.0));
+        assert_eq!(sample(100, 1, 5), (5, 0.0), "an idle node has not stalled");
+        assert_eq!(sample(159, 1, 9), (9, 0.0));
+        assert_eq!(sample(160, 1, 9), (9, 60_000.0));
+        assert_eq!(sample(161, 2, 9), (9, 0.0));
+    }
 }

@@ -17,7 +17,7 @@ use crate::host::Host;
 /// Registers the subject of each [`DocumentKind`] with the rollouts of `host`.
 pub(crate) fn register(host: &Host) {
     for kind in [DocumentKind::Workflow, DocumentKind::Pipeline] {
-        let subject = WorkflowSubject::new(DocumentVersions::new(host, kind), host.runs.runtime());
+        let subject = WorkflowSubject::new(DocumentVersions::new(host, kind), &host.runs);
         host.rollouts.register(kind.as_str(), Arc::new(subject));
     }
     let subject = FlowSubject::new(DocumentVersions::new(host, DocumentKind::Flow), host.flows.clone());

@@ -1,23 +1,26 @@
 //! Rolls out workflows and pipelines. A call is a run, which keeps the version that it started with.
 
-use std::sync::{Arc, Weak};
-
 use async_trait::async_trait;
 use kailash_core::{Error, ErrorKind, Result};
-use kailash_functions::CallStats;
-use kailash_runtime::Runtime;
+use kailash_edge::desired::CallSample;
 
 use super::document::DocumentVersions;
-use crate::host::rollouts::{RolloutSubject, SubjectVersion};
+use crate::{
+    functions::sample::call_sample,
+    host::{
+        rollouts::{RolloutSubject, SubjectVersion},
+        runs::{Runs, WeakRuns},
+    },
+};
 
 pub(super) struct WorkflowSubject {
     versions: DocumentVersions,
-    runtime: Weak<dyn Runtime>,
+    runs: WeakRuns,
 }
 
 impl WorkflowSubject {
-    pub(super) fn new(versions: DocumentVersions, runtime: &Arc<dyn Runtime>) -> Self {
-        Self { versions, runtime: Arc::downgrade(runtime) }
+    pub(super) fn new(versions: DocumentVersions, runs: &Runs) -> Self {
+        Self { versions, runs: runs.downgrade() }
     }
 }
 
@@ -26,9 +29,9 @@ impl RolloutSubject for WorkflowSubject {
     async fn stage(&self, name: &str, version: &SubjectVersion) -> Result<()> {
         let workflow = self.versions.stage(name, version).await?;
         let stopping = || Error::new(ErrorKind::Unavailable, "host.stopping", "the host is stopping");
-        let runtime = self.runtime.upgrade().ok_or_else(stopping)?;
+        let runs = self.runs.upgrade().ok_or_else(stopping)?;
         // A warmup that fails is repeated by the first run, and then counts for the gates.
-        runtime.warm(&workflow).await?;
+        runs.runtime().warm(&workflow).await?;
         // Before a first rollout, the host's own document is what the new version is compared with.
         self.versions.workflows.observe(name);
         Ok(())
@@ -41,7 +44,11 @@ impl RolloutSubject for WorkflowSubject {
         }
     }
 
-    fn observed(&self, name: &str) -> CallStats {
-        self.versions.workflows.observed(name)
+    fn observed(&self, name: &str) -> CallSample {
+        let Some((version, stats)) = self.versions.workflows.observed(name) else {
+            return CallSample::default();
+        };
+        let running = self.runs.upgrade().map(|runs| runs.running_times(name, version)).unwrap_or_default();
+        call_sample(stats, &running)
     }
 }

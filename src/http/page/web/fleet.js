@@ -24,10 +24,10 @@ export function rolloutSheet(rollout, heading) {
     h("ul.members", { "aria-label": "Hosts" }, hosts.map((host) => member(host, roleOf(host)))));
 }
 
-function member({ id, serving, staged, ready, calls, errors, p95_ms, error }, role) {
+function member({ id, serving, staged, ready, calls, errors, running, p95_ms, error }, role) {
   return h(`li.${role}`, { "data-host": id }, h("strong", id),
     h("p.serves", serving ? `serves ${serving}` : error ? "version unknown" : "serves nothing"),
     staged && staged !== serving && h("p.staged", `${staged} is staged`),
     !ready && h("span.badge.wait", "not ready"), error && h("p.fault", error),
-    calls > 0 && h("p.quiet", plural(calls, "call"), errors > 0 && h("span.fault", ` · ${errors} failed`), p95_ms > 0 && [" · ", `p95 ${span(p95_ms)}`.replaceAll(" ", "\u00a0")]));
+    calls + running > 0 && h("p.quiet", plural(calls, "call"), errors > 0 && h("span.fault", ` · ${errors} failed`), running > 0 && ` · ${running} running`, p95_ms > 0 && [" · ", `p95 ${span(p95_ms)}`.replaceAll(" ", "\u00a0")]));
 }
