@@ -11,7 +11,7 @@ pub(crate) fn call_sample(mut stats: CallStats, running: &[Duration]) -> CallSam
     // A running call takes at least as long as it has taken so far.
     running.iter().for_each(|elapsed| stats.record(*elapsed, true));
     let p95_ms = stats.quantile(0.95).unwrap_or_default().as_secs_f64() * 1e3;
-    CallSample { calls, errors, running: running.len() as u64, p95_ms }
+    CallSample { calls, errors, running: running.len() as u64, p95_ms, is_stream: false }
 }
 
 /// Returns the sample of the version of a function that `runtime` has now.

@@ -198,7 +198,8 @@ async fn flow_that_delays_its_items_is_taken_back() {
     api.expect_end("flow/ticks", "completed", &[]).await;
     api.poll(path, |status| status["hosts"][0]["calls"].as_u64() >= Some(100), async || {}).await;
 
-    api.start("flow/ticks", "slow", delaying(2.0), json!({"options": {"observe_s": 5}})).await;
+    // The source emits enough items for a verdict long before the first one has passed the delay.
+    api.start("flow/ticks", "slow", delaying(3.0), json!({})).await;
     let status = api.expect_end("flow/ticks", "rolled_back", &[]).await;
     assert!(reason(&status).contains("p95 latency"), "{status}");
 }

@@ -26,6 +26,9 @@ pub struct CallSample {
     /// The 95th percentile of the latency of the successful calls, and of the running ones so far. For several hosts,
     /// it is the weighted mean of theirs.
     pub p95_ms: f64,
+    /// Whether the calls are the items of a flow. These count when they enter it, before they can fail or be late.
+    #[serde(default)]
+    pub is_stream: bool,
 }
 
 impl CallSample {
@@ -49,6 +52,7 @@ impl CallSample {
             total.calls = total.calls.saturating_add(sample.calls);
             total.errors = total.errors.saturating_add(sample.errors);
             total.running = total.running.saturating_add(sample.running);
+            total.is_stream |= sample.is_stream;
             total.p95_ms += sample.p95_ms * sample.timed_calls() as f64;
         }
         Self { p95_ms: total.p95_ms / total.timed_calls().max(1) as f64, ..total }

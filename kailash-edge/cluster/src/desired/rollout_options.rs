@@ -80,7 +80,8 @@ pub struct RolloutOptions {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min_calls: Option<u64>,
     /// For how many seconds a step is observed. The default is 30 for a canary. Other strategies wait up to 10 s for
-    /// 20 calls if the previous version had as many. Without this option, a high latency also has 10 s to settle.
+    /// 20 calls if the previous version had as many, and all 10 s for a flow. Without this option, a high latency also
+    /// has 10 s to settle.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observe_s: Option<f64>,
     /// For how many seconds the rollout waits for a host, for `min_calls`, or for running calls. The default is 120.

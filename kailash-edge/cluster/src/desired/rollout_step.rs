@@ -149,11 +149,10 @@ impl<V> FleetRollout<V> {
             observed >= observation && serving.iter().all(|(_, report)| report.sampled_for >= observation);
         let is_warming_up = self.options.observe_s.is_none() && observed < WARM_UP;
         // Otherwise the defaults would judge a version under traffic before any call has reached it.
-        let awaits_calls = is_warming_up
-            && self.options.min_calls.is_none()
-            && !is_after_canary
-            && gates.is_representative(gates.baseline)
-            && !gates.is_representative(total);
+        let lacks_calls =
+            total.is_stream || self.options.min_calls.is_none() && !gates.is_representative(total);
+        let awaits_calls =
+            lacks_calls && is_warming_up && !is_after_canary && gates.is_representative(gates.baseline);
         if is_observed && !awaits_calls {
             let patience = match observed >= limit {
                 true => GatePatience::None,

@@ -30,7 +30,7 @@ enum Build {
 impl Build {
     /// Returns the sample of `calls` that have started within `elapsed`.
     fn sample(self, calls: u64, elapsed: Duration) -> CallSample {
-        let good = CallSample { calls, errors: 0, running: 0, p95_ms: 10.0 };
+        let good = CallSample { calls, p95_ms: 10.0, ..CallSample::default() };
         match self {
             Self::Failing => CallSample { errors: calls / 2, ..good },
             Self::Down => CallSample { errors: calls, p95_ms: 0.0, ..good },

@@ -60,6 +60,7 @@ impl VersionSampler {
             errors,
             running: counts.nodes.iter().map(|node| node.queued).sum(),
             p95_ms: latency.as_secs_f64() * 1e3,
+            is_stream: true,
         }
     }
 }
