@@ -135,6 +135,10 @@ impl Functions {
     }
 
     pub(super) async fn record(&self, name: &str) -> Result<SubjectOverview> {
-        self.0.rollouts.overview(KIND, name).await?.ok_or_else(|| errors::not_found(name))
+        let rollouts = &self.0.rollouts;
+        rollouts.overview(KIND, name).await?.ok_or_else(|| match rollouts.nearest_name(KIND, name) {
+            Some(similar) => errors::not_found(name).with_hint(format!("did you mean `{similar}`?")),
+            None => errors::not_found(name),
+        })
     }
 }

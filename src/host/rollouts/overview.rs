@@ -47,6 +47,13 @@ impl Rollouts {
         Ok(records.map(|(key, record)| self.describe(key, &record.value)).collect())
     }
 
+    /// Returns the name of `kind` in the local view that resembles `name`, if there is one.
+    pub(in crate::host) fn nearest_name(&self, kind: &str, name: &str) -> Option<Text> {
+        let view = self.0.store.view();
+        let names = view.rollouts.keys().filter(|key| key.kind == kind).map(|key| key.name.as_str());
+        kailash_core::nearest(name, names).map(Text::from)
+    }
+
     fn describe(&self, key: &SubjectKey, RolloutRecord { rollout, .. }: &RolloutRecord) -> SubjectOverview {
         SubjectOverview {
             name: key.name.clone(),

@@ -69,7 +69,11 @@ fn command(host: &ClusterMember, folder: &Path, arguments: &str) -> (i32, String
 async fn check_quick_start(file: &str, code: &str) {
     let data = tempfile::tempdir().unwrap();
     let hosts = crate::cluster::start_three(&data).await;
-    wait_for(&hosts[0], "/fleet", |fleet| fleet["hosts"].as_array().is_some_and(|all| all.len() == 3)).await;
+    // A rollout leaves out a host that has joined but is not online yet.
+    let online = |fleet: &Json| {
+        fleet["hosts"].as_array().into_iter().flatten().filter(|host| host["status"] == "online").count()
+    };
+    wait_for(&hosts[0], "/fleet", |fleet| online(fleet) == 3).await;
     std::fs::write(data.path().join(file), code).unwrap();
     let run = |host: usize, arguments: &str| command(&hosts[host], data.path(), arguments);
 
@@ -81,6 +85,7 @@ async fn check_quick_start(file: &str, code: &str) {
         assert_eq!((call["output"].as_f64(), &call["host"]), (Some(77.0), &json!(id)), "{call}");
     }
     assert_eq!(run(1, "invoke convert [25]").1.parse(), Ok(77.0));
+    assert!(run(1, "invoke convrt [25]").2.contains("did you mean `convert`?"));
     let function = send(&hosts[2], Method::GET, "/functions/convert", Json::Null).await.1;
     assert_eq!(function["hosts"], json!(["edge-1", "edge-2", "edge-3"]));
     assert_eq!((&function["calls"], &function["cold_starts"]), (&json!(4), &json!(3)));
