@@ -10,8 +10,9 @@ use std::{
 use serde_json::Value;
 
 /// For each crate of the workspace, the crates of the workspace that it may depend on.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 11] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 12] = [
     ("base2histogram", &[]),
+    ("first-run", &["kailash"]),
     ("kailash-core", &[]),
     ("kailash-derive", &[]),
     ("kailash-runtime", &["kailash-core"]),

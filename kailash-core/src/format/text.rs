@@ -60,6 +60,8 @@ pub fn read(text: &str, syntax: Syntax) -> Result<Document, Issues> {
         let message = format!("a document may have {MAX_TEXT} bytes at most, this one has {}", text.len());
         return Err(Issues(vec![Issue::error("document.limit", message)]));
     }
+    // Some editors start a file with a byte order mark.
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let raw = match syntax {
         Syntax::Json => serde_json::from_str::<RawDocument>(text).map_err(|error| json_issue(&error)),
         #[cfg(feature = "yaml")]

@@ -73,3 +73,11 @@ fn syntax_is_detected_from_the_file_extension() {
     assert_eq!((syntax_of("a.yaml"), syntax_of("a.YML")), (Syntax::Yaml, Syntax::Yaml));
     assert_eq!((syntax_of("a.json"), syntax_of("a")), (Syntax::Json, Syntax::Json));
 }
+
+#[test]
+fn byte_order_mark_is_ignored() {
+    let text = r#"{"format": "1.0", "nodes": {"sort": {"type": "Sort"}}}"#;
+    for syntax in [Syntax::Json, Syntax::Yaml] {
+        assert_eq!(read(&format!("\u{feff}{text}"), syntax).unwrap(), read(text, syntax).unwrap());
+    }
+}

@@ -1,0 +1,58 @@
+//! Runs a workflow from a JSON or YAML document.
+
+use std::{collections::BTreeSet, error::Error, fs, path::Path};
+
+use kailash::{
+    Map, Params, Results, Value, WorkflowBuilder,
+    format::{self, Syntax},
+    validate::Issues,
+};
+
+/// Runs the document at `path`, and returns its outputs as text.
+pub async fn run(path: &Path) -> Result<String, Box<dyn Error>> {
+    let text = fs::read_to_string(path).map_err(|error| format!("cannot read {path:?}: {error}"))?;
+    let workflow = format::read(&text, Syntax::of_path(path))
+        .and_then(|document| WorkflowBuilder::from(document).build(&kailash::catalog()))
+        .map_err(|issues| explain(&issues, path))?;
+    let (results, _run_id) = kailash::runtime()?.execute_async(&workflow, Params::new()).await?;
+
+    let mut sections = Vec::new();
+    for (name, value) in results.outputs().unwrap_or_else(|| final_outputs(&results)) {
+        sections.push(match value {
+            Value::Str(text) => format!("{name}:\n{text}"),
+            other => format!("{name}: {other:?}"),
+        });
+    }
+    Ok(sections.join("\n"))
+}
+
+/// Returns the outputs of the nodes that feed no other node.
+fn final_outputs(results: &Results) -> Map {
+    let workflow = results.workflow();
+    let producers: BTreeSet<_> =
+        workflow.edges().iter().map(|edge| &workflow.nodes()[edge.from].id).collect();
+    let mut values = Map::new();
+    for (node, outputs) in results.done().filter(|(node, _)| !producers.contains(node)) {
+        for (output, value) in outputs {
+            values.insert(format!("{node}.{output}"), value.clone());
+        }
+    }
+    values
+}
+
+/// Describes `issues`. For node types outside the feature `library`, adds the command that has them.
+fn explain(issues: &Issues, path: &Path) -> String {
+    let mut lines = Vec::new();
+    let mut features = BTreeSet::new();
+    for issue in issues.errors() {
+        let location = issue.place.as_deref().map(|place| format!(", {place}")).unwrap_or_default();
+        lines.push(format!("{}{location}: {issue}", path.display()));
+        let hint = issue.hint.as_deref().unwrap_or_default();
+        features.extend(hint.strip_prefix("build with the feature ").map(|name| name.trim_matches('`')));
+    }
+    if !features.is_empty() {
+        let features = Vec::from_iter(features).join(",");
+        lines.push(format!("\nThis builds the whole program, and runs the document:\n  cargo run --features {features} -- run {path:?}"));
+    }
+    lines.join("\n")
+}
