@@ -24,6 +24,7 @@ pub mod path_text;
 mod registry;
 pub mod secrets;
 mod services;
+mod shared;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod trace;
@@ -40,6 +41,8 @@ pub use registry::{
     Registry, nearest,
 };
 pub use services::{Services, ServicesBuilder};
+#[doc(hidden)]
+pub use shared::Shared;
 pub use trace::{ResponseSpan, TraceParent};
 pub use value::{
     ARRAY_TAG, Array, BYTES_TAG, DEFAULT_MAX_VALUE_BYTES, Kind, List, MAX_DEPTH, Map, Numbers, Path, Size,

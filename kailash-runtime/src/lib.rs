@@ -15,6 +15,8 @@ mod run;
 mod runtime;
 mod schedule;
 mod system;
+#[doc(hidden)]
+pub mod task;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod trace;

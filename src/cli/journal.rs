@@ -3,6 +3,7 @@
 use std::{future::Future, path::Path, sync::Arc};
 
 use anyhow::{Context, Result};
+use futures_util::FutureExt;
 use kailash_core::{
     Map, Result as CoreResult, RunId,
     log::{Folder, FolderBlobStore, LogSettings, SegmentRunLog},
@@ -58,7 +59,7 @@ pub(super) fn run_labels() -> Map {
 /// Runs `future` to completion on the current thread.
 pub(super) fn block_on<T>(future: impl Future<Output = T>) -> Result<T> {
     let executor = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    Ok(executor.context("cannot start the async runtime")?.block_on(future))
+    Ok(executor.context("cannot start the async runtime")?.block_on(future.boxed_local()))
 }
 
 /// Returns all runs in start order.

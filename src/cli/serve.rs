@@ -14,6 +14,7 @@ use crate::{
 use anyhow::{Context, Result};
 use futures_util::future::OptionFuture;
 use kailash_core::{path_text, validate::Issue};
+use kailash_runtime::task;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -195,7 +196,7 @@ fn serve_commands(host: &Arc<Host>, stop: &CancellationToken) -> Option<JoinHand
         tracing::warn!(%error, "cannot create a socket in the data folder, so commands cannot reach this device");
     });
     let socket = socket.ok()?;
-    Some(tokio::spawn(OwnerApi::new(Arc::clone(host)).serve(socket, stop.clone(), RESPONSE_DRAIN_TIMEOUT)))
+    Some(task::spawn(OwnerApi::new(Arc::clone(host)).serve(socket, stop.clone(), RESPONSE_DRAIN_TIMEOUT)))
 }
 
 async fn serve(mut config: Config, telemetry: &TelemetryGuard) -> Result<ExitCode> {
@@ -212,7 +213,7 @@ async fn serve(mut config: Config, telemetry: &TelemetryGuard) -> Result<ExitCod
     let stop = CancellationToken::new();
     let commands = serve_commands(&host, &stop);
     log_status(format, &format!("kailash serves {}", listener.url()))?;
-    let serving = tokio::spawn(listener.serve(stop.clone(), RESPONSE_DRAIN_TIMEOUT));
+    let serving = task::spawn(listener.serve(stop.clone(), RESPONSE_DRAIN_TIMEOUT));
     let failed = tokio::select! {
         _ = signals.next() => false,
         () = host.failed() => true,

@@ -12,7 +12,7 @@ use kailash_core::{
     exec::{capability_queue, check_queue},
 };
 use kailash_nodes::policy::NodePolicy;
-use kailash_runtime::{Queue, Worker, WorkerSettings};
+use kailash_runtime::{Queue, Worker, WorkerSettings, task};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -158,10 +158,10 @@ async fn run_worker(args: &Args, policy: NodePolicy) -> Result<ExitCode> {
     if let Some(address) = args.listen {
         let listener = Listener::of_worker(address, worker.stats()).await.map_err(Refusal::from)?;
         writeln!(err(), "metrics are at {}/metrics", listener.url())?;
-        tokio::spawn(listener.serve(ended, Duration::ZERO));
+        task::spawn(listener.serve(ended, Duration::ZERO));
     }
     writeln!(err(), "kailash works as {}: {queues}", worker.name())?;
-    let mut worker_task = tokio::spawn(worker.run(stop.clone()));
+    let mut worker_task = task::spawn(worker.run(stop.clone()));
     tokio::select! {
         ended = &mut worker_task => return Ok(ended?.map(|()| ExitCode::FAILURE)?),
         _ = signals.next() => {}

@@ -3,6 +3,7 @@
 use kailash_core::Result;
 #[cfg(feature = "http")]
 use kailash_nodes::llm::files::CachedModel;
+use kailash_runtime::task;
 
 use crate::host::{
     Host,
@@ -48,6 +49,6 @@ impl RuntimeStatus {
 #[cfg(feature = "http")]
 pub(crate) async fn cached_models(host: &Host) -> Result<Vec<CachedModel>> {
     let cache = host.model_cache.clone();
-    let listed = tokio::task::spawn_blocking(move || cache.list()).await;
+    let listed = task::spawn_blocking(move || cache.list()).await;
     listed.map_err(|error| kailash_core::Error::internal(format!("cannot list the models: {error}")))?
 }

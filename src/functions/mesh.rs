@@ -12,7 +12,7 @@ use kailash_core::{
     exec::{Clock, Monotonic, SystemClock},
     workflow::Params,
 };
-use kailash_runtime::{LocalRuntime, Runtime, StartOptions};
+use kailash_runtime::{LocalRuntime, Runtime, StartOptions, task};
 use tokio::sync::{Semaphore, watch};
 
 use super::{CallMetrics, DeployedFunction, EdgeFunction, FunctionRuntime, errors, lock, member::no_node};
@@ -228,7 +228,7 @@ impl EdgeMesh {
             lock(&self.tasks).results.insert(id, result.clone());
         }
         let (tasks, clock) = (Arc::clone(&self.tasks), Arc::clone(&self.clock));
-        tokio::spawn(async move {
+        task::spawn(async move {
             let outcome = run.await.map_err(Error::from);
             drop(permit);
             if keeps_result {

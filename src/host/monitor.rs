@@ -11,10 +11,8 @@ use std::time::Duration;
 
 use kailash_core::Result;
 use kailash_edge::monitor::{Detectors, LOCAL, Monitoring, alerts::AlertSettings};
-use tokio::{
-    task::spawn_blocking,
-    time::{sleep, timeout},
-};
+use kailash_runtime::task;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -101,7 +99,7 @@ async fn tick_until(monitoring: Monitoring, flows: Flows, stop: CancellationToke
 pub(super) async fn shutdown(monitoring: &Monitoring, save_timeout: Duration) {
     let handle = monitoring.clone();
     // An unresponsive disk can block this for a second.
-    spawn_blocking(move || handle.end()).await.ok();
+    task::spawn_blocking(move || handle.end()).await.ok();
     match timeout(save_timeout, monitoring.write()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::warn!(%error, "cannot save the monitor's history at shutdown"),

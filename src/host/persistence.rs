@@ -8,10 +8,8 @@ use std::{
 
 use kailash_core::{Error, Result};
 use kailash_edge::{resources::Allocation, warming::Warming};
-use tokio::{
-    task::spawn_blocking,
-    time::{sleep, timeout},
-};
+use kailash_runtime::task;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -98,7 +96,7 @@ pub(super) async fn shutdown<L: Persist>(state: &L, save_timeout: Duration) {
 
 async fn save<L: Persist>(state: &L) {
     let state = state.clone();
-    match spawn_blocking(move || state.save()).await {
+    match task::spawn_blocking(move || state.save()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::warn!(state = L::NAME, %error, "cannot save the learned state"),
         Err(error) => tracing::error!(state = L::NAME, %error, "saving the learned state panicked"),

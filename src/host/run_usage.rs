@@ -12,7 +12,8 @@ use kailash_edge::{
     monitor::{LOCAL, Measurement, Monitoring},
     warming::{Warming, predict::Usage},
 };
-use tokio::{sync::mpsc, task::spawn_blocking};
+use kailash_runtime::task;
+use tokio::sync::mpsc;
 
 use super::runs::RunOutcome;
 
@@ -43,7 +44,7 @@ impl RunUsageRecorder {
     pub(super) fn new(monitoring: Monitoring, warming: Option<Warming>) -> Self {
         let uses = warming.map(|warming| {
             let (uses, receiver) = mpsc::channel(MAX_QUEUED_USES);
-            tokio::spawn(train_warming(warming, receiver));
+            task::spawn(train_warming(warming, receiver));
             uses
         });
         Self { monitoring, uses }
@@ -91,9 +92,10 @@ async fn train_warming(warming: Warming, mut receiver: mpsc::Receiver<WorkflowUs
     let mut uses = Vec::new();
     while receiver.recv_many(&mut uses, MAX_QUEUED_USES).await > 0 {
         let (warming, uses) = (warming.clone(), std::mem::take(&mut uses));
-        if let Err(error) =
-            spawn_blocking(move || uses.iter().for_each(|workflow_use| record_use(&warming, workflow_use)))
-                .await
+        if let Err(error) = task::spawn_blocking(move || {
+            uses.iter().for_each(|workflow_use| record_use(&warming, workflow_use))
+        })
+        .await
         {
             tracing::error!(%error, "training the warming models panicked");
         }

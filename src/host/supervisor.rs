@@ -9,7 +9,9 @@ use std::{
 use kailash_core::{
     Error, Result, Retry,
     exec::{Backoff, Jitter, RetryPolicy},
+    node::BoxFuture,
 };
+use kailash_runtime::task;
 use tokio::{sync::Notify, task::JoinHandle, time::Instant};
 use tokio_util::{
     sync::{CancellationToken, DropGuard},
@@ -70,6 +72,8 @@ pub(super) struct Supervisor {
     failed: Arc<Notify>,
 }
 
+type TaskFactory = Box<dyn Fn(CancellationToken) -> BoxFuture<'static, Result<()>> + Send + Sync>;
+
 struct SupervisedTask {
     name: &'static str,
     /// Cancels the task when dropped.
@@ -85,13 +89,17 @@ impl Supervisor {
         F: Fn(CancellationToken) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<()>> + Send + 'static,
     {
+        self.start_boxed(name, policy, Box::new(move |stop| Box::pin(make_future(stop))));
+    }
+
+    fn start_boxed(&mut self, name: &'static str, policy: FailurePolicy, make_future: TaskFactory) {
         let stop = CancellationToken::new();
-        let (token, failed) = (stop.clone(), Arc::clone(&self.failed));
-        let handle = tokio::spawn(async move {
+        let token = stop.clone();
+        let failed = Arc::clone(&self.failed);
+        let handle = task::spawn(async move {
             let mut backoff = RestartBackoff::new();
             // A panic is a failure like any other.
-            while let Err(error) =
-                join(AbortOnDropHandle::new(tokio::spawn(make_future(token.clone())))).await
+            while let Err(error) = join(AbortOnDropHandle::new(task::spawn(make_future(token.clone())))).await
             {
                 tracing::error!(task = name, %error, "a task of the host failed");
                 if token.is_cancelled() {

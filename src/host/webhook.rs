@@ -11,6 +11,7 @@ use kailash_core::{
 };
 use kailash_edge::monitor::{Monitoring, alerts::Notification};
 use kailash_nodes::SecretRef;
+use kailash_runtime::task;
 use reqwest::{
     Client, StatusCode, Url,
     header::{AUTHORIZATION, HeaderValue, RETRY_AFTER},
@@ -152,7 +153,7 @@ impl Webhook {
         let failed = |message: String| Error::new(ErrorKind::Unavailable, "monitor.webhook", message);
         if let Some(secret) = self.token.clone() {
             // Read for each request, because tokens are rotated while the host runs.
-            let token = tokio::task::spawn_blocking(move || bearer_header(&secret)).await;
+            let token = task::spawn_blocking(move || bearer_header(&secret)).await;
             let token = token.unwrap_or_else(|error| Err(Error::internal(error.to_string())));
             let token = token.map_err(|error| {
                 failed(format!("cannot read the webhook's token: {error}"))

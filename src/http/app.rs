@@ -1,13 +1,17 @@
 //! The routes of the API and the router that serves them.
 
+use std::sync::Arc;
+
 use axum::{
     Router,
+    extract::Request,
     handler::Handler,
     http::StatusCode,
     middleware::from_fn_with_state,
-    routing::{MethodFilter, MethodRouter, get, on},
+    response::Response,
+    routing::{MethodFilter, get, on},
 };
-use kailash_core::Error;
+use kailash_core::{Error, node::BoxFuture};
 
 use super::{
     artifacts, cluster, data, device, events, execute, flows, functions, graph, guard::guard, migrations,
@@ -17,24 +21,38 @@ use super::{
 
 /// A route: one method of one path.
 pub(super) struct ApiRoute {
-    #[cfg_attr(
-        not(test),
-        expect(
-            dead_code,
-            reason = "the handler already has the method; tests compare this field with the OpenAPI document"
-        )
-    )]
     pub(super) method: MethodFilter,
     pub(super) path: &'static str,
-    handler: MethodRouter<App>,
+    handler: ErasedHandler,
 }
 
-pub(super) fn route<T: 'static>(
+pub(super) fn route<T>(
     method: MethodFilter,
     path: &'static str,
-    handler: impl Handler<T, App>,
+    handler: impl Handler<T, App, Future = ResponseFuture>,
 ) -> ApiRoute {
-    ApiRoute { method, path, handler: on(method, handler) }
+    ApiRoute { method, path, handler: ErasedHandler::new(handler) }
+}
+
+type ResponseFuture = BoxFuture<'static, Response>;
+
+/// Any handler. axum wraps each type of handler in a dozen generic services, and for each of them the compiler proves
+/// again that the handler's future is `Send`.
+#[derive(Clone)]
+struct ErasedHandler(Arc<dyn Fn(Request, App) -> ResponseFuture + Send + Sync>);
+
+impl ErasedHandler {
+    fn new<T>(handler: impl Handler<T, App, Future = ResponseFuture>) -> Self {
+        Self(Arc::new(move |request, app| handler.clone().call(request, app)))
+    }
+}
+
+impl Handler<(), App> for ErasedHandler {
+    type Future = ResponseFuture;
+
+    fn call(self, request: Request, app: App) -> ResponseFuture {
+        (self.0)(request, app)
+    }
 }
 
 /// Returns the API routes of every host. The OpenAPI document lists exactly these and [`device::routes`]. The first
@@ -153,12 +171,13 @@ pub(super) fn routes() -> Vec<ApiRoute> {
 /// Builds the router for the API and the web UI.
 pub(super) fn router(app: App) -> Router {
     let routes = routes().into_iter().chain(app.0.host.device.iter().flat_map(|_| device::routes()));
-    let router = routes.fold(Router::new(), |router, route| router.route(route.path, route.handler));
+    let router =
+        routes.fold(Router::new(), |router, route| router.route(route.path, on(route.method, route.handler)));
     router
-        .route("/", get(page::index))
-        .route("/page/{file}", get(page::file))
-        .fallback(not_found)
-        .method_not_allowed_fallback(method_not_allowed)
+        .route("/", get(ErasedHandler::new(page::index)))
+        .route("/page/{file}", get(ErasedHandler::new(page::file)))
+        .fallback(ErasedHandler::new(not_found))
+        .method_not_allowed_fallback(ErasedHandler::new(method_not_allowed))
         .layer(from_fn_with_state(app.clone(), guard))
         .with_state(app)
 }

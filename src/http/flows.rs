@@ -10,7 +10,7 @@ use axum::{
 };
 use hyper_util::rt::TokioIo;
 use kailash_core::{Error, ErrorKind, Map, Retry, Text, workflow::PlaceSection};
-use kailash_runtime::NodeStats;
+use kailash_runtime::{NodeStats, task};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
@@ -195,7 +195,7 @@ pub(super) async fn links(
         return Err(Error::invalid("http.upgrade", message).into());
     }
     let (upgraded, in_use) = (hyper::upgrade::on(&mut request), connection.hold());
-    tokio::spawn(async move {
+    task::spawn(async move {
         let serving = async {
             let stream = upgraded.await.map_err(|error| Error::internal(error.to_string()))?;
             links.serve(Box::new(TokioIo::new(stream))).await

@@ -8,6 +8,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use kailash_core::{Error, ErrorKind, Retry};
+use kailash_runtime::task;
 
 use super::{
     caller::ReadAccess,
@@ -50,7 +51,7 @@ pub(super) async fn render_svg(
         drop(permit);
         svg
     };
-    let svg = tokio::task::spawn_blocking(render).await;
+    let svg = task::spawn_blocking(render).await;
     let svg = svg.map_err(|error| Error::internal(format!("cannot render the diagram: {error}")))?;
     let policy = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'; sandbox";
     let headers = [

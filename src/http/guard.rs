@@ -18,6 +18,7 @@ use axum::{
 };
 use governor::{DefaultDirectRateLimiter, DefaultKeyedRateLimiter, Quota};
 use kailash_core::{Error, ErrorKind};
+use kailash_runtime::task;
 use tokio::sync::Semaphore;
 
 #[cfg(feature = "sql")]
@@ -173,7 +174,7 @@ impl RequestGuard {
             drop(permit);
             checked
         };
-        let checked = tokio::task::spawn_blocking(check).await;
+        let checked = task::spawn_blocking(check).await;
         let checked = checked.unwrap_or_else(|error| Err(Error::internal(error.to_string())));
         checked.map(Arc::new).map_err(|error| unauthorized(&error))
     }

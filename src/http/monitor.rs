@@ -11,6 +11,7 @@ use kailash_edge::monitor::{
     alerts::{Alert, AlertFilter},
     series::Selector,
 };
+use kailash_runtime::task;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -82,7 +83,7 @@ async fn query_monitor<T: Serialize + Send + 'static>(
     read: impl FnOnce(&Monitoring) -> T + Send + 'static,
 ) -> Result<Response, Problem> {
     let monitoring = app.0.host.monitoring.clone();
-    let body = tokio::task::spawn_blocking(move || to_monitor_json(&read(&monitoring))).await;
+    let body = task::spawn_blocking(move || to_monitor_json(&read(&monitoring))).await;
     let body =
         body.unwrap_or_else(|error| Err(Error::internal(format!("cannot query the monitor: {error}"))))?;
     json_response(StatusCode::OK, &body)

@@ -9,6 +9,7 @@ use hyper_util::{
     service::TowerToHyperService,
 };
 use kailash_core::{Error, ErrorKind, Result, Retry};
+use kailash_runtime::task;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
@@ -189,7 +190,7 @@ impl Listener {
         });
         let service = TowerToHyperService::new(service);
         let (stopping, timeout, tls) = (self.stopping.clone(), self.head_timeout, self.tls.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             let Some(tls) = tls else {
                 return serve_connection(stream, service, timeout, stopping, connection).await;
             };

@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
+use kailash_core::Shared;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -12,7 +13,7 @@ const MAX_CONCURRENT_RENDERS: usize = 1;
 
 /// A handle to the state that handlers share.
 #[derive(Clone)]
-pub(super) struct App(pub(super) Arc<AppState>);
+pub(super) struct App(pub(super) Shared<AppState>);
 
 pub(super) struct AppState {
     pub(super) host: Arc<Host>,
@@ -38,7 +39,7 @@ impl App {
         stopping: CancellationToken,
     ) -> Self {
         let guard = RequestGuard::new(&config, address, &host.keys);
-        Self(Arc::new(AppState {
+        Self(Shared::new(AppState {
             host,
             config,
             guard,

@@ -8,6 +8,7 @@ use std::{
 };
 
 use futures_util::{Stream, StreamExt};
+use kailash_runtime::task;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -84,7 +85,7 @@ impl StreamPermit {
         let (expired, dropped) = (CancellationToken::new(), CancellationToken::new());
         let (end, on_drop) = (expired.clone().cancelled_owned(), dropped.clone().drop_guard());
         // Use a separate task, because a stream is not polled while its client does not read.
-        tokio::spawn(dropped.run_until_cancelled_owned(async move {
+        task::spawn(dropped.run_until_cancelled_owned(async move {
             self.expired().await;
             expired.cancel();
             tokio::time::sleep(KEY_CHECK_INTERVAL).await;

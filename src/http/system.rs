@@ -6,6 +6,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use kailash_core::{Error, RunStatus};
+use kailash_runtime::task;
 use serde_json::json;
 
 use super::{caller::ReadAccess, problem::Problem, run_response::json_response, state::App};
@@ -47,7 +48,7 @@ pub(super) async fn metrics(_: ReadAccess, State(app): State<App>) -> Result<Res
 
 /// `GET /security`
 pub(super) async fn security(_: ReadAccess, State(app): State<App>) -> Result<Response, Problem> {
-    let findings = tokio::task::spawn_blocking(move || app.0.host.findings()).await;
+    let findings = task::spawn_blocking(move || app.0.host.findings()).await;
     let findings = findings.map_err(|error| Error::internal(error.to_string()))??;
     json_response(StatusCode::OK, &json!({ "findings": findings }))
 }

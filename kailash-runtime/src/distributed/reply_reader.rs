@@ -9,6 +9,7 @@ use std::{
 use kailash_core::{Error, ErrorKind, Result, node::Outcome};
 use tokio_util::sync::CancellationToken;
 
+use crate::task;
 use super::{
     broker::{DedicatedConnection, StreamEntry, entries, server_error, streams},
     calls::CallTable,
@@ -121,7 +122,7 @@ impl ReplyReader {
                 let mut fetch_outputs = Box::pin(fetch_outputs);
                 if futures_util::FutureExt::now_or_never(&mut fetch_outputs).is_none() {
                     self.calls.mark_replied(call);
-                    tokio::spawn(fetch_outputs);
+                    task::spawn(fetch_outputs);
                 }
             }
             Err(error) => tracing::warn!(%error, "cannot decode a reply"),

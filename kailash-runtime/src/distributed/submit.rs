@@ -16,7 +16,7 @@ use super::{
     broker::{Broker, RedisBlobStore, server_error},
     wire::encode,
 };
-use crate::{
+use crate::{task, 
     Events, Outcome, RunError, RunHandle, Runtime,
     journal::{Payload, StoredError},
 };
@@ -71,7 +71,7 @@ impl DistributedRuntime {
             handle.cancel();
             return Err(error.into());
         }
-        tokio::spawn(publisher.publish_run(handle, events));
+        task::spawn(publisher.publish_run(handle, events));
         Ok(run)
     }
 }

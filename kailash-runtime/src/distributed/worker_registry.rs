@@ -13,7 +13,7 @@ use super::{
     fleet::{CHANGES, WorkerInfo, list_workers},
     format::current_format,
 };
-use crate::plan::RemoteNode;
+use crate::{task, plan::RemoteNode};
 
 /// The time between refreshes when no change is announced, in ms. Must be less than the response timeout.
 const REFRESH_INTERVAL_MS: u64 = 5000;
@@ -43,7 +43,7 @@ impl WorkerRegistry {
         if registry.lock().is_empty() {
             tracing::warn!("no worker is running yet; runs wait for one");
         }
-        tokio::spawn(stop.run_until_cancelled_owned(registry.clone().watch(broker)));
+        task::spawn(stop.run_until_cancelled_owned(registry.clone().watch(broker)));
         Ok(registry)
     }
 

@@ -23,6 +23,7 @@ mod sync;
 use std::{process::ExitCode, time::Duration};
 
 use anyhow::{Context, Result};
+use futures_util::FutureExt;
 
 pub(super) use self::args::Args;
 use self::{args::EdgeCommand, client::DeviceClient, output::EdgeOutput, settings::DeviceSettings};
@@ -79,7 +80,7 @@ fn with_device(
 fn block_on(command: impl Future<Output = Result<ExitCode>>) -> Result<ExitCode> {
     let executor = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let executor = executor.context("cannot start the async runtime")?;
-    let result = executor.block_on(command);
+    let result = executor.block_on(command.boxed_local());
     // A stage that was abandoned at its timeout must not keep the process alive.
     executor.shutdown_timeout(Duration::from_secs(1));
     result

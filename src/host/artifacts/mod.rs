@@ -11,6 +11,7 @@ use kailash_core::{
         missing_error,
     },
 };
+use kailash_runtime::task;
 pub use signature::{SignaturePolicy, SignerKey, SigningKey};
 use tokio_util::sync::CancellationToken;
 
@@ -134,5 +135,5 @@ async fn expire_parts(store: FolderArtifactStore, stop: CancellationToken) -> Re
 pub(crate) async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| Error::internal(error.to_string()))?
+    task::spawn_blocking(work).await.map_err(|error| Error::internal(error.to_string()))?
 }

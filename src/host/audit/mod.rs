@@ -16,6 +16,7 @@ use std::{
 };
 
 use kailash_core::{Error, Result};
+use kailash_runtime::task;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -109,7 +110,7 @@ impl AuditLog {
     /// Writes the buffered entries of a series. A failure is logged and counted; it does not stop the host.
     pub(crate) async fn flush(&self, series: Series) {
         let log = self.clone();
-        if let Err(error) = tokio::task::spawn_blocking(move || log.write(series)).await {
+        if let Err(error) = task::spawn_blocking(move || log.write(series)).await {
             tracing::error!(%error, "cannot write the audit log");
         }
     }

@@ -17,7 +17,7 @@ use kailash_core::{
     exec::{Clock, SystemClock, Timestamp},
 };
 use kailash_edge::coordination::{Coordination, Coordinator};
-use kailash_runtime::{ClockReading, ResumeCondition, TimerClock};
+use kailash_runtime::{ClockReading, ResumeCondition, TimerClock, task};
 use tokio_util::sync::CancellationToken;
 
 use self::local::{ClockCheckpoint, LocalTime, uptime};
@@ -152,7 +152,7 @@ impl HostClock {
             });
             if let Some(file) = self.0.file.clone().filter(|_| !is_current && !self.lacks_cluster_time()) {
                 saved = Some((Instant::now(), checkpoint));
-                if let Ok(Err(error)) = tokio::task::spawn_blocking(move || save(&file, checkpoint)).await {
+                if let Ok(Err(error)) = task::spawn_blocking(move || save(&file, checkpoint)).await {
                     tracing::warn!(%error, "cannot save the clock's checkpoint");
                 }
             }

@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use futures_util::FutureExt;
 use kailash_core::{Error, ErrorKind, Result, Retry};
 use kailash_edge::coordination::{
     Coordinator,
@@ -82,6 +83,6 @@ pub(super) async fn listen(
             }
             drop(permit);
         };
-        tasks.spawn(stop.clone().run_until_cancelled_owned(serving));
+        tasks.spawn(stop.clone().run_until_cancelled_owned(serving).boxed());
     }
 }

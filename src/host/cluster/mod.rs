@@ -9,6 +9,7 @@ mod streams;
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::FutureExt;
 use kailash_core::{
     Error, ErrorKind, Result, Retry, Text,
     exec::SystemClock,
@@ -200,10 +201,13 @@ impl ClusterStarter {
         // Keep serving peers until this member has transferred its leadership.
         let stop_listening = CancellationToken::new();
         let (stop, service_stopped) = (self.stop.clone(), stop_listening.clone());
-        self.tasks.spawn(async move {
-            service.run(stop).await;
-            service_stopped.cancel();
-        });
+        self.tasks.spawn(
+            async move {
+                service.run(stop).await;
+                service_stopped.cancel();
+            }
+            .boxed(),
+        );
         if let Some((listener, address)) = listener {
             tracing::info!(%address, member = coordinator.member(), "listening for the cluster's peers");
             let listening = listen(
@@ -214,7 +218,7 @@ impl ClusterStarter {
                 self.tasks.clone(),
                 stop_listening.clone(),
             );
-            self.tasks.spawn(stop_listening.run_until_cancelled_owned(listening));
+            self.tasks.spawn(stop_listening.run_until_cancelled_owned(listening).boxed());
         }
         let seeds: Vec<Text> = cluster.join.iter().map(Text::from).collect();
         if seeds.is_empty() && cluster.listen.is_some() {
@@ -223,7 +227,7 @@ impl ClusterStarter {
             coordinator.found().await?;
         }
         let joining = join(coordinator.clone(), seeds, cluster.voter);
-        self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(joining));
+        self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(joining).boxed());
         Ok(coordinator)
     }
 }

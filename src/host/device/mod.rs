@@ -40,6 +40,7 @@ use std::{
 use kailash_core::{Error, Result, Services};
 use kailash_edge::{monitor::Monitoring, sync::Store};
 use kailash_nodes::pipeline::Environment;
+use kailash_runtime::task;
 
 pub use self::{
     credentials::enrol,
@@ -176,7 +177,7 @@ impl Device {
         work: impl FnOnce(&Self) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let device = self.clone();
-        let done = tokio::task::spawn_blocking(move || work(&device)).await;
+        let done = task::spawn_blocking(move || work(&device)).await;
         done.unwrap_or_else(|error| Err(Error::internal(format!("a task of the device failed: {error}"))))
     }
 }

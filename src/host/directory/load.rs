@@ -10,7 +10,8 @@ use kailash_edge::{
     directory::HostLoad,
     monitor::collect::{Collector, Reading},
 };
-use tokio::{sync::Mutex, task::spawn_blocking, time::Instant};
+use kailash_runtime::task;
+use tokio::{sync::Mutex, time::Instant};
 
 use crate::host::config::Config;
 
@@ -65,10 +66,10 @@ impl LoadProbe {
                     sampler.read();
                     sampler
                 };
-                sampler = spawn_blocking(read_baseline).await.ok()?;
+                sampler = task::spawn_blocking(read_baseline).await.ok()?;
                 tokio::time::sleep(MIN_CPU_WINDOW).await;
             }
-            spawn_blocking(move || sampler.measure()).await.ok()
+            task::spawn_blocking(move || sampler.measure()).await.ok()
         };
         tokio::time::timeout(MAX_WAIT, sample).await.ok().flatten().unwrap_or_default()
     }

@@ -1,6 +1,7 @@
 //! The requests that change a flow: deploy, stop, restart and remove. They run one at a time.
 
 use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text};
+use kailash_runtime::task;
 
 use super::{
     FlowState, Flows, NodePlacement, STOP_TIMEOUT,
@@ -159,7 +160,7 @@ impl Flows {
         Fut: Future<Output = Result<T>> + Send,
     {
         let (this, name) = (self.clone(), Text::from(name));
-        let changed = tokio::spawn(async move {
+        let changed = task::spawn(async move {
             let is_shut_down = this.0.is_shut_down.lock().await;
             if *is_shut_down {
                 return Err(Error::new(ErrorKind::Unavailable, "host.stopping", "the host is stopping"));

@@ -27,7 +27,7 @@ use std::{
 };
 
 use kailash_core::{Error, Result, Services, Text, nearest};
-use kailash_runtime::FlowControl;
+use kailash_runtime::{FlowControl, task};
 
 pub(crate) use self::peers::{PROTOCOL, SECRET_HEADER};
 use self::{
@@ -135,7 +135,7 @@ impl Flows {
         operation: impl FnOnce(&FlowStore) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let store = Arc::clone(&self.0.store);
-        let result = tokio::task::spawn_blocking(move || operation(&store)).await;
+        let result = task::spawn_blocking(move || operation(&store)).await;
         result.unwrap_or_else(|error| Err(Error::internal(format!("cannot access the flow store: {error}"))))
     }
 

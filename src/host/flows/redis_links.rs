@@ -4,7 +4,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use kailash_core::{Result, Text};
-use kailash_runtime::{FlowControl, LinkTransport, PeerConnector, RedisSockets};
+use kailash_runtime::{FlowControl, LinkTransport, PeerConnector, RedisSockets, task};
 use tokio::sync::OnceCell;
 
 use crate::host::config::DistributedSection;
@@ -51,7 +51,7 @@ impl RedisPeers {
         let mut listener = self.sockets().await?.listen(node);
         loop {
             let (connection, control) = (listener.accept().await?, control.clone());
-            tokio::spawn(async move {
+            task::spawn(async move {
                 if let Err(error) = control.serve(connection).await {
                     tracing::debug!(%error, "a link connection to another host failed");
                 }

@@ -12,11 +12,8 @@ use kailash_core::{
     validate::Issue,
     workflow::Params,
 };
-use kailash_runtime::{FlowControl, ItemAges, NodeStats};
-use tokio::{
-    sync::watch,
-    task::{JoinSet, spawn_blocking},
-};
+use kailash_runtime::{FlowControl, ItemAges, NodeStats, task};
+use tokio::{sync::watch, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -136,11 +133,11 @@ impl SupervisedFlow {
         let this = Arc::new(Self::new(name, definition, status, phase));
         if phase == SupervisorPhase::Starting {
             let flow = Arc::clone(&this);
-            tokio::spawn(async move {
+            task::spawn(async move {
                 flow.supervise(&launcher, peers.as_deref()).await;
                 if flow.lock().status == FlowStatus::Ended {
                     let (name, deployment) = (flow.name.clone(), flow.definition().deployment.clone());
-                    let saved = spawn_blocking(move || store.mark_ended(&name, deployment)).await;
+                    let saved = task::spawn_blocking(move || store.mark_ended(&name, deployment)).await;
                     if let Ok(Err(error)) = saved {
                         tracing::warn!(flow = %flow.name, %error, "cannot store that the flow has ended");
                     }
@@ -222,7 +219,7 @@ impl SupervisedFlow {
     ) -> Result<(Map, bool), FlowFailure> {
         let (launcher, definition) = (launcher.clone(), self.definition());
         // Starting reads the durable links from disk.
-        let started = spawn_blocking(move || match &definition.workflow {
+        let started = task::spawn_blocking(move || match &definition.workflow {
             Some((workflow, params)) => launcher.start(workflow, params),
             None => Err(Error::internal("the flow has no workflow").into()),
         });

@@ -11,6 +11,7 @@ use std::{
 };
 
 use kailash_core::{Result, Text, exec::Timestamp};
+use kailash_runtime::task;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
@@ -124,7 +125,7 @@ impl Hub {
     /// Writes the contacts, or keeps them for the next attempt. A cancelled caller does not interrupt it.
     async fn save_contacts(&self) -> Result<()> {
         let hub = self.clone();
-        let task = tokio::spawn(async move {
+        let task = task::spawn(async move {
             let _exclusive = hub.0.contacts.saving.lock().await;
             let mut contacts = mem::take(&mut *hub.0.contacts.lock());
             if contacts.devices.is_empty() {

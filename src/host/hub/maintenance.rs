@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use kailash_core::Result;
+use kailash_runtime::task;
 use tokio_util::sync::CancellationToken;
 
 use super::{Hub, HubBackup, HubSummary, database::params, enrolment::DAY, task_failed};
@@ -54,7 +55,7 @@ impl Hub {
         self.show_contacts().await;
         // A cancelled caller would release the lock of the file while SQLite still writes to it.
         let hub = self.clone();
-        let task = tokio::spawn(async move { hub.0.database.backup(hub.now()).await });
+        let task = task::spawn(async move { hub.0.database.backup(hub.now()).await });
         task.await.map_err(|error| task_failed(&error))?
     }
 

@@ -33,6 +33,7 @@ mod upload;
 use std::{fmt, sync::Arc};
 
 use kailash_core::{Error, Result, exec::Timestamp};
+use kailash_runtime::task;
 
 pub use self::{
     access::DeviceIdentity,
@@ -150,7 +151,7 @@ fn random_token() -> Result<i64> {
 
 /// Runs `work` off the async threads.
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| task_failed(&error))
+    task::spawn_blocking(work).await.map_err(|error| task_failed(&error))
 }
 
 fn task_failed(error: &tokio::task::JoinError) -> Error {

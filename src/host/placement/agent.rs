@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt;
 use kailash_core::{Error, ErrorKind, Result, Text, exec::Timestamp};
 use kailash_edge::{
     coordination::Coordinator,
@@ -128,14 +129,14 @@ impl Agent {
     /// Runs all placement tasks until `stop` is cancelled or one of them fails.
     pub(super) async fn run(self: Arc<Self>, stop: CancellationToken) -> Result<()> {
         let mut tasks = JoinSet::new();
-        tasks.spawn(Arc::clone(&self).follow_desired_state());
-        tasks.spawn(Arc::clone(&self).watch_hosts());
-        tasks.spawn(Arc::clone(&self).publish_profile());
-        tasks.spawn(Arc::clone(&self).hold_lease());
-        tasks.spawn(Arc::clone(&self).serve_streams());
-        tasks.spawn(Arc::clone(&self).run_migrations());
-        tasks.spawn(Arc::clone(&self).connect_ahead());
-        tasks.spawn(Arc::clone(&self).control());
+        tasks.spawn(Arc::clone(&self).follow_desired_state().boxed());
+        tasks.spawn(Arc::clone(&self).watch_hosts().boxed());
+        tasks.spawn(Arc::clone(&self).publish_profile().boxed());
+        tasks.spawn(Arc::clone(&self).hold_lease().boxed());
+        tasks.spawn(Arc::clone(&self).serve_streams().boxed());
+        tasks.spawn(Arc::clone(&self).run_migrations().boxed());
+        tasks.spawn(Arc::clone(&self).connect_ahead().boxed());
+        tasks.spawn(Arc::clone(&self).control().boxed());
         let ended = tokio::select! {
             () = stop.cancelled() => Ok(()),
             Some(ended) = tasks.join_next() => match ended {

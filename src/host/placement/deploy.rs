@@ -17,7 +17,7 @@ use kailash_edge::{
     orchestration::{ClusterView, FlowSpec, PartSpec, ViewChange, place_flow},
     placement::Explanation,
 };
-use kailash_runtime::FlowRuntime;
+use kailash_runtime::{FlowRuntime, task};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
@@ -132,7 +132,7 @@ impl Placement {
     pub async fn remove(&self, name: &str) -> Result<()> {
         let (this, name) = (self.clone(), Text::from(name));
         // To its end, even if the caller is cancelled.
-        let removal = tokio::spawn(async move { this.stop_and_delete(&name).await });
+        let removal = task::spawn(async move { this.stop_and_delete(&name).await });
         removal.await.unwrap_or_else(|error| Err(Error::internal(format!("cannot remove a flow: {error}"))))
     }
 

@@ -12,7 +12,7 @@ use kailash_edge::orchestration::{
     ClusterView, Migration, MigrationPhase, MigrationRequest, MigrationStep, MoveTarget, MovedWorkload,
     ViewChange, Workload,
 };
-use kailash_runtime::standby::TransferMeter;
+use kailash_runtime::{standby::TransferMeter, task};
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -68,7 +68,7 @@ impl Agent {
                             task.abort();
                             drop(task.await);
                         }
-                        AbortOnDropHandle::new(tokio::spawn(
+                        AbortOnDropHandle::new(task::spawn(
                             Arc::clone(&self).run_step(Arc::clone(&migration.value), step),
                         ))
                     }
@@ -93,7 +93,7 @@ impl Agent {
                 };
                 // It may delete gigabytes, which no step should wait for.
                 let (files, earlier) = (self.files.clone(), sweep.take());
-                sweep = Some(AbortOnDropHandle::new(tokio::spawn(async move {
+                sweep = Some(AbortOnDropHandle::new(task::spawn(async move {
                     drop(futures_util::future::OptionFuture::from(earlier).await);
                     files.remove_abandoned(is_active).await;
                 })));

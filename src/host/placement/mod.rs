@@ -40,6 +40,7 @@ use kailash_edge::{
     directory::HostProfile,
     orchestration::{Orchestration, Orchestrator},
 };
+use kailash_runtime::task;
 
 use self::agent::Agent;
 pub(super) use self::data_links::DataLinks;
@@ -145,6 +146,6 @@ fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 
 /// Runs disk or CPU work off the executor.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    let result = tokio::task::spawn_blocking(work).await;
+    let result = task::spawn_blocking(work).await;
     result.unwrap_or_else(|error| Err(Error::internal(format!("a placement task failed: {error}"))))
 }

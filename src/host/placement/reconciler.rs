@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
 
+use futures_util::FutureExt;
 use kailash_core::{Error, Result, Text};
 use kailash_edge::{
     coordination::{Consistency, state::ChangeKind},
@@ -59,7 +60,7 @@ impl Reconciler for PartReconciler {
         agent.views.send_if_modified(|current| *std::mem::replace(current, Arc::clone(&view)) != *view);
         for id in involved {
             if !agent.parts.borrow().contains_key(id) {
-                self.workers.spawn(run_part(agent, id.clone()));
+                self.workers.spawn(run_part(agent, id.clone()).boxed());
             }
         }
         agent.rounds.send_modify(|rounds| *rounds += 1);

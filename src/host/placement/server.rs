@@ -2,10 +2,10 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use futures_util::future::try_join_all;
+use futures_util::{FutureExt, future::try_join_all};
 use kailash_core::{Error, ErrorKind, Result, Text};
 use kailash_edge::orchestration::{ClusterView, PartId};
-use kailash_runtime::standby::read_chunk;
+use kailash_runtime::{standby::read_chunk, task};
 use tokio::{task::JoinSet, time::timeout};
 
 use super::{
@@ -42,7 +42,7 @@ impl Agent {
                         if let Err(error) = agent.serve_stream(&host, transport).await {
                             tracing::debug!(peer = %host, %error, "a stream has ended");
                         }
-                    });
+                    }.boxed());
                 }
                 Some(_) = streams.join_next() => {}
                 else => return Err(Error::internal("the host accepts no more streams")),
@@ -123,9 +123,7 @@ impl Agent {
         let control = control?;
         // A task of its own, so that the view is not checked for each item.
         let serving =
-            tokio_util::task::AbortOnDropHandle::new(tokio::spawn(
-                async move { control.serve(stream).await },
-            ));
+            tokio_util::task::AbortOnDropHandle::new(task::spawn(async move { control.serve(stream).await }));
         tokio::select! {
             served = serving => served.unwrap_or_else(|error| Err(Error::internal(error.to_string()))),
             () = self.wait_for_view(is_replaced) => Err(fenced(consumer, epoch)),
@@ -153,7 +151,7 @@ impl Agent {
         };
         send_reply(&mut stream, &copy.as_ref().map(drop).map_err(Error::clone)).await?;
         let (copy, follower) = (copy.clone()?, copy?);
-        let following = tokio::spawn(async move { follower.follow(epoch, stream).await });
+        let following = task::spawn(async move { follower.follow(epoch, stream).await });
         let error = tokio::select! {
             error = tokio_util::task::AbortOnDropHandle::new(following) => error.unwrap_or_else(|error| Error::internal(error.to_string())),
             () = self.wait_for_view(|view| (is_wanted(view) != Some(true)).then_some(())) => return Ok(()),

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt;
 use kailash_core::{Error, Result, Retry, Text};
 use kailash_edge::desired::{FleetRollout, HostAssignment, HostReport, VersionRole};
 use tokio::{
@@ -124,7 +125,7 @@ impl RolloutService {
                 view.rollouts.keys().filter(|key| matches!(self.goal(&view, key), MemberGoal::Follow(..)));
             for key in assigned.cloned().chain(known) {
                 if running.insert(key.clone()) {
-                    workers.spawn(Arc::clone(&self).run_member(key));
+                    workers.spawn(Arc::clone(&self).run_member(key).boxed());
                 }
             }
             tokio::select! {

@@ -27,7 +27,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, future::BoxFuture};
 use kailash_core::{Error, Result, Text};
 pub use kailash_edge::{
     desired::{DeploymentStrategy, RolloutOptions, RolloutState},
@@ -141,10 +141,10 @@ impl RolloutService {
     /// Runs all tasks until `stop` is cancelled or one of them fails.
     async fn run(self: Arc<Self>, stop: CancellationToken) -> Result<()> {
         let (mut tasks, service) = (JoinSet::new(), Arc::clone(&self));
-        tasks.spawn(async move { service.store.follow().await });
-        tasks.spawn(Arc::clone(&self).run_members());
-        tasks.spawn(Arc::clone(&self).control());
-        tasks.spawn(Arc::clone(&self).track_statuses());
+        tasks.spawn(async move { service.store.follow().await }.boxed());
+        tasks.spawn(Arc::clone(&self).run_members().boxed());
+        tasks.spawn(Arc::clone(&self).control().boxed());
+        tasks.spawn(Arc::clone(&self).track_statuses().boxed());
         let ended = tokio::select! {
             () = stop.cancelled() => Ok(()),
             Some(ended) = tasks.join_next() => match ended {

@@ -15,9 +15,9 @@ use kailash_edge::{
         RecordKey, reconcile,
     },
 };
+use kailash_runtime::task;
 use tokio::{
     sync::{Mutex, Notify, watch},
-    task::spawn_blocking,
     time::{sleep, timeout},
 };
 
@@ -199,7 +199,7 @@ impl RolloutStore {
         }
         let folder = when_unlocked(|| Folder::open(&self.folder)).await?;
         let open = move || LocalStore::open(folder, LocalStoreSettings::default());
-        let store = Arc::new(spawn_blocking(open).await.map_err(|error| task_failed(&error))??);
+        let store = Arc::new(task::spawn_blocking(open).await.map_err(|error| task_failed(&error))??);
         self.local.send_replace(Some(Arc::clone(&store)));
         Ok(store)
     }

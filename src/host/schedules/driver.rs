@@ -9,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures_util::FutureExt;
 use kailash_core::{Error, ErrorKind, Result, RunId, RunStatus, Text, exec::Timestamp};
 use kailash_edge::desired::{DesiredRecord, DesiredState, Reconciler, is_stale_write, reconcile};
 use tokio::{task::JoinSet, time::sleep};
@@ -95,19 +96,22 @@ impl Reconciler for ScheduleReconciler {
             let (schedules, name, known) =
                 (self.schedules.clone(), key.name.clone(), (stored.revision, record.clone()));
             let task = Arc::clone(self.busy.entry(name.clone()).or_default());
-            self.tasks.spawn(async move {
-                if let Err(error) = schedules.run_occurrence(&name, known).await
-                    && !is_stale_write(&error)
-                    && error.code() != "schedule.unknown"
-                {
-                    tracing::warn!(schedule = %name, %error, "cannot update a schedule");
-                    sleep(MAX_SLEEP).await;
+            self.tasks.spawn(
+                async move {
+                    if let Err(error) = schedules.run_occurrence(&name, known).await
+                        && !is_stale_write(&error)
+                        && error.code() != "schedule.unknown"
+                    {
+                        tracing::warn!(schedule = %name, %error, "cannot update a schedule");
+                        sleep(MAX_SLEEP).await;
+                    }
+                    // The change that made a write stale may not have arrived yet.
+                    sleep(MIN_SLEEP).await;
+                    drop(task);
+                    schedules.0.wakeup.notify_one();
                 }
-                // The change that made a write stale may not have arrived yet.
-                sleep(MIN_SLEEP).await;
-                drop(task);
-                schedules.0.wakeup.notify_one();
-            });
+                .boxed(),
+            );
         }
         Ok(delay.map(|delay| delay.clamp(MIN_SLEEP, MAX_SLEEP)))
     }

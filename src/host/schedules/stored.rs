@@ -10,6 +10,7 @@ use kailash_core::{
 use kailash_edge::desired::{
     ClusterStore, DesiredState, DesiredStore, LocalStore, LocalStoreSettings, RecordKey, is_stale_write,
 };
+use kailash_runtime::task;
 use tokio::sync::{Notify, OnceCell};
 
 use super::{
@@ -325,8 +326,7 @@ impl Schedules {
     pub(super) async fn open_local(&self) -> Result<LocalStore> {
         private_folder(&self.0.folder)?;
         let folder = when_unlocked(|| Folder::open(&self.0.folder)).await?;
-        let opened =
-            tokio::task::spawn_blocking(move || LocalStore::open(folder, LocalStoreSettings::default()));
+        let opened = task::spawn_blocking(move || LocalStore::open(folder, LocalStoreSettings::default()));
         opened.await.map_err(|error| Error::io(&self.0.folder, io::Error::other(error)))?
     }
 

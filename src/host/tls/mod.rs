@@ -13,6 +13,7 @@ use kailash_core::{
     Error, Result,
     exec::{Clock, SystemClock},
 };
+use kailash_runtime::task;
 use tokio_rustls::{
     TlsAcceptor,
     rustls::{
@@ -112,7 +113,7 @@ impl Tls {
                 () = stop.cancelled() => return Ok(()),
             }
             let tls = self.clone();
-            let reloaded = tokio::task::spawn_blocking(move || tls.reload()).await;
+            let reloaded = task::spawn_blocking(move || tls.reload()).await;
             match reloaded.unwrap_or_else(|error| Err(Error::internal(error.to_string()))) {
                 Ok(true) => tracing::info!("the certificate was renewed"),
                 Ok(false) => {}

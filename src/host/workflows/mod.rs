@@ -17,6 +17,7 @@ use kailash_core::{
     validate::Issues,
     workflow::Document,
 };
+use kailash_runtime::task;
 
 pub(super) use self::{name::check as check_name, rollout::mark as mark_rollout};
 use self::{
@@ -124,7 +125,7 @@ impl Workflows {
     ) -> Result<T> {
         let guard = Arc::clone(&self.0.registering).lock_owned().await;
         let this = self.clone();
-        let changed = tokio::task::spawn_blocking(move || {
+        let changed = task::spawn_blocking(move || {
             let changed = change(&this);
             // Held until the write completes, even if the caller is cancelled.
             drop(guard);
@@ -249,7 +250,7 @@ impl Workflows {
             None => self.versions(name)?.iter().map(|version| version.number).collect(),
         };
         let (this, name) = (self.clone(), Text::from(name));
-        let removed = tokio::task::spawn_blocking(move || {
+        let removed = task::spawn_blocking(move || {
             numbers.into_iter().try_for_each(|number| this.remove_version(&name, number))?;
             drop(guard);
             Ok(())

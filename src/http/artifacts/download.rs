@@ -13,6 +13,7 @@ use kailash_core::{
     artifact::{ArtifactHash, missing_error},
     log::disk_error,
 };
+use kailash_runtime::task;
 use tokio::sync::mpsc;
 
 use super::{
@@ -92,7 +93,7 @@ async fn stream(app: &App, caller: Caller, hash: ArtifactHash, bytes: Range<u64>
     let (frames, mut receiver) = mpsc::channel(2);
     let timeout = Duration::from_secs(app.0.config.body_timeout_s);
     // A separate task, because a body is not polled while its client does not read.
-    tokio::spawn(async move {
+    task::spawn(async move {
         let must_close = tokio::select! {
             biased;
             sent = send(reader, end - start, &frames, timeout) => {

@@ -19,6 +19,7 @@ use kailash_core::{
     Error, ErrorKind, Result,
     artifact::{ArtifactHash, ArtifactPart, PartInfo},
 };
+use kailash_runtime::task;
 use tokio::time::Instant;
 
 use super::{
@@ -53,7 +54,7 @@ pub(in crate::http) async fn put(
 ) -> Result<Response, Problem> {
     let hash = hash.parse()?;
     // A separate task keeps the received bytes even if the handler is dropped with its connection.
-    let task = tokio::spawn(async move {
+    let task = task::spawn(async move {
         let (head, body) = request.into_parts();
         let mut body = UploadBody { remaining: 0, body, is_unread: true };
         let response = receive(&app, &caller, hash, &head.headers, &mut body).await;

@@ -7,6 +7,7 @@ use axum::{
 };
 use kailash_core::{Error, Map, Result, Text};
 use kailash_edge::data::{CollectionSpec, CollectionStatus, DataService};
+use kailash_runtime::task;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map as JsonMap, Value as Json, json};
 
@@ -104,7 +105,7 @@ async fn scan<T: Send + 'static>(
     work: impl FnOnce(&DataService) -> Result<T> + Send + 'static,
 ) -> Result<T> {
     let data = data.clone();
-    let scanning = tokio::task::spawn_blocking(move || work(&data));
+    let scanning = task::spawn_blocking(move || work(&data));
     scanning.await.map_err(|error| Error::internal(format!("cannot scan a replica: {error}")))?
 }
 

@@ -16,6 +16,7 @@ mod status;
 
 use axum::routing::MethodFilter;
 use kailash_core::{Error, Result};
+use kailash_runtime::task;
 
 use self::entries::{SettingEntries, StateEntries};
 #[cfg(feature = "cli")]
@@ -67,7 +68,7 @@ fn device_of(app: &App) -> Result<&Device, Problem> {
 
 /// Completes a change even if its client disconnects, which would leave an entry stored but not in effect.
 async fn detached<T: Send + 'static>(change: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
-    tokio::spawn(change)
+    task::spawn(change)
         .await
         .map_err(|error| Error::internal(format!("a change of the device failed: {error}")))?
 }

@@ -19,6 +19,7 @@ use axum::{
 };
 use hyper_util::service::TowerToHyperService;
 use kailash_core::{Error, Result};
+use kailash_runtime::task;
 use rustix::process::geteuid;
 use tokio::net::{UnixListener, UnixStream};
 use tokio_util::sync::CancellationToken;
@@ -91,7 +92,7 @@ impl OwnerApi {
             request.map(Body::new)
         });
         let service = TowerToHyperService::new(service);
-        tokio::spawn(serve_connection(stream, service, self.head_timeout, self.stopping.clone(), connection));
+        task::spawn(serve_connection(stream, service, self.head_timeout, self.stopping.clone(), connection));
     }
 
     fn connect(&self) -> Option<ClientConnection> {

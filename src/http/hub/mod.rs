@@ -21,6 +21,7 @@ use axum::{
     routing::MethodFilter,
 };
 use kailash_core::{Error, ErrorKind, Result, Retry};
+use kailash_runtime::task;
 
 pub(super) use self::gate::{DeviceGate, admit, is_device_route};
 use super::{
@@ -105,6 +106,6 @@ fn with_location(mut response: Response, location: String) -> Response {
 
 /// Runs `work` off the executor, because its time grows with a message.
 async fn off_executor<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
-    let result = tokio::task::spawn_blocking(work).await;
+    let result = task::spawn_blocking(work).await;
     result.map_err(|error| Error::internal(format!("cannot process a message: {error}")))
 }

@@ -7,6 +7,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use kailash_core::Error;
+use kailash_runtime::task;
 
 use super::{
     HostHub,
@@ -49,7 +50,7 @@ pub(super) async fn enrol(
     let Enrolment { code } = RequestBody::read(request, &app, MAX_ENROLMENT_BYTES).await?.json()?;
     let address = connection.address();
     // In a task of its own, an enrolment is audited even if the device disconnects.
-    let enrolment = tokio::spawn(async move {
+    let enrolment = task::spawn(async move {
         let credentials = hub.enrol(&code).await?;
         let entry =
             audit_entry(&Method::POST, ENROL_PATH, Some(&credentials.device), address, StatusCode::OK);

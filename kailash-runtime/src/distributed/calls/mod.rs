@@ -22,6 +22,7 @@ use kailash_core::{
 use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use crate::task;
 use super::{
     broker::{Broker, RedisBlobStore},
     chain::{ChainedNode, PrecomputedOutcomes},
@@ -110,11 +111,11 @@ impl TaskDispatcher {
         let (state, wakeup) = (Mutex::default(), Notify::new());
         let table =
             Arc::new(CallTable { blobs: RedisBlobStore(broker.clone()), broker, replies, state, wakeup });
-        tokio::spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&table).send_loop()));
+        task::spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&table).send_loop()));
         let (finished, reader) =
             (CancellationToken::new(), reply_reader::read_replies(Arc::clone(&table), stop.clone()));
         let finished_guard = finished.clone().drop_guard();
-        tokio::spawn(async move {
+        task::spawn(async move {
             reader.await;
             drop(finished_guard);
         });

@@ -24,6 +24,7 @@ mod stats;
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use kailash_core::{Registry, Result, Services};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -127,23 +128,20 @@ impl Worker {
         let drained = CancellationToken::new();
         let mut background = JoinSet::new();
         background.spawn(
-            drained.clone().run_until_cancelled_owned(reply_sender::send_replies(Arc::clone(&shared))),
-        );
+            drained.clone().run_until_cancelled_owned(reply_sender::send_replies(Arc::clone(&shared))).boxed());
         background
-            .spawn(drained.clone().run_until_cancelled_owned(lease_renewal::renew(Arc::clone(&shared))));
+            .spawn(drained.clone().run_until_cancelled_owned(lease_renewal::renew(Arc::clone(&shared))).boxed());
         background.spawn(
             drained
                 .clone()
-                .run_until_cancelled_owned(lease_renewal::watch_cancellations(Arc::clone(&shared))),
-        );
+                .run_until_cancelled_owned(lease_renewal::watch_cancellations(Arc::clone(&shared))).boxed());
         background.spawn(
-            drained.clone().run_until_cancelled_owned(heartbeat::send_heartbeats(Arc::clone(&shared))),
-        );
+            drained.clone().run_until_cancelled_owned(heartbeat::send_heartbeats(Arc::clone(&shared))).boxed());
         let mut fetchers = JoinSet::new();
         for queue in 0..shared.queues.len() {
             let (for_fetch, for_reclaim) = (Arc::clone(&shared), Arc::clone(&shared));
-            fetchers.spawn(stop.clone().run_until_cancelled_owned(fetch::fetch(for_fetch, queue)));
-            fetchers.spawn(stop.clone().run_until_cancelled_owned(reclaim::reclaim_loop(for_reclaim, queue)));
+            fetchers.spawn(stop.clone().run_until_cancelled_owned(fetch::fetch(for_fetch, queue)).boxed());
+            fetchers.spawn(stop.clone().run_until_cancelled_owned(reclaim::reclaim_loop(for_reclaim, queue)).boxed());
         }
         while let Some(joined) = fetchers.join_next().await {
             joined.map_err(|error| {

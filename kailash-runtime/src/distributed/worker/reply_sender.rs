@@ -12,10 +12,10 @@ use redis::Value;
 use tokio::sync::Notify;
 
 use super::{WorkerShared, queue::TaskRef};
-use crate::distributed::{
+use crate::{task, distributed::{
     broker::{COMPLETE_TASKS, GROUP, server_error},
     wire::{EncodedReply, TaskMessage, TaskReply, call_name},
-};
+}};
 
 /// The maximum number of replies in a batch.
 const MAX_BATCH_REPLIES: usize = 1024;
@@ -132,7 +132,7 @@ impl WorkerShared {
             Ok(EncodedReply::Inline(bytes)) => enqueue(Ok(bytes)),
             Ok(EncodedReply::Large(reply)) => {
                 let (shared, holder) = (Arc::clone(self), call_name(&task.reply_to, task.call));
-                tokio::spawn(async move { enqueue(reply.encode_with_blobs(&holder, &shared.blobs).await) });
+                task::spawn(async move { enqueue(reply.encode_with_blobs(&holder, &shared.blobs).await) });
             }
             Err(error) => enqueue(Err(error)),
         }

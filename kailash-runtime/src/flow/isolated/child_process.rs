@@ -16,7 +16,7 @@ use tokio::{
 use super::ipc::{
     ChildEvent, EncodedParams, NODE_VAR, ParentCommand, SOCKET_FOLDER_VAR, control_socket_name,
 };
-use crate::{
+use crate::{task, 
     flow::{
         Flow, FlowControl, FlowRuntime, PeerConnector, SocketFolder,
         remote::{read, write},
@@ -151,7 +151,7 @@ async fn accept_loop(listener: UnixListener, control: &FlowControl) -> Error {
             Err(error) => return Error::new(ErrorKind::Unavailable, "flow.socket", error.to_string()),
         };
         let control = control.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             if let Err(error) = control.serve(transport).await {
                 tracing::debug!(%error, "downstream process disconnected");
             }

@@ -25,7 +25,7 @@ use tokio::{
 };
 
 use super::{blocking, fenced, lock};
-use crate::flow::durable::{RecoveredCheckpoint, folder_error, hash_of, open_log};
+use crate::{task, flow::durable::{RecoveredCheckpoint, folder_error, hash_of, open_log}};
 
 /// The file whose existence marks a complete copy.
 const COMPLETE: &str = "complete";
@@ -230,7 +230,7 @@ impl LedgerCopy {
         if let Ok(mut loaded) = self.loaded.try_lock()
             && let Some(expired) = loaded.take_if(|(_, since)| since.elapsed() > LOADED_LIFETIME)
         {
-            drop(tokio::task::spawn_blocking(move || drop(expired)));
+            drop(task::spawn_blocking(move || drop(expired)));
         }
     }
 

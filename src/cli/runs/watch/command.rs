@@ -12,6 +12,7 @@ use kailash_core::{
     exec::{Clock, SystemClock},
     validate::Issue,
 };
+use kailash_runtime::task;
 use serde::de::IgnoredAny;
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
@@ -76,7 +77,7 @@ pub(in crate::cli::runs) fn main(args: &Args, as_json: bool) -> Result<ExitCode>
         };
         let url = client.url().to_owned();
         let (sender, updates) = channel(UPDATE_BUFFER);
-        let feed = tokio::spawn(EventFeed { client, run, with_snapshots: live, sender }.run());
+        let feed = task::spawn(EventFeed { client, run, with_snapshots: live, sender }.run());
         let signals = WatchSignals::new()?;
         let result = if live {
             ScreenWatcher { url, model: WatchModel::new(run), updates, signals, paint }.watch().await

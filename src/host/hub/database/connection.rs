@@ -3,6 +3,7 @@
 use std::{fmt::Write as _, time::Duration};
 
 use kailash_core::Result;
+use kailash_runtime::task;
 use sqlx::{AssertSqlSafe, Executor as _, Postgres, Sqlite, pool::PoolConnection};
 
 use super::{SqlParam, SqlRow, failure::FailureReporter, stopped};
@@ -195,7 +196,7 @@ impl Drop for HubConnection {
         } else if self.is_in_transaction {
             let mut connection = Self::new(driver, self.failures.clone());
             connection.is_in_doubt = true;
-            tokio::spawn(async move { connection.run_script("ROLLBACK").await.is_ok() });
+            task::spawn(async move { connection.run_script("ROLLBACK").await.is_ok() });
         }
     }
 }

@@ -10,6 +10,7 @@ use std::{
 };
 
 use kailash_core::{Error, ErrorKind, Result};
+use kailash_runtime::task;
 use tokio_util::sync::CancellationToken;
 
 use super::folder::MoveFolder;
@@ -89,6 +90,6 @@ pub(super) fn check_turn(ended: &CancellationToken) -> Result<()> {
 pub(super) async fn blocking<T: Send + 'static>(
     operation: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
-    let result = tokio::task::spawn_blocking(operation).await;
+    let result = task::spawn_blocking(operation).await;
     result.unwrap_or_else(|error| Err(Error::internal(format!("a file operation has failed: {error}"))))
 }

@@ -8,7 +8,7 @@ use std::{
 
 use kailash_core::{Error, Result, Text};
 use kailash_edge::orchestration::{Assignment, CopyState, StandbyHealth};
-use kailash_runtime::standby::Primary;
+use kailash_runtime::{standby::Primary, task};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -109,7 +109,7 @@ impl Leadership {
                     Arc::clone(&link).run(self.agent.peers.clone(), Arc::clone(&self.part), self.epoch);
                 // Before the task runs, so that no record escapes the limit.
                 link.standby.set_meter(target_of(host).map(|target| self.agent.meter(target)));
-                OpenLink { link, migration: None, _task: AbortOnDropHandle::new(tokio::spawn(task)) }
+                OpenLink { link, migration: None, _task: AbortOnDropHandle::new(task::spawn(task)) }
             });
             // A copy that is in sync carries only new checkpoints, which a limit would stall.
             let filling =
@@ -157,7 +157,7 @@ impl Leadership {
             stopped,
         );
         self.nodes = NodesState::Running {
-            task: AbortOnDropHandle::new(tokio::spawn(nodes)),
+            task: AbortOnDropHandle::new(task::spawn(nodes)),
             stop,
             since: Instant::now(),
         };

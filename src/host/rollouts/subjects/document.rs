@@ -9,6 +9,7 @@ use kailash_core::{
     Error, ErrorKind, Result, Retry, Text, Value, Workflow, format::document_of, validate::Issues,
 };
 use kailash_nodes::pipeline::{self, Includes};
+use kailash_runtime::task;
 
 use crate::host::{
     Host,
@@ -94,7 +95,7 @@ impl DocumentVersions {
     pub(crate) async fn build(&self, name: &str, version: &SubjectVersion) -> Result<Workflow, Issues> {
         let (workflows, kind, name, version) =
             (self.workflows.clone(), self.kind, Text::from(name), version.clone());
-        let built = tokio::task::spawn_blocking(move || build(&workflows, kind, name, &version)).await;
+        let built = task::spawn_blocking(move || build(&workflows, kind, name, &version)).await;
         built.map_err(|error| Error::internal(format!("cannot build a workflow: {error}")))?
     }
 

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use kailash_core::{Error, ErrorKind, Result, Retry, RunId};
+use kailash_runtime::task;
 
 use super::{ClusterStorage, remote_runs::BATCH_DELAY};
 use crate::host::runs::{Runs, SubmitKey, table::key_conflict};
@@ -44,7 +45,7 @@ impl ClusterStorage {
     /// the run releases it.
     pub(super) fn release_key(&self, run: RunId) {
         let journals = self.journals.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             if let Err(error) = journals.abandon(run).await {
                 tracing::debug!(%run, %error, "cannot release the idempotency key of a rejected request yet");
                 journals.touch(run);

@@ -2,6 +2,7 @@
 
 use std::{cell::Cell, convert::Infallible, fmt, future::Future, time::Duration};
 
+use futures_util::FutureExt;
 use kailash_core::{Error, Result};
 use openraft::{AsyncRuntime, OptionalSend, impls::TokioRuntime};
 use rand::{Rng, SeedableRng, TryRng, rngs::SmallRng};
@@ -100,7 +101,8 @@ impl AsyncRuntime for RaftRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        TokioRuntime::spawn(future)
+        // Boxed, so that tasks with the same output share their code.
+        TokioRuntime::spawn(future.boxed())
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

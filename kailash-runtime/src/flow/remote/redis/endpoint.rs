@@ -11,7 +11,7 @@ use super::{
     chunk_reader::ChunkReader,
     chunk_writer::ChunkWriter,
 };
-use crate::{distributed::broker::Broker, flow::remote::LinkTransport};
+use crate::{task, distributed::broker::Broker, flow::remote::LinkTransport};
 
 /// The timeout for a Redis command. It is long because chunks may cross a slow network.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -58,7 +58,7 @@ impl RedisEndpoint {
     /// Starts the relay and returns the transport. It closes when either end is dropped or Redis becomes unreachable.
     pub(super) fn into_transport(self) -> Box<dyn LinkTransport> {
         let (near, far) = duplex(MAX_PAYLOAD_BYTES);
-        tokio::spawn(self.relay(far));
+        task::spawn(self.relay(far));
         // Buffer the parts of a frame until the flush, so that they form one chunk.
         Box::new(BufWriter::with_capacity(MAX_PAYLOAD_BYTES, near))
     }

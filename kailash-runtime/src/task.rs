@@ -1,0 +1,30 @@
+//! Starts tokio tasks behind erased types.
+//!
+//! tokio compiles its task machinery, some 150 functions, again for each type of future or closure. These functions box
+//! their argument, so tasks share that code. It costs an allocation; call tokio directly for a task per node or item.
+
+use std::any::Any;
+
+use futures_util::{FutureExt, future::BoxFuture};
+use tokio::task::{JoinError, JoinHandle};
+
+/// Like [`tokio::spawn`].
+pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+    tokio::spawn(future.boxed())
+}
+
+/// Like [`tokio::task::spawn_blocking`]: `work` starts at once, and continues if the result is dropped.
+pub fn spawn_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> BoxFuture<'static, Result<T, JoinError>> {
+    let task = spawn_erased(Box::new(move || Box::new(work())));
+    Box::pin(async move {
+        Ok(*task.await?.downcast().unwrap_or_else(|_| unreachable!("the task returns the result of `work`")))
+    })
+}
+
+type ErasedResult = Box<dyn Any + Send>;
+
+fn spawn_erased(work: Box<dyn FnOnce() -> ErasedResult + Send>) -> JoinHandle<ErasedResult> {
+    tokio::task::spawn_blocking(work)
+}
