@@ -11,7 +11,7 @@ use std::{
 use reqwest::Client;
 use serde_json::{Value, json};
 
-use crate::{
+use crate::cli::{
     serve::{ServeProcess, folder},
     support::signal,
 };

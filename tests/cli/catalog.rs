@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::Folder;
+use crate::cli::support::Folder;
 
 #[test]
 fn table_lists_every_type_under_its_category() {

@@ -20,7 +20,7 @@ use tokio_rustls::rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
 
-use crate::support::{CommandOutput, Folder, KillOnDrop};
+use crate::cli::support::{CommandOutput, Folder, KillOnDrop};
 
 /// Recorded instead of a path when a connection carries no request.
 const REFUSED: &str = "refused";

@@ -6,7 +6,7 @@ use std::{
     process::{Child, ChildStdout, Command, Stdio},
 };
 
-use crate::support::{Folder, signal};
+use crate::cli::support::{Folder, signal};
 
 /// A `kailash cluster demo` process, which stops when this is dropped.
 struct DemoCluster {

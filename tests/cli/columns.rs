@@ -7,7 +7,7 @@
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 
-use crate::support::Folder;
+use crate::cli::support::Folder;
 
 /// The cells of each column: the usual ones, and those that only some tables have.
 const COLUMNS: [(&str, &[&str], &[&str]); 6] = [

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::support::{ADD, Folder};
+use crate::cli::support::{ADD, Folder};
 
 #[test]
 fn document_round_trips_through_every_format() {

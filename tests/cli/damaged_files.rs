@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::{
+use crate::cli::{
     process::{ApiClient, ChildProcess, SERVE, eventually},
     support::Folder,
 };

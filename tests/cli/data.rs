@@ -3,7 +3,7 @@
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
-use crate::{
+use crate::cli::{
     process::{ApiClient, ChildProcess, SERVE},
     support::{CommandOutput, Folder},
 };

@@ -1,15 +1,13 @@
 //! `kailash schema` for editors, and the examples of the node types.
 
-#[cfg(feature = "http")]
 mod clients;
 mod examples;
-#[cfg(all(feature = "gateway", feature = "http"))]
 mod servers;
 mod validation;
 
 use serde_json::json;
 
-use crate::support::Folder;
+use crate::cli::support::Folder;
 
 /// The names of the node types of this build.
 fn type_names() -> Vec<String> {
@@ -57,7 +55,6 @@ fn schema_suggests_each_type_once_with_a_summary_and_an_example() {
     assert_eq!(schema["$defs"]["config.Sort"]["examples"][0]["field"], "price");
 }
 
-#[cfg(feature = "http")]
 #[test]
 fn snippet_escapes_what_an_editor_would_expand() {
     let config = &Folder::new().kailash(&["schema"]).json()["$defs"]["config.GraphQL"];

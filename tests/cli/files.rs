@@ -4,7 +4,7 @@ use std::{ffi::OsStr, fs, io::Write, os::unix::ffi::OsStrExt, path::Path, proces
 
 use serde_json::json;
 
-use crate::support::{CommandOutput, Folder, KillOnDrop, wait_until};
+use crate::cli::support::{CommandOutput, Folder, KillOnDrop, wait_until};
 
 const COPY: &str = r#"
 format: "1.0"

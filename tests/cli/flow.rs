@@ -8,7 +8,7 @@ use std::{
 
 use serde_json::Value;
 
-use crate::support::{Folder, KillOnDrop, signal, wait_until};
+use crate::cli::support::{Folder, KillOnDrop, signal, wait_until};
 
 /// A timer, a filter that forwards its ticks, and a log. The flow never ends, so a slow machine cannot miss the time to
 /// kill it.
@@ -235,10 +235,9 @@ fn engines_that_share_a_flow_may_be_killed_and_every_item_arrives_once() {
     run_on_two_engines("", &[]);
 }
 
-#[cfg(feature = "redis")]
 #[test]
 fn engines_share_a_flow_over_redis() {
-    let redis = crate::redis::RedisServer::start();
+    let redis = crate::cli::redis::RedisServer::start();
     run_on_two_engines(&redis.url(), &["--over-redis"]);
 }
 

@@ -8,7 +8,7 @@ use std::{
 
 use serde_json::{Value, json};
 
-use crate::support::{Folder, KillOnDrop, signal, wait_until};
+use crate::cli::support::{Folder, KillOnDrop, signal, wait_until};
 
 /// Starts a server that responds to every request with status 500, and returns its address. Requests must have no body.
 fn failing_server() -> String {

@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::{Value, json};
 
-use crate::support::{CommandOutput, Folder};
+use crate::cli::support::{CommandOutput, Folder};
 
 const CONNACK: &[u8] = &[0x20, 3, 0, 0, 0];
 const SUBACK: &[u8] = &[0x90, 4, 0, 1, 0, 0];

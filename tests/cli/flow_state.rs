@@ -4,7 +4,7 @@ use std::{fs, io::Read, process::Stdio};
 
 use serde_json::{Value, json};
 
-use crate::support::{Folder, KillOnDrop, signal, wait_until};
+use crate::cli::support::{Folder, KillOnDrop, signal, wait_until};
 
 const RUN: [&str; 6] = ["flow", "run", "flow.yaml", "--keep", "keep", "--json"];
 

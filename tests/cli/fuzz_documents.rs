@@ -8,7 +8,7 @@ use std::process::Stdio;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::{Map, Value, json};
 
-use crate::support::Folder;
+use crate::cli::support::Folder;
 
 const SOURCES: [&str; 5] =
     ["range(300)", "['word ' * 999] * 40", "[{'k': 1, 'v': 'x' * 99}] * 200", "[range(50)] * 50", "[1]"];

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use crate::support::Folder;
+use crate::cli::support::Folder;
 
 const SPECIAL_NAMES: &str = r#"{"format": "1.0", "name": "a <b> & \"c\"", "nodes": {
     "read": {"type": "CSVReader", "config": {"file_path": "x"}},

@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::{
+use crate::cli::{
     process::{ChildProcess, SERVE, eventually},
     support::Folder,
 };
@@ -61,10 +61,9 @@ async fn a_host_under_nohup_keeps_serving() {
     assert!(!host.log().contains("stopping"));
 }
 
-#[cfg(feature = "redis")]
 #[tokio::test]
 async fn a_worker_stops() {
-    let (folder, redis) = (Folder::new(), crate::redis::RedisServer::start());
+    let (folder, redis) = (Folder::new(), crate::cli::redis::RedisServer::start());
     let mut worker = ChildProcess::start(in_terminal(&folder, &["worker"]).env("KAILASH_REDIS", redis.url()));
     assert!(worker.line("kailash works").await.is_some(), "{}", worker.log());
     worker.signal("-HUP");

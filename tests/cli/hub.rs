@@ -4,7 +4,7 @@ use kailash::host::{Host, config::Layers};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
-use crate::{
+use crate::cli::{
     process::{ApiClient, ChildProcess, SERVE},
     support::{CommandOutput, Folder},
 };

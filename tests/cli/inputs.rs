@@ -1,6 +1,6 @@
 //! Declared inputs of a workflow: listing them, their schema, and setting them by name.
 
-use crate::support::{ADD, Folder};
+use crate::cli::support::{ADD, Folder};
 
 const WEATHER: &str = r#"
 format: "1.1"

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::support::{ADD, Folder};
+use crate::cli::support::{ADD, Folder};
 
 /// Returns the error codes with which `run --json` rejects `document`.
 fn codes(name: &str, document: &[u8]) -> Vec<String> {

@@ -4,7 +4,7 @@ use std::{process::Stdio, time::Duration};
 
 use serde_json::{Value, json};
 
-use crate::{
+use crate::cli::{
     sink::EffectSink,
     support::{ADD, CommandOutput, Folder},
 };

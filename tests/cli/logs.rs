@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::{
+use crate::cli::{
     process::{ChildProcess, SERVE},
     support::Folder,
 };
@@ -30,7 +30,7 @@ mod unwritable {
     use std::{fs::File, net::TcpListener, os::fd::OwnedFd, process::Stdio};
 
     use super::*;
-    use crate::process::{ApiClient, eventually};
+    use crate::cli::process::{ApiClient, eventually};
 
     /// Returns a full disk and a pipe without a reader.
     fn outputs() -> [File; 2] {
@@ -61,11 +61,10 @@ mod unwritable {
         }
     }
 
-    #[cfg(feature = "redis")]
     #[tokio::test]
     async fn a_worker_runs_tasks() {
         let (folder, redis) =
-            (Folder::with("add.json", crate::support::ADD), crate::redis::RedisServer::start());
+            (Folder::with("add.json", crate::cli::support::ADD), crate::cli::redis::RedisServer::start());
         for output in outputs() {
             let address = free_address();
             let mut command = folder.command(&["-vv", "worker", "--listen", &address]);
@@ -86,7 +85,7 @@ mod unwritable {
             "divide": {"type": "Expression", "config": {"expression": "1 / 0"}}},
             "connections": [{"from": "tick.ticks", "to": "divide.item", "stream": true}]});
         let folder = Folder::with("flow.json", flow.to_string());
-        folder.write("add.json", crate::support::ADD);
+        folder.write("add.json", crate::cli::support::ADD);
         let isolated = ["flow", "run", "flow.json", "--isolate", "process"];
         for arguments in [&["run", "add.json"][..], &isolated[..3], &isolated] {
             for output in outputs() {

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, net::TcpListener};
 
 use serde_json::{Value, json};
 
-use crate::{
+use crate::cli::{
     mcp_client::McpClient,
     serve::ServeProcess,
     support::{ADD, Folder, KillOnDrop, wait_until},

@@ -1,6 +1,6 @@
 //! `kailash mcp` in a build without the feature `mcp`.
 
-use crate::support::Folder;
+use crate::cli::support::Folder;
 
 #[test]
 fn command_says_how_to_get_the_server() {

@@ -8,7 +8,7 @@ use std::{
 
 use serde_json::{Value, json};
 
-use crate::{
+use crate::cli::{
     redis::{HostProcess, RedisServer, WorkerProcess},
     support::{CommandOutput, Folder},
 };

@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::Value;
 
-use crate::{
+use crate::cli::{
     serve::{ServeProcess, folder},
     support::{Folder, KillOnDrop},
 };

@@ -1,6 +1,6 @@
 //! `kailash new`: generated projects run without changes.
 
-use crate::support::Folder;
+use crate::cli::support::Folder;
 
 #[test]
 fn every_template_validates_runs_and_prints_its_run_command() {

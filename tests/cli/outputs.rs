@@ -1,6 +1,6 @@
 //! Declared outputs and `http.failed_run_status` on the command line.
 
-use crate::support::Folder;
+use crate::cli::support::Folder;
 
 const QUOTE: &str = r#"format: "1.1"
 name: quote

@@ -5,7 +5,7 @@ use std::{path::Path, process::Command};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::{
+use crate::cli::{
     process::{ChildProcess, SERVE},
     support::{CommandOutput, Folder},
 };
@@ -140,14 +140,13 @@ async fn node_policy_decides_about_the_own_type() {
     }
 }
 
-#[cfg(feature = "redis")]
 #[tokio::test]
 async fn worker_offers_the_own_type() {
-    let (project, redis) = (ToolProject::new(), crate::redis::RedisServer::start());
+    let (project, redis) = (ToolProject::new(), crate::cli::redis::RedisServer::start());
     let url = redis.url();
     let mut worker = ChildProcess::start(&mut project.command(&["worker", "--redis", &url]));
     assert!(worker.line("kailash works as ").await.is_some(), "{}", worker.log());
-    crate::support::wait_until("the worker offers `Vat`", || {
+    crate::cli::support::wait_until("the worker offers `Vat`", || {
         project.run(&["workers", "--json", "--redis", &url]).json()[0]["types"]["Vat"].is_number()
     });
     let run = project.run(&["run", "workflow.yaml", "--json", "--runtime", "distributed", "--redis", &url]);

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{ADD, CommandOutput, Folder};
+use crate::cli::support::{ADD, CommandOutput, Folder};
 
 fn result(output: &CommandOutput) -> Value {
     assert_eq!(output.code, 0, "{output:?}");

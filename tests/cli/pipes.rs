@@ -5,7 +5,7 @@ use std::{
     process::Stdio,
 };
 
-use crate::support::{ADD, Folder};
+use crate::cli::support::{ADD, Folder};
 
 #[test]
 fn a_closed_pipe_ends_every_command_quietly() {

@@ -5,7 +5,7 @@ use std::{net::TcpListener, process::Stdio};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::{
+use crate::cli::{
     process::{ApiClient, ChildProcess, SERVE, eventually},
     support::{CommandOutput, Folder},
 };

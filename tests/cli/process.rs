@@ -10,7 +10,7 @@ use reqwest::{Client, Method};
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
-use crate::support::{KillOnDrop, signal};
+use crate::cli::support::{KillOnDrop, signal};
 
 /// The arguments of a host with its data in `data`.
 pub(crate) const SERVE: [&str; 5] = ["serve", "--data", "data", "--listen", "127.0.0.1:0"];

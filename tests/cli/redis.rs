@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::support::{CommandOutput, Folder, signal};
+use crate::cli::support::{CommandOutput, Folder, signal};
 
 /// Time that the server may take to start.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -4,7 +4,7 @@ use std::net::TcpListener;
 
 use serde_json::{Value, json};
 
-use crate::support::{ADD, Folder};
+use crate::cli::support::{ADD, Folder};
 
 const KEYS: [&str; 6] = ["duration_ms", "errors", "results", "run_id", "skipped", "status"];
 

@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::{Value, json};
 
-use crate::support::{CommandOutput, Folder};
+use crate::cli::support::{CommandOutput, Folder};
 
 fn python(code: &str) -> Value {
     json!({"type": "PythonCodeNode", "config": {"code": code}})

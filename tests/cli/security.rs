@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use reqwest::{Client, Method};
 use serde_json::{Value, json};
 
-use crate::{
+use crate::cli::{
     serve::ServeProcess,
     support::{ADD, Folder, signal},
 };

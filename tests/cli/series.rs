@@ -1,6 +1,6 @@
 //! The time series commands, with malformed input from broken sensors, clocks and exports.
 
-use crate::support::Folder;
+use crate::cli::support::Folder;
 
 #[test]
 fn any_file_is_analysed_or_rejected() {

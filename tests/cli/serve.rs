@@ -14,7 +14,7 @@ use std::{
 use reqwest::Client;
 use serde_json::{Value, json};
 
-use crate::{
+use crate::cli::{
     sink::EffectSink,
     support::{Folder, signal},
 };

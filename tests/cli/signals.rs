@@ -8,7 +8,7 @@ use std::{
 
 use serde_json::json;
 
-use crate::support::{CommandOutput, Folder, signal};
+use crate::cli::support::{CommandOutput, Folder, signal};
 
 /// Starts a run and waits until it blocks on a response that never arrives. Also returns the rest of its stderr. The
 /// node `first` returns `first_result`.

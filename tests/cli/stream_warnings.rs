@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::{Value, json};
 
-use crate::support::Folder;
+use crate::cli::support::Folder;
 
 /// A folder with `w.json`, which streams `rows` to the input `input` of `node`.
 fn streamed(rows: &str, node: &Value, input: &str) -> Folder {

@@ -1,6 +1,6 @@
 //! `kailash test`: cases beside a document.
 
-use crate::support::Folder;
+use crate::cli::support::Folder;
 
 const ORDER: &str = r#"
 format: "1.0"

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
-use crate::{
+use crate::cli::{
     process::{ChildProcess, SERVE},
     redis::{HostProcess, RedisServer, WorkerProcess},
     support::Folder,

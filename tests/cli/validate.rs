@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::support::{ADD, Folder};
+use crate::cli::support::{ADD, Folder};
 
 const INVALID: &str = r#"format: "1.0"
 nodes:

@@ -3,7 +3,7 @@
 use reqwest::Client;
 use serde_json::{Map, Value, json};
 
-use crate::{
+use crate::cli::{
     serve::ServeProcess,
     support::{ADD, CommandOutput, Folder},
 };

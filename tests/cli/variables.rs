@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::support::Folder;
+use crate::cli::support::Folder;
 
 const TOTAL: &str = r#"
 format: "1.1"

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::support::Folder;
+use crate::cli::support::Folder;
 
 #[test]
 fn log_in_any_order_is_replayed_and_plotted() {

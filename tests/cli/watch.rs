@@ -8,7 +8,7 @@ use std::{
 
 use serde_json::{Value, json};
 
-use crate::support::{CommandOutput, Folder};
+use crate::cli::support::{CommandOutput, Folder};
 
 /// A host process, which is killed when this is dropped.
 struct WatchedHost {
@@ -221,7 +221,7 @@ fn events_of_all_runs_are_printed_one_per_line_until_the_watcher_is_stopped() {
     let folder = Folder::new();
     let host = WatchedHost::start(&folder, &[]);
     let mut watcher = WatchProcess::start(&folder, &host, &[]);
-    let add: Value = serde_json::from_str(crate::support::ADD).unwrap();
+    let add: Value = serde_json::from_str(crate::cli::support::ADD).unwrap();
     let run = host.execute(&add);
     let lines = read_until(&mut watcher.out, "run.finished");
     assert!(lines.lines().all(|line| line.contains(&run)), "{lines}");
@@ -316,7 +316,7 @@ fn host_logs_lifecycle_events_unless_configured_otherwise() {
         &folder,
         &["--set", "telemetry.log_format=json", "--set", "telemetry.log=info,kailash::run=debug"],
     );
-    let add: Value = serde_json::from_str(crate::support::ADD).unwrap();
+    let add: Value = serde_json::from_str(crate::cli::support::ADD).unwrap();
     let parent = "traceparent: 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01\r\n";
     let run = host.execute_with_headers(parent, &add);
     let startup_log = host.startup_log.clone();

@@ -4,7 +4,7 @@ use std::{io::Write, net::TcpListener, path::Path, process::Stdio};
 
 use serde_json::{Value, json};
 
-use crate::{
+use crate::cli::{
     redis::{RedisServer, WorkerProcess},
     support::{CommandOutput, Folder},
 };
@@ -60,7 +60,7 @@ fn node_that_requires_a_capability_runs_on_a_worker_that_has_it() {
 
 #[test]
 fn run_without_a_redis_url_or_server_is_rejected() {
-    let folder = Folder::with("f.json", crate::support::ADD);
+    let folder = Folder::with("f.json", crate::cli::support::ADD);
     let output = folder.kailash(&["run", "f.json", "--runtime", "distributed", "--json"]);
     assert_eq!((output.code, output.codes()), (2, vec!["broker.none".to_owned()]));
     let missing_url = format!("redis+unix://{}?user=ada&pass=hunter2", folder.path("none").display());
@@ -75,7 +75,7 @@ fn run_without_a_redis_url_or_server_is_rejected() {
 
 #[test]
 fn run_on_a_queue_without_workers_is_rejected_and_workers_are_listed() {
-    let (folder, redis) = (Folder::with("f.json", crate::support::ADD), RedisServer::start());
+    let (folder, redis) = (Folder::with("f.json", crate::cli::support::ADD), RedisServer::start());
     let _worker = WorkerProcess::start(&folder, &redis, &["--queues", "images:2"]);
     while query(&folder, &redis, &["workers", "--json"]).json() == json!([]) {}
     let listed = query(&folder, &redis, &["workers", "--json"]).json();

@@ -11,7 +11,7 @@ use kailash::{
     value,
 };
 
-use crate::bodies::named;
+use crate::functions::bodies::named;
 
 fn with_nodes(cluster: EdgeCluster, ids: &[&str]) -> EdgeCluster {
     for id in ids {

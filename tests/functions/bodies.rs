@@ -8,7 +8,7 @@ use kailash::{
 };
 use tokio::time::sleep;
 
-use crate::world::text;
+use crate::functions::world::text;
 
 pub(crate) struct NamedBody {
     pub(crate) name: String,

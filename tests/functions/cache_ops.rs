@@ -8,7 +8,7 @@ use kailash::{
 };
 use serde_json::{Value, json};
 
-use crate::world::{World, outcome, text};
+use crate::functions::world::{World, outcome, text};
 
 #[derive(Default)]
 pub(crate) struct CacheOps(Option<EdgeCache>);

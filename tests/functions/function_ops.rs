@@ -3,7 +3,7 @@
 use kailash::functions::{EdgeDeployment, InvocationRecord};
 use serde_json::{Value, json};
 
-use crate::{
+use crate::functions::{
     bodies::function,
     world::{World, failure, input, optional, outcome, text, with_time},
 };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kailash::functions::HealthMonitor;
 use serde_json::{Value, json};
 
-use crate::world::{World, optional, text};
+use crate::functions::world::{World, optional, text};
 
 #[derive(Default)]
 pub(crate) struct HealthOps(HealthMonitor);

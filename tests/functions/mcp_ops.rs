@@ -3,11 +3,6 @@
 //! Each node of a case becomes a `kailash serve` process in one cluster. A real fleet is never empty, because it has the
 //! host that answers. That host is not a node of the case, so the nodes get a label, and the tools select by it.
 
-#[expect(dead_code, reason = "these cases restart no host and need no key")]
-#[path = "../page/host.rs"]
-mod host;
-#[path = "../cli/mcp_client.rs"]
-mod mcp_client;
 
 use std::{
     net::TcpListener,
@@ -18,7 +13,9 @@ use std::{
 use serde_json::{Value, json};
 
 use self::{host::TestHost, mcp_client::McpClient};
-use crate::world::{World, text};
+use crate::functions::world::{World, text};
+use crate::page::host;
+use crate::cli::mcp_client;
 
 /// The code of every function. No case calls a function on a real host.
 const FUNCTION: &str = "def handler(a, b):\n    return a + b\n";
@@ -31,7 +28,7 @@ pub(crate) struct McpOps {
 
 impl McpOps {
     pub(crate) async fn run(&mut self, world: &World, op: &Value) -> Option<Value> {
-        if !crate::PROGRAM_OPS.contains(&text(op, "op")) {
+        if !crate::functions::PROGRAM_OPS.contains(&text(op, "op")) {
             return None;
         }
         if self.hosts.is_empty() {

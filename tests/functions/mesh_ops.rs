@@ -9,7 +9,7 @@ use kailash::{
 use serde_json::{Value, json};
 use tokio::{runtime::Handle, time::Instant};
 
-use crate::{
+use crate::functions::{
     bodies::{NamedBody, named},
     world::{World, failure, input, optional, outcome, text},
 };

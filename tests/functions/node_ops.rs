@@ -5,7 +5,7 @@ use std::time::Duration;
 use kailash::functions::{EdgeNode, EdgeNodeStatus};
 use serde_json::{Value, json};
 
-use crate::world::{World, optional, seconds, text};
+use crate::functions::world::{World, optional, seconds, text};
 
 pub(crate) fn run(world: &World, op: &Value) -> Option<Value> {
     let (cluster, id) = (&world.cluster, || text(op, "node"));

@@ -8,7 +8,7 @@ use kailash::{
 };
 use serde_json::{Value, json};
 
-use crate::{
+use crate::functions::{
     bodies::function,
     world::{World, optional, outcome, text},
 };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kailash::functions::{EdgeScheduler, ScheduleRule};
 use serde_json::{Value, json};
 
-use crate::world::{World, input, outcome, seconds, text};
+use crate::functions::world::{World, input, outcome, seconds, text};
 
 /// The interval of a case that names none.
 const DEFAULT_INTERVAL_S: f64 = 60.0;

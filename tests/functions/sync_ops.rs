@@ -9,7 +9,7 @@ use kailash::{
 };
 use serde_json::{Value, json};
 
-use crate::world::{World, outcome, seconds, text, timestamp};
+use crate::functions::world::{World, outcome, seconds, text, timestamp};
 
 #[derive(Default)]
 pub(crate) struct SyncOps(Option<EdgeSynchronizer>);

@@ -6,7 +6,7 @@ use kailash::{
     value,
 };
 
-use crate::{
+use crate::hub::{
     simulated_device::SimulatedDevice,
     support::{Backend, TestHub, code, request},
 };

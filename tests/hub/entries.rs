@@ -3,7 +3,7 @@
 use kailash::{Value, value};
 use kailash_edge::sync::Resolution;
 
-use crate::{
+use crate::hub::{
     simulated_device::SimulatedDevice,
     support::{Backend, TestHub, code, pipeline},
 };

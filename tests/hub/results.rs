@@ -11,7 +11,7 @@ use kailash::{
     value,
 };
 
-use crate::{
+use crate::hub::{
     simulated_device::{SimulatedDevice, record, result},
     support::{Backend, TestHub, code},
 };

@@ -103,7 +103,7 @@ impl SimulatedDevice {
         self.entries.get(key).unwrap().map(|entry| entry.value)
     }
 
-    /// Returns the greeting of the device's copy of a [pipeline](crate::support::pipeline).
+    /// Returns the greeting of the device's copy of a [pipeline](crate::hub::support::pipeline).
     pub(crate) fn greeting(&self, pipeline: &str) -> Option<String> {
         let entry = self.get(&format!("pipelines/{pipeline}"))?;
         Some(entry.get("document")?.get("description")?.as_str()?.to_owned())

@@ -5,7 +5,7 @@ use kailash::{
     host::{hub::EventQuery, uplink::RecordContent},
 };
 
-use crate::{
+use crate::hub::{
     postgres::TestServer,
     simulated_device::{SimulatedDevice, record},
     support::{Backend, TestHub, code},
@@ -79,7 +79,7 @@ async fn hub_starts_without_its_server_and_continues_when_it_is_back() {
     server.control("stop");
     let error = device.send(&hub, 2..4).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "hub.storage"));
-    assert!(!format!("{error:?}").contains(crate::postgres::PASSWORD));
+    assert!(!format!("{error:?}").contains(crate::hub::postgres::PASSWORD));
     server.control("start");
     assert!(device.send(&hub, 2..4).await.unwrap().is_accepted);
     assert_eq!(hub.numbers("pi").await, [0, 1, 2, 3]);

@@ -20,7 +20,7 @@ use sqlx::{AssertSqlSafe, Connection as _, PgConnection, SqliteConnection, sqlit
 use tempfile::TempDir;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::postgres::TestServer;
+use crate::hub::postgres::TestServer;
 
 /// The shared server has connections for this many hubs.
 static POSTGRES_SLOTS: Semaphore = Semaphore::const_new(3);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::files;
+use crate::language::files;
 
 const BANNED: &str = "Ask Asked Book Done Ended Found Given Happened Hearing How Keeper Kept Known Learnt Look Noted Past \
                       Place Room Said Scribe Seat Standing Taken Told Word";
@@ -23,7 +23,7 @@ fn defined_type(line: &str) -> Option<&str> {
 
 #[test]
 fn definitions_are_recognised() {
-    assert_eq!(defined_type("    pub(in crate::host) struct Told<'a> {"), Some("Told"));
+    assert_eq!(defined_type("    pub(in crate::language::host) struct Told<'a> {"), Some("Told"));
     assert_eq!(defined_type("pub enum Kept {"), Some("Kept"));
     assert_eq!(defined_type("// a struct Told"), None);
 }

@@ -1,6 +1,6 @@
 //! Comments, messages, help and pages use the field's standard terms.
 
-use crate::files;
+use crate::language::files;
 
 /// Each banned phrase, and what to write instead.
 const BANNED: [(&str, &str); 17] = [

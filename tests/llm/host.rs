@@ -11,7 +11,7 @@ use kailash_core::testing::NodeTest;
 use kailash_nodes::{SecretRef, ServiceOptions};
 use tempfile::TempDir;
 
-use crate::{
+use crate::llm::{
     nodes::calling,
     scripted::{MODEL, ScriptedServer},
 };

@@ -19,7 +19,7 @@ use kailash_nodes::SecretRef;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
 
-use crate::nodes::run;
+use crate::llm::nodes::run;
 
 const MODEL: &str = "stories";
 const PROMPT: &str = "Once upon a time";

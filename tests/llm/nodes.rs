@@ -15,7 +15,7 @@ use kailash::{
 use kailash_core::testing::NodeTest;
 use serde_json::json;
 
-use crate::scripted::{ANSWER, MODEL, ScriptedServer, reply};
+use crate::llm::scripted::{ANSWER, MODEL, ScriptedServer, reply};
 
 pub(crate) async fn run<T: NodeType>(config: Value, inputs: Value) -> Result<Map> {
     NodeTest::new::<T>(config, &kailash_nodes::default_services()?)?.run(inputs).await

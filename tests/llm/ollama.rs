@@ -11,7 +11,7 @@ use futures_util::{StreamExt, stream};
 use kailash::llm::{GenerationRequest, LanguageModel, Ollama, conformance};
 use serde_json::json;
 
-use crate::scripted::{MODEL, ScriptedServer, chunked, reply, stalling};
+use crate::llm::scripted::{MODEL, ScriptedServer, chunked, reply, stalling};
 
 const FIRST_LINE: &str = "{\"response\": \"Hel\", \"done\": false}\n";
 

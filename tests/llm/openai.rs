@@ -4,7 +4,7 @@ use axum::response::{IntoResponse, Redirect};
 use kailash::llm::{GenerationRequest, LanguageModel, OpenAiCompatible};
 use serde_json::json;
 
-use crate::scripted::{ScriptedServer, chunked, reply};
+use crate::llm::scripted::{ScriptedServer, chunked, reply};
 
 const FIRST_EVENT: &str =
     ": waiting\r\n\r\ndata:{\"choices\": [{\"delta\": {\"content\": \"Grüß\"}}]}\r\n\r\n";

@@ -8,7 +8,7 @@ use std::{
 use axum::response::IntoResponse;
 use serde_json::{Value, json};
 
-use crate::scripted::{ANSWER, MODEL, ScriptedServer, ollama, stalling};
+use crate::llm::scripted::{ANSWER, MODEL, ScriptedServer, ollama, stalling};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn resumed_run_repeats_only_the_interrupted_request() {

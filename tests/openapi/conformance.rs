@@ -2,7 +2,7 @@
 
 use serde_json::{Value as Json, json};
 
-use crate::{
+use crate::openapi::{
     host::TestHost,
     strict_schemas::make_strict,
     tools::{run, tool},

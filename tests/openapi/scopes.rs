@@ -2,7 +2,7 @@
 
 use serde_json::Value as Json;
 
-use crate::host::TestHost;
+use crate::openapi::host::TestHost;
 
 const SCOPES: [&str; 3] = ["read", "execute", "manage"];
 

@@ -4,7 +4,7 @@ use std::net::TcpListener;
 
 use serde_json::{Value, json};
 
-use crate::{appearance::FIND_LAYOUT_FAULTS, browser::Browser, flows::wait_for_api, host::TestHost};
+use crate::page::{appearance::FIND_LAYOUT_FAULTS, browser::Browser, flows::wait_for_api, host::TestHost};
 
 /// A key that is markup, and that a path must encode.
 const KEY: &str = "<img src=x>/bolt m8?";

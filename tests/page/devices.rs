@@ -3,7 +3,7 @@
 use kailash::host::{Host, config::Layers};
 use serde_json::{Value, json};
 
-use crate::{appearance::FIND_LAYOUT_FAULTS, browser::Browser, host::TestHost};
+use crate::page::{appearance::FIND_LAYOUT_FAULTS, browser::Browser, host::TestHost};
 
 const MARKUP: &str = "<img src=x onerror=hacked=1>";
 

@@ -1,6 +1,6 @@
 //! Tests of the live event view, including reconnection after a host restart.
 
-use crate::{
+use crate::page::{
     browser::Browser,
     execute,
     host::TestHost,

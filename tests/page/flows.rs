@@ -4,7 +4,7 @@ use std::net::TcpListener;
 
 use serde_json::{Value, json};
 
-use crate::{appearance::FIND_LAYOUT_FAULTS, browser::Browser, host::TestHost};
+use crate::page::{appearance::FIND_LAYOUT_FAULTS, browser::Browser, host::TestHost};
 
 const COUNTER: (&str, &str) = (
     "counter.yaml",

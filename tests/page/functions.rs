@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::json;
 
-use crate::{
+use crate::page::{
     appearance::FIND_LAYOUT_FAULTS,
     browser::Browser,
     flows::{start_cluster, wait_for_api},

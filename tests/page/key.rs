@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::{
+use crate::page::{
     browser::Browser,
     host::TestHost,
     open_workflow,

@@ -4,7 +4,7 @@ use std::{fs, path::Path, process::Stdio};
 
 use serde_json::json;
 
-use crate::{
+use crate::pipelines::{
     service::MockService,
     stages::{assert_fails_at, folder, get, output, pipeline, run_in, set, stage},
     support::{CommandOutput, Folder, KillOnDrop, wait_until},

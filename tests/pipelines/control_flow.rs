@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::{
+use crate::pipelines::{
     service::MockService,
     stages::{assert_fails_at, broken, get, output, run, set, stage},
 };

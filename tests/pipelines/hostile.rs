@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::stages::{assert_fails_at, assert_refused, folder, pipeline, run, run_in, set, stage};
+use crate::pipelines::stages::{assert_fails_at, assert_refused, folder, pipeline, run, run_in, set, stage};
 
 fn call(id: &str, name: &str) -> Value {
     stage(id, "subpipeline", &[], json!({"pipeline_id": name}))

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::{
+use crate::pipelines::{
     service::MockService,
     stages::{assert_fails_at, assert_refused, broken, folder, get, output, pipeline, run_in, set, stage},
     support::CommandOutput,

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::{
+use crate::pipelines::{
     service::MockService,
     stages::{assert_fails_at, broken, folder, get, output, pipeline, run, run_in, set},
 };

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{CommandOutput, Folder};
+use crate::pipelines::support::{CommandOutput, Folder};
 
 /// A stage of the Studio dialect.
 pub(crate) fn stage(id: &str, component: &str, depends_on: &[&str], config: Value) -> Value {

@@ -11,7 +11,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::support::{TestServer, inputs, read_response};
+use crate::serve::support::{TestServer, inputs, read_response};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 const SLOW_HEAD: &str = "GET /runs HTTP/1.1\r\nhost: localhost\r\nx";

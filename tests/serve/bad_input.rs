@@ -9,7 +9,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::support::{TestServer, inputs, read_response};
+use crate::serve::support::{TestServer, inputs, read_response};
 
 async fn post_body(server: &TestServer, body: impl Into<reqwest::Body>) -> (StatusCode, serde_json::Value) {
     let post = server.request(Method::POST, "/workflows/count/execute");

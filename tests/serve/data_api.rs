@@ -14,7 +14,7 @@ use kailash_edge::{
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
-use crate::{
+use crate::serve::{
     metrics,
     support::{TestServer, read_response},
 };

@@ -3,7 +3,7 @@
 use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 
-use crate::{
+use crate::serve::{
     input_rights::{REQUIRE_KEY, execute, host_with_keys},
     support::{TestServer, read_response},
 };

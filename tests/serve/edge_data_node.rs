@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
-use crate::{
+use crate::serve::{
     cluster::{ClusterMember, free_address, listen},
     support::read_response,
 };

@@ -1,8 +1,5 @@
 //! Edge models on real hosts: an edge on SQLite, and a centre that follows it into PostgreSQL.
 
-#[path = "../../nodes/src/sql/tests/server.rs"]
-#[expect(dead_code, reason = "the tests of the SQL nodes use the rest")]
-mod postgres;
 
 use std::{
     sync::Arc,
@@ -16,7 +13,8 @@ use kailash::{
 };
 use serde_json::{Value as Json, json};
 
-use crate::cluster::{ClusterMember, free_address, listen};
+use crate::serve::cluster::{ClusterMember, free_address, listen};
+use crate::postgres;
 
 /// Runs a document with one node, and returns the response.
 async fn execute(host: &ClusterMember, node_type: &str, config: &Json) -> Json {

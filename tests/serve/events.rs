@@ -9,7 +9,7 @@ use tokio::{
     net::{TcpSocket, TcpStream},
 };
 
-use crate::support::{TestServer, inputs};
+use crate::serve::support::{TestServer, inputs};
 
 async fn read_until(response: &mut reqwest::Response, marker: &str) -> String {
     let mut text = String::new();

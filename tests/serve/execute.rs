@@ -3,7 +3,7 @@
 use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 
-use crate::support::{TestServer, inputs, read_response};
+use crate::serve::support::{TestServer, inputs, read_response};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sync_run_responds_when_it_has_ended() {

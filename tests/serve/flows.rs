@@ -6,7 +6,7 @@ use std::time::Duration;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 
-use crate::{
+use crate::serve::{
     metrics::{metrics, value},
     support::{TestServer, read_response},
 };

@@ -4,7 +4,7 @@ use kailash::host::keys::{Keys, Scope, Scopes};
 use reqwest::{Method, StatusCode};
 use serde_json::json;
 
-use crate::support::{TestServer, inputs, read_response};
+use crate::serve::support::{TestServer, inputs, read_response};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn non_loopback_address_requires_a_key() {

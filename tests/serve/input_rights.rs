@@ -4,7 +4,7 @@ use kailash::host::keys::{Scope, Scopes};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 
-use crate::support::{TestServer, read_response};
+use crate::serve::support::{TestServer, read_response};
 
 /// The settings of a host that requires a key from every caller.
 pub(crate) const REQUIRE_KEY: &[&str] = &["http.require_key=true"];

@@ -9,7 +9,7 @@ use kailash::{
 use reqwest::{Method, Response, StatusCode};
 use serde_json::{Value as Json, json};
 
-use crate::support::{TestServer, inputs, read_response};
+use crate::serve::support::{TestServer, inputs, read_response};
 
 /// Creates a restricted key with the scopes `read` and `execute`.
 fn restricted_key(server: &TestServer, restrict: impl FnOnce(&mut Restrictions)) -> String {

@@ -10,7 +10,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::json;
 use tokio::{io::AsyncWriteExt, net::TcpStream};
 
-use crate::support::{TestServer, inputs, wait_until};
+use crate::serve::support::{TestServer, inputs, wait_until};
 
 /// Returns how many runs a test submits, a multiple of 20. `tests/soak` sets 10,000.
 fn run_count() -> usize {

@@ -3,7 +3,7 @@
 use reqwest::{Method, header::CONTENT_TYPE};
 use serde_json::json;
 
-use crate::support::{TestServer, inputs};
+use crate::serve::support::{TestServer, inputs};
 
 /// Returns the body of `/metrics`.
 pub(crate) async fn metrics(server: &TestServer) -> String {

@@ -15,7 +15,7 @@ use kailash_edge::monitor::Measurement;
 use reqwest::StatusCode;
 use serde_json::{Value as Json, json};
 
-use crate::{
+use crate::serve::{
     metrics::{metrics, value},
     support::{TestServer, inputs, wait_until},
 };

@@ -3,7 +3,7 @@
 use reqwest::StatusCode;
 use serde_json::{Value as Json, json};
 
-use crate::support::TestServer;
+use crate::serve::support::TestServer;
 
 fn echo(name: &str, template: &str) -> Json {
     let stage =

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use reqwest::StatusCode;
 use serde_json::json;
 
-use crate::support::{TestServer, inputs, wait_until};
+use crate::serve::support::{TestServer, inputs, wait_until};
 
 /// Returns the size of the files in a data folder of the host. The links in `holders` use no extra space.
 fn bytes_in(server: &TestServer, folder: &str) -> u64 {

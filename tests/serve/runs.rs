@@ -3,7 +3,7 @@
 use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 
-use crate::support::{TestServer, inputs, read_response};
+use crate::serve::support::{TestServer, inputs, read_response};
 
 fn ids(response: &Json) -> Vec<String> {
     response["runs"]

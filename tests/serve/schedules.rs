@@ -6,7 +6,7 @@ use kailash::host::keys::{Restrictions, Scopes};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
-use crate::support::{TestServer, wait_until};
+use crate::serve::support::{TestServer, wait_until};
 
 const PAST: &str = "2026-01-01T00:00:00Z";
 

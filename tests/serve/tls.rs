@@ -14,7 +14,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::{
+use crate::serve::{
     certificates::{self, client, openssl},
     support::RESPONSE_GRACE_PERIOD,
 };

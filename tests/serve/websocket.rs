@@ -10,7 +10,7 @@ use tokio_tungstenite::{
     tungstenite::{Error, Message, client::IntoClientRequest, handshake::client::Request},
 };
 
-use crate::support::{TestServer, inputs};
+use crate::serve::support::{TestServer, inputs};
 
 type Socket = WebSocketStream<TcpStream>;
 

@@ -3,7 +3,7 @@
 use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 
-use crate::support::{TestServer, read_response};
+use crate::serve::support::{TestServer, read_response};
 
 fn document(name: &str, expression: &str) -> Json {
     json!({

@@ -4,7 +4,7 @@ use std::process::Stdio;
 
 use serde_json::{Value, json};
 
-use crate::{
+use crate::wasm::{
     COUNT, assert_counted, command, output_of,
     support::{Folder, KillOnDrop, wait_until},
 };

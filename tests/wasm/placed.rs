@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::{
+use crate::wasm::{
     COUNT, assert_counted, command,
     harness::{Launcher, TestCluster},
     output_of,

@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use crate::{
+use crate::wasm::{
     output_of,
     support::{CommandOutput, Folder},
 };

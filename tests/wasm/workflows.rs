@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::{
+use crate::wasm::{
     FAHRENHEIT, command, output_of,
     redis::{RedisServer, WorkerProcess},
     support::Folder,

@@ -169,7 +169,6 @@ async fn timeline_has_the_start_and_duration_of_each_node() {
     assert!(after_start.saturating_since(wait_start) >= Duration::from_millis(45), "{timeline:?}");
 }
 
-#[cfg(all(feature = "cli", feature = "parallel"))]
 mod spans {
     use std::{io, sync::Mutex};
 

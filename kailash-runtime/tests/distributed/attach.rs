@@ -9,7 +9,7 @@ use kailash_runtime::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::server::RedisServer;
+use crate::distributed::server::RedisServer;
 
 /// Starts a worker and returns a driver, both with the bodies of `flow`.
 async fn driver_with_worker(server: &RedisServer, flow: &TestWorkflow) -> DistributedRuntime {

@@ -8,7 +8,7 @@ use kailash_runtime::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::server::RedisServer;
+use crate::distributed::server::RedisServer;
 
 /// Creates a runtime whose nodes run on a dedicated worker with the same services.
 fn distributed(services: Services, settings: Settings) -> Result<DistributedRuntime> {

@@ -6,7 +6,7 @@ use kailash_runtime::{
     testing::{TestNode, TestWorkflow, one},
 };
 
-use crate::server::RedisServer;
+use crate::distributed::server::RedisServer;
 
 #[tokio::test]
 async fn undecodable_dead_letter_is_listed_and_can_be_deleted() {

@@ -11,7 +11,7 @@ use kailash_runtime::{
     testing::{TestNode, TestWorkflow, one},
 };
 
-use crate::server::RedisServer;
+use crate::distributed::server::RedisServer;
 
 #[tokio::test]
 async fn resumed_run_retains_its_priority_and_a_node_can_override_it() {

@@ -13,7 +13,7 @@ use kailash_runtime::{
 use tokio_util::sync::CancellationToken;
 use tracing::{Event, Level, Metadata, Subscriber, field::Field, span};
 
-use crate::server::RedisServer;
+use crate::distributed::server::RedisServer;
 
 #[tokio::test]
 async fn url_that_requests_resp3_works() {

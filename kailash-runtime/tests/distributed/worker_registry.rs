@@ -10,7 +10,7 @@ use kailash_runtime::{
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::server::RedisServer;
+use crate::distributed::server::RedisServer;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn run_is_rejected_until_a_suitable_worker_joins() {

@@ -12,7 +12,7 @@ use kailash_runtime::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::server::RedisServer;
+use crate::distributed::server::RedisServer;
 
 const QUEUES: [&str; 4] = ["one", "two", "three", "four"];
 /// How long a stopped worker waits for its tasks.

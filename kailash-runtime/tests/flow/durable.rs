@@ -141,7 +141,7 @@ async fn child_process() {
 fn spawn_child(folder: &Path) -> Child {
     let mut command = Command::new(std::env::current_exe().expect("this program"));
     command
-        .args(["durable::child_process", "--exact", "--ignored", "--nocapture"])
+        .args(["flow::durable::child_process", "--exact", "--ignored", "--nocapture"])
         .env("FLOW_FOLDER", folder);
     command.stdout(Stdio::null()).stderr(Stdio::inherit()).spawn().expect("the child starts")
 }

@@ -22,8 +22,8 @@ use super::{
     bodies::{ItemLog, count, record_items},
     durable::{expected_sums, steps, sums},
     remote_links::wait_for_items,
-    server::RedisServer,
 };
+use crate::distributed::server::RedisServer;
 
 /// The timeout for every wait.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);

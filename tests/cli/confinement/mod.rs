@@ -16,7 +16,7 @@ use std::{
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::support::Folder;
+use crate::cli::support::Folder;
 
 /// The value of the variables `SHOP_TOKEN` and `OTHER_TOKEN` of every host.
 const TOKEN: &str = "t0ken-of-the-host";

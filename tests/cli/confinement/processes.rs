@@ -6,7 +6,7 @@ use reqwest::Method;
 use serde_json::json;
 
 use super::{ConfinedHost, RecordingServer, assert_denied, folder, outputs, single_node};
-use crate::{
+use crate::cli::{
     redis::{RedisServer, WorkerProcess},
     support::CommandOutput,
 };
@@ -130,7 +130,7 @@ fn a_worker_is_confined_by_its_own_config() {
 
 #[tokio::test]
 async fn embedded_host_rejects_services_that_ignore_the_nodes_section() {
-    let folder = crate::support::Folder::new();
+    let folder = crate::cli::support::Folder::new();
     let text = format!("[host]\ndata = '{}'\n[nodes]", folder.path("data").display());
     let config = kailash::host::config::Layers::new().text(&text).unwrap().config().unwrap();
     let started =

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::json;
 
 use super::{ConfinedHost, RecordingServer, TOKEN, assert_denied, outputs, single_node};
-use crate::support::Folder;
+use crate::cli::support::Folder;
 
 #[tokio::test]
 async fn secret_is_sent_only_to_the_origin_in_the_config() {

@@ -5,7 +5,7 @@ use std::{net::TcpListener, os::unix::fs::PermissionsExt, process::Stdio};
 use serde_json::{Value as Json, json};
 
 use super::{EdgeFolder, assert_fails, output_of};
-use crate::support::{CommandOutput, signal};
+use crate::cli::support::{CommandOutput, signal};
 
 fn statuses(site: &EdgeFolder) -> Json {
     let listed = site.json(&["list", "-r"]);

@@ -2,7 +2,6 @@
 
 mod commands;
 mod config;
-#[cfg(feature = "sql")]
 mod hub;
 mod models;
 
@@ -14,7 +13,7 @@ use std::{
 
 use serde_json::{Value as Json, json};
 
-use crate::support::{CommandOutput, Folder, KillOnDrop};
+use crate::cli::support::{CommandOutput, Folder, KillOnDrop};
 
 /// A pipeline of the edge dialect whose output is `{"text": "CELSIUS C"}`.
 fn label() -> Json {

@@ -55,12 +55,11 @@ fn kafka_consumer_example_receives_the_order_of_the_publisher_example() {
     check_results("kafka", &[("127.0.0.1:9092", &cluster.bootstrap_servers())]);
 }
 
-#[cfg(feature = "mqtt")]
 #[test]
 fn mqtt_subscriber_example_receives_the_reading_of_the_publisher_example() {
     use std::{fs::File, net::TcpListener, process::Command};
 
-    use crate::support::{Folder, KillOnDrop, wait_until};
+    use crate::cli::support::{Folder, KillOnDrop, wait_until};
 
     let path = format!("{}:/usr/sbin:/usr/local/sbin", std::env::var("PATH").unwrap());
     // Mosquitto cannot choose a port, and another test may bind a free one first.

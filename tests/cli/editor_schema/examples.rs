@@ -5,7 +5,7 @@ use std::process::Command;
 use serde_json::Value;
 
 use super::{rows, type_names};
-use crate::support::{CommandOutput, Folder};
+use crate::cli::support::{CommandOutput, Folder};
 
 const RESULTS: &str = include_str!("results.tsv");
 

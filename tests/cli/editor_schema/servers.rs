@@ -6,7 +6,7 @@ use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
 
 use super::examples::save;
-use crate::support::{Folder, KillOnDrop, wait_until};
+use crate::cli::support::{Folder, KillOnDrop, wait_until};
 
 const GATEWAY: (&str, &str) = ("127.0.0.1:8090", "127.0.0.1:0");
 const REQUESTS: (&str, &str) = ("127.0.0.1:8091", "127.0.0.1:0");

@@ -9,7 +9,7 @@ use kailash_core::{
 use serde_json::{Value, json};
 
 use super::{rows, type_names};
-use crate::support::{CommandOutput, Folder};
+use crate::cli::support::{CommandOutput, Folder};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 

@@ -6,7 +6,7 @@ use reqwest::Method;
 use serde_json::json;
 
 use super::scenario::DeviceScenario;
-use crate::edge_data::scenario::succeeds;
+use crate::faults::edge_data::scenario::succeeds;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_hub_gets_back_the_results_and_the_state_since_its_backup() {

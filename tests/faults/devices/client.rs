@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::scenario::{DEVICE, WAIT_TIMEOUT};
-use crate::edge_data::scenario::{random_text, send, succeeds};
+use crate::faults::edge_data::scenario::{random_text, send, succeeds};
 
 pub(super) const PIPELINE: &str = "reading";
 

@@ -7,7 +7,7 @@ use reqwest::Method;
 use serde_json::{Value as Json, json};
 
 use super::scenario::{DEVICE, DeviceScenario};
-use crate::{clocks::with_fake_clock, edge_data::scenario::succeeds};
+use crate::faults::{clocks::with_fake_clock, edge_data::scenario::succeeds};
 
 const DAY_SECONDS: f64 = 24.0 * 3600.0;
 

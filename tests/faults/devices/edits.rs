@@ -7,7 +7,7 @@ use super::{
     client::{DeviceClient, PIPELINE, pipeline},
     scenario::{DEVICE, DeviceScenario},
 };
-use crate::edge_data::scenario::succeeds;
+use crate::faults::edge_data::scenario::succeeds;
 
 /// Runs the pipeline, and returns the label by which its version is recognized.
 async fn running_label(client: &DeviceClient) -> String {

@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 use tokio_util::sync::CancellationToken;
 
 use super::scenario::{DEVICE, DeviceScenario};
-use crate::{
+use crate::faults::{
     disks::{data_path_in_namespace, with_small_folder},
     edge_data::scenario::succeeds,
     harness::HostProcess,

@@ -17,7 +17,7 @@ use super::{
     number_from_env,
     scenario::{DEVICE, DeviceScenario},
 };
-use crate::clocks::with_fake_clock;
+use crate::faults::clocks::with_fake_clock;
 
 /// The time in which the device saves the cursor of its last results.
 const SETTLING_SECONDS: u64 = 150;

@@ -7,7 +7,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::{client::RunFailure, relay::StallPoint, scenario::DeviceScenario, seeded_rng};
-use crate::rounds;
+use crate::faults::rounds;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum KillMoment {

@@ -3,7 +3,7 @@
 use rand::RngExt;
 
 use super::{relay::StallPoint, scenario::DeviceScenario, seeded_rng};
-use crate::rounds;
+use crate::faults::rounds;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn link_that_breaks_at_any_byte_loses_and_doubles_no_result() {

@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 use tokio::time::Instant;
 
 use super::{number_from_env, scenario::DeviceScenario};
-use crate::{clocks::with_fake_clock, edge_data::scenario::send};
+use crate::faults::{clocks::with_fake_clock, edge_data::scenario::send};
 
 /// The days on which the device runs. The last is beyond the default of `pipeline_ttl_days`.
 const DAYS: [i64; 4] = [0, 10, 20, 31];

@@ -7,7 +7,7 @@ use super::{
     relay::StallPoint,
     scenario::{DEVICE, DeviceScenario},
 };
-use crate::edge_data::scenario::succeeds;
+use crate::faults::edge_data::scenario::succeeds;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn revoked_device_keeps_its_results_and_delivers_them_after_a_new_enrolment() {

@@ -15,7 +15,7 @@ use super::{
     client::{DeviceClient, pipeline},
     relay::Relay,
 };
-use crate::{edge_data::scenario::succeeds, harness::HostProcess};
+use crate::faults::{edge_data::scenario::succeeds, harness::HostProcess};
 
 /// The name of the device at the hub.
 pub(super) const DEVICE: &str = "press";

@@ -10,7 +10,7 @@ use reqwest::Method;
 use serde_json::json;
 
 use super::scenario::DeviceScenario;
-use crate::edge_data::scenario::succeeds;
+use crate::faults::edge_data::scenario::succeeds;
 
 const SEGMENT_HEADER_BYTES: usize = 32;
 const RECORD_HEADER_BYTES: usize = 24;

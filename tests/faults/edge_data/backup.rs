@@ -5,7 +5,7 @@ use std::{fs, process::Command};
 use serde_json::{Value as Json, json};
 
 use super::scenario::{DataScenario, HOSTS, random_text, versions};
-use crate::harness::TestCluster;
+use crate::faults::harness::TestCluster;
 
 const RESTORED: usize = 2;
 

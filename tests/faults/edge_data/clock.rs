@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde_json::{Value as Json, json};
 
 use super::scenario::{DataScenario, HOSTS, entry_path, versions};
-use crate::{
+use crate::faults::{
     clocks::{wall_clock, with_fake_clock},
     harness::{Launcher, TestCluster},
 };

@@ -6,7 +6,7 @@ use reqwest::Method;
 use serde_json::{Value as Json, json};
 
 use super::scenario::{DataScenario, HOSTS, random_text, send};
-use crate::{
+use crate::faults::{
     disks::{data_path_in_namespace, on_small_disk},
     harness::{Launcher, TestCluster},
 };

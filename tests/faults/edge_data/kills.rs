@@ -10,7 +10,7 @@ use super::{
     scenario::{DataScenario, HOSTS},
     writers::{CollectionWriter, HostProgress, WritePattern},
 };
-use crate::{harness::TestCluster, rounds};
+use crate::faults::{harness::TestCluster, rounds};
 
 /// The name, the merge type and the writes of the collections that need no majority.
 const REPLICATED: [(&str, &str, WritePattern); 4] = [

@@ -4,7 +4,7 @@ use reqwest::Method;
 use serde_json::{Value as Json, json};
 
 use super::scenario::{DataScenario, HOSTS, refusal, send, succeeds, versions};
-use crate::harness::TestCluster;
+use crate::faults::harness::TestCluster;
 
 const MINORITY: usize = 2;
 

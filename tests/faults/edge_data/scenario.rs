@@ -7,7 +7,7 @@ use reqwest::{Method, RequestBuilder};
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 
-use crate::harness::{LinkFault, TestCluster};
+use crate::faults::harness::{LinkFault, TestCluster};
 
 /// The indexes of the hosts. Their names are `edge-1`, `edge-2` and `edge-3`.
 pub(super) const HOSTS: [usize; 3] = [0, 1, 2];

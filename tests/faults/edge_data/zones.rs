@@ -6,7 +6,7 @@ use reqwest::Method;
 use serde_json::{Value as Json, json};
 
 use super::scenario::{DataScenario, HOSTS, entry_path, linked_peers, random_text, refusal, succeeds};
-use crate::harness::{HostProcess, Launcher, TestCluster};
+use crate::faults::harness::{HostProcess, Launcher, TestCluster};
 
 const OUTSIDE: usize = 2;
 

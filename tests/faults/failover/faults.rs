@@ -13,7 +13,7 @@ use super::{
     schedule::{Fault, Outage, Round, Side},
     small_disks::SmallDisks,
 };
-use crate::{clocks::wall_clock, harness::LinkFault, schedules::set_clock};
+use crate::faults::{clocks::wall_clock, harness::LinkFault, schedules::set_clock};
 
 /// The delay of all links during a migration. A phase ends with a write to the cluster, so it lasts at least twice as
 /// long. Each further attempt adds half of it.

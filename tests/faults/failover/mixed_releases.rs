@@ -24,7 +24,7 @@ use super::{
     migrations::plan_request,
     scenario::{FlowScenario, host_name, starts},
 };
-use crate::harness::{Launcher, TestCluster};
+use crate::faults::harness::{Launcher, TestCluster};
 
 /// The index of the old member.
 const OLD: usize = 3;

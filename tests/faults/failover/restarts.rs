@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::scenario::{FlowScenario, SETTINGS, TICKS_PER_S, host_name, spread_over_hosts, starts};
-use crate::harness::{Launcher, TestCluster};
+use crate::faults::harness::{Launcher, TestCluster};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_restart_loses_and_repeats_nothing() {

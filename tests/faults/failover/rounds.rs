@@ -10,7 +10,7 @@ use super::{
     schedule::schedule,
     small_disks::SmallDisks,
 };
-use crate::{
+use crate::faults::{
     clocks::with_fake_clock,
     harness::{Launcher, TestCluster},
     rounds,

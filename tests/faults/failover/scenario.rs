@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 
 use super::tick_server::{KEYS, TickServer};
-use crate::harness::{Launcher, TestCluster};
+use crate::faults::harness::{Launcher, TestCluster};
 
 /// The name of the flow.
 pub(super) const FLOW: &str = "ticks";

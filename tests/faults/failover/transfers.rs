@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::scenario::{FlowScenario, SETTINGS, host_name, starts};
-use crate::harness::{Launcher, TestCluster};
+use crate::faults::harness::{Launcher, TestCluster};
 
 /// The offset of the damaged byte in the stream, far behind its handshake.
 const DAMAGED_BYTE: usize = 300_000;

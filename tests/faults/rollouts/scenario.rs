@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 
 use super::subject::{SubjectKind, TestVersion};
-use crate::harness::{LinkFault, TestCluster};
+use crate::faults::harness::{LinkFault, TestCluster};
 
 pub(super) const HOSTS: usize = 3;
 pub(super) const SUBJECT: &str = "convert";

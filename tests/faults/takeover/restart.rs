@@ -9,7 +9,7 @@ use tokio::{
 };
 
 use super::TAKEOVER_TIMEOUT;
-use crate::harness::{Launcher, LinkFault, TestCluster};
+use crate::faults::harness::{Launcher, LinkFault, TestCluster};
 
 /// Repeats a `POST` while the response is 503.
 async fn post(url: &str, body: &Json) -> (u16, String) {

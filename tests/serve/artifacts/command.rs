@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use super::{content, outcome, put};
-use crate::support::TestServer;
+use crate::serve::support::TestServer;
 
 struct CommandOutput {
     status: i32,

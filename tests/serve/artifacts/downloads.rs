@@ -6,7 +6,7 @@ use serde_json::json;
 use tokio::{io::AsyncWriteExt, net::TcpStream};
 
 use super::{content, outcome, put, route, send};
-use crate::support::TestServer;
+use crate::serve::support::TestServer;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn download_follows_ranges_and_validators() {

@@ -8,7 +8,7 @@ use kailash::artifact::ArtifactHash;
 use reqwest::{Method, RequestBuilder};
 use serde_json::Value as Json;
 
-use crate::support::{TestServer, read_response};
+use crate::serve::support::{TestServer, read_response};
 
 /// Returns `len` bytes without a short period, so that a misplaced range changes them.
 fn content(len: usize) -> Vec<u8> {

@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use super::{content, outcome, put, route, send};
-use crate::support::{TestServer, wait_until};
+use crate::serve::support::{TestServer, wait_until};
 
 fn put_range(server: &TestServer, content: &[u8], start: usize, end: usize) -> RequestBuilder {
     let range = format!("bytes {start}-{}/{}", end - 1, content.len());

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 
 use super::{ClusterMember, free_address, listen, start_three_with};
-use crate::support::{TestServer, inputs, read_response};
+use crate::serve::support::{TestServer, inputs, read_response};
 
 const CLUSTER: &[&str] = &["journal.place=cluster"];
 

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use tokio::{io::AsyncReadExt, net::TcpStream, runtime::Runtime};
 
 use super::{ClusterMember, free_address, listen};
-use crate::certificates::{authority, certificate, client};
+use crate::serve::certificates::{authority, certificate, client};
 
 /// The subject alternative name of hosts on loopback.
 const LOOPBACK_SAN: &str = "IP:127.0.0.1";

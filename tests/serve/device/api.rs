@@ -5,7 +5,7 @@ use reqwest::Method;
 use serde_json::{Value as Json, json};
 
 use super::{DeviceServer, DeviceSite, code, column, failing, label, send, waiting};
-use crate::support::TestServer;
+use crate::serve::support::TestServer;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn both_spellings_answer_with_the_members_of_flowmason() {

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use tokio::{net::TcpListener, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
-use crate::support::{RESPONSE_GRACE_PERIOD, read_response, wait_until};
+use crate::serve::support::{RESPONSE_GRACE_PERIOD, read_response, wait_until};
 
 /// A pipeline of the edge dialect whose output is `{"text": "CELSIUS UNIT"}`.
 fn label(unit: &str) -> Json {

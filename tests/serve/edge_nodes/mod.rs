@@ -12,7 +12,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
-use crate::{
+use crate::serve::{
     cluster::{ClusterMember, free_address, listen},
     support::read_response,
 };

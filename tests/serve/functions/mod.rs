@@ -12,7 +12,7 @@ use kailash::artifact::ArtifactHash;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
-use crate::{cluster::ClusterMember, support::read_response};
+use crate::serve::{cluster::ClusterMember, support::read_response};
 
 /// Returns the status and the JSON of the response. A null `body` is not sent.
 async fn send(host: &ClusterMember, method: Method, path: &str, body: Json) -> (u16, Json) {
@@ -68,7 +68,7 @@ fn command(host: &ClusterMember, folder: &Path, arguments: &str) -> (i32, String
 /// Deploys `file`, which converts Celsius to Fahrenheit, to three hosts, and then to one of them.
 async fn check_quick_start(file: &str, code: &str) {
     let data = tempfile::tempdir().unwrap();
-    let hosts = crate::cluster::start_three(&data).await;
+    let hosts = crate::serve::cluster::start_three(&data).await;
     // A rollout leaves out a host that has joined but is not online yet.
     let online = |fleet: &Json| {
         fleet["hosts"].as_array().into_iter().flatten().filter(|host| host["status"] == "online").count()

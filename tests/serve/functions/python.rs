@@ -17,7 +17,7 @@ use reqwest::Method;
 use serde_json::{Value as Json, json};
 
 use super::{check_quick_start, deploy, invoke, send, start_rollout, wait_for};
-use crate::{
+use crate::serve::{
     cluster::{ClusterMember, free_address, listen},
     support::{TestServer, inputs, read_response},
 };

@@ -5,7 +5,7 @@ use std::process::Command;
 use serde_json::json;
 
 use super::{deploy, wait_for};
-use crate::cluster::ClusterMember;
+use crate::serve::cluster::ClusterMember;
 
 /// Runs `kailash schedule` with `arguments` separated by spaces, and returns its stdout.
 fn schedule(host: &ClusterMember, arguments: &str) -> String {

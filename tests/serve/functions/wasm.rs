@@ -4,7 +4,7 @@ use reqwest::Method;
 use serde_json::{Value as Json, json};
 
 use super::{check_quick_start, deploy, invoke, send, start_rollout, wait_for};
-use crate::cluster::ClusterMember;
+use crate::serve::cluster::ClusterMember;
 
 const CONVERT: &str = include_str!("to_fahrenheit.wat");
 

@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::{TestHub, completed};
-use crate::support::TestServer;
+use crate::serve::support::TestServer;
 
 const KEYED_ROUTES: [&str; 5] = [
     "POST /api/v1/edge/upload",

@@ -15,7 +15,7 @@ use kailash::{
 use reqwest::{Method, RequestBuilder};
 use serde_json::{Value as Json, json};
 
-use crate::support::{TestServer, read_response, wait_until};
+use crate::serve::support::{TestServer, read_response, wait_until};
 
 /// A hub whose responses are compared with its OpenAPI document.
 struct TestHub {

@@ -4,7 +4,7 @@ use reqwest::Method;
 use serde_json::{Value as Json, json};
 
 use super::{HostApi, computing, reason, serving, ticking};
-use crate::cluster::start_three;
+use crate::serve::cluster::start_three;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rollouts_to_three_hosts_end_in_one_version() {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use reqwest::{Client, Method, StatusCode};
 use serde_json::{Value as Json, json};
 
-use crate::support::read_response;
+use crate::serve::support::read_response;
 
 /// The API of one host.
 struct HostApi {

@@ -5,7 +5,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 
 use super::{HostApi, computing, reason, ticking};
-use crate::support::{TestServer, read_response};
+use crate::serve::support::{TestServer, read_response};
 
 fn code((status, body): &(StatusCode, Json)) -> (u16, &str) {
     (status.as_u16(), body["code"].as_str().unwrap_or_default())

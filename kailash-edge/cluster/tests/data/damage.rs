@@ -9,7 +9,7 @@ use kailash_cluster::{
 };
 use kailash_core::value;
 
-use crate::hosts::{NAME, TestHost, files, spec, three_hosts};
+use crate::data::hosts::{NAME, TestHost, files, spec, three_hosts};
 
 #[tokio::test]
 async fn damaged_catalog_is_kept_and_the_entries_return_with_their_definition() {

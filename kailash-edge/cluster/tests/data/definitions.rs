@@ -3,7 +3,7 @@
 use kailash_cluster::{data::AccessOptions, sync::Change};
 use kailash_core::value;
 
-use crate::hosts::{NAME, TIMEOUT, TestHost, spec, three_hosts, until};
+use crate::data::hosts::{NAME, TIMEOUT, TestHost, spec, three_hosts, until};
 
 #[tokio::test]
 async fn collections_created_without_a_majority_merge_unless_their_zones_differ() {

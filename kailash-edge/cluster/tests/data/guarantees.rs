@@ -8,7 +8,7 @@ use kailash_cluster::{
 };
 use kailash_core::value;
 
-use crate::hosts::{NAME, TIMEOUT, spec, three_hosts};
+use crate::data::hosts::{NAME, TIMEOUT, spec, three_hosts};
 
 #[tokio::test]
 async fn causal_token_carries_its_causes_across_hosts() {

@@ -19,7 +19,7 @@ use kailash_core::{Text, Value, exec::SystemClock, from_value, testing::Simulate
 use tempfile::TempDir;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
-use crate::network::Network;
+use crate::data::network::Network;
 
 /// The name of the collection in all tests.
 pub(crate) const NAME: &str = "stock";

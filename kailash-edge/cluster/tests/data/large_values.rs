@@ -8,7 +8,7 @@ use kailash_cluster::{
 };
 use kailash_core::{Value, value};
 
-use crate::hosts::{NAME, TestHost, files, spec, three_hosts, until};
+use crate::data::hosts::{NAME, TestHost, files, spec, three_hosts, until};
 
 /// Returns a value that travels in four pieces.
 fn large(letter: &str) -> Value {

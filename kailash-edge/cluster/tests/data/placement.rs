@@ -6,7 +6,7 @@ use kailash_cluster::{
 };
 use kailash_core::value;
 
-use crate::hosts::{NAME, TIMEOUT, spec, three_hosts, until};
+use crate::data::hosts::{NAME, TIMEOUT, spec, three_hosts, until};
 
 #[tokio::test]
 async fn replicas_are_the_nearest_hosts_and_each_writer() {

@@ -10,7 +10,7 @@ use kailash_cluster::{
 };
 use kailash_core::value;
 
-use crate::hosts::{NAME, TIMEOUT, TestHost, spec, three_hosts};
+use crate::data::hosts::{NAME, TIMEOUT, TestHost, spec, three_hosts};
 
 #[tokio::test]
 async fn concurrent_additions_all_count() {

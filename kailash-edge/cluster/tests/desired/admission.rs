@@ -2,7 +2,7 @@
 
 use kailash_cluster::orchestration::{candidates, part_request, place_flow};
 
-use crate::fleet::{Fleet, flow};
+use crate::desired::fleet::{Fleet, flow};
 
 #[test]
 fn each_choice_sees_the_capacity_that_earlier_ones_took() {

@@ -6,7 +6,7 @@ use kailash_cluster::{
 };
 use kailash_core::exec::Timestamp;
 
-use crate::fleet::Fleet;
+use crate::desired::fleet::Fleet;
 
 #[test]
 fn assignments_go_with_their_deployment() {

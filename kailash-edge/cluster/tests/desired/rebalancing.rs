@@ -7,14 +7,14 @@ use kailash_cluster::{
 use kailash_core::exec::Token;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
-use crate::fleet::Fleet;
+use crate::desired::fleet::Fleet;
 
 /// Returns a cluster in which the parts `x` and `y` of `f` run on `a`, and then get `rules`.
 fn running(rules: &str) -> Fleet {
     let mut fleet = Fleet::new("abc");
     fleet.deploy("f", &[("x", "prefer=a"), ("y", "hosts=a")]);
     fleet.run();
-    fleet.edit_flow("f", |flow| flow.parts.get_mut("x").unwrap().rules = crate::fleet::rules(rules));
+    fleet.edit_flow("f", |flow| flow.parts.get_mut("x").unwrap().rules = crate::desired::fleet::rules(rules));
     fleet
 }
 

@@ -5,7 +5,7 @@ use kailash_cluster::orchestration::{
     MigrationPhase,
 };
 
-use crate::fleet::Fleet;
+use crate::desired::fleet::Fleet;
 
 /// Returns a cluster in which `f/x` runs on `a`, with a standby on `b`.
 fn running(hosts: &str) -> Fleet {

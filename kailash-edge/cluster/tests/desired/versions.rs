@@ -1,6 +1,6 @@
 //! The controller rolls the version of a flow out to its parts.
 
-use crate::fleet::Fleet;
+use crate::desired::fleet::Fleet;
 
 /// Returns a cluster whose three parts run version 1 of a flow that is at version 2.
 fn updated() -> Fleet {

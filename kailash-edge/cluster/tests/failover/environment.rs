@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt::Display};
 use kailash_cluster::orchestration::{ClusterView, ViewChange};
 use kailash_core::exec::{Timestamp, Token};
 
-use crate::{
+use crate::failover::{
     faults::{FaultEnd, HostFault},
     network::SimNetwork,
     oracle::FailoverOracle,

@@ -2,7 +2,7 @@
 
 use kailash_cluster::orchestration::{Assignment, Migration, ViewChange};
 
-use crate::{
+use crate::failover::{
     environment::WorldEvent,
     flow::{PARTS, part_id, part_of},
     scenario::{FAULTS_END, FaultPlan, host_index},

@@ -22,7 +22,7 @@ use kailash_core::{
     workflow::PlaceRules,
 };
 
-use crate::flow::{FLOW, PARTS, flow_spec, part_id, workload};
+use crate::failover::flow::{FLOW, PARTS, flow_spec, part_id, workload};
 
 const ROLLBACK: MigrationCommand = MigrationCommand::Rollback { checkpoint: None };
 const FORWARD: [MigrationPhase; 6] = [Planning, PreSync, Sync, Cutover, Validation, Cleanup];

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use kailash_core::exec::Token;
 
-use crate::flow::LogRecord;
+use crate::failover::flow::LogRecord;
 
 /// What an owner and a standby exchange. An owner has one request in flight per session.
 #[derive(Debug)]

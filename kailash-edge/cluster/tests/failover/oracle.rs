@@ -7,7 +7,7 @@ use kailash_cluster::orchestration::{
 };
 use kailash_core::Text;
 
-use crate::{
+use crate::failover::{
     environment::SimEnvironment,
     flow::{FLOW, LogRecord, PARTS, SINK, key_of, part_id, part_of, workload},
     host::SimHost,

@@ -2,7 +2,7 @@
 
 use kailash_core::Text;
 
-use crate::rng::SimRng;
+use crate::failover::rng::SimRng;
 
 /// The time in milliseconds at which all faults end and users stop.
 pub(crate) const FAULTS_END: u64 = 7_000;

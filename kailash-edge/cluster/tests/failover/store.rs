@@ -9,7 +9,7 @@ use kailash_cluster::{
 };
 use kailash_core::exec::Token;
 
-use crate::{
+use crate::failover::{
     flow::{PARTS, part_id},
     scenario::{FailoverScenario, host_id},
 };

@@ -5,7 +5,7 @@ use kailash_cluster::orchestration::{
 };
 use kailash_core::Text;
 
-use crate::{
+use crate::failover::{
     environment::WorldEvent,
     flow::{FLOW, PARTS, workload},
     scenario::{FAULTS_END, host_id},

@@ -3,7 +3,7 @@
 use kailash_cluster::orchestration::{Assignment, Migration, MigrationPhase, ViewChange};
 use kailash_core::workflow::PlaceRules;
 
-use crate::{
+use crate::failover::{
     environment::{FailoverCoverage, SimEnvironment, WorldEvent},
     flow::{FLOW, PARTS, flow_spec},
     host::SimHost,

@@ -2,7 +2,7 @@
 
 use std::{num::NonZero, ops::Range, thread};
 
-use crate::{
+use crate::failover::{
     environment::FailoverCoverage,
     faults::{HostFault, MIXED_FAULTS},
     scenario::HostDefect,

@@ -5,7 +5,7 @@ use kailash_cluster::placement::{
 };
 use kailash_core::{Text, workflow::AllocationPolicy};
 
-use crate::support::{host, names, request, running};
+use crate::placement::support::{host, names, request, running};
 
 fn ranked(workload: &str, cpu: f64, priority: u8) -> PlacementRequest {
     let mut request = request(workload, &[("cpu", cpu)]);

@@ -3,7 +3,7 @@
 use kailash_cluster::placement::{Allocation, Candidate, ResourcePool};
 use kailash_core::workflow::{AllocationPolicy, PlaceRules};
 
-use crate::support::{host, names, request};
+use crate::placement::support::{host, names, request};
 
 fn pool(hosts: &[Candidate]) -> ResourcePool {
     ResourcePool::new(hosts.iter().map(|host| &host.profile))

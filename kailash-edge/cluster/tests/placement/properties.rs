@@ -6,7 +6,7 @@ use kailash_cluster::placement::{Candidate, PlacementRequest, Placer, ResourcePo
 use kailash_core::{Text, workflow::AllocationPolicy};
 use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
 
-use crate::support::{host, names, request};
+use crate::placement::support::{host, names, request};
 
 const POLICIES: [AllocationPolicy; 6] = [
     AllocationPolicy::LeastFragmentation,

@@ -3,7 +3,7 @@
 use kailash_cluster::placement::{Candidate, PlacementRequest, explain};
 use kailash_core::ErrorKind;
 
-use crate::support::{host, names, request, running};
+use crate::placement::support::{host, names, request, running};
 
 /// Returns the broken rules as `rule: reason`.
 fn rejections(host: Candidate, request: &PlacementRequest) -> Vec<String> {

@@ -3,7 +3,7 @@
 use kailash_cluster::placement::{Candidate, PlacementRequest, distance_km, explain};
 use kailash_core::workflow::{AllocationPolicy, Coordinates, PlacementGoal};
 
-use crate::support::{chosen, host, names, request, running};
+use crate::placement::support::{chosen, host, names, request, running};
 
 /// The default margin below which a workload is not moved.
 const MARGIN: f64 = 0.15;

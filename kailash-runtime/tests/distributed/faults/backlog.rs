@@ -18,7 +18,7 @@ use super::{
     environment::{FaultEnv, QUEUE, wait_until},
     process::{ChildProcess, WorkerOptions},
 };
-use crate::server::RedisServer;
+use crate::distributed::server::RedisServer;
 
 /// The number of tasks that wait when the workers start, and the size of each in bytes.
 const TASKS: (usize, usize) = (3000, 20_000);

@@ -10,7 +10,7 @@ use super::{
     effect_log::{EffectLog, services},
     process::{ChildProcess, WorkerOptions},
 };
-use crate::server::RedisServer;
+use crate::distributed::server::RedisServer;
 
 /// The stream of the normal-priority tasks.
 pub(crate) const QUEUE: &str = "kailash:queue:default";

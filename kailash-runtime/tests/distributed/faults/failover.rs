@@ -16,7 +16,7 @@ use super::{
     process::WorkerOptions,
     proxy::FaultProxy,
 };
-use crate::server::RedisServer;
+use crate::distributed::server::RedisServer;
 
 /// How long the recovery from a failover may take; far more than it needs.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(40);

@@ -11,7 +11,7 @@ use super::{
     environment::{FaultEnv, QUEUE, wait_until},
     load::LoadGenerator,
 };
-use crate::server::RedisServer;
+use crate::distributed::server::RedisServer;
 
 #[tokio::test]
 async fn wrong_url_or_password_fails_at_once() {

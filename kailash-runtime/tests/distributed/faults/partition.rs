@@ -13,7 +13,7 @@ use super::{
     proxy::FaultProxy,
     rounds,
 };
-use crate::server::RedisServer;
+use crate::distributed::server::RedisServer;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replies_of_a_worker_partitioned_past_its_lease_are_discarded() {

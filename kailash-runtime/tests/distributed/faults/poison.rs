@@ -9,7 +9,7 @@ use super::{
     load::{LoadGenerator, code},
     process::WorkerOptions,
 };
-use crate::server::RedisServer;
+use crate::distributed::server::RedisServer;
 
 /// The number of workers that may be lost on one task.
 const ATTEMPTS: u32 = 3;

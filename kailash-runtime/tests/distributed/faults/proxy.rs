@@ -17,7 +17,7 @@ use tokio::{
     sync::watch,
 };
 
-use crate::server::RedisServer;
+use crate::distributed::server::RedisServer;
 
 /// The faults that the proxy currently injects.
 #[derive(Clone, Copy, Default)]

@@ -10,7 +10,7 @@ use super::{
     environment::{FaultEnv, QUEUE, wait_until},
     process::WorkerOptions,
 };
-use crate::server::RedisServer;
+use crate::distributed::server::RedisServer;
 
 /// The rate limit per second, and the number of tasks.
 const LIMIT: (u32, usize) = (50, 200);

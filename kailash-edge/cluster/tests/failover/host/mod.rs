@@ -13,7 +13,7 @@ use kailash_core::{
 };
 
 use self::{mover::MigrationTask, part::PartRunner};
-use crate::{
+use crate::failover::{
     environment::{SimEnvironment, WorldEvent},
     flow::{PARTS, PartCopy},
     network::HostMessage,

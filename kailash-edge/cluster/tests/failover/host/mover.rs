@@ -11,7 +11,7 @@ use kailash_cluster::{
 use kailash_core::{Error, ErrorKind, Result, Text};
 
 use super::{HostTurn, part::PartRunner};
-use crate::{
+use crate::failover::{
     environment::WriteGate,
     flow::{PARTS, PartCopy, part_of},
 };

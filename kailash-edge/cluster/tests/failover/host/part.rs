@@ -12,7 +12,7 @@ use super::{
     HostTurn,
     session::{self, InboundSession, OutboundSession, OwnerPosition},
 };
-use crate::{
+use crate::failover::{
     environment::WriteGate,
     flow::{COUNTER, LogRecord, PARTS, PartCopy, SINK, SOURCE, key_of, part_id},
     network::{HostMessage, SessionMessage},

@@ -4,7 +4,7 @@ use kailash_cluster::orchestration::{Assignment, CopyState, MoveTarget, StandbyH
 use kailash_core::Text;
 
 use super::HostTurn;
-use crate::{
+use crate::failover::{
     flow::PartCopy,
     network::{HostMessage, SessionMessage},
     scenario::{HostDefect, host_id, host_index},

@@ -3,16 +3,7 @@
 #![expect(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
 
 mod flows;
-#[expect(dead_code, unused_imports, reason = "these tests use a part of the harness of the fault tests")]
-#[path = "../faults/harness/mod.rs"]
-mod harness;
 mod placed;
-#[expect(dead_code, reason = "these tests use a part of the helpers of the command line's tests")]
-#[path = "../cli/redis.rs"]
-mod redis;
-#[expect(dead_code, reason = "these tests use a part of the helpers of the command line's tests")]
-#[path = "../cli/support.rs"]
-mod support;
 mod templates;
 mod workflows;
 
@@ -20,6 +11,8 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use support::{CommandOutput, Folder};
+
+use crate::{cli::{redis, support}, faults::harness};
 
 const FAHRENHEIT: &str = include_str!("../../src/cli/function/templates/wat/function.wat");
 const COUNT: &str = include_str!("../../nodes/src/wasm/tests/count.wat");

@@ -7,12 +7,11 @@
 mod appearance;
 mod browser;
 mod data;
-#[cfg(feature = "sql")]
 mod devices;
 mod events;
 mod flows;
 mod functions;
-mod host;
+pub(crate) mod host;
 mod key;
 mod runs;
 mod safety;

@@ -13,9 +13,6 @@ mod redis;
 mod reload;
 mod remote_links;
 mod replicas;
-#[cfg(feature = "redis")]
-#[path = "../distributed/server.rs"]
-mod server;
 mod shutdown;
 mod sources;
 mod system;

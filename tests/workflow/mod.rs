@@ -6,13 +6,11 @@ mod big_file;
 mod builder;
 mod columns;
 mod diagnostics;
-#[cfg(all(feature = "edge", feature = "sql"))]
 mod edge_models;
 mod functions;
 mod outputs;
 mod results;
 mod saga;
 mod samples;
-#[cfg(feature = "testing")]
 mod test_environment;
 mod variables;

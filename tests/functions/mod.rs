@@ -18,7 +18,7 @@ mod world;
 
 use serde_json::{Map, Value};
 
-use crate::world::{World, text};
+use crate::functions::world::{World, text};
 
 /// The operations that use the real program, and therefore real time.
 const PROGRAM_OPS: [&str; 3] = ["list_tools", "call_tool", "command"];

@@ -11,7 +11,7 @@ mod conformance;
 mod faults;
 mod fleet;
 mod priorities;
-mod server;
+pub(crate) mod server;
 mod server_settings;
 mod worker_registry;
 mod worker_shutdown;

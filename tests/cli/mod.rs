@@ -4,26 +4,21 @@
 
 mod backlog;
 mod catalog;
-#[cfg(all(feature = "http", feature = "otlp"))]
+#[cfg(feature = "otlp")]
 mod certificates;
 mod cluster;
 mod columns;
-#[cfg(all(feature = "gateway", feature = "http", feature = "mqtt", feature = "redis", feature = "sql"))]
 mod confinement;
 mod convert;
-#[cfg(feature = "http")]
 mod damaged_files;
 mod data;
 mod diagnostics;
-#[cfg(feature = "http")]
 mod edge;
 mod editor_schema;
 mod files;
 mod flow;
 mod flow_documents;
-#[cfg(feature = "http")]
 mod flow_failures;
-#[cfg(feature = "mqtt")]
 mod flow_mqtt;
 mod flow_state;
 #[cfg(target_os = "linux")]
@@ -31,7 +26,6 @@ mod fuzz_documents;
 mod graph;
 #[cfg(target_os = "linux")]
 mod hang_up;
-#[cfg(feature = "sql")]
 mod hub;
 mod inputs;
 mod invalid_documents;
@@ -39,11 +33,9 @@ mod journal;
 mod logs;
 #[cfg(feature = "mcp")]
 mod mcp;
-#[cfg(feature = "mcp")]
-mod mcp_client;
+pub(crate) mod mcp_client;
 #[cfg(not(feature = "mcp"))]
 mod mcp_unavailable;
-#[cfg(feature = "redis")]
 mod metrics;
 mod monitor;
 mod new;
@@ -53,8 +45,7 @@ mod params;
 mod pipes;
 mod placement;
 mod process;
-#[cfg(feature = "redis")]
-mod redis;
+pub(crate) mod redis;
 mod run;
 mod salvage;
 mod sdk_documents;
@@ -65,9 +56,9 @@ mod serve;
 mod signals;
 mod sink;
 mod stream_warnings;
-mod support;
+pub(crate) mod support;
 mod test_command;
-#[cfg(all(feature = "otlp", feature = "redis"))]
+#[cfg(feature = "otlp")]
 mod traces;
 mod validate;
 #[cfg(target_os = "linux")]
@@ -75,5 +66,4 @@ mod value_limits;
 mod variables;
 mod warm;
 mod watch;
-#[cfg(feature = "redis")]
 mod worker;

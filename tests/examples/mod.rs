@@ -177,7 +177,6 @@ fn script(file: &Path) -> Command {
 }
 
 /// The script starts Redis and the workers, and stops them all again.
-#[cfg(feature = "redis")]
 #[test]
 fn distributed_script_runs_a_workflow_on_three_workers() {
     let script = script(&examples().join("distributed/run")).arg("--json").output();

@@ -4,7 +4,7 @@
 //! disks and what a host does with a decision are models. A world is one run, determined by its seed.
 //!
 //! ```text
-//! KAILASH_SEED=7 KAILASH_SEEDS=50000 cargo test -p kailash-cluster --features testing --test failover
+//! KAILASH_SEED=7 KAILASH_SEEDS=50000 cargo test -p kailash-cluster --features testing --test integration failover
 //! KAILASH_SEED=7 KAILASH_SEEDS=1 KAILASH_TRACE=1 ...        one world, with its full trace
 //! ```
 

@@ -8,12 +8,12 @@ macro_rules! on_both_databases {
         mod $name {
             #[tokio::test]
             async fn sqlite() {
-                Box::pin(super::$name($crate::support::Backend::Sqlite)).await;
+                Box::pin(super::$name($crate::hub::support::Backend::Sqlite)).await;
             }
 
             #[tokio::test]
             async fn postgres() {
-                Box::pin(super::$name($crate::support::Backend::Postgres)).await;
+                Box::pin(super::$name($crate::hub::support::Backend::Postgres)).await;
             }
         }
     )*};
@@ -22,9 +22,9 @@ macro_rules! on_both_databases {
 mod enrolment;
 mod entries;
 mod pipelines;
-#[path = "../../nodes/src/sql/tests/server.rs"]
-mod postgres;
 mod results;
 mod simulated_device;
 mod storage;
 mod support;
+
+use crate::postgres;

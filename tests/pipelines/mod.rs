@@ -10,6 +10,5 @@ mod inheritance;
 mod ordering;
 mod service;
 mod stages;
-#[expect(dead_code, reason = "these tests use a part of the helpers of the command line's tests")]
-#[path = "../cli/support.rs"]
-mod support;
+
+use crate::cli::support;

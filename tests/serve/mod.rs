@@ -9,10 +9,8 @@ mod cluster;
 mod data_api;
 mod declared_inputs;
 mod declared_outputs;
-#[cfg(feature = "http")]
 mod device;
 mod edge_data_node;
-#[cfg(feature = "sql")]
 mod edge_models;
 mod edge_nodes;
 mod events;
@@ -22,7 +20,6 @@ mod flows;
 mod functions;
 mod fuzz;
 mod guard;
-#[cfg(feature = "sql")]
 mod hub;
 mod input_rights;
 mod key_restrictions;

@@ -17,7 +17,7 @@ mod devices;
 mod disks;
 mod edge_data;
 mod failover;
-mod harness;
+pub(crate) mod harness;
 mod killed;
 mod links;
 mod membership;

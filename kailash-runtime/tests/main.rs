@@ -1,0 +1,8 @@
+//! The integration tests of the runtimes, as one program.
+
+mod conformance;
+#[cfg(feature = "redis")]
+mod distributed;
+mod flow;
+mod journal;
+mod laws;

@@ -1,0 +1,24 @@
+//! The integration tests of the library, the host and the command line.
+//!
+//! They are one program, because each program links the whole host. CONTRIBUTING.md explains their tiers.
+
+mod architecture;
+mod cli;
+mod examples;
+mod faults;
+mod functions;
+mod guides;
+mod hub;
+mod language;
+mod llm;
+mod openapi;
+mod page;
+mod pipelines;
+mod serve;
+#[cfg(feature = "wasm")]
+mod wasm;
+mod workflow;
+
+#[expect(clippy::unwrap_used, reason = "a test panics if its setup fails")]
+#[path = "../nodes/src/sql/tests/server.rs"]
+mod postgres;
