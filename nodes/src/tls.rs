@@ -263,7 +263,7 @@ impl ServerCertVerifier for DeviceVerifier {
 }
 
 #[cfg(test)]
-mod tests {
+mod needs_openssl {
     use std::time::Duration;
 
     use super::*;

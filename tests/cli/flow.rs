@@ -235,12 +235,6 @@ fn engines_that_share_a_flow_may_be_killed_and_every_item_arrives_once() {
     run_on_two_engines("", &[]);
 }
 
-#[test]
-fn engines_share_a_flow_over_redis() {
-    let redis = crate::cli::redis::RedisServer::start();
-    run_on_two_engines(&redis.url(), &["--over-redis"]);
-}
-
 /// Deploys one flow across two engines, and kills each of them once.
 fn run_on_two_engines(redis: &str, extra_args: &[&str]) {
     let folder = Folder::with("ticks.yaml", TICKS);
@@ -269,4 +263,14 @@ fn run_on_two_engines(redis: &str, extra_args: &[&str]) {
     assert_all_logged(&folder, count);
     assert_eq!(flow("remove").code, 0);
     drop((first, second));
+}
+
+mod needs_redis {
+    use super::*;
+
+    #[test]
+    fn engines_share_a_flow_over_redis() {
+        let redis = crate::cli::redis::RedisServer::start();
+        run_on_two_engines(&redis.url(), &["--over-redis"]);
+    }
 }

@@ -62,15 +62,6 @@ async fn a_host_under_nohup_keeps_serving() {
 }
 
 #[tokio::test]
-async fn a_worker_stops() {
-    let (folder, redis) = (Folder::new(), crate::cli::redis::RedisServer::start());
-    let mut worker = ChildProcess::start(in_terminal(&folder, &["worker"]).env("KAILASH_REDIS", redis.url()));
-    assert!(worker.line("kailash works").await.is_some(), "{}", worker.log());
-    worker.signal("-HUP");
-    assert_eq!(worker.exit_code().await, Some(0), "{}", worker.log());
-}
-
-#[tokio::test]
 async fn a_flow_stops() {
     let flow = json!({"format": "1.0", "nodes": {
         "tick": {"type": "Timer", "config": {"every": 0.05}},
@@ -98,4 +89,18 @@ async fn a_run_is_cancelled_or_with_a_journal_suspended() {
     }
     let listed = folder.kailash(&["runs", "--journal", "journal"]);
     assert!(listed.out.contains("suspended"), "{listed:?}");
+}
+
+mod needs_redis {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_worker_stops() {
+        let (folder, redis) = (Folder::new(), crate::cli::redis::RedisServer::start());
+        let mut worker =
+            ChildProcess::start(in_terminal(&folder, &["worker"]).env("KAILASH_REDIS", redis.url()));
+        assert!(worker.line("kailash works").await.is_some(), "{}", worker.log());
+        worker.signal("-HUP");
+        assert_eq!(worker.exit_code().await, Some(0), "{}", worker.log());
+    }
 }

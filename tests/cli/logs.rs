@@ -61,19 +61,24 @@ mod unwritable {
         }
     }
 
-    #[tokio::test]
-    async fn a_worker_runs_tasks() {
-        let (folder, redis) =
-            (Folder::with("add.json", crate::cli::support::ADD), crate::cli::redis::RedisServer::start());
-        for output in outputs() {
-            let address = free_address();
-            let mut command = folder.command(&["-vv", "worker", "--listen", &address]);
-            let worker = ChildProcess::with_stderr(command.env("KAILASH_REDIS", redis.url()), output);
-            wait_until_healthy(&address).await;
-            let mut run = folder.command(&["run", "add.json", "--runtime", "distributed"]);
-            let mut run = ChildProcess::start(run.env("KAILASH_REDIS", redis.url()).stdout(Stdio::null()));
-            assert_eq!(run.exit_code().await, Some(0), "{}", run.log());
-            worker.stop().await;
+    mod needs_redis {
+        use super::*;
+
+        #[tokio::test]
+        async fn a_worker_runs_tasks() {
+            let (folder, redis) =
+                (Folder::with("add.json", crate::cli::support::ADD), crate::cli::redis::RedisServer::start());
+            for output in outputs() {
+                let address = free_address();
+                let mut command = folder.command(&["-vv", "worker", "--listen", &address]);
+                let worker = ChildProcess::with_stderr(command.env("KAILASH_REDIS", redis.url()), output);
+                wait_until_healthy(&address).await;
+                let mut run = folder.command(&["run", "add.json", "--runtime", "distributed"]);
+                let mut run =
+                    ChildProcess::start(run.env("KAILASH_REDIS", redis.url()).stdout(Stdio::null()));
+                assert_eq!(run.exit_code().await, Some(0), "{}", run.log());
+                worker.stop().await;
+            }
         }
     }
 

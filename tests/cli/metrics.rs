@@ -36,105 +36,118 @@ fn value(metrics: &[(String, f64)], name: &str) -> f64 {
     found.unwrap_or_else(|| panic!("no {name} in {metrics:#?}")).1
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn metrics_report_queues_workers_and_an_unreachable_broker() {
-    let (folder, redis, server) =
-        (Folder::new(), RedisServer::start(), TcpListener::bind("127.0.0.1:0").unwrap());
-    let worker = WorkerProcess::start(&folder, &redis, &["--listen", "127.0.0.1:0"]);
-    let workers = || {
-        CommandOutput::from_output(
-            folder.command(&["workers", "--json"]).env("KAILASH_REDIS", redis.url()).output().unwrap(),
-        )
-    };
-    while workers().json() == json!([]) {}
-    let host = HostProcess::start(&folder, &redis, &[]);
-    let run = async |node: Value| {
-        let workflow = json!({"format": "1.0", "name": "one", "nodes": {"node": node}});
-        let url = format!("{}/execute", host.url);
-        reqwest::Client::new().post(url).json(&json!({ "workflow": workflow })).send().await.unwrap().status()
-    };
-    let expression = |text| json!({"type": "Expression", "config": {"expression": text}});
-    assert_eq!(run(expression("1 + 1")).await, 200);
-    assert_eq!(run(expression("1 + 1")).await, 200);
-    assert_ne!(run(expression("nothing.there")).await, 200);
-
-    // One task stays in flight.
-    let request_node = json!({"type": "HTTPRequest", "config": {"url": format!("http://{}/", server.local_addr().unwrap())}});
-    let mut connection = None;
-    let check_metrics = async {
-        let accepted = tokio::task::spawn_blocking(move || server.accept().unwrap().0);
-        connection = Some(accepted.await.unwrap());
-        let (worker_url, metrics) = (worker.metrics.as_deref().unwrap(), format!("{}/metrics", host.url));
-        let samples = scrape(worker_url).await;
-        let health = reqwest::get(worker_url.replace("/metrics", "/health"))
-            .await
-            .unwrap()
-            .json::<Value>()
-            .await
-            .unwrap();
-        assert_eq!(health["status"], "healthy");
-        for (name, expected) in [
-            (r#"kailash_worker_tasks_total{queue="default",outcome="finished"}"#, 2.0),
-            (r#"kailash_worker_tasks_total{queue="default",outcome="failed"}"#, 1.0),
-            (r#"kailash_worker_in_flight{queue="default"}"#, 1.0),
-            (r#"kailash_worker_taken_over_total{queue="default"}"#, 0.0),
-        ] {
-            assert_eq!(value(&samples, name), expected, "{name}");
-        }
-        assert!(value(&samples, r#"kailash_worker_busy_seconds_total{queue="default"}"#) > 0.0);
-        assert!(value(&samples, "process_resident_memory_bytes") > 1e6);
-
-        let samples = scrape(&metrics).await;
-        for (name, expected) in [
-            ("kailash_broker_up", 1.0),
-            ("kailash_workers", 1.0),
-            ("kailash_dead_letters", 0.0),
-            (r#"kailash_queue_depth{queue="default"}"#, 1.0),
-            (r#"kailash_queue_lag{queue="default"}"#, 0.0),
-            (r#"kailash_queue_in_flight{queue="default"}"#, 1.0),
-            (r#"kailash_queue_redelivered{queue="default"}"#, 0.0),
-            (r#"kailash_queue_workers{queue="default"}"#, 1.0),
-        ] {
-            assert_eq!(value(&samples, name), expected, "{name}");
-        }
-        assert!(value(&samples, r#"kailash_queue_oldest_age_seconds{queue="default"}"#) > 0.0);
-        let xlen_calls = || {
-            redis
-                .command(&["INFO", "commandstats"])
-                .lines()
-                .find(|line| line.starts_with("cmdstat_xlen"))
-                .map(parse_calls)
-        };
-        let (before, started) = (xlen_calls(), Instant::now());
-        for _ in 0..20 {
-            scrape(&metrics).await;
-        }
-        assert!(
-            started.elapsed() > Duration::from_secs(4) || xlen_calls() == before,
-            "every scrape queries Redis"
-        );
-        connection.as_mut().unwrap().write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").unwrap();
-    };
-    assert_eq!(tokio::join!(run(request_node), check_metrics).0, 200);
-
-    drop(redis);
-    let metrics = format!("{}/metrics", host.url);
-    let started = Instant::now();
-    let samples = loop {
-        let samples = scrape(&metrics).await;
-        if value(&samples, "kailash_broker_up") == 0.0 {
-            break samples;
-        }
-        assert!(started.elapsed() < Duration::from_secs(20), "the host does not detect that Redis is down");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    };
-    assert!(
-        !samples.iter().any(|(name, _)| name.starts_with("kailash_queue_")),
-        "queue metrics are omitted while Redis is down"
-    );
-}
-
 /// Parses the call count from a line of `INFO commandstats`.
 fn parse_calls(line: &str) -> u64 {
     line.split(['=', ',']).nth(1).unwrap().parse().unwrap()
+}
+
+mod needs_redis {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn metrics_report_queues_workers_and_an_unreachable_broker() {
+        let (folder, redis, server) =
+            (Folder::new(), RedisServer::start(), TcpListener::bind("127.0.0.1:0").unwrap());
+        let worker = WorkerProcess::start(&folder, &redis, &["--listen", "127.0.0.1:0"]);
+        let workers = || {
+            CommandOutput::from_output(
+                folder.command(&["workers", "--json"]).env("KAILASH_REDIS", redis.url()).output().unwrap(),
+            )
+        };
+        while workers().json() == json!([]) {}
+        let host = HostProcess::start(&folder, &redis, &[]);
+        let run = async |node: Value| {
+            let workflow = json!({"format": "1.0", "name": "one", "nodes": {"node": node}});
+            let url = format!("{}/execute", host.url);
+            reqwest::Client::new()
+                .post(url)
+                .json(&json!({ "workflow": workflow }))
+                .send()
+                .await
+                .unwrap()
+                .status()
+        };
+        let expression = |text| json!({"type": "Expression", "config": {"expression": text}});
+        assert_eq!(run(expression("1 + 1")).await, 200);
+        assert_eq!(run(expression("1 + 1")).await, 200);
+        assert_ne!(run(expression("nothing.there")).await, 200);
+
+        // One task stays in flight.
+        let request_node = json!({"type": "HTTPRequest", "config": {"url": format!("http://{}/", server.local_addr().unwrap())}});
+        let mut connection = None;
+        let check_metrics = async {
+            let accepted = tokio::task::spawn_blocking(move || server.accept().unwrap().0);
+            connection = Some(accepted.await.unwrap());
+            let (worker_url, metrics) = (worker.metrics.as_deref().unwrap(), format!("{}/metrics", host.url));
+            let samples = scrape(worker_url).await;
+            let health = reqwest::get(worker_url.replace("/metrics", "/health"))
+                .await
+                .unwrap()
+                .json::<Value>()
+                .await
+                .unwrap();
+            assert_eq!(health["status"], "healthy");
+            for (name, expected) in [
+                (r#"kailash_worker_tasks_total{queue="default",outcome="finished"}"#, 2.0),
+                (r#"kailash_worker_tasks_total{queue="default",outcome="failed"}"#, 1.0),
+                (r#"kailash_worker_in_flight{queue="default"}"#, 1.0),
+                (r#"kailash_worker_taken_over_total{queue="default"}"#, 0.0),
+            ] {
+                assert_eq!(value(&samples, name), expected, "{name}");
+            }
+            assert!(value(&samples, r#"kailash_worker_busy_seconds_total{queue="default"}"#) > 0.0);
+            assert!(value(&samples, "process_resident_memory_bytes") > 1e6);
+
+            let samples = scrape(&metrics).await;
+            for (name, expected) in [
+                ("kailash_broker_up", 1.0),
+                ("kailash_workers", 1.0),
+                ("kailash_dead_letters", 0.0),
+                (r#"kailash_queue_depth{queue="default"}"#, 1.0),
+                (r#"kailash_queue_lag{queue="default"}"#, 0.0),
+                (r#"kailash_queue_in_flight{queue="default"}"#, 1.0),
+                (r#"kailash_queue_redelivered{queue="default"}"#, 0.0),
+                (r#"kailash_queue_workers{queue="default"}"#, 1.0),
+            ] {
+                assert_eq!(value(&samples, name), expected, "{name}");
+            }
+            assert!(value(&samples, r#"kailash_queue_oldest_age_seconds{queue="default"}"#) > 0.0);
+            let xlen_calls = || {
+                redis
+                    .command(&["INFO", "commandstats"])
+                    .lines()
+                    .find(|line| line.starts_with("cmdstat_xlen"))
+                    .map(parse_calls)
+            };
+            let (before, started) = (xlen_calls(), Instant::now());
+            for _ in 0..20 {
+                scrape(&metrics).await;
+            }
+            assert!(
+                started.elapsed() > Duration::from_secs(4) || xlen_calls() == before,
+                "every scrape queries Redis"
+            );
+            connection.as_mut().unwrap().write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").unwrap();
+        };
+        assert_eq!(tokio::join!(run(request_node), check_metrics).0, 200);
+
+        drop(redis);
+        let metrics = format!("{}/metrics", host.url);
+        let started = Instant::now();
+        let samples = loop {
+            let samples = scrape(&metrics).await;
+            if value(&samples, "kailash_broker_up") == 0.0 {
+                break samples;
+            }
+            assert!(
+                started.elapsed() < Duration::from_secs(20),
+                "the host does not detect that Redis is down"
+            );
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        };
+        assert!(
+            !samples.iter().any(|(name, _)| name.starts_with("kailash_queue_")),
+            "queue metrics are omitted while Redis is down"
+        );
+    }
 }

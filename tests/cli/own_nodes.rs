@@ -140,16 +140,21 @@ async fn node_policy_decides_about_the_own_type() {
     }
 }
 
-#[tokio::test]
-async fn worker_offers_the_own_type() {
-    let (project, redis) = (ToolProject::new(), crate::cli::redis::RedisServer::start());
-    let url = redis.url();
-    let mut worker = ChildProcess::start(&mut project.command(&["worker", "--redis", &url]));
-    assert!(worker.line("kailash works as ").await.is_some(), "{}", worker.log());
-    crate::cli::support::wait_until("the worker offers `Vat`", || {
-        project.run(&["workers", "--json", "--redis", &url]).json()[0]["types"]["Vat"].is_number()
-    });
-    let run = project.run(&["run", "workflow.yaml", "--json", "--runtime", "distributed", "--redis", &url]);
-    assert_eq!(tax(&run.json()["results"]), Some(50.0));
-    worker.stop().await;
+mod needs_redis {
+    use super::*;
+
+    #[tokio::test]
+    async fn worker_offers_the_own_type() {
+        let (project, redis) = (ToolProject::new(), crate::cli::redis::RedisServer::start());
+        let url = redis.url();
+        let mut worker = ChildProcess::start(&mut project.command(&["worker", "--redis", &url]));
+        assert!(worker.line("kailash works as ").await.is_some(), "{}", worker.log());
+        crate::cli::support::wait_until("the worker offers `Vat`", || {
+            project.run(&["workers", "--json", "--redis", &url]).json()[0]["types"]["Vat"].is_number()
+        });
+        let run =
+            project.run(&["run", "workflow.yaml", "--json", "--runtime", "distributed", "--redis", &url]);
+        assert_eq!(tax(&run.json()["results"]), Some(50.0));
+        worker.stop().await;
+    }
 }

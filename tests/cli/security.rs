@@ -201,27 +201,33 @@ fn trace_level_log_has_details_only_from_kailash() {
     assert!(!own.is_empty() && others.is_empty(), "{run:?}");
 }
 
-#[test]
-fn the_hardened_config_of_the_guide_opens_only_what_it_lists() {
-    let guide = include_str!("../../guides/security.md");
-    let config = guide.split("```").find_map(|block| block.strip_prefix("toml file=hardened.toml")).unwrap();
-    let folder = Folder::with("host.toml", config.replace("\"/", "\""));
-    for path in ["srv/kailash/in", "srv/kailash/out", "etc/kailash"] {
-        std::fs::create_dir_all(folder.path(path)).unwrap();
+mod needs_openssl {
+    use super::*;
+
+    #[test]
+    fn the_hardened_config_of_the_guide_opens_only_what_it_lists() {
+        let guide = include_str!("../../guides/security.md");
+        let config =
+            guide.split("```").find_map(|block| block.strip_prefix("toml file=hardened.toml")).unwrap();
+        let folder = Folder::with("host.toml", config.replace("\"/", "\""));
+        for path in ["srv/kailash/in", "srv/kailash/out", "etc/kailash"] {
+            std::fs::create_dir_all(folder.path(path)).unwrap();
+        }
+        let request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 90 -subj /CN=host -keyout host.key -out host.pem";
+        let mut openssl = std::process::Command::new("openssl");
+        assert!(
+            openssl
+                .args(request.split(' '))
+                .current_dir(folder.path("etc/kailash"))
+                .output()
+                .unwrap()
+                .status
+                .success()
+        );
+        let check = folder.kailash(&["serve", "--check", "--config", "host.toml"]);
+        let findings: Vec<&str> =
+            check.err.lines().filter_map(|line| Some(line.split_once("]: ")?.0)).collect();
+        assert_eq!(check.code, 0, "{check:?}");
+        assert_eq!(findings, ["open[nodes.read", "open[nodes.write", "open[nodes.env", "open[nodes.hosts"]);
     }
-    let request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 90 -subj /CN=host -keyout host.key -out host.pem";
-    let mut openssl = std::process::Command::new("openssl");
-    assert!(
-        openssl
-            .args(request.split(' '))
-            .current_dir(folder.path("etc/kailash"))
-            .output()
-            .unwrap()
-            .status
-            .success()
-    );
-    let check = folder.kailash(&["serve", "--check", "--config", "host.toml"]);
-    let findings: Vec<&str> = check.err.lines().filter_map(|line| Some(line.split_once("]: ")?.0)).collect();
-    assert_eq!(check.code, 0, "{check:?}");
-    assert_eq!(findings, ["open[nodes.read", "open[nodes.write", "open[nodes.env", "open[nodes.hosts"]);
 }

@@ -176,18 +176,6 @@ fn script(file: &Path) -> Command {
     command
 }
 
-/// The script starts Redis and the workers, and stops them all again.
-#[test]
-fn distributed_script_runs_a_workflow_on_three_workers() {
-    let script = script(&examples().join("distributed/run")).arg("--json").output();
-    let script = script.expect("the script runs");
-    assert!(script.status.success(), "{}", String::from_utf8_lossy(&script.stderr));
-    let actual: Value = serde_json::from_slice(&script.stdout).expect("one JSON object");
-    let expected = std::fs::read(examples().join("distributed/expected.json")).expect("expected.json");
-    let expected: Value = serde_json::from_slice(&expected).expect("expected.json is JSON");
-    assert_eq!(actual["results"]["ranking"], expected["results"]["ranking"]);
-}
-
 /// The script starts three hosts. A copy of the example gives them free ports.
 #[test]
 fn failover_script_moves_the_counter_kills_its_host_and_loses_no_tick() {
@@ -277,45 +265,67 @@ fn rollout_script_takes_back_a_bad_version_that_only_one_host_served() {
     );
 }
 
-/// The gateway serves the latest frame while the flow runs, and the detections are written to disk.
-#[cfg(feature = "vision")]
-#[test]
-fn faces_flow_serves_frames_and_logs_detections() {
-    let folder = tempfile::tempdir().expect("a folder");
-    std::os::unix::fs::symlink(examples(), folder.path().join("examples")).expect("a link to the examples");
-    let port = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port").port();
-    let text = std::fs::read_to_string(examples().join("faces/flow.yaml")).expect("the example");
-    let text = text.replace(":8090", &format!(":{port}")).replace("repeat: 0", "repeat: 1");
-    std::fs::write(folder.path().join("flow.yaml"), text).expect("a file");
-    let flow = Command::new(env!("CARGO_BIN_EXE_kailash"))
-        .args(["flow", "run", "flow.yaml", "--json"])
-        .current_dir(folder.path())
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("the command line runs");
+mod needs_redis {
+    use super::*;
 
-    let fetch_frame = || -> std::io::Result<Vec<u8>> {
-        let (mut gateway, mut response) = (TcpStream::connect(("127.0.0.1", port))?, Vec::new());
-        write!(gateway, "GET /streams/faces HTTP/1.0\r\nhost: 127.0.0.1:{port}\r\n\r\n")?;
-        gateway.read_to_end(&mut response)?;
-        Ok(response)
-    };
-    let has_jpeg = |response: Vec<u8>| response.windows(4).any(|bytes| bytes == b"\xff\xd8\xff\xe0");
-    let started = Instant::now();
-    while !fetch_frame().is_ok_and(has_jpeg) {
-        assert!(started.elapsed() < Duration::from_secs(60), "the gateway serves no frame");
+    /// The script starts Redis and the workers, and stops them all again.
+    #[test]
+    fn distributed_script_runs_a_workflow_on_three_workers() {
+        let script = script(&examples().join("distributed/run")).arg("--json").output();
+        let script = script.expect("the script runs");
+        assert!(script.status.success(), "{}", String::from_utf8_lossy(&script.stderr));
+        let actual: Value = serde_json::from_slice(&script.stdout).expect("one JSON object");
+        let expected = std::fs::read(examples().join("distributed/expected.json")).expect("expected.json");
+        let expected: Value = serde_json::from_slice(&expected).expect("expected.json is JSON");
+        assert_eq!(actual["results"]["ranking"], expected["results"]["ranking"]);
     }
+}
 
-    let output = flow.wait_with_output().expect("the flow ends");
-    let actual: Value = serde_json::from_slice(&output.stdout).expect("one JSON object");
-    assert_eq!(
-        (&actual["status"], &actual["results"]["video"]["frames_read"]),
-        (&json!("ended"), &json!(63))
-    );
-    let log = std::fs::read_to_string(folder.path().join("faces/00000001.jsonl")).expect("the log");
-    assert_eq!(
-        log.lines().count() as u64,
-        actual["results"]["log"]["rows_written"].as_u64().expect("a number")
-    );
-    assert!(log.contains("\"score\":"), "the log has no detections: {log}");
+#[cfg(feature = "vision")]
+mod needs_vision {
+    use super::*;
+
+    /// The gateway serves the latest frame while the flow runs, and the detections are written to disk.
+    #[test]
+    fn faces_flow_serves_frames_and_logs_detections() {
+        let folder = tempfile::tempdir().expect("a folder");
+        std::os::unix::fs::symlink(examples(), folder.path().join("examples"))
+            .expect("a link to the examples");
+        let port =
+            TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port").port();
+        let text = std::fs::read_to_string(examples().join("faces/flow.yaml")).expect("the example");
+        let text = text.replace(":8090", &format!(":{port}")).replace("repeat: 0", "repeat: 1");
+        std::fs::write(folder.path().join("flow.yaml"), text).expect("a file");
+        let flow = Command::new(env!("CARGO_BIN_EXE_kailash"))
+            .args(["flow", "run", "flow.yaml", "--json"])
+            .current_dir(folder.path())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("the command line runs");
+
+        let fetch_frame = || -> std::io::Result<Vec<u8>> {
+            let (mut gateway, mut response) = (TcpStream::connect(("127.0.0.1", port))?, Vec::new());
+            write!(gateway, "GET /streams/faces HTTP/1.0\r\nhost: 127.0.0.1:{port}\r\n\r\n")?;
+            gateway.read_to_end(&mut response)?;
+            Ok(response)
+        };
+        let has_jpeg = |response: Vec<u8>| response.windows(4).any(|bytes| bytes == b"\xff\xd8\xff\xe0");
+        let started = Instant::now();
+        while !fetch_frame().is_ok_and(has_jpeg) {
+            assert!(started.elapsed() < Duration::from_secs(60), "the gateway serves no frame");
+        }
+
+        let output = flow.wait_with_output().expect("the flow ends");
+        let actual: Value = serde_json::from_slice(&output.stdout).expect("one JSON object");
+        assert_eq!(
+            (&actual["status"], &actual["results"]["video"]["frames_read"]),
+            (&json!("ended"), &json!(63))
+        );
+        let log = std::fs::read_to_string(folder.path().join("faces/00000001.jsonl")).expect("the log");
+        assert_eq!(
+            log.lines().count() as u64,
+            actual["results"]["log"]["rows_written"].as_u64().expect("a number")
+        );
+        assert!(log.contains("\"score\":"), "the log has no detections: {log}");
+    }
 }

@@ -3,7 +3,6 @@
 //! Each node of a case becomes a `kailash serve` process in one cluster. A real fleet is never empty, because it has the
 //! host that answers. That host is not a node of the case, so the nodes get a label, and the tools select by it.
 
-
 use std::{
     net::TcpListener,
     process::Command,
@@ -13,9 +12,9 @@ use std::{
 use serde_json::{Value, json};
 
 use self::{host::TestHost, mcp_client::McpClient};
+use crate::cli::mcp_client;
 use crate::functions::world::{World, text};
 use crate::page::host;
-use crate::cli::mcp_client;
 
 /// The code of every function. No case calls a function on a real host.
 const FUNCTION: &str = "def handler(a, b):\n    return a + b\n";

@@ -115,8 +115,12 @@ fn cases_of_the_library_pass() {
     assert_cases_pass(|case| !needs_program(case));
 }
 
-#[test]
-#[cfg_attr(not(feature = "mcp"), ignore = "needs the feature `mcp`")]
-fn cases_of_the_program_pass() {
-    assert_cases_pass(needs_program);
+mod needs_mcp {
+    use super::*;
+
+    #[test]
+    #[cfg_attr(not(feature = "mcp"), ignore = "needs the feature `mcp`")]
+    fn cases_of_the_program_pass() {
+        assert_cases_pass(needs_program);
+    }
 }

@@ -95,18 +95,20 @@ fn run_guide(guide: &str) {
 }
 
 macro_rules! guides {
-    ($($(#[$attribute:meta])* $test:ident: $guide:literal;)*) => {
+    ($($(#[$attribute:meta])* mod $module:ident { $($test:ident: $guide:literal;)* })*) => {
         $(
             $(#[$attribute])*
-            #[test]
-            fn $test() {
-                run_guide($guide);
-            }
+            mod $module {$(
+                #[test]
+                fn $test() {
+                    super::run_guide($guide);
+                }
+            )*}
         )*
 
         #[test]
         fn every_guide_has_a_test() {
-            let known = [$($guide),*];
+            let known = [$($($guide,)*)*];
             let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("guides");
             for entry in std::fs::read_dir(folder).expect("the guides folder exists") {
                 let name = entry.expect("an entry").file_name().into_string().expect("a name");
@@ -117,76 +119,86 @@ macro_rules! guides {
 }
 
 guides! {
-    allocation_works_as_written: "allocation.md";
-    architecture_works_as_written: "architecture.md";
-    artifacts_works_as_written: "artifacts.md";
-    capacity_works_as_written: "capacity.md";
-    cli_works_as_written: "cli.md";
-    cluster_guarantees_works_as_written: "cluster-guarantees.md";
-    cluster_state_works_as_written: "cluster-state.md";
-    cluster_works_as_written: "cluster.md";
-    configuration_works_as_written: "configuration.md";
-    confinement_works_as_written: "confinement.md";
-    custom_tool_works_as_written: "custom-tool.md";
-    debugging_works_as_written: "debugging.md";
-    deploying_flows_works_as_written: "deploying-flows.md";
-    design_decisions_works_as_written: "design-decisions.md";
-    durability_works_as_written: "durability.md";
-    edge_data_works_as_written: "edge-data.md";
-    edge_models_works_as_written: "edge-models.md";
-    editors_works_as_written: "editors.md";
-    error_codes_works_as_written: "error-codes.md";
-    failover_works_as_written: "failover.md";
-    files_works_as_written: "files.md";
-    flows_in_rust_works_as_written: "flows-in-rust.md";
-    flows_works_as_written: "flows.md";
-    formats_works_as_written: "formats.md";
-    former_names_works_as_written: "former-names.md";
-    function_nodes_works_as_written: "function-nodes.md";
-    functions_library_works_as_written: "functions-library.md";
-    functions_works_as_written: "functions.md";
-    getting_started_works_as_written: "getting-started.md";
-    glossary_works_as_written: "glossary.md";
-    hub_works_as_written: "hub.md";
-    inputs_works_as_written: "inputs.md";
-    installing_works_as_written: "installing.md";
-    joins_works_as_written: "joins.md";
-    keys_works_as_written: "keys.md";
-    language_models_works_as_written: "language-models.md";
-    library_works_as_written: "library.md";
-    limits_works_as_written: "limits.md";
-    mcp_works_as_written: "mcp.md";
-    messaging_works_as_written: "messaging.md";
-    metrics_and_traces_works_as_written: "metrics-and-traces.md";
-    migration_works_as_written: "migration.md";
-    model_files_works_as_written: "model-files.md";
-    monitoring_works_as_written: "monitoring.md";
-    node_catalog_works_as_written: "node-catalog.md";
-    offline_first_works_as_written: "offline-first.md";
-    outputs_works_as_written: "outputs.md";
-    performance_works_as_written: "performance.md";
-    pipelines_works_as_written: "pipelines.md";
-    placement_works_as_written: "placement.md";
-    python_works_as_written: "python.md";
-    queues_works_as_written: "queues.md";
-    recovery_works_as_written: "recovery.md";
-    rollouts_works_as_written: "rollouts.md";
-    runtimes_works_as_written: "runtimes.md";
-    sagas_works_as_written: "sagas.md";
-    schedules_works_as_written: "schedules.md";
-    sdk_nodes_works_as_written: "sdk-nodes.md";
-    security_works_as_written: "security.md";
-    serving_works_as_written: "serving.md";
-    streaming_nodes_works_as_written: "streaming-nodes.md";
-    tables_works_as_written: "tables.md";
-    testing_works_as_written: "testing.md";
-    text_and_numbers_works_as_written: "text-and-numbers.md";
-    warming_works_as_written: "warming.md";
-    webassembly_works_as_written: "webassembly.md";
-    web_services_works_as_written: "web-services.md";
+    mod pages {
+        allocation_works_as_written: "allocation.md";
+        architecture_works_as_written: "architecture.md";
+        capacity_works_as_written: "capacity.md";
+        cli_works_as_written: "cli.md";
+        cluster_guarantees_works_as_written: "cluster-guarantees.md";
+        cluster_state_works_as_written: "cluster-state.md";
+        configuration_works_as_written: "configuration.md";
+        custom_tool_works_as_written: "custom-tool.md";
+        debugging_works_as_written: "debugging.md";
+        design_decisions_works_as_written: "design-decisions.md";
+        durability_works_as_written: "durability.md";
+        edge_data_works_as_written: "edge-data.md";
+        edge_models_works_as_written: "edge-models.md";
+        editors_works_as_written: "editors.md";
+        error_codes_works_as_written: "error-codes.md";
+        failover_works_as_written: "failover.md";
+        files_works_as_written: "files.md";
+        flows_in_rust_works_as_written: "flows-in-rust.md";
+        flows_works_as_written: "flows.md";
+        formats_works_as_written: "formats.md";
+        former_names_works_as_written: "former-names.md";
+        function_nodes_works_as_written: "function-nodes.md";
+        functions_library_works_as_written: "functions-library.md";
+        getting_started_works_as_written: "getting-started.md";
+        glossary_works_as_written: "glossary.md";
+        inputs_works_as_written: "inputs.md";
+        installing_works_as_written: "installing.md";
+        joins_works_as_written: "joins.md";
+        language_models_works_as_written: "language-models.md";
+        library_works_as_written: "library.md";
+        limits_works_as_written: "limits.md";
+        mcp_works_as_written: "mcp.md";
+        metrics_and_traces_works_as_written: "metrics-and-traces.md";
+        migration_works_as_written: "migration.md";
+        model_files_works_as_written: "model-files.md";
+        monitoring_works_as_written: "monitoring.md";
+        node_catalog_works_as_written: "node-catalog.md";
+        offline_first_works_as_written: "offline-first.md";
+        performance_works_as_written: "performance.md";
+        pipelines_works_as_written: "pipelines.md";
+        placement_works_as_written: "placement.md";
+        python_works_as_written: "python.md";
+        recovery_works_as_written: "recovery.md";
+        runtimes_works_as_written: "runtimes.md";
+        sagas_works_as_written: "sagas.md";
+        schedules_works_as_written: "schedules.md";
+        sdk_nodes_works_as_written: "sdk-nodes.md";
+        security_works_as_written: "security.md";
+        streaming_nodes_works_as_written: "streaming-nodes.md";
+        tables_works_as_written: "tables.md";
+        testing_works_as_written: "testing.md";
+        text_and_numbers_works_as_written: "text-and-numbers.md";
+        webassembly_works_as_written: "webassembly.md";
+        workflow_documents_works_as_written: "workflow-documents.md";
+        writing_a_node_works_as_written: "writing-a-node.md";
+    }
+    mod needs_curl {
+        artifacts_works_as_written: "artifacts.md";
+        confinement_works_as_written: "confinement.md";
+        deploying_flows_works_as_written: "deploying-flows.md";
+        functions_works_as_written: "functions.md";
+        hub_works_as_written: "hub.md";
+        keys_works_as_written: "keys.md";
+        messaging_works_as_written: "messaging.md";
+        outputs_works_as_written: "outputs.md";
+        rollouts_works_as_written: "rollouts.md";
+        serving_works_as_written: "serving.md";
+        warming_works_as_written: "warming.md";
+    }
+    mod needs_openssl {
+        cluster_works_as_written: "cluster.md";
+        web_services_works_as_written: "web-services.md";
+    }
+    mod needs_redis {
+        queues_works_as_written: "queues.md";
+        workers_works_as_written: "workers.md";
+    }
     #[cfg(feature = "wasm")]
-    webassembly_node_works_as_written: "webassembly-node.md";
-    workers_works_as_written: "workers.md";
-    workflow_documents_works_as_written: "workflow-documents.md";
-    writing_a_node_works_as_written: "writing-a-node.md";
+    mod needs_wasm {
+        webassembly_node_works_as_written: "webassembly-node.md";
+    }
 }

@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test stops at the first unexpected error")]
 
-/// Declares the tests `NAME::sqlite` and `NAME::postgres` for each `async fn NAME(Backend)`.
+/// Declares a test on each database for each `async fn NAME(Backend)`.
 macro_rules! on_both_databases {
     ($($name:ident),* $(,)?) => {$(
         mod $name {
@@ -11,9 +11,11 @@ macro_rules! on_both_databases {
                 Box::pin(super::$name($crate::hub::support::Backend::Sqlite)).await;
             }
 
-            #[tokio::test]
-            async fn postgres() {
-                Box::pin(super::$name($crate::hub::support::Backend::Postgres)).await;
+            mod needs_postgres {
+                #[tokio::test]
+                async fn postgres() {
+                    Box::pin(super::super::$name($crate::hub::support::Backend::Postgres)).await;
+                }
             }
         }
     )*};

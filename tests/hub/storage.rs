@@ -66,26 +66,6 @@ async fn database_of_a_later_release_is_refused(backend: Backend) {
     assert_eq!(code(hub.restart().await), "format.newer");
 }
 
-#[tokio::test]
-async fn hub_starts_without_its_server_and_continues_when_it_is_back() {
-    let server = TestServer::start();
-    server.control("stop");
-    let hub = TestHub::start_at(Some(server.address("postgres")), &[]).await;
-    server.control("start");
-    let mut device = SimulatedDevice::add(&hub, "pi").await;
-    device.run(0..4);
-    device.send(&hub, 0..2).await.unwrap();
-
-    server.control("stop");
-    let error = device.send(&hub, 2..4).await.unwrap_err();
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "hub.storage"));
-    assert!(!format!("{error:?}").contains(crate::hub::postgres::PASSWORD));
-    server.control("start");
-    assert!(device.send(&hub, 2..4).await.unwrap().is_accepted);
-    assert_eq!(hub.numbers("pi").await, [0, 1, 2, 3]);
-    assert_eq!(code(hub.backup().await), "hub.backup");
-}
-
 #[cfg(unix)]
 #[tokio::test]
 async fn files_are_for_their_owner_only() {
@@ -97,5 +77,29 @@ async fn files_are_for_their_owner_only() {
     assert_eq!(backup.path.metadata().unwrap().len(), backup.bytes);
     for path in [file.with_extension("db-wal"), file.with_extension("db-shm"), file, backup.path] {
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600, "{}", path.display());
+    }
+}
+
+mod needs_postgres {
+    use super::*;
+
+    #[tokio::test]
+    async fn hub_starts_without_its_server_and_continues_when_it_is_back() {
+        let server = TestServer::start();
+        server.control("stop");
+        let hub = TestHub::start_at(Some(server.address("postgres")), &[]).await;
+        server.control("start");
+        let mut device = SimulatedDevice::add(&hub, "pi").await;
+        device.run(0..4);
+        device.send(&hub, 0..2).await.unwrap();
+
+        server.control("stop");
+        let error = device.send(&hub, 2..4).await.unwrap_err();
+        assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "hub.storage"));
+        assert!(!format!("{error:?}").contains(crate::hub::postgres::PASSWORD));
+        server.control("start");
+        assert!(device.send(&hub, 2..4).await.unwrap().is_accepted);
+        assert_eq!(hub.numbers("pi").await, [0, 1, 2, 3]);
+        assert_eq!(code(hub.backup().await), "hub.backup");
     }
 }

@@ -8,7 +8,7 @@
 )]
 
 mod host;
-mod llama_cpp;
+mod needs_llama_cpp;
 mod nodes;
 mod ollama;
 mod openai;

@@ -15,42 +15,6 @@ fn examples_and_seed() -> (String, String) {
     (env_or("KAILASH_OPENAPI_EXAMPLES", "25"), env_or("KAILASH_OPENAPI_SEED", "1"))
 }
 
-#[test]
-fn document_is_valid_openapi_with_and_without_keys() {
-    for key_needed in [true, false] {
-        let host = TestHost::start(key_needed);
-        let file = host.folder().join("openapi.json");
-        std::fs::write(&file, host.get("/openapi.json").to_string()).expect("a file");
-        run(tool("openapi-spec-validator").args(["--schema", "3.1"]).arg(file));
-    }
-}
-
-/// Runs every schemathesis check against every operation except `/events`, `/runs/{run}/events` and `/ws`, whose
-/// streams do not end.
-#[test]
-fn responses_to_generated_requests_match_the_document() {
-    let (host, (examples, seed)) = (TestHost::start(true), examples_and_seed());
-    define_sample_collections(&host);
-    let mut document = host.get("/openapi.json");
-    make_strict(&mut document);
-    remove_causal_tokens(&mut document);
-    let (file, config) = (host.folder().join("openapi.json"), host.folder().join("schemathesis.toml"));
-    std::fs::write(&file, document.to_string()).expect("a file");
-    std::fs::write(&config, include_str!("schemathesis.toml").replace("[]", &start_sample_runs(&host)))
-        .expect("a file");
-    run(tool("st")
-        .arg("--config-file")
-        .arg(&config)
-        .arg("run")
-        .arg(&file)
-        .current_dir(host.folder())
-        .args(["--url", &host.url(), "--header", &format!("Authorization: Bearer {}", host.key)])
-        .args(["--checks", "all", "--max-examples", &examples, "--seed", &seed, "--max-response-time", "10"])
-        .args(["--generation-database", "none", "--max-failures", "10", "--no-color"]));
-    let log = host.stop();
-    assert!(!log.contains("panicked"), "{log}");
-}
-
 /// A generated token names writes that never arrive, so its request would wait for the whole timeout. On one host, no
 /// other request for edge data waits.
 fn remove_causal_tokens(document: &mut Json) {
@@ -88,4 +52,53 @@ fn start_sample_runs(host: &TestHost) -> String {
         response["run_id"].to_string()
     });
     format!("[{}]", ids.collect::<Vec<_>>().join(", "))
+}
+
+mod needs_schemathesis {
+    use super::*;
+
+    #[test]
+    fn document_is_valid_openapi_with_and_without_keys() {
+        for key_needed in [true, false] {
+            let host = TestHost::start(key_needed);
+            let file = host.folder().join("openapi.json");
+            std::fs::write(&file, host.get("/openapi.json").to_string()).expect("a file");
+            run(tool("openapi-spec-validator").args(["--schema", "3.1"]).arg(file));
+        }
+    }
+
+    /// Runs every schemathesis check against every operation except `/events`, `/runs/{run}/events` and `/ws`, whose
+    /// streams do not end.
+    #[test]
+    fn responses_to_generated_requests_match_the_document() {
+        let (host, (examples, seed)) = (TestHost::start(true), examples_and_seed());
+        define_sample_collections(&host);
+        let mut document = host.get("/openapi.json");
+        make_strict(&mut document);
+        remove_causal_tokens(&mut document);
+        let (file, config) = (host.folder().join("openapi.json"), host.folder().join("schemathesis.toml"));
+        std::fs::write(&file, document.to_string()).expect("a file");
+        std::fs::write(&config, include_str!("schemathesis.toml").replace("[]", &start_sample_runs(&host)))
+            .expect("a file");
+        run(tool("st")
+            .arg("--config-file")
+            .arg(&config)
+            .arg("run")
+            .arg(&file)
+            .current_dir(host.folder())
+            .args(["--url", &host.url(), "--header", &format!("Authorization: Bearer {}", host.key)])
+            .args([
+                "--checks",
+                "all",
+                "--max-examples",
+                &examples,
+                "--seed",
+                &seed,
+                "--max-response-time",
+                "10",
+            ])
+            .args(["--generation-database", "none", "--max-failures", "10", "--no-color"]));
+        let log = host.stop();
+        assert!(!log.contains("panicked"), "{log}");
+    }
 }

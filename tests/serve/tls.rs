@@ -41,82 +41,94 @@ async fn host(folder: &Path) -> kailash::Result<Arc<Host>> {
     Host::with(config, Registry::new(), Services::builder().build()).await.map(Arc::new)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn api_serves_tls_and_reloads_a_renewed_certificate() {
-    let folder = TempDir::new().unwrap();
-    certificate(folder.path(), "first");
-    let host = host(folder.path()).await.unwrap();
-    let listener = Listener::bind(Arc::clone(&host)).await.unwrap();
-    let (url, address, stop) =
-        (format!("{}/health", listener.url()), listener.address(), CancellationToken::new());
-    assert!(url.starts_with("https://127.0.0.1:"), "{url}");
-    let serving = tokio::spawn(listener.serve(stop.clone(), RESPONSE_GRACE_PERIOD));
+mod needs_openssl {
+    use super::*;
 
-    let first = client(folder.path(), "first");
-    assert!(first.get(&url).send().await.unwrap().status().is_success());
-    let mut plain = TcpStream::connect(address).await.unwrap();
-    plain.write_all(b"GET /health HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
-    let mut response = Vec::new();
-    // The connection may be reset.
-    drop(plain.read_to_end(&mut response).await);
-    assert!(!response.starts_with(b"HTTP"), "plain HTTP gets no HTTP response");
+    #[tokio::test(flavor = "multi_thread")]
+    async fn api_serves_tls_and_reloads_a_renewed_certificate() {
+        let folder = TempDir::new().unwrap();
+        certificate(folder.path(), "first");
+        let host = host(folder.path()).await.unwrap();
+        let listener = Listener::bind(Arc::clone(&host)).await.unwrap();
+        let (url, address, stop) =
+            (format!("{}/health", listener.url()), listener.address(), CancellationToken::new());
+        assert!(url.starts_with("https://127.0.0.1:"), "{url}");
+        let serving = tokio::spawn(listener.serve(stop.clone(), RESPONSE_GRACE_PERIOD));
 
-    let tls = host.identity.tls.as_ref().unwrap();
-    assert!(!tls.reload().unwrap(), "nothing changed");
-    fs::write(folder.path().join("host.pem"), "half a file").unwrap();
-    assert_eq!(tls.reload().unwrap_err().code(), "tls.files");
-    assert!(first.get(&url).send().await.unwrap().status().is_success(), "the old certificate stays in use");
-    certificate(folder.path(), "second");
-    assert!(tls.reload().unwrap());
-    assert!(client(folder.path(), "second").get(&url).send().await.unwrap().status().is_success());
-    // Use a new client, because the first one could resume its TLS session.
-    let error = client(folder.path(), "first").get(&url).send().await.unwrap_err();
-    assert!(error.is_connect(), "the new certificate has another issuer: {error:?}");
+        let first = client(folder.path(), "first");
+        assert!(first.get(&url).send().await.unwrap().status().is_success());
+        let mut plain = TcpStream::connect(address).await.unwrap();
+        plain.write_all(b"GET /health HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
+        let mut response = Vec::new();
+        // The connection may be reset.
+        drop(plain.read_to_end(&mut response).await);
+        assert!(!response.starts_with(b"HTTP"), "plain HTTP gets no HTTP response");
 
-    stop.cancel();
-    serving.await.unwrap();
-}
+        let tls = host.identity.tls.as_ref().unwrap();
+        assert!(!tls.reload().unwrap(), "nothing changed");
+        fs::write(folder.path().join("host.pem"), "half a file").unwrap();
+        assert_eq!(tls.reload().unwrap_err().code(), "tls.files");
+        assert!(
+            first.get(&url).send().await.unwrap().status().is_success(),
+            "the old certificate stays in use"
+        );
+        certificate(folder.path(), "second");
+        assert!(tls.reload().unwrap());
+        assert!(client(folder.path(), "second").get(&url).send().await.unwrap().status().is_success());
+        // Use a new client, because the first one could resume its TLS session.
+        let error = client(folder.path(), "first").get(&url).send().await.unwrap_err();
+        assert!(error.is_connect(), "the new certificate has another issuer: {error:?}");
 
-#[tokio::test]
-async fn invalid_certificate_files_are_rejected_at_startup() {
-    let folder = TempDir::new().unwrap();
-    let error = host(folder.path()).await.err().unwrap();
-    assert!(error.to_string().contains("host.pem"), "{error}");
-    certificate(folder.path(), "first");
-    let good = fs::read(folder.path().join("host.key")).unwrap();
-    fs::write(folder.path().join("host.key"), "no key").unwrap();
-    let refused = host(folder.path()).await.err().unwrap();
-    assert!(
-        refused.code() == "tls.files" && refused.place().is_some_and(|place| place.ends_with("host.key"))
-    );
-    openssl(folder.path(), "ecparam -name prime256v1 -genkey -noout -out host.key");
-    let refused = host(folder.path()).await.err().unwrap();
-    assert!(
-        refused.hint().is_some_and(|hint| hint.contains("the key of the first certificate")),
-        "{refused:?}"
-    );
-    fs::write(folder.path().join("host.key"), good).unwrap();
-    host(folder.path()).await.unwrap();
-}
+        stop.cancel();
+        serving.await.unwrap();
+    }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_expired_certificate_is_a_warning_and_a_metric_until_it_is_renewed() {
-    let folder = TempDir::new().unwrap();
-    certificates::authority(folder.path(), "first");
-    certificates::certificate(folder.path(), "first", "host", "IP:127.0.0.1", -1);
-    let host = host(folder.path()).await.unwrap();
-    let state = async || {
-        let metrics = host.metrics.text().await.unwrap();
-        let name = r#"kailash_certificate_expiry_timestamp_seconds{setting="identity.tls.certificates"} "#;
-        let expiry: i64 = metrics.lines().find_map(|line| line.strip_prefix(name)).unwrap().parse().unwrap();
-        let days_left = ((expiry - jiff::Timestamp::now().as_second()) as f64 / 86_400.0).round() as i64;
-        (
-            days_left,
-            host.findings().unwrap().iter().any(|finding| finding.warning && finding.code == "tls.expired"),
-        )
-    };
-    assert_eq!(state().await, (-1, true));
-    certificates::certificate(folder.path(), "first", "host", "IP:127.0.0.1", 100);
-    assert!(host.identity.tls.as_ref().unwrap().reload().unwrap());
-    assert_eq!(state().await, (100, false));
+    #[tokio::test]
+    async fn invalid_certificate_files_are_rejected_at_startup() {
+        let folder = TempDir::new().unwrap();
+        let error = host(folder.path()).await.err().unwrap();
+        assert!(error.to_string().contains("host.pem"), "{error}");
+        certificate(folder.path(), "first");
+        let good = fs::read(folder.path().join("host.key")).unwrap();
+        fs::write(folder.path().join("host.key"), "no key").unwrap();
+        let refused = host(folder.path()).await.err().unwrap();
+        assert!(
+            refused.code() == "tls.files" && refused.place().is_some_and(|place| place.ends_with("host.key"))
+        );
+        openssl(folder.path(), "ecparam -name prime256v1 -genkey -noout -out host.key");
+        let refused = host(folder.path()).await.err().unwrap();
+        assert!(
+            refused.hint().is_some_and(|hint| hint.contains("the key of the first certificate")),
+            "{refused:?}"
+        );
+        fs::write(folder.path().join("host.key"), good).unwrap();
+        host(folder.path()).await.unwrap();
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_expired_certificate_is_a_warning_and_a_metric_until_it_is_renewed() {
+        let folder = TempDir::new().unwrap();
+        certificates::authority(folder.path(), "first");
+        certificates::certificate(folder.path(), "first", "host", "IP:127.0.0.1", -1);
+        let host = host(folder.path()).await.unwrap();
+        let state = async || {
+            let metrics = host.metrics.text().await.unwrap();
+            let name =
+                r#"kailash_certificate_expiry_timestamp_seconds{setting="identity.tls.certificates"} "#;
+            let expiry: i64 =
+                metrics.lines().find_map(|line| line.strip_prefix(name)).unwrap().parse().unwrap();
+            let days_left = ((expiry - jiff::Timestamp::now().as_second()) as f64 / 86_400.0).round() as i64;
+            (
+                days_left,
+                host.findings()
+                    .unwrap()
+                    .iter()
+                    .any(|finding| finding.warning && finding.code == "tls.expired"),
+            )
+        };
+        assert_eq!(state().await, (-1, true));
+        certificates::certificate(folder.path(), "first", "host", "IP:127.0.0.1", 100);
+        assert!(host.identity.tls.as_ref().unwrap().reload().unwrap());
+        assert_eq!(state().await, (100, false));
+    }
 }

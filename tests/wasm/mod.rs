@@ -12,7 +12,10 @@ use std::process::Command;
 use serde_json::{Value, json};
 use support::{CommandOutput, Folder};
 
-use crate::{cli::{redis, support}, faults::harness};
+use crate::{
+    cli::{redis, support},
+    faults::harness,
+};
 
 const FAHRENHEIT: &str = include_str!("../../src/cli/function/templates/wat/function.wat");
 const COUNT: &str = include_str!("../../nodes/src/wasm/tests/count.wat");

@@ -71,12 +71,6 @@ fn rust_template_converts_and_a_failed_build_keeps_the_module() {
 }
 
 #[test]
-#[ignore = "an unoptimised build compiles CPython for minutes; tests/soak sets KAILASH to a release build"]
-fn python_template_converts() {
-    FunctionProject::new("python").assert_builds_and_converts();
-}
-
-#[test]
 fn wat_template_converts_and_the_build_checks_the_interface() {
     let project = FunctionProject::new("wat");
     project.assert_builds_and_converts();
@@ -89,4 +83,14 @@ fn wat_template_converts_and_the_build_checks_the_interface() {
     assert_eq!(project.0.read("convert/function.wat"), "(module)");
     let output = project.kailash(&["fn", "build"]);
     assert!(output.code == 2 && output.err.contains("function.toml"), "{output:?}");
+}
+
+mod soak {
+    use super::*;
+
+    #[test]
+    #[ignore = "an unoptimised build compiles CPython for minutes; tests/soak sets KAILASH to a release build"]
+    fn python_template_converts() {
+        FunctionProject::new("python").assert_builds_and_converts();
+    }
 }

@@ -9,12 +9,12 @@ use std::{
 use kailash_core::{Error, ErrorKind, Result, node::Outcome};
 use tokio_util::sync::CancellationToken;
 
-use crate::task;
 use super::{
     broker::{DedicatedConnection, StreamEntry, entries, server_error, streams},
     calls::CallTable,
     wire::{LOST_INPUTS, ReplyBody, TaskReply, decode, markers_key, outputs},
 };
+use crate::task;
 
 /// The timeout of one blocking read in ms, and the maximum number of replies per read.
 const READ_LIMITS: (u64, u64) = (5000, 1024);

@@ -16,9 +16,10 @@ use super::{
     broker::{Broker, RedisBlobStore, server_error},
     wire::encode,
 };
-use crate::{task, 
+use crate::{
     Events, Outcome, RunError, RunHandle, Runtime,
     journal::{Payload, StoredError},
+    task,
 };
 
 /// How long the stream of a run stays after its last entry, in seconds.

@@ -13,7 +13,7 @@ use super::{
     fleet::{CHANGES, WorkerInfo, list_workers},
     format::current_format,
 };
-use crate::{task, plan::RemoteNode};
+use crate::{plan::RemoteNode, task};
 
 /// The time between refreshes when no change is announced, in ms. Must be less than the response timeout.
 const REFRESH_INTERVAL_MS: u64 = 5000;

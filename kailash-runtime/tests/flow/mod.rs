@@ -6,10 +6,10 @@ mod bodies;
 mod delay;
 mod durable;
 mod failures;
+#[cfg(feature = "redis")]
+mod needs_redis;
 mod options;
 mod qos;
-#[cfg(feature = "redis")]
-mod redis;
 mod reload;
 mod remote_links;
 mod replicas;

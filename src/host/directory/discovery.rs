@@ -109,29 +109,35 @@ mod tests {
         assert!(discovery.hosts()[0].0.zones.contains("gdpr"));
     }
 
-    #[tokio::test]
-    async fn hosts_find_each_other_with_mdns_and_withdraw_when_they_stop() {
-        if !enter_private_network("hosts_find_each_other_with_mdns_and_withdraw_when_they_stop") {
-            return;
-        }
-        let on_loopback = "[discovery]\nmdns = true\ninterfaces = ['lo']\n";
-        let elsewhere = start("elsewhere", "[discovery]\nmdns = true\ninterfaces = ['absent0']");
-        let first = start("a", &format!("{on_loopback}hosts = [{{ id = 'c', region = 'listed' }}]"));
-        let second =
-            start("b", &format!("{on_loopback}[identity]\nregion = 'eu'\n[http]\nlisten = '0.0.0.0:9'"));
-        let third = start("c", &format!("{on_loopback}[identity]\nregion = 'announced'"));
-        wait_for(&first, &["b mdns", "c static"]).await;
-        wait_for(&second, &["a mdns", "c mdns"]).await;
-        let hosts = first.hosts();
-        let (announced, listed) = (&hosts[0].0, &hosts[1].0);
-        assert_eq!((announced.region.as_deref(), listed.region.as_deref()), (Some("eu"), Some("listed")));
-        assert_eq!(announced.url.as_deref(), Some("http://127.0.0.1:9"));
-        assert_eq!(elsewhere.hosts(), []);
+    mod needs_namespaces {
+        use super::*;
 
-        first.stop();
-        wait_for(&second, &["c mdns"]).await;
-        assert_eq!(sources(&first), ["c static"]);
-        drop(third);
-        wait_for(&second, &[]).await;
+        #[tokio::test]
+        async fn hosts_find_each_other_with_mdns_and_withdraw_when_they_stop() {
+            if !enter_private_network(
+                "needs_namespaces::hosts_find_each_other_with_mdns_and_withdraw_when_they_stop",
+            ) {
+                return;
+            }
+            let on_loopback = "[discovery]\nmdns = true\ninterfaces = ['lo']\n";
+            let elsewhere = start("elsewhere", "[discovery]\nmdns = true\ninterfaces = ['absent0']");
+            let first = start("a", &format!("{on_loopback}hosts = [{{ id = 'c', region = 'listed' }}]"));
+            let second =
+                start("b", &format!("{on_loopback}[identity]\nregion = 'eu'\n[http]\nlisten = '0.0.0.0:9'"));
+            let third = start("c", &format!("{on_loopback}[identity]\nregion = 'announced'"));
+            wait_for(&first, &["b mdns", "c static"]).await;
+            wait_for(&second, &["a mdns", "c mdns"]).await;
+            let hosts = first.hosts();
+            let (announced, listed) = (&hosts[0].0, &hosts[1].0);
+            assert_eq!((announced.region.as_deref(), listed.region.as_deref()), (Some("eu"), Some("listed")));
+            assert_eq!(announced.url.as_deref(), Some("http://127.0.0.1:9"));
+            assert_eq!(elsewhere.hosts(), []);
+
+            first.stop();
+            wait_for(&second, &["c mdns"]).await;
+            assert_eq!(sources(&first), ["c static"]);
+            drop(third);
+            wait_for(&second, &[]).await;
+        }
     }
 }

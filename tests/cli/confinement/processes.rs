@@ -104,30 +104,6 @@ async fn flows_are_confined_in_isolated_processes_too() {
     assert_denied(host.send(Method::PUT, "/flows/here", Some(&spread)).await, "policy.host", "nodes.hosts");
 }
 
-#[test]
-fn a_worker_is_confined_by_its_own_config() {
-    let (folder, redis) = (folder("[nodes]\nread = ['in']\ntypes = ['TextReader']"), RedisServer::start());
-    let _worker = WorkerProcess::start(&folder, &redis, &["--config", "host.toml"]);
-    let run = |kind: &str, config| {
-        folder.write("f.json", single_node(kind, &config).to_string());
-        let mut command = folder.command(&["run", "f.json", "--runtime", "distributed", "--json"]);
-        CommandOutput::from_output(command.env("KAILASH_REDIS", redis.url()).output().unwrap())
-    };
-    assert_eq!(run("TextReader", json!({"file_path": "in/a.txt"})).json()["results"]["n"]["text"], "inside");
-    for (kind, path, setting) in
-        [("TextReader", "outside/a.txt", "nodes.read"), ("FileReader", "in/a.txt", "nodes.types")]
-    {
-        let output = run(kind, json!({"file_path": path}));
-        assert!(output.code == 1 && output.out.contains(setting), "{output:?}");
-    }
-    let output =
-        folder.kailash(&["serve", "--check", "--config", "host.toml", "--set", "runs.runtime=distributed"]);
-    assert!(output.err.contains("warning[nodes.workers]"), "{output:?}");
-    folder.write("open.toml", "");
-    let output = folder.kailash(&["worker", "--config", "open.toml"]);
-    assert!(output.code == 2 && output.err.contains("no section `[nodes]`"), "{output:?}");
-}
-
 #[tokio::test]
 async fn embedded_host_rejects_services_that_ignore_the_nodes_section() {
     let folder = crate::cli::support::Folder::new();
@@ -136,4 +112,42 @@ async fn embedded_host_rejects_services_that_ignore_the_nodes_section() {
     let started =
         kailash::host::Host::with(config, kailash::Registry::new(), kailash::Services::default()).await;
     assert_eq!(started.err().unwrap().place(), Some("nodes"));
+}
+
+mod needs_redis {
+    use super::*;
+
+    #[test]
+    fn a_worker_is_confined_by_its_own_config() {
+        let (folder, redis) =
+            (folder("[nodes]\nread = ['in']\ntypes = ['TextReader']"), RedisServer::start());
+        let _worker = WorkerProcess::start(&folder, &redis, &["--config", "host.toml"]);
+        let run = |kind: &str, config| {
+            folder.write("f.json", single_node(kind, &config).to_string());
+            let mut command = folder.command(&["run", "f.json", "--runtime", "distributed", "--json"]);
+            CommandOutput::from_output(command.env("KAILASH_REDIS", redis.url()).output().unwrap())
+        };
+        assert_eq!(
+            run("TextReader", json!({"file_path": "in/a.txt"})).json()["results"]["n"]["text"],
+            "inside"
+        );
+        for (kind, path, setting) in
+            [("TextReader", "outside/a.txt", "nodes.read"), ("FileReader", "in/a.txt", "nodes.types")]
+        {
+            let output = run(kind, json!({"file_path": path}));
+            assert!(output.code == 1 && output.out.contains(setting), "{output:?}");
+        }
+        let output = folder.kailash(&[
+            "serve",
+            "--check",
+            "--config",
+            "host.toml",
+            "--set",
+            "runs.runtime=distributed",
+        ]);
+        assert!(output.err.contains("warning[nodes.workers]"), "{output:?}");
+        folder.write("open.toml", "");
+        let output = folder.kailash(&["worker", "--config", "open.toml"]);
+        assert!(output.code == 2 && output.err.contains("no section `[nodes]`"), "{output:?}");
+    }
 }

@@ -48,36 +48,45 @@ fn web_examples_give_their_results() {
 }
 
 #[cfg(feature = "kafka")]
-#[test]
-fn kafka_consumer_example_receives_the_order_of_the_publisher_example() {
-    let cluster = rdkafka::mocking::MockCluster::new(1).unwrap();
-    cluster.create_topic("orders", 1, 1).unwrap();
-    check_results("kafka", &[("127.0.0.1:9092", &cluster.bootstrap_servers())]);
+mod needs_kafka {
+    use super::*;
+
+    #[test]
+    fn kafka_consumer_example_receives_the_order_of_the_publisher_example() {
+        let cluster = rdkafka::mocking::MockCluster::new(1).unwrap();
+        cluster.create_topic("orders", 1, 1).unwrap();
+        check_results("kafka", &[("127.0.0.1:9092", &cluster.bootstrap_servers())]);
+    }
 }
 
-#[test]
-fn mqtt_subscriber_example_receives_the_reading_of_the_publisher_example() {
-    use std::{fs::File, net::TcpListener, process::Command};
+mod needs_mosquitto {
+    use super::*;
 
-    use crate::cli::support::{Folder, KillOnDrop, wait_until};
+    #[test]
+    fn mqtt_subscriber_example_receives_the_reading_of_the_publisher_example() {
+        use std::{fs::File, net::TcpListener, process::Command};
 
-    let path = format!("{}:/usr/sbin:/usr/local/sbin", std::env::var("PATH").unwrap());
-    // Mosquitto cannot choose a port, and another test may bind a free one first.
-    for _ in 0..10 {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let config = format!("listener {port} 127.0.0.1\nuser root\nallow_anonymous true\nlog_dest stderr\n");
-        let folder = Folder::with("mosquitto.conf", config);
-        let mut command = Command::new("mosquitto");
-        command.env("PATH", &path).arg("-c").arg(folder.path("mosquitto.conf"));
-        command.stderr(File::create(folder.path("log")).unwrap());
-        let mut broker =
-            KillOnDrop(command.spawn().expect("the package mosquitto is installed (tests/run tools)"));
-        let is_running = || folder.read("log").contains("running");
-        wait_until("mosquitto runs or exits", || is_running() || broker.0.try_wait().unwrap().is_some());
-        if is_running() {
-            return check_results("mqtt", &[("127.0.0.1:1883", &format!("127.0.0.1:{port}"))]);
+        use crate::cli::support::{Folder, KillOnDrop, wait_until};
+
+        let path = format!("{}:/usr/sbin:/usr/local/sbin", std::env::var("PATH").unwrap());
+        // Mosquitto cannot choose a port, and another test may bind a free one first.
+        for _ in 0..10 {
+            let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+            let config =
+                format!("listener {port} 127.0.0.1\nuser root\nallow_anonymous true\nlog_dest stderr\n");
+            let folder = Folder::with("mosquitto.conf", config);
+            let mut command = Command::new("mosquitto");
+            command.env("PATH", &path).arg("-c").arg(folder.path("mosquitto.conf"));
+            command.stderr(File::create(folder.path("log")).unwrap());
+            let mut broker =
+                KillOnDrop(command.spawn().expect("the package mosquitto is installed (tests/run tools)"));
+            let is_running = || folder.read("log").contains("running");
+            wait_until("mosquitto runs or exits", || is_running() || broker.0.try_wait().unwrap().is_some());
+            if is_running() {
+                return check_results("mqtt", &[("127.0.0.1:1883", &format!("127.0.0.1:{port}"))]);
+            }
+            assert!(folder.read("log").contains("Address already in use"), "{}", folder.read("log"));
         }
-        assert!(folder.read("log").contains("Address already in use"), "{}", folder.read("log"));
+        panic!("no port was free");
     }
-    panic!("no port was free");
 }

@@ -108,15 +108,19 @@ fn fuse_example_logs_pairs() {
 }
 
 #[cfg(feature = "vision")]
-#[test]
-fn face_detector_example_finds_one_face() {
-    let folder = save("FaceDetector", &[]);
-    copy_samples(&folder, &["astronaut.png", "version-RFB-320.onnx"]);
-    let results = run(&folder).json();
-    assert_eq!(
-        results["results"]["find"]["faces"].as_array().map(Vec::len),
-        Some(1),
-        "{}",
-        results["errors"]
-    );
+mod needs_vision {
+    use super::*;
+
+    #[test]
+    fn face_detector_example_finds_one_face() {
+        let folder = save("FaceDetector", &[]);
+        copy_samples(&folder, &["astronaut.png", "version-RFB-320.onnx"]);
+        let results = run(&folder).json();
+        assert_eq!(
+            results["results"]["find"]["faces"].as_array().map(Vec::len),
+            Some(1),
+            "{}",
+            results["errors"]
+        );
+    }
 }

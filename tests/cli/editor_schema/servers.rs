@@ -74,15 +74,19 @@ fn gateway_example_shows_a_tick() {
 }
 
 #[cfg(feature = "vision")]
-#[test]
-fn camera_example_shows_the_frames_that_the_video_example_serves() {
-    const JPEG_START: [u8; 2] = [0xff, 0xd8];
-    let folder = save("VideoReader", &[GATEWAY]);
-    super::examples::copy_samples(&folder, &["bunny_320x180_mjpeg.avi"]);
-    let video = ServingExample::start(folder);
-    assert!(video.newest_item("video").starts_with(&JPEG_START));
-    let stream = format!("{}/streams/video/video", video.address);
-    let camera =
-        ServingExample::start(save("MJPEGCamera", &[GATEWAY, ("127.0.0.1:8000/video.mjpg", &stream)]));
-    assert!(camera.newest_item("door").starts_with(&JPEG_START));
+mod needs_vision {
+    use super::*;
+
+    #[test]
+    fn camera_example_shows_the_frames_that_the_video_example_serves() {
+        const JPEG_START: [u8; 2] = [0xff, 0xd8];
+        let folder = save("VideoReader", &[GATEWAY]);
+        super::super::examples::copy_samples(&folder, &["bunny_320x180_mjpeg.avi"]);
+        let video = ServingExample::start(folder);
+        assert!(video.newest_item("video").starts_with(&JPEG_START));
+        let stream = format!("{}/streams/video/video", video.address);
+        let camera =
+            ServingExample::start(save("MJPEGCamera", &[GATEWAY, ("127.0.0.1:8000/video.mjpg", &stream)]));
+        assert!(camera.newest_item("door").starts_with(&JPEG_START));
+    }
 }

@@ -63,43 +63,46 @@ fn native_document(text: &str) -> Option<Value> {
     Some(serde_json::from_str(&format::to_text(&document, Dialect::Own, Syntax::Json).unwrap()).unwrap())
 }
 
-#[test]
-fn schema_accepts_the_valid_documents_of_the_repository() {
-    let (mut texts, mut documents) = (Vec::new(), Vec::new());
-    for folder in ["nodes/src/examples", "examples", "src/cli/new", "guides"] {
-        let before = documents.len();
-        for (name, text) in yaml_texts(folder) {
-            if let Some(document) = native_document(&text) {
-                texts.push(name);
-                documents.push(document);
+mod needs_schemathesis {
+    use super::*;
+
+    #[test]
+    fn schema_accepts_the_valid_documents_of_the_repository() {
+        let (mut texts, mut documents) = (Vec::new(), Vec::new());
+        for folder in ["nodes/src/examples", "examples", "src/cli/new", "guides"] {
+            let before = documents.len();
+            for (name, text) in yaml_texts(folder) {
+                if let Some(document) = native_document(&text) {
+                    texts.push(name);
+                    documents.push(document);
+                }
+            }
+            assert!(documents.len() > before, "{folder} has no document");
+        }
+        for ((name, document), error) in texts.iter().zip(&documents).zip(schema_errors(&documents)) {
+            // Some documents show a mistake, or use a custom type or one that this build lacks.
+            if let Some(error) = error {
+                assert!(!kailash_errors(document).is_empty(), "the schema rejects {name}: {error}");
             }
         }
-        assert!(documents.len() > before, "{folder} has no document");
     }
-    for ((name, document), error) in texts.iter().zip(&documents).zip(schema_errors(&documents)) {
-        // Some documents show a mistake, or use a custom type or one that this build lacks.
-        if let Some(error) = error {
-            assert!(!kailash_errors(document).is_empty(), "the schema rejects {name}: {error}");
-        }
-    }
-}
 
-#[test]
-fn schema_and_kailash_agree_on_edge_cases_and_mistakes() {
-    let names = type_names();
-    let is_built = |node: &str| {
-        ["HTTPRequest", "KafkaConsumer"]
-            .iter()
-            .all(|name| !node.contains(name) || names.iter().any(|built| built == name))
-    };
-    let cases: Vec<_> = rows(include_str!("nodes.tsv")).filter(|row| is_built(row[1])).collect();
-    let document =
-        |node: &str| json!({"format": "1.0", "nodes": {"n": serde_json::from_str::<Value>(node).unwrap()}});
-    let documents: Vec<Value> = cases.iter().map(|row| document(row[1])).collect();
-    for ((row, document), error) in cases.iter().zip(&documents).zip(schema_errors(&documents)) {
-        let is_valid = row[0] == "valid";
-        assert_eq!(error.is_none(), is_valid, "the schema on {}: {error:?}", row[1]);
-        let errors = kailash_errors(document);
-        assert_eq!(errors.is_empty(), is_valid, "Kailash on {}: {errors:?}", row[1]);
+    #[test]
+    fn schema_and_kailash_agree_on_edge_cases_and_mistakes() {
+        let names = type_names();
+        let is_built = |node: &str| {
+            ["HTTPRequest", "KafkaConsumer"]
+                .iter()
+                .all(|name| !node.contains(name) || names.iter().any(|built| built == name))
+        };
+        let cases: Vec<_> = rows(include_str!("nodes.tsv")).filter(|row| is_built(row[1])).collect();
+        let document = |node: &str| json!({"format": "1.0", "nodes": {"n": serde_json::from_str::<Value>(node).unwrap()}});
+        let documents: Vec<Value> = cases.iter().map(|row| document(row[1])).collect();
+        for ((row, document), error) in cases.iter().zip(&documents).zip(schema_errors(&documents)) {
+            let is_valid = row[0] == "valid";
+            assert_eq!(error.is_none(), is_valid, "the schema on {}: {error:?}", row[1]);
+            let errors = kailash_errors(document);
+            assert_eq!(errors.is_empty(), is_valid, "Kailash on {}: {errors:?}", row[1]);
+        }
     }
 }

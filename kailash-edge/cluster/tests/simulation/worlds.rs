@@ -100,18 +100,22 @@ fn cluster_stays_consistent_under_faults() {
 }
 
 #[test]
-#[ignore = "takes a minute; tests/soak runs it"]
-fn worlds_that_once_failed_pass() {
-    for seed in REGRESSION_SEEDS {
-        run_world(*seed, Scenario::long(*seed));
-    }
-}
-
-#[test]
 fn same_seed_gives_the_same_trace() {
     let run = || world::run(2, Scenario { fault_phase: 2_500, ..Scenario::short(2) });
     let (first, second) = (run(), run());
     assert!(first.coverage.get("operations answered") > 20, "{}", first.coverage);
     assert_eq!(first.hash, second.hash, "{}\n\n{}", first.trace_tail, second.trace_tail);
     assert_ne!(first.hash, world::run(3, Scenario { fault_phase: 100, ..Scenario::short(2) }).hash);
+}
+
+mod soak {
+    use super::*;
+
+    #[test]
+    #[ignore = "takes a minute; tests/soak runs it"]
+    fn worlds_that_once_failed_pass() {
+        for seed in REGRESSION_SEEDS {
+            run_world(*seed, Scenario::long(*seed));
+        }
+    }
 }

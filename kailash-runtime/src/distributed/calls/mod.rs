@@ -22,13 +22,13 @@ use kailash_core::{
 use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::task;
 use super::{
     broker::{Broker, RedisBlobStore},
     chain::{ChainedNode, PrecomputedOutcomes},
     reply_reader,
     wire::{ReplyBody, TaskMessage, call_name},
 };
+use crate::task;
 
 /// Sends tasks to workers and returns their outcomes. Clones share their state; dropping the last one shuts the driver
 /// down.

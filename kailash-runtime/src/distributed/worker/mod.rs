@@ -128,20 +128,33 @@ impl Worker {
         let drained = CancellationToken::new();
         let mut background = JoinSet::new();
         background.spawn(
-            drained.clone().run_until_cancelled_owned(reply_sender::send_replies(Arc::clone(&shared))).boxed());
-        background
-            .spawn(drained.clone().run_until_cancelled_owned(lease_renewal::renew(Arc::clone(&shared))).boxed());
+            drained
+                .clone()
+                .run_until_cancelled_owned(reply_sender::send_replies(Arc::clone(&shared)))
+                .boxed(),
+        );
+        background.spawn(
+            drained.clone().run_until_cancelled_owned(lease_renewal::renew(Arc::clone(&shared))).boxed(),
+        );
         background.spawn(
             drained
                 .clone()
-                .run_until_cancelled_owned(lease_renewal::watch_cancellations(Arc::clone(&shared))).boxed());
+                .run_until_cancelled_owned(lease_renewal::watch_cancellations(Arc::clone(&shared)))
+                .boxed(),
+        );
         background.spawn(
-            drained.clone().run_until_cancelled_owned(heartbeat::send_heartbeats(Arc::clone(&shared))).boxed());
+            drained
+                .clone()
+                .run_until_cancelled_owned(heartbeat::send_heartbeats(Arc::clone(&shared)))
+                .boxed(),
+        );
         let mut fetchers = JoinSet::new();
         for queue in 0..shared.queues.len() {
             let (for_fetch, for_reclaim) = (Arc::clone(&shared), Arc::clone(&shared));
             fetchers.spawn(stop.clone().run_until_cancelled_owned(fetch::fetch(for_fetch, queue)).boxed());
-            fetchers.spawn(stop.clone().run_until_cancelled_owned(reclaim::reclaim_loop(for_reclaim, queue)).boxed());
+            fetchers.spawn(
+                stop.clone().run_until_cancelled_owned(reclaim::reclaim_loop(for_reclaim, queue)).boxed(),
+            );
         }
         while let Some(joined) = fetchers.join_next().await {
             joined.map_err(|error| {

@@ -12,10 +12,13 @@ use redis::Value;
 use tokio::sync::Notify;
 
 use super::{WorkerShared, queue::TaskRef};
-use crate::{task, distributed::{
-    broker::{COMPLETE_TASKS, GROUP, server_error},
-    wire::{EncodedReply, TaskMessage, TaskReply, call_name},
-}};
+use crate::{
+    distributed::{
+        broker::{COMPLETE_TASKS, GROUP, server_error},
+        wire::{EncodedReply, TaskMessage, TaskReply, call_name},
+    },
+    task,
+};
 
 /// The maximum number of replies in a batch.
 const MAX_BATCH_REPLIES: usize = 1024;

@@ -16,12 +16,13 @@ use tokio::{
 use super::ipc::{
     ChildEvent, EncodedParams, NODE_VAR, ParentCommand, SOCKET_FOLDER_VAR, control_socket_name,
 };
-use crate::{task, 
+use crate::{
     flow::{
         Flow, FlowControl, FlowRuntime, PeerConnector, SocketFolder,
         remote::{read, write},
     },
     plan::colocation_groups,
+    task,
 };
 
 /// How often a process reports the statistics of its nodes.

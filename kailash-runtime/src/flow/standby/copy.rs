@@ -25,7 +25,10 @@ use tokio::{
 };
 
 use super::{blocking, fenced, lock};
-use crate::{task, flow::durable::{RecoveredCheckpoint, folder_error, hash_of, open_log}};
+use crate::{
+    flow::durable::{RecoveredCheckpoint, folder_error, hash_of, open_log},
+    task,
+};
 
 /// The file whose existence marks a complete copy.
 const COMPLETE: &str = "complete";

@@ -56,52 +56,6 @@ async fn get_error(url: String, ca_file: Option<&Path>) -> Error {
 }
 
 #[tokio::test]
-async fn self_signed_certificate_is_trusted_only_with_ca_file() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = |name: &str| folder.path().join(name);
-    certificate(folder.path(), "device");
-    certificate(folder.path(), "other");
-    let port = start_device(folder.path(), "device", JSON_RESPONSE).await;
-    let url = |host: &str| format!("https://{host}:{port}/");
-    let outputs = get(url("127.0.0.1"), Some(&file("device.pem"))).await.unwrap();
-    assert_eq!(outputs.get("response").and_then(|response| response.get("content")), Some(&value!({"a": 1})));
-
-    for (host, ca_file) in [
-        ("127.0.0.1", None),
-        // Another certificate for the same name.
-        ("127.0.0.1", Some(file("other.pem"))),
-        // Another name.
-        ("localhost", Some(file("device.pem"))),
-    ] {
-        let error = get_error(url(host), ca_file.as_deref()).await;
-        assert_eq!(error.code(), "http.tls", "{host} {ca_file:?}: {error}");
-        assert!(error.hint().unwrap().contains("ca_file"));
-    }
-}
-
-#[tokio::test]
-async fn certificate_in_ssl_cert_file_is_trusted() {
-    const URL: &str = "KAILASH_TEST_URL_OF_A_DEVICE";
-    if let Ok(url) = std::env::var(URL) {
-        get(url, None).await.unwrap();
-        return;
-    }
-    let folder = tempfile::tempdir().unwrap();
-    certificate(folder.path(), "device");
-    let port = start_device(folder.path(), "device", JSON_RESPONSE).await;
-    // The variable affects the whole process, so this test runs itself in a child process.
-    let mut child = tokio::process::Command::new(std::env::current_exe().unwrap());
-    child.args(["--exact", "http::tests::tls::certificate_in_ssl_cert_file_is_trusted"]);
-    child.env(URL, format!("https://127.0.0.1:{port}/"));
-    for (variable, is_trusted) in [("SSL_CERT_FILE", true), ("ANOTHER_FILE", false)] {
-        let run = child.env(variable, folder.path().join("device.pem")).output().await.unwrap();
-        assert!(String::from_utf8_lossy(&run.stdout).contains("running 1 test"));
-        assert_eq!(run.status.success(), is_trusted, "{variable}");
-        child.env_remove("SSL_CERT_FILE");
-    }
-}
-
-#[tokio::test]
 async fn ca_file_without_certificates_is_reported() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "nothing").unwrap();
@@ -111,12 +65,65 @@ async fn ca_file_without_certificates_is_reported() {
     assert_eq!(error.code(), "io.not_found");
 }
 
-#[tokio::test]
-async fn response_without_close_notify_is_truncated() {
-    let folder = tempfile::tempdir().unwrap();
-    certificate(folder.path(), "device");
-    let response = "HTTP/1.1 200 OK\r\ncontent-type: text/plain\r\ncontent-length: 100\r\n\r\nhalf";
-    let port = start_device(folder.path(), "device", response).await;
-    let url = format!("https://127.0.0.1:{port}/");
-    assert_eq!(get_error(url, Some(&folder.path().join("device.pem"))).await.code(), "http.io");
+mod needs_openssl {
+    use super::*;
+
+    #[tokio::test]
+    async fn self_signed_certificate_is_trusted_only_with_ca_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = |name: &str| folder.path().join(name);
+        certificate(folder.path(), "device");
+        certificate(folder.path(), "other");
+        let port = start_device(folder.path(), "device", JSON_RESPONSE).await;
+        let url = |host: &str| format!("https://{host}:{port}/");
+        let outputs = get(url("127.0.0.1"), Some(&file("device.pem"))).await.unwrap();
+        assert_eq!(
+            outputs.get("response").and_then(|response| response.get("content")),
+            Some(&value!({"a": 1}))
+        );
+
+        for (host, ca_file) in [
+            ("127.0.0.1", None),
+            // Another certificate for the same name.
+            ("127.0.0.1", Some(file("other.pem"))),
+            // Another name.
+            ("localhost", Some(file("device.pem"))),
+        ] {
+            let error = get_error(url(host), ca_file.as_deref()).await;
+            assert_eq!(error.code(), "http.tls", "{host} {ca_file:?}: {error}");
+            assert!(error.hint().unwrap().contains("ca_file"));
+        }
+    }
+
+    #[tokio::test]
+    async fn certificate_in_ssl_cert_file_is_trusted() {
+        const URL: &str = "KAILASH_TEST_URL_OF_A_DEVICE";
+        if let Ok(url) = std::env::var(URL) {
+            get(url, None).await.unwrap();
+            return;
+        }
+        let folder = tempfile::tempdir().unwrap();
+        certificate(folder.path(), "device");
+        let port = start_device(folder.path(), "device", JSON_RESPONSE).await;
+        // The variable affects the whole process, so this test runs itself in a child process.
+        let mut child = tokio::process::Command::new(std::env::current_exe().unwrap());
+        child.args(["--exact", "http::tests::tls::needs_openssl::certificate_in_ssl_cert_file_is_trusted"]);
+        child.env(URL, format!("https://127.0.0.1:{port}/"));
+        for (variable, is_trusted) in [("SSL_CERT_FILE", true), ("ANOTHER_FILE", false)] {
+            let run = child.env(variable, folder.path().join("device.pem")).output().await.unwrap();
+            assert!(String::from_utf8_lossy(&run.stdout).contains("running 1 test"));
+            assert_eq!(run.status.success(), is_trusted, "{variable}");
+            child.env_remove("SSL_CERT_FILE");
+        }
+    }
+
+    #[tokio::test]
+    async fn response_without_close_notify_is_truncated() {
+        let folder = tempfile::tempdir().unwrap();
+        certificate(folder.path(), "device");
+        let response = "HTTP/1.1 200 OK\r\ncontent-type: text/plain\r\ncontent-length: 100\r\n\r\nhalf";
+        let port = start_device(folder.path(), "device", response).await;
+        let url = format!("https://127.0.0.1:{port}/");
+        assert_eq!(get_error(url, Some(&folder.path().join("device.pem"))).await.code(), "http.io");
+    }
 }

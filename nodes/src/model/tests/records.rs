@@ -20,84 +20,6 @@ fn all_types() -> Value {
 }
 
 #[tokio::test]
-async fn records_of_every_type_are_created_read_updated_and_deleted() {
-    // Random text does not compress, so a B-tree of PostgreSQL would reject it.
-    let long: String = (0..200_u8).map(|n| blake3::hash(&[n]).to_hex().to_string()).collect();
-    for fixture in ModelFixture::both().await {
-        for edge_enabled in [true, false] {
-            let (model, key) = (fixture.model(edge_enabled, 1, all_types()), Value::from(HOSTILE));
-            let mut record = map(value!({
-                "id": HOSTILE, "order": (long.as_str()), "count": (i64::MIN), "price": 0.1, "sold": true,
-                "at": "2026-01-31T13:00:00.1234567+01:00", "image": (Value::bytes(vec![0_u8, 255])),
-                "extra": {"text": "\u{0}", "list": [1e300, null]},
-            }));
-            let created = model.create(&record).await.unwrap();
-            record.insert("at", "2026-01-31T12:00:00.123456Z");
-            assert_eq!(created, record);
-            assert_eq!(model.read(&key).await.unwrap().unwrap(), record);
-            assert_eq!(records(&model).await, Value::list(vec![record.clone().into()]));
-            assert_eq!(model.create(&record).await.unwrap_err().code(), "model.exists");
-
-            let changes = map(value!({"order": HOSTILE, "price": null, "extra": "12"}));
-            record.extend(changes.clone());
-            assert_eq!(model.update(&key, &changes).await.unwrap(), record);
-            assert_eq!(records(&model).await, Value::list(vec![record.into()]));
-
-            assert!(model.delete(&key).await.unwrap() && !model.delete(&key).await.unwrap());
-            assert_eq!(model.read(&key).await.unwrap(), None);
-            assert_eq!(model.count(&Map::new()).await.unwrap().found, 0);
-            assert_eq!(model.update(&key, &changes).await.unwrap_err().code(), "model.missing");
-        }
-    }
-}
-
-#[tokio::test]
-async fn filters_and_orders_select_the_same_rows_in_both_databases() {
-    for fixture in ModelFixture::both().await {
-        let model = fixture.model(true, 1, all_types());
-        for record in [
-            value!({"id": "a", "order": "apple", "count": 10, "price": 2, "at": "2026-01-01T00:00:00Z"}),
-            value!({"id": "b", "order": "Banana", "count": 9, "price": 2.5, "at": "2026-01-01T00:00:00.5Z"}),
-            value!({"id": "c", "order": "é 100%", "sold": true, "at": "2026-01-01T00:30:00+01:00", "extra": [1]}),
-            value!({"id": "d"}),
-        ] {
-            model.create(&map(record)).await.unwrap();
-        }
-        for (filter, expected) in [
-            (value!({"count": {"gte": 9, "lt": 10}}), "b"),
-            (value!({"count": {"ne": 9}}), "a c d"),
-            (value!({"$not": {"count": {"gt": 9}}}), "b c d"),
-            (value!({"count": null, "sold": false}), "d"),
-            (value!({"price": {"in": [2, 7.5]}}), "a"),
-            (value!({"price": {"in": []}}), ""),
-            (value!({"order": {"lt": "b"}}), "a b"),
-            (value!({"order": {"starts_with": "b"}}), ""),
-            (value!({"order": {"starts_with": "é"}}), "c"),
-            (value!({"order": {"contains": "%"}}), "c"),
-            (value!({"order": HOSTILE}), ""),
-            (value!({"at": {"gt": "2026-01-01T01:00:00+01:00"}}), "b"),
-            (value!({"image": (Value::bytes(vec![7_u8]))}), "a b c d"),
-            (value!({"$or": [{"extra": {"ne": null}}, {"price": {"lte": 2}}]}), "a c"),
-        ] {
-            assert_eq!(ids(&model, filter.clone(), &[]).await, expected, "{filter:?}");
-            let count = model.count(&map(filter)).await.unwrap().found;
-            assert_eq!(count, expected.split_whitespace().count() as u64);
-        }
-        for (order, expected) in
-            [("order", "d b a c"), ("-count", "a b c d"), ("at", "d c a b"), ("-sold", "c a b d")]
-        {
-            assert_eq!(ids(&model, value!({}), &[order]).await, expected, "{order}");
-        }
-        let page =
-            model.query(&ModelQuery { limit: Some(1), offset: 2, ..ModelQuery::default() }).await.unwrap();
-        assert_eq!(
-            page.found.iter().map(|record| record.get("id")).collect::<Vec<_>>(),
-            [Some(&value!("c"))]
-        );
-    }
-}
-
-#[tokio::test]
 async fn unfit_records_and_queries_are_refused() {
     let fixture = ModelFixture::sqlite();
     let model = fixture.model(false, 1, all_types());
@@ -212,4 +134,88 @@ async fn node_policy_confines_the_database() {
     fixture.service = service.with_database("sqlite:outside.db").unwrap();
     assert_eq!(fixture.model(false, 1, value!([])).prepare().await.unwrap_err().code(), "policy.file");
     assert!(!folder.path().join("outside.db").exists());
+}
+
+mod needs_postgres {
+    use super::*;
+
+    #[tokio::test]
+    async fn records_of_every_type_are_created_read_updated_and_deleted() {
+        // Random text does not compress, so a B-tree of PostgreSQL would reject it.
+        let long: String = (0..200_u8).map(|n| blake3::hash(&[n]).to_hex().to_string()).collect();
+        for fixture in ModelFixture::both().await {
+            for edge_enabled in [true, false] {
+                let (model, key) = (fixture.model(edge_enabled, 1, all_types()), Value::from(HOSTILE));
+                let mut record = map(value!({
+                    "id": HOSTILE, "order": (long.as_str()), "count": (i64::MIN), "price": 0.1, "sold": true,
+                    "at": "2026-01-31T13:00:00.1234567+01:00", "image": (Value::bytes(vec![0_u8, 255])),
+                    "extra": {"text": "\u{0}", "list": [1e300, null]},
+                }));
+                let created = model.create(&record).await.unwrap();
+                record.insert("at", "2026-01-31T12:00:00.123456Z");
+                assert_eq!(created, record);
+                assert_eq!(model.read(&key).await.unwrap().unwrap(), record);
+                assert_eq!(records(&model).await, Value::list(vec![record.clone().into()]));
+                assert_eq!(model.create(&record).await.unwrap_err().code(), "model.exists");
+
+                let changes = map(value!({"order": HOSTILE, "price": null, "extra": "12"}));
+                record.extend(changes.clone());
+                assert_eq!(model.update(&key, &changes).await.unwrap(), record);
+                assert_eq!(records(&model).await, Value::list(vec![record.into()]));
+
+                assert!(model.delete(&key).await.unwrap() && !model.delete(&key).await.unwrap());
+                assert_eq!(model.read(&key).await.unwrap(), None);
+                assert_eq!(model.count(&Map::new()).await.unwrap().found, 0);
+                assert_eq!(model.update(&key, &changes).await.unwrap_err().code(), "model.missing");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn filters_and_orders_select_the_same_rows_in_both_databases() {
+        for fixture in ModelFixture::both().await {
+            let model = fixture.model(true, 1, all_types());
+            for record in [
+                value!({"id": "a", "order": "apple", "count": 10, "price": 2, "at": "2026-01-01T00:00:00Z"}),
+                value!({"id": "b", "order": "Banana", "count": 9, "price": 2.5, "at": "2026-01-01T00:00:00.5Z"}),
+                value!({"id": "c", "order": "é 100%", "sold": true, "at": "2026-01-01T00:30:00+01:00", "extra": [1]}),
+                value!({"id": "d"}),
+            ] {
+                model.create(&map(record)).await.unwrap();
+            }
+            for (filter, expected) in [
+                (value!({"count": {"gte": 9, "lt": 10}}), "b"),
+                (value!({"count": {"ne": 9}}), "a c d"),
+                (value!({"$not": {"count": {"gt": 9}}}), "b c d"),
+                (value!({"count": null, "sold": false}), "d"),
+                (value!({"price": {"in": [2, 7.5]}}), "a"),
+                (value!({"price": {"in": []}}), ""),
+                (value!({"order": {"lt": "b"}}), "a b"),
+                (value!({"order": {"starts_with": "b"}}), ""),
+                (value!({"order": {"starts_with": "é"}}), "c"),
+                (value!({"order": {"contains": "%"}}), "c"),
+                (value!({"order": HOSTILE}), ""),
+                (value!({"at": {"gt": "2026-01-01T01:00:00+01:00"}}), "b"),
+                (value!({"image": (Value::bytes(vec![7_u8]))}), "a b c d"),
+                (value!({"$or": [{"extra": {"ne": null}}, {"price": {"lte": 2}}]}), "a c"),
+            ] {
+                assert_eq!(ids(&model, filter.clone(), &[]).await, expected, "{filter:?}");
+                let count = model.count(&map(filter)).await.unwrap().found;
+                assert_eq!(count, expected.split_whitespace().count() as u64);
+            }
+            for (order, expected) in
+                [("order", "d b a c"), ("-count", "a b c d"), ("at", "d c a b"), ("-sold", "c a b d")]
+            {
+                assert_eq!(ids(&model, value!({}), &[order]).await, expected, "{order}");
+            }
+            let page = model
+                .query(&ModelQuery { limit: Some(1), offset: 2, ..ModelQuery::default() })
+                .await
+                .unwrap();
+            assert_eq!(
+                page.found.iter().map(|record| record.get("id")).collect::<Vec<_>>(),
+                [Some(&value!("c"))]
+            );
+        }
+    }
 }

@@ -81,21 +81,6 @@ async fn a_connection_takes_less_than_two_megabytes() {
     assert!(each < 2048, "{each} kB for each connection");
 }
 
-#[cfg(target_os = "linux")]
-#[tokio::test]
-async fn a_batch_does_not_wait_for_a_delayed_tcp_acknowledgement() {
-    let broker = TestBroker::start_with(|_| "allow_anonymous true\nset_tcp_nodelay false\n".into()).await;
-    let node = node::<MqttPublish>(&broker, value!({})).unwrap();
-    let mut times = Vec::new();
-    for _ in 0..40 {
-        let started = Instant::now();
-        node.run(value!({"topic": "t", "messages": [1, 2, 3]})).await.unwrap();
-        times.push(started.elapsed());
-    }
-    // Linux delays none of the first acknowledgements of a connection, and the others by 40 ms.
-    assert!(times[20..].iter().any(|time| *time < Duration::from_millis(35)), "{times:?}");
-}
-
 #[tokio::test]
 async fn messages_held_by_the_receive_maximum_are_sent_in_one_write() {
     // Receive Maximum 2. The peer acknowledges two messages for each read, and a stray acknowledgement is an error.
@@ -104,4 +89,23 @@ async fn messages_held_by_the_receive_maximum_are_sent_in_one_write() {
     let node = NodeTest::new::<MqttPublish>(config, &Services::default()).unwrap();
     let outputs = node.run(value!({"topic": "t", "messages": [1, 2, 3, 4, 5, 6]})).await.unwrap();
     assert_eq!(outputs.get("published"), Some(&value!(6)));
+}
+
+mod needs_mosquitto {
+    use super::*;
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_batch_does_not_wait_for_a_delayed_tcp_acknowledgement() {
+        let broker = TestBroker::start_with(|_| "allow_anonymous true\nset_tcp_nodelay false\n".into()).await;
+        let node = node::<MqttPublish>(&broker, value!({})).unwrap();
+        let mut times = Vec::new();
+        for _ in 0..40 {
+            let started = Instant::now();
+            node.run(value!({"topic": "t", "messages": [1, 2, 3]})).await.unwrap();
+            times.push(started.elapsed());
+        }
+        // Linux delays none of the first acknowledgements of a connection, and the others by 40 ms.
+        assert!(times[20..].iter().any(|time| *time < Duration::from_millis(35)), "{times:?}");
+    }
 }

@@ -106,57 +106,61 @@ async fn request(
     (response.payload, response.properties.and_then(|properties| properties.correlation_data))
 }
 
-#[tokio::test]
-async fn concurrent_requesters_get_their_own_responses() {
-    let broker = TestBroker::start().await;
-    let mut flow = ReplyFlow::new(&broker);
-    let requesting = async {
-        broker.wait_for_log("Sending SUBACK").await;
-        let (one, two) = (request(&broker, "one", Some(b"\0\xff")), request(&broker, "two", Some(b"2")));
-        tokio::join!(one, two, request(&broker, "three", None))
-    };
-    let ((), (one, two, three)) = tokio::join!(flow.respond(3), requesting);
-    assert_eq!(one, ("ONE".into(), Some(Bytes::from_static(b"\0\xff"))));
-    assert_eq!(two, ("TWO".into(), Some("2".into())));
-    assert_eq!(three, ("THREE".into(), None));
-    assert_eq!(flow.sent().await, Some(value!(3)));
-}
+mod needs_mosquitto {
+    use super::*;
 
-#[tokio::test]
-async fn message_without_a_response_topic_fails_alone() {
-    let broker = TestBroker::start().await;
-    let mut flow = ReplyFlow::new(&broker);
-    let requesting = async {
-        broker.wait_for_log("Sending SUBACK").await;
-        publish(&broker, value!({}), value!({"topic": "ask", "payload": "nobody"})).await.unwrap();
-        request(&broker, "one", None).await
-    };
-    let ((), (response, _)) = tokio::join!(flow.respond(2), requesting);
-    assert_eq!(response, "ONE");
-    let [error] = &flow.out.failed[..] else { panic!("{:?}", flow.out.failed) };
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Invalid, "mqtt.reply"));
-    assert_eq!(flow.sent().await, Some(value!(1)));
-}
+    #[tokio::test]
+    async fn concurrent_requesters_get_their_own_responses() {
+        let broker = TestBroker::start().await;
+        let mut flow = ReplyFlow::new(&broker);
+        let requesting = async {
+            broker.wait_for_log("Sending SUBACK").await;
+            let (one, two) = (request(&broker, "one", Some(b"\0\xff")), request(&broker, "two", Some(b"2")));
+            tokio::join!(one, two, request(&broker, "three", None))
+        };
+        let ((), (one, two, three)) = tokio::join!(flow.respond(3), requesting);
+        assert_eq!(one, ("ONE".into(), Some(Bytes::from_static(b"\0\xff"))));
+        assert_eq!(two, ("TWO".into(), Some("2".into())));
+        assert_eq!(three, ("THREE".into(), None));
+        assert_eq!(flow.sent().await, Some(value!(3)));
+    }
 
-#[tokio::test]
-async fn rejected_response_neither_blocks_nor_duplicates_the_others() {
-    let broker = TestBroker::start_with(|folder| {
-        let rules = folder.join("rules");
-        std::fs::write(&rules, "topic readwrite ask\ntopic readwrite one\ntopic read denied\n").unwrap();
-        format!("allow_anonymous true\nacl_file {}\n", rules.display())
-    })
-    .await;
-    let mut flow = ReplyFlow::new(&broker);
-    let requesting = async {
-        broker.wait_for_log("Sending SUBACK").await;
-        tokio::select! {
-            (response, _) = request(&broker, "one", None) => response,
-            _ = request(&broker, "denied", None) => panic!("the access rules forbid this response"),
-        }
-    };
-    let ((), response) = tokio::join!(flow.respond(2), requesting);
-    assert_eq!(response, "ONE");
-    let [error] = &flow.out.failed[..] else { panic!("{:?}", flow.out.failed) };
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Denied, "mqtt.denied"));
-    assert_eq!(flow.sent().await, Some(value!(1)));
+    #[tokio::test]
+    async fn message_without_a_response_topic_fails_alone() {
+        let broker = TestBroker::start().await;
+        let mut flow = ReplyFlow::new(&broker);
+        let requesting = async {
+            broker.wait_for_log("Sending SUBACK").await;
+            publish(&broker, value!({}), value!({"topic": "ask", "payload": "nobody"})).await.unwrap();
+            request(&broker, "one", None).await
+        };
+        let ((), (response, _)) = tokio::join!(flow.respond(2), requesting);
+        assert_eq!(response, "ONE");
+        let [error] = &flow.out.failed[..] else { panic!("{:?}", flow.out.failed) };
+        assert_eq!((error.kind(), error.code()), (ErrorKind::Invalid, "mqtt.reply"));
+        assert_eq!(flow.sent().await, Some(value!(1)));
+    }
+
+    #[tokio::test]
+    async fn rejected_response_neither_blocks_nor_duplicates_the_others() {
+        let broker = TestBroker::start_with(|folder| {
+            let rules = folder.join("rules");
+            std::fs::write(&rules, "topic readwrite ask\ntopic readwrite one\ntopic read denied\n").unwrap();
+            format!("allow_anonymous true\nacl_file {}\n", rules.display())
+        })
+        .await;
+        let mut flow = ReplyFlow::new(&broker);
+        let requesting = async {
+            broker.wait_for_log("Sending SUBACK").await;
+            tokio::select! {
+                (response, _) = request(&broker, "one", None) => response,
+                _ = request(&broker, "denied", None) => panic!("the access rules forbid this response"),
+            }
+        };
+        let ((), response) = tokio::join!(flow.respond(2), requesting);
+        assert_eq!(response, "ONE");
+        let [error] = &flow.out.failed[..] else { panic!("{:?}", flow.out.failed) };
+        assert_eq!((error.kind(), error.code()), (ErrorKind::Denied, "mqtt.denied"));
+        assert_eq!(flow.sent().await, Some(value!(1)));
+    }
 }

@@ -8,43 +8,6 @@ use super::{TestDatabase, both_databases};
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT 1 FROM n) SELECT count(*) FROM n";
 
 #[tokio::test]
-async fn endless_statement_times_out() {
-    let check = async |db: &TestDatabase, read_only: bool| {
-        // Opens both connections, so that the short limit applies to the statement alone.
-        let warm = db.node(value!({"read_only": read_only, "query": "SELECT 1"}));
-        tokio::try_join!(warm.run(value!({})), warm.run(value!({}))).unwrap();
-        let query = if db.is_server { "SELECT pg_sleep(600)" } else { ENDLESS };
-        let node = db.node(value!({"timeout_s": 2, "read_only": read_only, "query": query}));
-        let (collected, streamed) = tokio::join!(node.run(value!({})), node.stream(value!({}), Vec::new()));
-        let error = collected.unwrap_err();
-        assert_eq!((error.kind(), error.code()), (ErrorKind::Timeout, "sql.timeout"));
-        assert_eq!(error.retry() == Retry::Never, !read_only, "a write in doubt is not repeated");
-        assert_eq!(streamed.unwrap_err().code(), "sql.timeout");
-    };
-    let [file, server] = both_databases().await;
-    // A node with `read_only` does not create the file.
-    file.execute_all(["SELECT 1"]).await;
-    tokio::join!(check(&file, false), check(&file, true), check(&server, false), check(&server, true));
-}
-
-#[tokio::test]
-async fn cancelled_statement_ends_on_the_server() {
-    let db = TestDatabase::postgres().await;
-    let held = db.node(value!({}));
-    let holding = held.run(value!({"query": "SELECT pg_advisory_lock(7), pg_sleep(600)"}));
-    let watching = async {
-        let query = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND granted";
-        while db.rows(query, Value::Null).await == value!([[0]]) {}
-    };
-    tokio::select! {
-        ended = holding => panic!("the statement ended before it was cancelled: {ended:?}"),
-        () = watching => {}
-    }
-    // The lock is granted only after the statement that held it has ended.
-    db.sql("SELECT pg_advisory_lock(7)", Value::Null).await.unwrap();
-}
-
-#[tokio::test]
 async fn cancelled_sqlite_write_releases_its_lock() {
     let db = TestDatabase::sqlite();
     db.execute_all(["CREATE TABLE t (id INTEGER)"]).await;
@@ -66,5 +29,47 @@ async fn slow_statement_does_not_block_the_executor() {
         biased;
         ended = slow.run(value!({})) => panic!("the endless statement ended: {ended:?}"),
         rows = db.rows("SELECT 2", Value::Null) => assert_eq!(rows, value!([[2]])),
+    }
+}
+
+mod needs_postgres {
+    use super::*;
+
+    #[tokio::test]
+    async fn endless_statement_times_out() {
+        let check = async |db: &TestDatabase, read_only: bool| {
+            // Opens both connections, so that the short limit applies to the statement alone.
+            let warm = db.node(value!({"read_only": read_only, "query": "SELECT 1"}));
+            tokio::try_join!(warm.run(value!({})), warm.run(value!({}))).unwrap();
+            let query = if db.is_server { "SELECT pg_sleep(600)" } else { ENDLESS };
+            let node = db.node(value!({"timeout_s": 2, "read_only": read_only, "query": query}));
+            let (collected, streamed) =
+                tokio::join!(node.run(value!({})), node.stream(value!({}), Vec::new()));
+            let error = collected.unwrap_err();
+            assert_eq!((error.kind(), error.code()), (ErrorKind::Timeout, "sql.timeout"));
+            assert_eq!(error.retry() == Retry::Never, !read_only, "a write in doubt is not repeated");
+            assert_eq!(streamed.unwrap_err().code(), "sql.timeout");
+        };
+        let [file, server] = both_databases().await;
+        // A node with `read_only` does not create the file.
+        file.execute_all(["SELECT 1"]).await;
+        tokio::join!(check(&file, false), check(&file, true), check(&server, false), check(&server, true));
+    }
+
+    #[tokio::test]
+    async fn cancelled_statement_ends_on_the_server() {
+        let db = TestDatabase::postgres().await;
+        let held = db.node(value!({}));
+        let holding = held.run(value!({"query": "SELECT pg_advisory_lock(7), pg_sleep(600)"}));
+        let watching = async {
+            let query = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND granted";
+            while db.rows(query, Value::Null).await == value!([[0]]) {}
+        };
+        tokio::select! {
+            ended = holding => panic!("the statement ended before it was cancelled: {ended:?}"),
+            () = watching => {}
+        }
+        // The lock is granted only after the statement that held it has ended.
+        db.sql("SELECT pg_advisory_lock(7)", Value::Null).await.unwrap();
     }
 }

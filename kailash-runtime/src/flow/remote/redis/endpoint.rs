@@ -11,7 +11,7 @@ use super::{
     chunk_reader::ChunkReader,
     chunk_writer::ChunkWriter,
 };
-use crate::{task, distributed::broker::Broker, flow::remote::LinkTransport};
+use crate::{distributed::broker::Broker, flow::remote::LinkTransport, task};
 
 /// The timeout for a Redis command. It is long because chunks may cross a slow network.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
