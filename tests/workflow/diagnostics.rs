@@ -170,7 +170,7 @@ async fn timeline_has_the_start_and_duration_of_each_node() {
 }
 
 mod spans {
-    use std::{io, sync::Mutex};
+    use std::{io, sync::Mutex, thread};
 
     use kailash::{
         Kind, ParallelRuntime, Result, Runtime,
@@ -180,7 +180,10 @@ mod spans {
             StreamAdapter,
         },
     };
-    use tracing_subscriber::fmt::format::FmtSpan;
+    use tracing_subscriber::{
+        fmt::format::FmtSpan,
+        layer::{self, Layer, SubscriberExt},
+    };
 
     use super::*;
 
@@ -236,6 +239,17 @@ mod spans {
         }
     }
 
+    /// Delays every other thread as it leaves a span, as a busy machine would.
+    struct SlowExit(thread::ThreadId);
+
+    impl<S: tracing::Subscriber> Layer<S> for SlowExit {
+        fn on_exit(&self, _: &tracing::Id, _: layer::Context<'_, S>) {
+            if thread::current().id() != self.0 {
+                thread::park_timeout(std::time::Duration::from_millis(20));
+            }
+        }
+    }
+
     /// Runs a workflow inside the span `request`, with a subscriber for this thread only, and returns the log.
     fn traced(runtime: &dyn Runtime, builder: &WorkflowBuilder, filter: &str) -> (String, Option<RunError>) {
         let mut registry = kailash::catalog();
@@ -245,7 +259,7 @@ mod spans {
         let writer = buffer.clone();
         let logs = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false);
         let logs = logs.with_span_events(FmtSpan::CLOSE).with_writer(move || writer.clone()).finish();
-        let outcome = tracing::subscriber::with_default(logs, || {
+        let outcome = tracing::subscriber::with_default(logs.with(SlowExit(thread::current().id())), || {
             tracing::info_span!("request").in_scope(|| runtime.execute(&workflow, Params::new()))
         });
         let log = String::from_utf8_lossy(&buffer.0.lock().expect("no writer panics")).into_owned();

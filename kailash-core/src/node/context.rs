@@ -54,6 +54,11 @@ pub trait RunScope: Send + Sync {
     fn emit(&self, unit: UnitKey, attempt: u32, kind: EventKind);
     /// Runs a job on a thread that may block.
     fn spawn_blocking(&self, job: Box<dyn FnOnce() + Send>);
+    /// Like [`spawn_blocking`](Self::spawn_blocking), and then calls the function that `job` returns. By then the thread
+    /// holds no span of the run, so that function may let the run end.
+    fn spawn_blocking_then(&self, job: Box<dyn FnOnce() -> Box<dyn FnOnce()> + Send>) {
+        self.spawn_blocking(Box::new(move || job()()));
+    }
 }
 
 /// A body's access to the run that it belongs to. Everything else is provided as a service.
@@ -237,11 +242,11 @@ impl Context {
         F: FnOnce() -> Result<T> + Send + 'static,
     {
         let (sender, receiver) = oneshot::channel();
-        self.run.spawn_blocking(Box::new(move || {
+        self.run.spawn_blocking_then(Box::new(move || {
             let result =
                 catch_unwind(AssertUnwindSafe(job)).unwrap_or_else(|panic| Err(Error::panicked(&*panic)));
             // Sending only fails if the awaiting node was cancelled, so the result is no longer needed.
-            drop(sender.send(result));
+            Box::new(move || drop(sender.send(result)))
         }));
         let executor_stopped =
             || Error::new(ErrorKind::Cancelled, "run.cancelled", "the executor shut down before the job ran");

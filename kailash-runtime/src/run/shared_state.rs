@@ -170,7 +170,14 @@ impl RunScope for SharedRunState {
     }
 
     fn spawn_blocking(&self, job: Box<dyn FnOnce() + Send>) {
+        self.spawn_blocking_then(Box::new(move || {
+            job();
+            Box::new(|| ())
+        }));
+    }
+
+    fn spawn_blocking_then(&self, job: Box<dyn FnOnce() -> Box<dyn FnOnce()> + Send>) {
         let span = if self.spans.get().is_some() { Span::current() } else { Span::none() };
-        drop(self.tokio.spawn_blocking(move || in_span(span, job)));
+        drop(self.tokio.spawn_blocking(move || in_span(span, job)()));
     }
 }
