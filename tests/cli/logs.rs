@@ -27,7 +27,7 @@ async fn the_filter_kailash_edge_covers_the_cluster_and_the_insights() {
 
 #[cfg(target_os = "linux")]
 mod unwritable {
-    use std::{fs::File, net::TcpListener, os::fd::OwnedFd, process::Stdio};
+    use std::{fs::File, os::fd::OwnedFd, process::Stdio};
 
     use super::*;
     use crate::cli::process::{ApiClient, eventually};
@@ -38,7 +38,7 @@ mod unwritable {
     }
 
     fn free_address() -> String {
-        TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+        crate::ports::reserve_address().to_string()
     }
 
     async fn wait_until_healthy(address: &str) -> ApiClient {

@@ -14,7 +14,7 @@ mod peak_service;
 use std::process::Stdio;
 use std::{
     io::{Read, Write},
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     path::{Path, PathBuf},
     process::Command,
     time::{Duration, Instant},
@@ -23,6 +23,8 @@ use std::{
 use serde_json::Value;
 #[cfg(feature = "vision")]
 use serde_json::json;
+
+use crate::ports::reserve_address;
 
 fn examples() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("examples")
@@ -122,7 +124,7 @@ fn rust_examples_run() {
 #[test]
 fn peak_service_answers_requests_and_has_at_most_45_lines() {
     assert!(include_str!("../../examples/peak_service.rs").lines().count() <= 45);
-    let address = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port");
+    let address = reserve_address();
     let mut command = Command::new(program("peak_service"));
     let mut service =
         command.arg(address.to_string()).current_dir(env!("CARGO_MANIFEST_DIR")).spawn().expect("it starts");
@@ -181,8 +183,7 @@ fn script(file: &Path) -> Command {
 fn failover_script_moves_the_counter_kills_its_host_and_loses_no_tick() {
     let folder = tempfile::tempdir().expect("a folder");
     let fixed = ["18610", "18611", "18620", "18621", "18630", "18631"];
-    let free = fixed.map(|_| TcpListener::bind("127.0.0.1:0").expect("a port"));
-    let free = free.map(|listener| listener.local_addr().expect("its address").port());
+    let free = fixed.map(|_| reserve_address().port());
     for entry in std::fs::read_dir(examples().join("failover")).expect("the example exists") {
         let entry = entry.expect("an entry");
         let copy = folder.path().join(entry.file_name());
@@ -291,8 +292,7 @@ mod needs_vision {
         let folder = tempfile::tempdir().expect("a folder");
         std::os::unix::fs::symlink(examples(), folder.path().join("examples"))
             .expect("a link to the examples");
-        let port =
-            TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port").port();
+        let port = reserve_address().port();
         let text = std::fs::read_to_string(examples().join("faces/flow.yaml")).expect("the example");
         let text = text.replace(":8090", &format!(":{port}")).replace("repeat: 0", "repeat: 1");
         std::fs::write(folder.path().join("flow.yaml"), text).expect("a file");

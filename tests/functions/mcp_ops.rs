@@ -4,7 +4,6 @@
 //! host that answers. That host is not a node of the case, so the nodes get a label, and the tools select by it.
 
 use std::{
-    net::TcpListener,
     process::Command,
     time::{Duration, Instant},
 };
@@ -12,9 +11,9 @@ use std::{
 use serde_json::{Value, json};
 
 use self::{host::TestHost, mcp_client::McpClient};
-use crate::cli::mcp_client;
 use crate::functions::world::{World, text};
 use crate::page::host;
+use crate::{cli::mcp_client, ports::reserve_address};
 
 /// The code of every function. No case calls a function on a real host.
 const FUNCTION: &str = "def handler(a, b):\n    return a + b\n";
@@ -46,14 +45,13 @@ impl McpOps {
 
     /// Starts a host for each node of the case, and deploys the node's functions to it.
     async fn start(&mut self, world: &World) {
-        let free_address = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let (first, nodes) = (free_address(), world.cluster.list_nodes(None));
+        let (first, nodes) = (reserve_address(), world.cluster.list_nodes(None));
         let settings =
             ["identity.id=control", &format!("cluster.listen={first}"), "cluster.bootstrap_wait_ms=0"];
         self.hosts.push(TestHost::with_settings(&[], &settings));
         for node in &nodes {
             let (id, listen) =
-                (format!("identity.id={}", node.id), format!("cluster.listen={}", free_address()));
+                (format!("identity.id={}", node.id), format!("cluster.listen={}", reserve_address()));
             let join = format!(r#"cluster.join=["{first}"]"#);
             self.hosts
                 .push(TestHost::with_settings(&[], &[&id, &listen, &join, "identity.labels.role=node"]));

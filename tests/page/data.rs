@@ -1,10 +1,11 @@
 //! Tests of the view of edge data: replicas, their lag, and settling a conflict.
 
-use std::net::TcpListener;
-
 use serde_json::{Value, json};
 
-use crate::page::{appearance::FIND_LAYOUT_FAULTS, browser::Browser, flows::wait_for_api, host::TestHost};
+use crate::{
+    page::{appearance::FIND_LAYOUT_FAULTS, browser::Browser, flows::wait_for_api, host::TestHost},
+    ports::reserve_address,
+};
 
 /// A key that is markup, and that a path must encode.
 const KEY: &str = "<img src=x>/bolt m8?";
@@ -26,7 +27,7 @@ fn put_price(browser: &mut Browser, cents: u32) {
 
 #[test]
 fn conflict_is_shown_side_by_side_and_settled_with_a_click() {
-    let free_address = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let free_address = || reserve_address().to_string();
     let first = free_address();
     let (shop_listen, van_listen) =
         (format!("cluster.listen={first}"), format!("cluster.listen={}", free_address()));

@@ -1,10 +1,11 @@
 //! Tests of the view of flows: where nodes run, and moving one to another host.
 
-use std::net::TcpListener;
-
 use serde_json::{Value, json};
 
-use crate::page::{appearance::FIND_LAYOUT_FAULTS, browser::Browser, host::TestHost};
+use crate::{
+    page::{appearance::FIND_LAYOUT_FAULTS, browser::Browser, host::TestHost},
+    ports::reserve_address,
+};
 
 const COUNTER: (&str, &str) = (
     "counter.yaml",
@@ -23,7 +24,7 @@ connections:
 
 /// Starts edge-1, edge-2 and edge-3 as a cluster.
 pub(crate) fn start_cluster() -> [TestHost; 3] {
-    let free_address = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let free_address = || reserve_address().to_string();
     let first = free_address();
     [1, 2, 3].map(|number| {
         let [listen, join] = match number {

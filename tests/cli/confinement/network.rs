@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{ConfinedHost, RecordingServer, TOKEN, assert_denied, outputs, single_node};
+use crate::ports::reserve_address;
 
 /// Returns a config for each node type that opens connections, with `endpoint` (`host:port`) as its target.
 fn network_nodes(endpoint: &str) -> Vec<(&'static str, Value)> {
@@ -116,7 +117,7 @@ async fn references_name_only_listed_variables_and_files() {
 
 #[tokio::test]
 async fn a_flow_listens_and_replies_only_on_a_listed_address() {
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = reserve_address().port();
     let host = ConfinedHost::with(&format!("[nodes]\nlisten = ['127.0.0.1:{port}']"));
     for kind in ["Gateway", "HTTPRequests"] {
         assert_denied(

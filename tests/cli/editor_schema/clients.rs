@@ -13,6 +13,7 @@ use axum::{
 use serde_json::{Value, json};
 
 use super::examples::check_results;
+use crate::ports::reserve_address;
 
 fn web_service() -> Router {
     let device = |id: &str| json!({"name": format!("pump {id}")});
@@ -71,7 +72,7 @@ mod needs_mosquitto {
         let path = format!("{}:/usr/sbin:/usr/local/sbin", std::env::var("PATH").unwrap());
         // Mosquitto cannot choose a port, and another test may bind a free one first.
         for _ in 0..10 {
-            let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+            let port = reserve_address().port();
             let config =
                 format!("listener {port} 127.0.0.1\nuser root\nallow_anonymous true\nlog_dest stderr\n");
             let folder = Folder::with("mosquitto.conf", config);
@@ -79,7 +80,7 @@ mod needs_mosquitto {
             command.env("PATH", &path).arg("-c").arg(folder.path("mosquitto.conf"));
             command.stderr(File::create(folder.path("log")).unwrap());
             let mut broker =
-                KillOnDrop(command.spawn().expect("the package mosquitto is installed (tests/run tools)"));
+                KillOnDrop(command.spawn().expect("the package mosquitto is installed (tests/slow tools)"));
             let is_running = || folder.read("log").contains("running");
             wait_until("mosquitto runs or exits", || is_running() || broker.0.try_wait().unwrap().is_some());
             if is_running() {

@@ -3,7 +3,6 @@
 use std::{
     fs::File,
     io::{Read, Seek, SeekFrom},
-    net::TcpListener,
     path::{Path, PathBuf},
     process::Stdio,
     time::Duration,
@@ -17,6 +16,7 @@ use tokio::{
 };
 
 use super::process::{self, state};
+use crate::ports::reserve_address;
 
 /// Timeout of waits for a log line or a status.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -47,7 +47,7 @@ pub(crate) struct Launcher {
 
 /// Returns a free loopback address.
 pub(super) fn free_address() -> String {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+    reserve_address().to_string()
 }
 
 impl HostProcess {

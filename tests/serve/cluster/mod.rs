@@ -7,7 +7,7 @@ mod runs;
 mod schedules;
 mod tls;
 
-use std::{net::TcpListener, sync::Arc};
+use std::sync::Arc;
 
 use kailash::{
     Error,
@@ -18,6 +18,8 @@ use reqwest::Client;
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
+
+use crate::ports::reserve_address;
 
 /// A host in this process that is a member of a cluster.
 pub(crate) struct ClusterMember {
@@ -68,7 +70,7 @@ impl ClusterMember {
 }
 
 pub(crate) fn free_address() -> String {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+    reserve_address().to_string()
 }
 
 pub(crate) fn listen(address: &str) -> String {
