@@ -1,13 +1,16 @@
 //! `kailash flow deploy --place`, `kailash place` and `kailash migrate` against a cluster of three hosts.
 
-use std::{net::TcpListener, process::Stdio};
+use std::{process::Stdio, time::Duration};
 
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cli::{
-    process::{ApiClient, ChildProcess, SERVE, eventually},
-    support::{CommandOutput, Folder},
+use crate::{
+    cli::{
+        process::{ApiClient, ChildProcess, SERVE, eventually},
+        support::{CommandOutput, Folder},
+    },
+    ports::reserve_address,
 };
 
 const COUNTER: &str = r#"
@@ -25,7 +28,7 @@ connections:
 
 /// The hosts edge-1, edge-2 and edge-3. The first two are in the zone `gdpr`.
 struct ThreeHosts {
-    _processes: Vec<ChildProcess>,
+    processes: Vec<ChildProcess>,
     /// The URL of edge-1, which gets all requests.
     url: String,
     api: ApiClient,
@@ -35,7 +38,7 @@ struct ThreeHosts {
 impl ThreeHosts {
     async fn start() -> Self {
         let folder = Folder::with("counter.yaml", COUNTER);
-        let free_address = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+        let free_address = || reserve_address().to_string();
         let (first, mut processes, mut urls) = (free_address(), Vec::new(), Vec::new());
         for (id, zones) in [("edge-1", r#"["gdpr"]"#), ("edge-2", r#"["gdpr"]"#), ("edge-3", "[]")] {
             let mut settings = vec![format!("identity.id={id}"), format!("identity.zones={zones}")];
@@ -53,8 +56,7 @@ impl ThreeHosts {
             urls.push(process.line("kailash serves ").await.unwrap_or_else(|| panic!("{}", process.log())));
             processes.push(process);
         }
-        let cluster =
-            Self { _processes: processes, api: ApiClient::at(urls[0].clone()), url: urls.remove(0), folder };
+        let cluster = Self { processes, api: ApiClient::at(urls[0].clone()), url: urls.remove(0), folder };
         cluster
             .wait_for("/cluster", |status| count(&status["members"], |member| member["voter"] == true) == 3)
             .await;
@@ -414,7 +416,32 @@ async fn reliable_links_lose_nothing_in_moves_and_stops_and_unsaved_state_is_ref
     cluster.succeed("migrate memory/clock --to edge-1");
     let stopped = cluster.succeed("flow stop memory");
     assert!(has_line(&stopped.err, "clock on edge-1 stopped"), "{stopped:?}");
+    assert_each_tick_is_counted_once(&cluster);
+}
 
+#[tokio::test]
+async fn reliable_links_lose_nothing_when_all_hosts_stall_for_longer_than_their_leases() {
+    let cluster = ThreeHosts::start().await;
+    cluster.folder.write("memory.yaml", IN_MEMORY);
+    cluster.succeed("flow deploy memory.yaml --place count=edge-2");
+    let has_standby = |part: &Value| {
+        part["standbys"].as_object().is_some_and(|all| all.values().any(|copy| copy == "in_sync"))
+    };
+    cluster.wait_for("/flows/memory", |flow| count(&flow["parts"], has_standby) == 4).await;
+
+    cluster.processes.iter().for_each(|host| host.signal("-STOP"));
+    tokio::time::sleep(Duration::from_millis(2500)).await;
+    let before = cluster.folder.logged("counts").len();
+    cluster.processes.iter().for_each(|host| host.signal("-CONT"));
+
+    // These take longer than a lease, so any takeover has happened by then.
+    eventually("more counts", async || (cluster.folder.logged("counts").len() > before + 600).then_some(()))
+        .await;
+    cluster.succeed("flow stop memory");
+    assert_each_tick_is_counted_once(&cluster);
+}
+
+fn assert_each_tick_is_counted_once(cluster: &ThreeHosts) {
     let items = cluster.folder.logged("counts");
     assert!(!items.is_empty());
     for (number, item) in (1..).zip(items) {

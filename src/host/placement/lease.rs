@@ -2,6 +2,7 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use kailash_core::{
     Error, Result, Text,
     exec::{Grant, Lease, Token},
@@ -17,7 +18,7 @@ use super::agent::{Agent, AgentPhase};
 /// The time to live of the lease.
 const LEASE_TTL: Duration = Duration::from_secs(2);
 
-/// The time between two renewals, and the timeout of one: a leader that has failed may never answer it.
+/// The time between two renewals.
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(400);
 
 /// The delay before the next attempt after an error.
@@ -29,6 +30,9 @@ pub(super) struct HeldLease {
     token: Token,
     /// Counted from before the last renewal was sent, so the leader never expires the lease earlier.
     pub(super) valid_until: Instant,
+    /// From when this host may take parts over. Whatever interrupted its own lease may have hit their owners too, which
+    /// get one time to live to recover.
+    pub(super) takeover_from: Instant,
 }
 
 impl HeldLease {
@@ -90,28 +94,39 @@ impl Agent {
             propose(Command::Campaign { lease: lease.clone(), candidate: self.host.clone(), ttl }).await?;
         let sent = Instant::now();
         let token = propose(Command::HandOver { lease: lease.clone(), token, to: self.host.clone() }).await?;
-        self.lease.send_replace(Some(HeldLease { token, valid_until: sent + LEASE_TTL }));
+        self.extend_lease(token, sent);
         Ok(Grant { key: lease, holder: self.host.clone(), token })
     }
 
-    /// Renews the lease until the cluster reports that it has expired.
+    /// Records that the cluster has confirmed the lease, in reply to a request that was `sent` then.
+    fn extend_lease(&self, token: Token, sent: Instant) {
+        self.lease.send_modify(|lease| {
+            let valid_until = sent + LEASE_TTL;
+            *lease = Some(match lease.filter(|held| held.valid_token().is_some()) {
+                Some(held) => HeldLease { valid_until: valid_until.max(held.valid_until), ..held },
+                None => HeldLease { token, valid_until, takeover_from: Instant::now() + LEASE_TTL },
+            });
+        });
+    }
+
+    /// Renews the lease until the cluster reports that it has expired. Renewals overlap: a slow one still counts, and one
+    /// that a failed leader never answers delays no other.
     async fn renew_lease(&self, grant: &Grant) {
         let mut due = Instant::now() + RENEWAL_INTERVAL;
-        // Doubles after each timeout, so that a slow cluster still renews the lease.
-        let mut limit = RENEWAL_INTERVAL;
+        let mut renewals = FuturesUnordered::new();
         loop {
-            sleep_until(due).await;
-            let sent = Instant::now();
-            match timeout(limit, self.coordinator.renew(grant, LEASE_TTL)).await {
-                Ok(Ok(())) => {
-                    self.lease
-                        .send_replace(Some(HeldLease { token: grant.token, valid_until: sent + LEASE_TTL }));
+            tokio::select! {
+                () = sleep_until(due) => {
+                    let sent = Instant::now();
                     due = sent + RENEWAL_INTERVAL;
-                    limit = (2 * sent.elapsed()).clamp(RENEWAL_INTERVAL, LEASE_TTL);
+                    renewals.push(async move { (sent, timeout(LEASE_TTL, self.coordinator.renew(grant, LEASE_TTL)).await) });
                 }
-                Ok(Err(error)) if error.code() == "lease.lost" => return,
-                Ok(Err(_)) => due = Instant::now() + RETRY_DELAY,
-                Err(_) => limit = (2 * limit).min(LEASE_TTL),
+                Some((sent, renewal)) = renewals.next() => match renewal {
+                    Ok(Ok(())) => self.extend_lease(grant.token, sent),
+                    Ok(Err(error)) if error.code() == "lease.lost" => return,
+                    Ok(Err(_)) => due = due.min(Instant::now() + RETRY_DELAY),
+                    Err(_) => {}
+                },
             }
         }
     }

@@ -111,8 +111,10 @@ impl OwnershipMachine {
     fn as_owner(&mut self, assignment: &Assignment, facts: &LocalFacts<'_>) -> OwnershipStep {
         let health = |host: &Text| facts.standbys.get(host).copied().unwrap_or_default();
         let is_replaced = assignment.owner != self.host || assignment.epoch != self.last_epoch;
-        // Without a standby that can take over, the part keeps working through a partition.
-        let may_be_replaced = facts.lease.is_none() && assignment.in_sync().next().is_some();
+        // Resigning loses the items in memory, and a renewal may merely be late. Only a standby that is in sync can take
+        // over, and it stops following this host first.
+        let is_following = |host| matches!(health(host), StandbyHealth::Close | StandbyHealth::Current);
+        let may_be_replaced = facts.lease.is_none() && !assignment.in_sync().all(is_following);
         if is_replaced || may_be_replaced || !facts.has_copy {
             return OwnershipStep::Resign;
         }

@@ -170,6 +170,15 @@ fn owner_without_a_lease_resigns_only_if_a_standby_can_replace_it() {
 }
 
 #[test]
+fn owner_without_a_lease_continues_while_its_standby_follows() {
+    let mut owner = MachineFixture::leading(&[("b", InSync)]);
+    owner.lease = None;
+    assert_eq!(owner.decide_with("b", StandbyHealth::Current), Wait);
+    assert_eq!(owner.awaited(), ["b"]);
+    assert_eq!(owner.decide_with("b", StandbyHealth::Failed), Resign);
+}
+
+#[test]
 fn replaced_owner_resigns_and_keeps_its_copy_while_it_is_a_standby() {
     let mut owner = MachineFixture::leading(&[("b", InSync)]);
     owner.store(Write(owner.assignment.next_epoch(&"b".into(), Some(Token(2)), Failed)));

@@ -18,7 +18,6 @@ use super::{
     super::{
         agent::{Agent, AgentPhase},
         blocking, conflict,
-        lease::HeldLease,
         protocol::PartActivity,
     },
     PartHandle, copy_folder,
@@ -29,6 +28,7 @@ use super::{
 };
 use crate::host::supervisor::RestartBackoff;
 
+mod lease_lapse;
 mod node_control;
 
 /// The delay before a write that has failed is tried again, unless the view changes.
@@ -52,6 +52,7 @@ pub(in super::super) fn run_part(agent: &Arc<Agent>, id: PartId) -> impl Future<
         timer: None,
         backoff: RestartBackoff::new(),
         stop_wanted_since: None,
+        lapsed_since: None,
     };
     worker.run()
 }
@@ -74,6 +75,8 @@ struct PartWorker {
     timer: Option<Instant>,
     backoff: RestartBackoff,
     stop_wanted_since: Option<Instant>,
+    /// When the worker noticed that it has no valid lease.
+    lapsed_since: Option<Instant>,
 }
 
 /// What one decision is based on.
@@ -145,11 +148,11 @@ impl PartWorker {
             self.prepare(situation).await?;
         }
         loop {
-            let lease = *self.agent.lease.borrow();
+            let lease = self.usable_lease(assignment);
             if let Some(lead) = &mut self.lead {
                 lead.retry_target(assignment, self.machine.awaited());
             }
-            let standbys = self.lead.as_ref().map(Leadership::healths).unwrap_or_default();
+            let standbys = self.standby_healths(lease.is_some());
             let is_behind =
                 assignment.in_sync().any(|host| standbys.get(host) == Some(&StandbyHealth::Ahead));
             if let Some(copy) = self.copy.as_ref().filter(|_| is_behind) {
@@ -157,15 +160,12 @@ impl PartWorker {
                 copy.set_complete(false).await?;
             }
             let facts = LocalFacts {
-                lease: lease.as_ref().and_then(HeldLease::valid_token),
+                lease,
                 leases: &view.leases,
                 has_copy: self.copy.as_ref().is_some_and(PartCopy::is_complete),
                 is_draining: *self.agent.phase.borrow() > AgentPhase::Serving,
                 standbys: &standbys,
             };
-            if let Some(lease) = lease.filter(|_| facts.lease.is_some()) {
-                self.decide_again_at(lease.valid_until);
-            }
             let wanted_write = match self.machine.decide(assignment, revision, &facts) {
                 OwnershipStep::Wait => None,
                 OwnershipStep::Write(next) => Some(next),
