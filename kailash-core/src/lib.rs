@@ -24,7 +24,7 @@ pub mod path_text;
 mod registry;
 pub mod secrets;
 mod services;
-mod shared;
+mod sync_box;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod trace;
@@ -42,7 +42,7 @@ pub use registry::{
 };
 pub use services::{Services, ServicesBuilder};
 #[doc(hidden)]
-pub use shared::Shared;
+pub use sync_box::SyncBox;
 pub use trace::{ResponseSpan, TraceParent};
 pub use value::{
     ARRAY_TAG, Array, BYTES_TAG, DEFAULT_MAX_VALUE_BYTES, Kind, List, MAX_DEPTH, Map, Numbers, Path, Size,

@@ -6,6 +6,7 @@ use axum::{
     extract::{FromRequestParts, MatchedPath, RawPathParams},
     http::{StatusCode, request::Parts},
 };
+use futures_util::FutureExt;
 use kailash_core::{Error, ErrorKind, RunId};
 use kailash_edge::orchestration::Workload;
 
@@ -197,7 +198,7 @@ impl<const SCOPE: u8> FromRequestParts<App> for Authorized<SCOPE> {
         caller.require(scope)?;
         if caller.key.is_some() {
             // Boxed, because it would make the future of every request as large as its own.
-            Box::pin(caller.check_path(scope, parts, app)).await?;
+            caller.check_path(scope, parts, app).boxed().await?;
         }
         Ok(Self(caller))
     }

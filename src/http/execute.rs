@@ -7,6 +7,7 @@ use axum::{
     http::{HeaderValue, StatusCode, request::Parts},
     response::{IntoResponse, Response},
 };
+use futures_util::FutureExt;
 use kailash_core::{Error, Map, Text, Value, Workflow, exec::Priority, format::document_of};
 use serde::{Deserialize, Deserializer, de::Error as _};
 
@@ -115,7 +116,7 @@ pub(super) async fn execute_any(
         Ok(body) => body,
         // Boxed, so that the future of a request for a workflow does not grow.
         Err(rejection) => {
-            return Box::pin(device::execute_body(&app, &caller, headers, &content, rejection)).await;
+            return device::execute_body(&app, &caller, headers, &content, rejection).boxed().await;
         }
     };
     let (workflow, version) = match &body.workflow {
@@ -192,7 +193,7 @@ async fn execute(
         ExecuteMode::Async => {
             let submitted = runs.submit_as(request, submitter).await?;
             let repeated = submitted.repeated;
-            (Box::pin(accepted_response(app, submitted)).await?, repeated)
+            (accepted_response(app, submitted).boxed().await?, repeated)
         }
         ExecuteMode::Stream => {
             let permit = StreamPermit::acquire(app, caller)?;

@@ -16,6 +16,7 @@ use axum::{
     middleware::Next,
     response::{IntoResponse, Response},
 };
+use futures_util::FutureExt;
 use governor::{DefaultDirectRateLimiter, DefaultKeyedRateLimiter, Quota};
 use kailash_core::{Error, ErrorKind};
 use kailash_runtime::task;
@@ -231,7 +232,7 @@ async fn admit(app: &App, route: &str, mut request: Request, next: Next) -> Resu
     #[cfg(feature = "sql")]
     if hub::is_device_route(route) {
         // Boxed, because it would make the future of every request as large as its own.
-        return Box::pin(hub::admit(app, route, connection.address(), request, next)).await;
+        return hub::admit(app, route, connection.address(), request, next).boxed().await;
     }
     let _permit = guard
         .requests

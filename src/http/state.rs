@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use kailash_core::Shared;
+use kailash_core::SyncBox;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -13,7 +13,7 @@ const MAX_CONCURRENT_RENDERS: usize = 1;
 
 /// A handle to the state that handlers share.
 #[derive(Clone)]
-pub(super) struct App(pub(super) Shared<AppState>);
+pub(super) struct App(pub(super) Arc<SyncBox<AppState>>);
 
 pub(super) struct AppState {
     pub(super) host: Arc<Host>,
@@ -39,14 +39,14 @@ impl App {
         stopping: CancellationToken,
     ) -> Self {
         let guard = RequestGuard::new(&config, address, &host.keys);
-        Self(Shared::new(AppState {
+        Self(Arc::new(SyncBox::new(AppState {
             host,
             config,
             guard,
             streams: StreamCounts::default(),
             render_limiter: RenderLimiter::default(),
             stopping,
-        }))
+        })))
     }
 }
 

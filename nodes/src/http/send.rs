@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use kailash_core::{Error, ErrorKind, Result, Retry, node::Context, secrets::is_secret_name};
 use reqwest::{
     Method, Response, StatusCode, Url,
@@ -62,7 +63,8 @@ impl RequestSender {
         let mut waited = Duration::ZERO;
         loop {
             cx.check()?;
-            let outcome = self.attempt(client, request.clone(), secret.clone(), &mut waited, cx).await;
+            let outcome =
+                self.attempt(client, request.clone(), secret.clone(), &mut waited, cx).boxed().await;
             let should_retry = attempt < self.retries && is_retryable(&outcome, request.idempotent);
             let wait = match &outcome {
                 Ok(response) => throttling::requested_delay(response.status, &response.headers, cx.clock()),
@@ -208,7 +210,7 @@ pub(super) async fn send_once(
     if let Some(body) = &request.body {
         builder = builder.body(body.clone());
     }
-    builder.send().await.map_err(|error| from_reqwest(error, &request.url, request.idempotent))
+    builder.send().boxed().await.map_err(|error| from_reqwest(error, &request.url, request.idempotent))
 }
 
 /// Returns the target of a redirect.

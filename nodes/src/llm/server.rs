@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures_util::FutureExt;
 use kailash_core::{Error, ErrorKind, Result, Retry};
 use reqwest::{
     Method, Response, Url,
@@ -99,7 +100,7 @@ impl ModelServer {
     }
 
     async fn exchange<T: DeserializeOwned>(&self, path: &str, body: Option<&Json>) -> Result<T> {
-        let call = self.prepare(path).await?;
+        let call = self.prepare(path).boxed().await?;
         let reply = async {
             let response = call.send(body).await?;
             read_body(response, MAX_REPLY_BYTES, true).await.map_err(|error| match error.kind() {
@@ -108,7 +109,7 @@ impl ModelServer {
                 _ => error,
             })
         };
-        call.decode(&call.within_timeout(reply).await?)
+        call.decode(&call.within_timeout(reply.boxed()).await?)
     }
 
     /// Posts `body` to `path`, and passes each line of the reply to `on_line` until that breaks.
@@ -122,8 +123,8 @@ impl ModelServer {
         max_bytes: usize,
         mut on_line: impl FnMut(&ServerCall<'_>, &[u8]) -> Result<ControlFlow<()>> + Send,
     ) -> Result<()> {
-        let call = self.prepare(path).await?;
-        let mut response = call.within_timeout(call.send(Some(body))).await?;
+        let call = self.prepare(path).boxed().await?;
+        let mut response = call.within_timeout(call.send(Some(body)).boxed()).await?;
         let (mut lines, mut received) = (LineBuffer::default(), 0_usize);
         loop {
             let next = async { response.chunk().await.map_err(|_| call.truncated()) };

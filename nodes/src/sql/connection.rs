@@ -6,7 +6,8 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{Error, ErrorKind, Result};
+use futures_util::FutureExt;
+use kailash_core::{Error, ErrorKind, Result, SyncBox};
 use sqlx::{
     ConnectOptions,
     postgres::{PgConnectOptions, PgSslMode},
@@ -116,11 +117,13 @@ impl DatabaseTarget {
     /// Code `sql.connect` and others, with the database as their location.
     pub(super) async fn connect(&self) -> Result<SqlConnection> {
         let result = match self {
-            Self::Sqlite { options, confined, .. } => {
-                sqlite::InterruptibleSqlite::open(options, *confined).await.map(SqlConnection::Sqlite)
-            }
+            Self::Sqlite { options, confined, .. } => sqlite::InterruptibleSqlite::open(options, *confined)
+                .boxed()
+                .await
+                .map(SyncBox::new)
+                .map(SqlConnection::Sqlite),
             Self::Postgres(options, policy) => {
-                connect_server(options, policy).await.map(SqlConnection::Postgres)
+                connect_server(options, policy).boxed().await.map(SyncBox::new).map(SqlConnection::Postgres)
             }
         };
         result.map_err(|error| self.locate(error))
@@ -160,9 +163,9 @@ fn may_be_unencrypted(options: &PgConnectOptions) -> bool {
 /// A database connection. Dropping it cancels the running statement.
 pub(super) enum SqlConnection {
     /// A SQLite connection, which has a dedicated thread.
-    Sqlite(sqlite::InterruptibleSqlite),
+    Sqlite(SyncBox<sqlite::InterruptibleSqlite>),
     /// A PostgreSQL connection.
-    Postgres(postgres::PostgresConnection),
+    Postgres(SyncBox<postgres::PostgresConnection>),
 }
 
 impl SqlConnection {
@@ -170,7 +173,7 @@ impl SqlConnection {
     pub(super) async fn is_alive(&mut self) -> bool {
         match self {
             Self::Sqlite(_) => true,
-            Self::Postgres(connection) => connection.is_alive().await,
+            Self::Postgres(connection) => connection.is_alive().boxed().await,
         }
     }
 
@@ -182,16 +185,16 @@ impl SqlConnection {
         batcher: &mut RowBatcher<'_>,
     ) -> SqlResult<u64> {
         match self {
-            Self::Sqlite(connection) => connection.run(statement, batcher).await,
-            Self::Postgres(connection) => connection.run(statement, read_only, batcher).await,
+            Self::Sqlite(connection) => connection.run(statement, batcher).boxed().await,
+            Self::Postgres(connection) => connection.run(statement, read_only, batcher).boxed().await,
         }
     }
 
     /// Writes the rows of `group` to `table`, and returns the number of changed rows.
     pub(super) async fn insert(&mut self, table: &UpsertTable, group: RowGroup) -> SqlResult<u64> {
         match self {
-            Self::Sqlite(connection) => connection.insert(table, group).await,
-            Self::Postgres(connection) => connection.insert(table, group).await,
+            Self::Sqlite(connection) => connection.insert(table, group).boxed().await,
+            Self::Postgres(connection) => connection.insert(table, group).boxed().await,
         }
     }
 
@@ -199,16 +202,16 @@ impl SqlConnection {
     pub(super) async fn begin(&mut self) -> SqlResult<()> {
         match self {
             // Waits for other writers now instead of failing at its first change.
-            Self::Sqlite(connection) => connection.control("BEGIN IMMEDIATE").await,
-            Self::Postgres(connection) => connection.begin(false).await,
+            Self::Sqlite(connection) => connection.control("BEGIN IMMEDIATE").boxed().await,
+            Self::Postgres(connection) => connection.begin(false).boxed().await,
         }
     }
 
     /// Ends a transaction.
     pub(super) async fn end(&mut self, sql: &'static str) -> SqlResult<()> {
         match self {
-            Self::Sqlite(connection) => connection.control(sql).await,
-            Self::Postgres(connection) => connection.end(sql).await,
+            Self::Sqlite(connection) => connection.control(sql).boxed().await,
+            Self::Postgres(connection) => connection.end(sql).boxed().await,
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
+use futures_util::FutureExt;
 use kailash_core::{Error, Result, Value, path_text};
 use tokio::time::timeout;
 
@@ -74,7 +75,7 @@ impl PooledDatabase {
                 }
             }
         };
-        limited(begin).await.map_err(|failure| pool.target.locate(failure.error))?;
+        limited(begin.boxed()).await.map_err(|failure| pool.target.locate(failure.error))?;
         Ok(SqlTransaction { pooled, pool, is_reusable: true })
     }
 
@@ -121,9 +122,11 @@ impl SqlTransaction {
         let outcome = match &mut self.pooled.connection {
             SqlConnection::Sqlite(sqlite) => {
                 self.is_reusable &= !statement.changes_session;
-                limited(sqlite.run(&statement, &mut batcher)).await
+                limited(sqlite.run(&statement, &mut batcher).boxed()).await
             }
-            SqlConnection::Postgres(postgres) => limited(postgres.fetch(&statement, &mut batcher)).await,
+            SqlConnection::Postgres(postgres) => {
+                limited(postgres.fetch(&statement, &mut batcher).boxed()).await
+            }
         };
         if let Err(failure) = outcome {
             self.pooled.report_failure(&failure);

@@ -37,7 +37,7 @@ use std::{
     time::Instant,
 };
 
-use kailash_core::{Error, Result, Services};
+use kailash_core::{Error, Result, Services, SyncBox};
 use kailash_edge::{monitor::Monitoring, sync::Store};
 use kailash_nodes::pipeline::Environment;
 use kailash_runtime::task;
@@ -71,10 +71,10 @@ const FOLDER: &str = "device";
 
 /// A handle to the pipelines, the results and the uplink of a device.
 #[derive(Clone)]
-pub struct Device(Arc<Inner>);
+pub struct Device(Arc<SyncBox<Inner>>);
 
 /// A handle that does not keep a device open.
-pub(super) struct WeakDevice(Weak<Inner>);
+pub(super) struct WeakDevice(Weak<SyncBox<Inner>>);
 
 impl WeakDevice {
     pub(super) fn upgrade(&self) -> Option<Device> {
@@ -118,7 +118,7 @@ impl Device {
         let folder = data.join(FOLDER);
         let entries_folder = section.pipeline_cache_dir.clone().unwrap_or_else(|| data.join("pipelines"));
         private_folder(&entries_folder)?;
-        let device = Self(Arc::new(Inner {
+        let device = Self(Arc::new(SyncBox::new(Inner {
             log: Arc::clone(recorder.log()),
             dead_letters: DeadLetters::open(&folder, (section.outbox_mb << 20) / 8, parts.unusable),
             entries: entries::open(&entries_folder, &section, parts.unusable)?,
@@ -133,7 +133,7 @@ impl Device {
             state: Mutex::default(),
             section,
             folder,
-        }));
+        })));
         if device.has_hub() {
             device.0.log.expect_hub();
         }

@@ -17,6 +17,7 @@ use std::{
 };
 
 use bytes::{BufMut as _, Bytes};
+use futures_util::FutureExt;
 use kailash_core::{
     Error, ErrorKind, Result, Retry, RunId,
     exec::{Clock as _, SystemClock, Timestamp},
@@ -139,7 +140,7 @@ impl ResultLog {
     pub(super) async fn append(&self, encoded: &[u8], is_repeated: bool) -> Result<()> {
         if self.needs_room() {
             // Boxed, because few appends take this branch.
-            Box::pin(self.make_room()).await?;
+            self.make_room().boxed().await?;
         }
         let bytes = u32::try_from(encoded.len()).unwrap_or(u32::MAX).min(MAX_QUEUED_BYTES);
         let _queued =

@@ -26,7 +26,7 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{Error, Result, Services, Text, nearest};
+use kailash_core::{Error, Result, Services, SyncBox, Text, nearest};
 use kailash_runtime::{FlowControl, task};
 
 pub(crate) use self::peers::{PROTOCOL, SECRET_HEADER};
@@ -69,7 +69,7 @@ pub struct NodePlacement {
 
 /// A handle to the flows of a host.
 #[derive(Clone)]
-pub struct Flows(Arc<Inner>);
+pub struct Flows(Arc<SyncBox<Inner>>);
 
 struct Inner {
     workflows: Workflows,
@@ -99,7 +99,7 @@ impl Flows {
         let (command, folder) = (config.flows.part.clone().into(), config.host.folder.clone());
         let policy = kailash_nodes::policy::NodePolicy::of(&services);
         let (redis, isolation) = (config.distributed.clone(), IsolationConfig { command, folder, policy });
-        let this = Self(Arc::new(Inner {
+        let this = Self(Arc::new(SyncBox::new(Inner {
             workflows,
             services,
             store,
@@ -108,7 +108,7 @@ impl Flows {
             flows,
             is_shut_down,
             placed_stats: std::sync::OnceLock::new(),
-        }));
+        })));
         for (name, deployment) in this.0.store.load_all(unusable) {
             let version = this.version(&name, Some(deployment.version));
             let started = version.and_then(|version| this.supervise(&name, &deployment, &version));

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use kailash_core::Text;
+use kailash_core::{SyncBox, Text};
 use kailash_runtime::NodeStats;
 
 use super::{Flows, Inner};
@@ -53,7 +53,7 @@ impl Flows {
 
 /// A weak handle to the flows of a host.
 #[derive(Debug)]
-pub(in crate::host) struct WeakFlows(Weak<Inner>);
+pub(in crate::host) struct WeakFlows(Weak<SyncBox<Inner>>);
 
 impl WeakFlows {
     /// Returns the statistics of every flow, or `None` if the flows have been dropped.

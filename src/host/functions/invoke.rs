@@ -2,7 +2,7 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use futures_util::future::join_all;
+use futures_util::{FutureExt, future::join_all};
 use kailash_core::{Error, ErrorKind, Result, Retry, Text, Value};
 use kailash_functions::errors;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -45,7 +45,7 @@ impl Functions {
         match self.0.local.runtime.get(name) {
             Some(deployed) => self.0.local.call(&deployed, input).await,
             // Boxed, so that a local call has a small future.
-            None => Box::pin(self.forward(name, input)).await,
+            None => self.forward(name, input).boxed().await,
         }
     }
 

@@ -32,7 +32,7 @@ mod upload;
 
 use std::{fmt, sync::Arc};
 
-use kailash_core::{Error, Result, exec::Timestamp};
+use kailash_core::{Error, Result, SyncBox, exec::Timestamp};
 use kailash_runtime::task;
 
 pub use self::{
@@ -63,7 +63,7 @@ const MAX_PAGE_SIZE: usize = 10_000;
 
 /// A handle to the hub of a host with the config section `[devices]`.
 #[derive(Clone)]
-pub struct Hub(Arc<Inner>);
+pub struct Hub(Arc<SyncBox<Inner>>);
 
 struct Inner {
     settings: DevicesSection,
@@ -100,7 +100,7 @@ impl Hub {
         let Some(settings) = config.devices.clone() else { return Ok(None) };
         let metrics = metrics.add_hub();
         let database = HubDatabase::open(&settings, config.host.data.join("hub"), metrics.clone()).await?;
-        let hub = Self(Arc::new(Inner {
+        let hub = Self(Arc::new(SyncBox::new(Inner {
             settings,
             database,
             ingest: IngestQueue::new(),
@@ -111,7 +111,7 @@ impl Hub {
             runs: runs.clone(),
             clock,
             metrics,
-        }));
+        })));
         // Started first, so that it stops last and closes the database.
         let contacts = hub.clone();
         supervisor.start("hub-contacts", FailurePolicy::Restart, move |stop| {

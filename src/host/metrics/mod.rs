@@ -20,7 +20,7 @@ mod worker;
 
 use std::sync::Arc;
 
-use kailash_core::{Error, Event, Result, RunStatus, Text, event::EventKind};
+use kailash_core::{Error, Event, Result, RunStatus, SyncBox, Text, event::EventKind};
 use kailash_edge::data::DataService;
 use kailash_nodes::ops::NodeMetrics;
 use kailash_runtime::Hook;
@@ -54,7 +54,7 @@ const DURATION_BUCKETS: [f64; 12] =
 
 /// The metrics of a host. Clones share them.
 #[derive(Clone)]
-pub struct Metrics(Arc<Inner>);
+pub struct Metrics(Arc<SyncBox<Inner>>);
 
 struct Inner {
     registry: std::sync::Mutex<Registry>,
@@ -149,7 +149,7 @@ impl Default for Metrics {
         let help = "Scheduled runs that were skipped because the previous run had not ended";
         registry.register("schedule_skipped", help, inner.schedule_skips.clone());
         *lock(&inner.registry) = registry;
-        Self(Arc::new(inner))
+        Self(Arc::new(SyncBox::new(inner)))
     }
 }
 

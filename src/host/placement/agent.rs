@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures_util::FutureExt;
-use kailash_core::{Error, ErrorKind, Result, Text, exec::Timestamp};
+use kailash_core::{Error, ErrorKind, Result, SyncBox, Text, exec::Timestamp};
 use kailash_edge::{
     coordination::Coordinator,
     data::DataService,
@@ -59,9 +59,9 @@ pub(super) struct Agent {
     pub(super) coordinator: Coordinator,
     pub(super) store: ClusterStore,
     pub(super) peers: PeerStreams,
-    pub(super) incoming: StreamReceiver,
+    pub(super) incoming: SyncBox<StreamReceiver>,
     pub(super) workflows: Workflows,
-    pub(super) runtime: FlowRuntime,
+    pub(super) runtime: SyncBox<FlowRuntime>,
     /// The folder of the parts' copies.
     pub(super) folder: PathBuf,
     pub(super) settings: ControllerSettings,
@@ -75,7 +75,7 @@ pub(super) struct Agent {
     pub(super) probe: LoadProbe,
     pub(super) round_trips: RoundTrips,
     /// The cluster as this host has applied it. It is empty until the host has caught up once, and never goes back.
-    pub(super) views: watch::Sender<Arc<ClusterView>>,
+    pub(super) views: SyncBox<watch::Sender<Arc<ClusterView>>>,
     /// The number of times that the view was rebuilt, and the request to rebuild it.
     pub(super) rounds: watch::Sender<u64>,
     pub(super) wakeup: Notify,
@@ -83,7 +83,7 @@ pub(super) struct Agent {
     pub(super) lapsed: Mutex<BTreeMap<Text, Instant>>,
     pub(super) lease: watch::Sender<Option<HeldLease>>,
     /// The parts that this host owns or has a copy of.
-    pub(super) parts: watch::Sender<BTreeMap<PartId, Arc<PartHandle>>>,
+    pub(super) parts: SyncBox<watch::Sender<BTreeMap<PartId, Arc<PartHandle>>>>,
     /// The transfers from this host, by migration id.
     pub(super) transfers: Mutex<BTreeMap<Text, Arc<Transfer>>>,
     pub(super) phase: watch::Sender<AgentPhase>,
@@ -103,9 +103,9 @@ impl Agent {
             store: ClusterStore::new(coordinator.clone()),
             peers: PeerStreams::new(coordinator.clone(), dial, local),
             coordinator,
-            incoming,
+            incoming: SyncBox::new(incoming),
             workflows: host.workflows.clone(),
-            runtime: FlowRuntime::new(host.services.clone()),
+            runtime: SyncBox::new(FlowRuntime::new(host.services.clone())),
             folder: data.join("placed"),
             settings: host.config.placement.controller(),
             files: FileStore::new(data),
@@ -115,12 +115,12 @@ impl Agent {
             rollouts: OnceLock::new(),
             probe,
             round_trips: RoundTrips::default(),
-            views: watch::Sender::default(),
+            views: SyncBox::new(watch::Sender::default()),
             rounds: watch::Sender::new(0),
             wakeup: Notify::new(),
             lapsed: Mutex::default(),
             lease: watch::Sender::new(None),
-            parts: watch::Sender::default(),
+            parts: SyncBox::new(watch::Sender::default()),
             transfers: Mutex::default(),
             phase: watch::Sender::new(AgentPhase::Serving),
         })

@@ -68,7 +68,7 @@ use std::{
 };
 
 use kailash_core::{
-    Error, ErrorKind, Result, Retry, RunId, RunStatus, Text,
+    Error, ErrorKind, Result, Retry, RunId, RunStatus, SyncBox, Text,
     exec::{Priority, Timestamp},
 };
 use kailash_runtime::{HistoryEntry, ResumeCondition, RunControl, Runtime, TimedHistoryEntry};
@@ -94,10 +94,10 @@ pub use crate::deprecated::host_runs::*;
 
 /// A handle to the runs of a host.
 #[derive(Clone)]
-pub struct Runs(Arc<Inner>);
+pub struct Runs(Arc<SyncBox<Inner>>);
 
 /// A weak handle to the runs of a host.
-pub(super) struct WeakRuns(Weak<Inner>);
+pub(super) struct WeakRuns(Weak<SyncBox<Inner>>);
 
 impl WeakRuns {
     pub(super) fn upgrade(&self) -> Option<Runs> {
@@ -173,7 +173,7 @@ impl Runs {
         limits: &RunsSection,
         clock: HostClock,
     ) -> Self {
-        Self(Arc::new(Inner {
+        Self(Arc::new(SyncBox::new(Inner {
             runtime,
             storage,
             workflows,
@@ -191,7 +191,7 @@ impl Runs {
             waiting: AtomicUsize::new(0),
             draining: AtomicBool::new(false),
             tasks: TaskTracker::new(),
-        }))
+        })))
     }
 
     /// Returns the runtime that executes the runs.

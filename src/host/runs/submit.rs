@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
+use futures_util::FutureExt;
 use kailash_core::{
     Error, ErrorKind, Map, Result, Retry, RunId, RunStatus, Value, Workflow, exec::Priority, workflow::Params,
 };
@@ -130,7 +131,7 @@ impl SubmittedRun {
     pub async fn ended(self) -> Result<Arc<RunOutcome>> {
         let Some(active) = self.active_run().await? else { return self.runs.load_outcome(self.run).await };
         let stop = completion::wait_for_stop(active.outcome).await?;
-        if stop.is_moving { Box::pin(self.runs.follow_moved(stop.outcome)).await } else { Ok(stop.outcome) }
+        if stop.is_moving { self.runs.follow_moved(stop.outcome).boxed().await } else { Ok(stop.outcome) }
     }
 }
 
@@ -181,7 +182,7 @@ impl Runs {
         let ended = match outcome {
             Some(outcome) => outcome,
             // Boxed, because few requests take this branch, and a future is as large as its largest branch.
-            None => Box::pin(submitted.ended()).await?,
+            None => submitted.ended().boxed().await?,
         };
         Ok(ExecutedRun { ended, repeated })
     }
@@ -201,7 +202,7 @@ impl Runs {
         };
         let runs = self.clone();
         // Boxed, because few requests take this branch.
-        run_detached(Box::pin(async move {
+        run_detached(async move {
             let result = match runs.cluster().reserve_key(&runs, run, key).await {
                 Ok(None) => runs.start_with_id(run, request, &submitter),
                 Ok(Some(first)) => {
@@ -215,7 +216,7 @@ impl Runs {
             let has_started = result.as_ref().is_ok_and(|(submitted, _)| submitted.run == run);
             runs.cluster().end_reservation(&runs, run, has_started);
             result
-        }))
+        })
         .await
     }
 

@@ -3,7 +3,7 @@
 use std::{io, path::PathBuf, sync::Arc};
 
 use kailash_core::{
-    Error, ErrorKind, Map, Result, Retry, Text, Value,
+    Error, ErrorKind, Map, Result, Retry, SyncBox, Text, Value,
     exec::{Clock, SystemClock, Timestamp},
     log::Folder,
 };
@@ -37,7 +37,7 @@ const MAX_SCHEDULES_PER_KEY: usize = 100;
 
 /// The schedules of a host: those of its config, and the stored ones.
 #[derive(Clone)]
-pub(crate) struct Schedules(pub(super) Arc<SchedulesShared>);
+pub(crate) struct Schedules(pub(super) Arc<SyncBox<SchedulesShared>>);
 
 pub(super) struct SchedulesShared {
     pub(super) scheduler: CronScheduler,
@@ -90,7 +90,7 @@ impl Schedules {
     ) -> Self {
         let cluster =
             scheduler.coordinator.clone().map(|coordinator| Arc::new(ClusterStore::new(coordinator)) as _);
-        Self(Arc::new(SchedulesShared {
+        Self(Arc::new(SyncBox::new(SchedulesShared {
             scheduler,
             host: host.into(),
             keys: keys.clone(),
@@ -99,7 +99,7 @@ impl Schedules {
             folder: config.host.data.join("schedules"),
             store: OnceCell::new_with(cluster),
             wakeup: Notify::new(),
-        }))
+        })))
     }
 
     /// Starts the tasks of both sources. Call it when the host serves its functions, which may be due at once.

@@ -12,7 +12,7 @@ use std::{
 };
 
 use kailash_core::{
-    Error, ErrorKind, Registry, Result, Retry, Text, Workflow, WorkflowBuilder,
+    Error, ErrorKind, Registry, Result, Retry, SyncBox, Text, Workflow, WorkflowBuilder,
     exec::{Clock, SystemClock, Timestamp},
     validate::Issues,
     workflow::Document,
@@ -43,7 +43,7 @@ pub struct Version {
 
 /// A handle to the workflows of a host.
 #[derive(Clone)]
-pub struct Workflows(Arc<Inner>);
+pub struct Workflows(Arc<SyncBox<Inner>>);
 
 struct Inner {
     registry: Registry,
@@ -67,7 +67,15 @@ impl Workflows {
         let names = RwLock::new(stored_versions(&store, &registry, unusable));
         let (data, highest, registering) = (config.host.data.clone(), Mutex::default(), Arc::default());
         let observed = ObservedRuns::default();
-        let this = Self(Arc::new(Inner { registry, store, data, names, highest, registering, observed }));
+        let this = Self(Arc::new(SyncBox::new(Inner {
+            registry,
+            store,
+            data,
+            names,
+            highest,
+            registering,
+            observed,
+        })));
         if let Some(folder) = &config.workflows.folder {
             for (file, workflow) in folder::workflows(folder, this.registry(), unusable) {
                 if let Some(kind) = this.owner(workflow.name()) {

@@ -7,6 +7,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
+use futures_util::FutureExt;
 use kailash_core::{Error, Map, RunId, RunStatus, Value, Workflow, exec::Priority};
 use kailash_nodes::pipeline::Includes;
 use serde::{Deserialize, de::IgnoredAny};
@@ -170,7 +171,7 @@ impl PipelineCall<'_> {
             let submitted = runs.submit_as(request, submitter).await?;
             let is_replay = submitted.repeated;
             // Boxed, because few requests take this branch.
-            let response = Box::pin(submitted_response(app, &workflow, submitted, body.mode)).await?;
+            let response = submitted_response(app, &workflow, submitted, body.mode).boxed().await?;
             if is_replay {
                 return Ok(mark_replayed(response));
             }

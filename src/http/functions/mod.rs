@@ -5,6 +5,7 @@ use axum::{
     http::{HeaderMap, StatusCode, header},
     response::Response,
 };
+use futures_util::FutureExt;
 use kailash_core::{Map, Value};
 use serde::Deserialize;
 use serde_json::json;
@@ -102,7 +103,7 @@ pub(super) async fn invoke(
             let _permit = caller.key.as_deref().map(|key| app.0.host.runs.admit_call(key)).transpose()?;
             json_response(StatusCode::OK, &app.0.host.functions.invoke(&name, input).await?)
         }
-        InvokeMode::Async => Box::pin(dispatch(&app, &caller, &name, input, run_headers)).await,
+        InvokeMode::Async => dispatch(&app, &caller, &name, input, run_headers).boxed().await,
     }
 }
 

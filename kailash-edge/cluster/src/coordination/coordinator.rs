@@ -9,7 +9,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use kailash_core::{Error, ErrorKind, Result, Text, TraceParent, exec::Clock, log::Disk};
+use kailash_core::{Error, ErrorKind, Result, SyncBox, Text, TraceParent, exec::Clock, log::Disk};
 use openraft::{RaftMetrics, async_runtime::watch::WatchReceiver};
 use tokio::sync::watch;
 
@@ -33,7 +33,7 @@ use super::{
 /// A handle to the local member of a cluster. Clones refer to the same member.
 #[derive(Clone)]
 pub struct Coordinator(
-    pub(super) Arc<CoordinatorShared>,
+    pub(super) Arc<SyncBox<CoordinatorShared>>,
     /// The parent span of the requests that this handle sends to peers.
     pub(super) Option<TraceParent>,
 );
@@ -114,7 +114,7 @@ impl Coordinator {
             run_driver: Mutex::default(),
             requests,
         };
-        let coordinator = Self(Arc::new(shared), None);
+        let coordinator = Self(Arc::new(SyncBox::new(shared)), None);
         if coordinator.metrics().membership_config.voter_ids().eq([coordinator.member()]) {
             // The only voter does not need to wait for an election timeout.
             let elected = coordinator.0.raft.trigger().elect(false).await;

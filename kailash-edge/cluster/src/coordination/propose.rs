@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::{FutureExt, future::BoxFuture};
 use kailash_core::{Error, ErrorKind, Result, Retry};
 use openraft::{
     async_runtime::WatchReceiver,
@@ -109,10 +110,15 @@ impl Coordinator {
     }
 
     /// Sends a request to the leader, and retries until it responds or the request timeout expires.
-    pub(super) async fn send_to_leader(
-        &self,
-        make_request: impl Fn() -> PeerRequest,
-    ) -> Result<PeerResponse> {
+    pub(super) fn send_to_leader<'a>(
+        &'a self,
+        make_request: impl Fn() -> PeerRequest + Send + Sync + 'a,
+    ) -> BoxFuture<'a, Result<PeerResponse>> {
+        // Boxed, so that the futures of callers contain none of Raft and HTTP/2.
+        async move { self.retry_at_leader(&make_request).await }.boxed()
+    }
+
+    async fn retry_at_leader(&self, make_request: &(dyn Fn() -> PeerRequest + Sync)) -> Result<PeerResponse> {
         self.check_not_second_cluster()?;
         let deadline = Instant::now() + self.0.settings.patience;
         let mut last_error = None;

@@ -8,7 +8,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use kailash_core::{Error, ErrorKind, Result, Text};
+use futures_util::FutureExt;
+use kailash_core::{Error, ErrorKind, Result, SyncBox, Text};
 use kailash_sync::{Conflict, Entry, Store, Write};
 use tokio::sync::watch;
 
@@ -26,14 +27,14 @@ use crate::{coordination::Coordination, directory::HostProfile};
 /// A method that names a collection fails with `data.unknown` if there is none. One that touches entries fails with kind
 /// `Denied`, code `data.zone`, on a host that may not see them.
 #[derive(Clone)]
-pub struct DataService(Arc<RwLock<Arc<Site>>>);
+pub struct DataService(Arc<SyncBox<RwLock<Arc<Site>>>>);
 
 impl DataService {
     /// Creates a service whose entries are in memory, as the host `local`, until it is [attached](Self::attach).
     #[must_use]
     pub fn temporary(coordination: Coordination) -> Self {
         let host = DataHost::new(HostProfile { id: "local".into(), ..HostProfile::default() }, coordination);
-        Self(Arc::new(RwLock::new(Arc::new(Site::new(host, watch::Sender::new(()))))))
+        Self(Arc::new(SyncBox::new(RwLock::new(Arc::new(Site::new(host, watch::Sender::new(())))))))
     }
 
     /// Opens the collections of `host`, in place of the present ones. Call [`run`](Self::run) and, at the end,
@@ -44,8 +45,8 @@ impl DataService {
     pub async fn attach(&self, host: DataHost) -> Result<()> {
         self.close().await;
         let site = Arc::new(Site::new(host, self.site().changes.clone()));
-        if let Err(error) = site.load().await {
-            site.close().await;
+        if let Err(error) = site.load().boxed().await {
+            site.close().boxed().await;
             return Err(error);
         }
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&site);
@@ -58,7 +59,7 @@ impl DataService {
     /// # Errors
     /// None at present.
     pub async fn run(&self) -> Result<Infallible> {
-        self.site().follow_desired_state().await
+        self.site().follow_desired_state().boxed().await
     }
 
     /// Returns the reply to a request that arrived on a [link](super::DataLink) from the host `peer`.
@@ -66,12 +67,12 @@ impl DataService {
     /// # Errors
     /// Kind `Internal`. A refusal is a reply.
     pub async fn serve(&self, peer: &Text, request: &[u8]) -> Result<Bytes> {
-        self.site().serve(peer, request).await
+        self.site().serve(peer, request).boxed().await
     }
 
     /// Finishes the queued writes, and closes the replicas.
     pub async fn close(&self) {
-        self.site().close().await;
+        self.site().close().boxed().await;
     }
 
     fn site(&self) -> Arc<Site> {
@@ -103,7 +104,7 @@ impl DataService {
     /// # Errors
     /// Code `data.unknown`.
     pub async fn find(&self, name: &str) -> Result<Collection> {
-        Ok(Collection::clone(&self.site().find(name).await?.collection))
+        Ok(Collection::clone(&self.site().find(name).boxed().await?.collection))
     }
 
     /// Like [`find`](Self::find), but reads the cluster's definition first if a majority is reachable.
@@ -112,8 +113,8 @@ impl DataService {
     /// Code `data.unknown`.
     pub async fn latest(&self, name: &str) -> Result<Collection> {
         let site = self.site();
-        site.find(name).await?;
-        site.refresh(name).await?;
+        site.find(name).boxed().await?;
+        site.refresh(name).boxed().await?;
         Ok(Collection::clone(&site.require(name)?.collection))
     }
 
@@ -146,7 +147,7 @@ impl DataService {
     /// # Errors
     /// An invalid name or definition; code `data.mismatch` for another type.
     pub async fn define(&self, name: &str, spec: CollectionSpec) -> Result<Collection> {
-        Ok(Collection::clone(&self.site().define(name, &spec).await?.collection))
+        Ok(Collection::clone(&self.site().define(name, &spec).boxed().await?.collection))
     }
 
     /// Edits the definition that the cluster has now. `edit` is called again if another host was faster.
@@ -164,7 +165,7 @@ impl DataService {
             edit(&mut collection.spec)?;
             collection.spec.validate().and_then(|()| old.check_same_type(name, &collection.spec))
         };
-        Ok(Collection::clone(&site.change(&*site.find(name).await?, apply).await?.collection))
+        Ok(Collection::clone(&site.change(&*site.find(name).await?, apply).boxed().await?.collection))
     }
 
     /// Creates a collection unless it exists, and raises its replication factor to that of `spec`.
@@ -172,7 +173,7 @@ impl DataService {
     /// # Errors
     /// An invalid name or definition; code `data.mismatch` if it has another type or other restrictions.
     pub async fn ensure(&self, name: &str, spec: &CollectionSpec) -> Result<Collection> {
-        Ok(Collection::clone(&self.site().ensure(name, spec).await?.collection))
+        Ok(Collection::clone(&self.site().ensure(name, spec).boxed().await?.collection))
     }
 
     /// Deletes a collection with its entries on all hosts. One that is offline follows when it is back.
@@ -181,14 +182,14 @@ impl DataService {
     /// The cluster has no majority.
     pub async fn remove(&self, name: &str) -> Result<()> {
         let site = self.site();
-        let local = site.find(name).await?;
+        let local = site.find(name).boxed().await?;
         // The name may stand for a later collection by now.
-        site.refresh(name).await?;
+        site.refresh(name).boxed().await?;
         let Some(local) = site.get(&local.collection.name) else { return Ok(()) };
         if local.collection.spec.strong {
-            site.remove_strong(&local).await
+            site.remove_strong(&local).boxed().await
         } else {
-            site.remove(&local).await
+            site.remove(&local).boxed().await
         }
     }
 
@@ -207,10 +208,10 @@ impl DataService {
             return ReplicaAccess { site: &site, local: &local, replica }.read(key, options).await;
         }
         let query = DataQuery::Read { key: key.into(), options: options.clone() };
-        if let Some(outcome) = site.forward(&local, query, options.timeout).await? {
+        if let Some(outcome) = site.forward(&local, query, options.timeout).boxed().await? {
             return Ok(outcome);
         }
-        let (local, replica) = site.join(local).await?;
+        let (local, replica) = site.join(local).boxed().await?;
         ReplicaAccess { site: &site, local: &local, replica: &replica }.read(key, options).await
     }
 
@@ -231,11 +232,11 @@ impl DataService {
         }
         let query = DataQuery::List { range: range.clone(), options: options.clone() };
         if !local.has_replica()
-            && let Some(page) = site.forward(&local, query, options.timeout).await?
+            && let Some(page) = site.forward(&local, query, options.timeout).boxed().await?
         {
             return Ok(page);
         }
-        let (local, replica) = site.join(local).await?;
+        let (local, replica) = site.join(local).boxed().await?;
         ReplicaAccess { site: &site, local: &local, replica: &replica }.list(range, options).await
     }
 
@@ -250,12 +251,14 @@ impl DataService {
             return Ok(DataPage { items: Vec::new(), next: None });
         }
         if !local.has_replica()
-            && let Some(page) =
-                site.forward(&local, DataQuery::Conflicts { range: range.clone() }, options.timeout).await?
+            && let Some(page) = site
+                .forward(&local, DataQuery::Conflicts { range: range.clone() }, options.timeout)
+                .boxed()
+                .await?
         {
             return Ok(page);
         }
-        let (local, replica) = site.join(local).await?;
+        let (local, replica) = site.join(local).boxed().await?;
         ReplicaAccess { site: &site, local: &local, replica: &replica }.conflicts(range)
     }
 
@@ -278,7 +281,7 @@ impl DataService {
             );
         }
         let site = self.site();
-        let local = site.confirm_strong(site.find(name).await?, options).await?;
+        let local = site.confirm_strong(site.find(name).await?, options).boxed().await?;
         local.access.clone()?;
         if local.collection.spec.strong {
             return site.strong(&local.collection).await?.write(&writes, options).await;
@@ -289,7 +292,7 @@ impl DataService {
                 "use a collection that is defined as strong, or `causal` with `wait_for_replicas`",
             ));
         }
-        let (local, replica) = site.join(local).await?;
+        let (local, replica) = site.join(local).boxed().await?;
         ReplicaAccess { site: &site, local: &local, replica: &replica }.write(writes, options).await
     }
 
@@ -304,7 +307,7 @@ impl DataService {
         hosts: &[Text],
         timeout: Duration,
     ) -> Result<BTreeMap<Text, Result<()>>> {
-        self.site().replicate(name, hosts, timeout).await
+        self.site().replicate(name, hosts, timeout).boxed().await
     }
 
     /// Exchanges all changes with every other replica now. This host becomes a replica.
@@ -313,9 +316,9 @@ impl DataService {
     /// A strong collection has no majority. The failure of a round is in the outcome.
     pub async fn sync(&self, name: &str, timeout: Duration) -> Result<SyncOutcome> {
         let site = self.site();
-        site.find(name).await?;
+        site.find(name).boxed().await?;
         // A host may just have joined, and written.
-        site.refresh(name).await?;
+        site.refresh(name).boxed().await?;
         let local = readable(&site, name, &AccessOptions::default()).await?;
         if local.collection.spec.strong {
             return site
@@ -328,7 +331,7 @@ impl DataService {
                 .map(|()| SyncOutcome::default());
         }
         local.mismatch.clone().map_or(Ok(()), Err)?;
-        let (local, replica) = site.join(local).await?;
+        let (local, replica) = site.join(local).boxed().await?;
         Ok(ReplicaAccess { site: &site, local: &local, replica: &replica }.sync(timeout).await)
     }
 
@@ -339,7 +342,7 @@ impl DataService {
     /// The collection is strong, or its replica cannot be opened.
     pub async fn store(&self, name: &str) -> Result<Store> {
         let site = self.site();
-        let (_, replica) = site.join(site.find(name).await?).await?;
+        let (_, replica) = site.join(site.find(name).await?).boxed().await?;
         replica.filled().await;
         Ok(replica.store.clone())
     }
@@ -347,9 +350,9 @@ impl DataService {
 
 /// Returns a collection that this host may read.
 async fn readable(site: &Site, name: &str, options: &AccessOptions) -> Result<Arc<LocalCollection>> {
-    let mut local = site.find(name).await?;
+    let mut local = site.find(name).boxed().await?;
     if options.consistency != DataConsistency::Eventual {
-        local = site.confirm_strong(local, options).await?;
+        local = site.confirm_strong(local, options).boxed().await?;
     }
     local.access.clone().map(|()| local)
 }

@@ -13,7 +13,7 @@ use std::{
 };
 
 use kailash_core::{
-    Error, ErrorKind, Result,
+    Error, ErrorKind, Result, SyncBox,
     exec::{Clock, SystemClock},
 };
 use tokio::time::{MissedTickBehavior, interval};
@@ -37,7 +37,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A handle to the monitor of a host.
 #[derive(Clone)]
-pub struct Monitoring(Arc<Inner>);
+pub struct Monitoring(Arc<SyncBox<Inner>>);
 
 struct Inner {
     clock: Arc<dyn Clock>,
@@ -82,7 +82,12 @@ struct CollectorThread {
 }
 
 impl CollectorThread {
-    fn spawn(monitoring: Weak<Inner>, edge: &str, period: Duration, is_permanent: bool) -> Result<Self> {
+    fn spawn(
+        monitoring: Weak<SyncBox<Inner>>,
+        edge: &str,
+        period: Duration,
+        is_permanent: bool,
+    ) -> Result<Self> {
         let unavailable =
             |error: std::io::Error| Error::new(ErrorKind::Unavailable, "monitor.watch", error.to_string());
         let (collector, cancel) = (Collector::new()?, CancellationToken::new());
@@ -153,13 +158,13 @@ impl Monitoring {
     }
 
     fn new(monitor: Monitor, storage: Option<JournalHandle>, clock_offset: i64) -> Self {
-        Self(Arc::new(Inner {
+        Self(Arc::new(SyncBox::new(Inner {
             clock: Arc::new(SystemClock::default()),
             clock_offset,
             monitor: Mutex::new(monitor),
             storage: tokio::sync::Mutex::new(storage),
             watches: Mutex::default(),
-        }))
+        })))
     }
 
     /// Calls `f` with the locked monitor and the current time. Other callers block until `f` returns.
@@ -299,7 +304,12 @@ impl Inner {
     }
 }
 
-async fn collect_loop(monitoring: Weak<Inner>, mut collector: Collector, edge: String, period: Duration) {
+async fn collect_loop(
+    monitoring: Weak<SyncBox<Inner>>,
+    mut collector: Collector,
+    edge: String,
+    period: Duration,
+) {
     let mut ticker = interval(period.max(Duration::from_millis(100)));
     ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {

@@ -14,7 +14,7 @@ use std::{
 };
 
 use kailash_core::{
-    Error, Result, Value,
+    Error, Result, SyncBox, Value,
     exec::{Clock, SystemClock},
 };
 
@@ -35,7 +35,7 @@ const IDLE_TIMEOUT_MICROS: i64 = 4 * 86_400 * 1_000_000;
 
 /// A handle to the analyzer, scaler and cost optimizer of a host.
 #[derive(Clone)]
-pub struct Allocation(Arc<Inner>);
+pub struct Allocation(Arc<SyncBox<Inner>>);
 
 struct Inner {
     clock: Arc<dyn Clock>,
@@ -119,7 +119,7 @@ impl Allocation {
     ) -> Self {
         let newest = scaler.keys().filter_map(|key| scaler.recorded_at(key)).max();
         let clock_offset = newest.map_or(0, |newest| newest.saturating_sub(clock.now().unix_micros()).max(0));
-        Self(Arc::new(Inner {
+        Self(Arc::new(SyncBox::new(Inner {
             clock,
             clock_offset,
             analyzer: Mutex::new(analyzer),
@@ -127,7 +127,7 @@ impl Allocation {
             costs: Mutex::new(costs),
             folder: Mutex::new(folder),
             routines: Mutex::default(),
-        }))
+        })))
     }
 
     /// Locks the analyzer and calls `operation` with it and the current time.

@@ -12,7 +12,7 @@ use std::{
 };
 
 use kailash_core::{
-    Error, Result,
+    Error, Result, SyncBox,
     exec::{Clock, SystemClock},
 };
 use serde::{Deserialize, Serialize};
@@ -33,7 +33,7 @@ const POLICY_FILE: &str = "policy";
 
 /// A handle to the warming state of a host.
 #[derive(Clone)]
-pub struct Warming(pub(super) Arc<Inner>);
+pub struct Warming(pub(super) Arc<SyncBox<Inner>>);
 
 pub(super) struct Inner {
     clock: Arc<dyn Clock>,
@@ -132,13 +132,13 @@ impl Warming {
         let policy = policy
             .map_or_else(|| Policy::new(policy_config()), Ok)
             .map_err(|error| Error::internal(error.to_string()))?;
-        Ok(Self(Arc::new(Inner {
+        Ok(Self(Arc::new(SyncBox::new(Inner {
             clock: Arc::new(SystemClock::default()),
             state: Mutex::new(WarmingState { policy, predictor, gains: ledger }),
             host: Mutex::new(Arc::new(NoHost)),
             folder: Mutex::new(folder),
             automation: Mutex::new(AutoWarmState { settings: auto, task: None }),
-        })))
+        }))))
     }
 
     /// Registers `host` as the target that performs the warming. Resumes automatic warming if it was

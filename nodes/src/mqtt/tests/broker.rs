@@ -32,12 +32,12 @@ struct BrokerLog {
     count: watch::Receiver<usize>,
 }
 
-/// Finds a program of the package `mosquitto`, which `tests/run tools` installs.
+/// Finds a program of the package `mosquitto`, which `tests/slow tools` installs.
 fn find_program(name: &str) -> PathBuf {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let folders = std::env::split_paths(&path).chain(["/usr/sbin".into(), "/usr/local/sbin".into()]);
     let found = folders.map(|folder| folder.join(name)).find(|path| path.is_file());
-    found.unwrap_or_else(|| panic!("`{name}` is needed: install the package mosquitto (tests/run tools)"))
+    found.unwrap_or_else(|| panic!("`{name}` is needed: install the package mosquitto (tests/slow tools)"))
 }
 
 impl TestBroker {

@@ -2,7 +2,8 @@
 
 use std::{fmt::Write as _, time::Duration};
 
-use kailash_core::Result;
+use futures_util::FutureExt;
+use kailash_core::{Result, SyncBox};
 use kailash_runtime::task;
 use sqlx::{AssertSqlSafe, Executor as _, Postgres, Sqlite, pool::PoolConnection};
 
@@ -66,8 +67,8 @@ impl DriverConnection {
     }
 
     /// Closes the connection instead of returning it to the pool.
-    fn discard(mut self) {
-        match &mut self {
+    fn close_on_drop(&mut self) {
+        match self {
             Self::Sqlite(connection) => connection.close_on_drop(),
             Self::Postgres(connection) => connection.close_on_drop(),
         }
@@ -79,7 +80,7 @@ impl DriverConnection {
 /// It tracks its transaction itself: SQLite rolls back on a full disk, which the driver's own tracking does not notice.
 pub(in crate::host::hub) struct HubConnection {
     /// `None` only while it is dropped.
-    driver: Option<DriverConnection>,
+    driver: Option<SyncBox<DriverConnection>>,
     failures: FailureReporter,
     /// Whether a statement has started and not succeeded, so that the state of the connection is unknown.
     is_in_doubt: bool,
@@ -90,7 +91,7 @@ pub(in crate::host::hub) struct HubConnection {
 macro_rules! supervised {
     ($connection:ident.$method:ident($($argument:expr),*)) => {{
         $connection.is_in_doubt = true;
-        let call = Box::pin($connection.driver.as_mut().ok_or_else(stopped)?.$method($($argument),*));
+        let call = $connection.driver.as_mut().ok_or_else(stopped)?.$method($($argument),*).boxed();
         let result = tokio::time::timeout(STATEMENT_TIMEOUT, call).await;
         let result = result.map_err(|_| $connection.failures.of_timeout(STATEMENT_TIMEOUT))?;
         $connection.is_in_doubt = result.is_err();
@@ -99,7 +100,7 @@ macro_rules! supervised {
 }
 
 impl HubConnection {
-    pub(super) fn new(driver: DriverConnection, failures: FailureReporter) -> Self {
+    pub(super) fn new(driver: SyncBox<DriverConnection>, failures: FailureReporter) -> Self {
         Self { driver: Some(driver), failures, is_in_doubt: false, is_in_transaction: false }
     }
 
@@ -189,10 +190,10 @@ impl HubConnection {
 
 impl Drop for HubConnection {
     fn drop(&mut self) {
-        let Some(driver) = self.driver.take() else { return };
+        let Some(mut driver) = self.driver.take() else { return };
         if self.is_in_doubt {
             // Closing it also rolls back.
-            driver.discard();
+            driver.close_on_drop();
         } else if self.is_in_transaction {
             let mut connection = Self::new(driver, self.failures.clone());
             connection.is_in_doubt = true;

@@ -11,7 +11,8 @@ mod value;
 
 use std::{path::PathBuf, time::Duration};
 
-use kailash_core::{Error, Result};
+use futures_util::FutureExt;
+use kailash_core::{Error, Result, SyncBox};
 use kailash_nodes::sql::Address;
 use sqlx::{
     ConnectOptions as _, PgPool, SqlitePool,
@@ -47,8 +48,8 @@ const LOCK_UNSYNCED: &str =
     "SELECT pg_advisory_xact_lock(30224927925826408), set_config('synchronous_commit', 'off', true)";
 
 enum DriverPool {
-    Sqlite(SqlitePool),
-    Postgres(PgPool),
+    Sqlite(SyncBox<SqlitePool>),
+    Postgres(SyncBox<PgPool>),
 }
 
 /// The connections to the hub's database.
@@ -133,7 +134,7 @@ impl HubDatabase {
             return Ok(());
         }
         // Boxed, because the future of every request would grow otherwise.
-        Box::pin(async {
+        async {
             if self.is_sqlite() {
                 self.create_file().map_err(|error| self.failures.of_file(&error))?;
             } else {
@@ -145,7 +146,8 @@ impl HubDatabase {
                 schema::create_or_check(transaction, self.is_sqlite()).await
             };
             self.schema.get_or_try_init(create).await.copied()
-        })
+        }
+        .boxed()
         .await
     }
 
@@ -161,11 +163,11 @@ impl HubDatabase {
 
     async fn connect(&self, pool: &DriverPool) -> Result<HubConnection> {
         let connection = match pool {
-            DriverPool::Sqlite(pool) => pool.acquire().await.map(DriverConnection::Sqlite),
-            DriverPool::Postgres(pool) => pool.acquire().await.map(DriverConnection::Postgres),
+            DriverPool::Sqlite(pool) => pool.acquire().boxed().await.map(DriverConnection::Sqlite),
+            DriverPool::Postgres(pool) => pool.acquire().boxed().await.map(DriverConnection::Postgres),
         };
         let connection = connection.map_err(|error| self.failures.of_driver(&error))?;
-        Ok(HubConnection::new(connection, self.failures.clone()))
+        Ok(HubConnection::new(SyncBox::new(connection), self.failures.clone()))
     }
 
     async fn begin(&self, mut connection: HubConnection) -> Result<HubConnection> {
@@ -204,7 +206,7 @@ fn sqlite_pools(file: PathBuf, is_synced: bool) -> (DriverPool, DriverPool) {
         .pragma("journal_size_limit", "67108864");
     let pool = |size, wait, options| {
         let pool = PoolOptions::<sqlx::Sqlite>::new().max_connections(size).acquire_timeout(wait);
-        DriverPool::Sqlite(pool.test_before_acquire(false).connect_lazy_with(options))
+        DriverPool::Sqlite(SyncBox::new(pool.test_before_acquire(false).connect_lazy_with(options)))
     };
     (pool(READERS, READ_WAIT, reader), pool(1, WRITE_WAIT, writer))
 }
@@ -228,7 +230,7 @@ fn postgres_pools(address: &str) -> Result<(DriverPool, DriverPool)> {
     let options = options.statement_cache_capacity(CACHED_STATEMENTS).disable_statement_logging();
     let pool = |size, wait| {
         let pool = PoolOptions::<sqlx::Postgres>::new().max_connections(size).acquire_timeout(wait);
-        DriverPool::Postgres(pool.connect_lazy_with(options.clone()))
+        DriverPool::Postgres(SyncBox::new(pool.connect_lazy_with(options.clone())))
     };
     Ok((pool(READERS, READ_WAIT), pool(1, WRITE_WAIT)))
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use kailash_core::{
-    Error, ErrorKind, Map, Result, Text,
+    Error, ErrorKind, Map, Result, SyncBox, Text,
     exec::{Clock, SystemClock},
 };
 use kailash_edge::orchestration::{CopyState, PartId};
@@ -75,7 +75,7 @@ impl HandOverRequest {
 /// A part that this host owns or has a copy of.
 pub(in super::super) struct PartHandle {
     pub(in super::super) id: PartId,
-    pub(super) snapshot: watch::Sender<PartSnapshot>,
+    pub(super) snapshot: SyncBox<watch::Sender<PartSnapshot>>,
     /// Makes the worker decide again.
     pub(super) wakeup: Notify,
     pub(super) request: Mutex<Option<HandOverRequest>>,
@@ -85,7 +85,7 @@ pub(in super::super) struct PartHandle {
 impl PartHandle {
     pub(super) fn new(id: PartId) -> Self {
         let (request, log) = Default::default();
-        Self { id, snapshot: watch::Sender::default(), wakeup: Notify::new(), request, log }
+        Self { id, snapshot: SyncBox::new(watch::Sender::default()), wakeup: Notify::new(), request, log }
     }
 
     /// Makes the worker decide again.

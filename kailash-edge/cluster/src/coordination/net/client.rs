@@ -9,10 +9,11 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt;
 use http_body_util::{BodyExt, Limited};
 use hyper::{Request, Response, StatusCode, body::Incoming, client::conn::http2, header::HeaderValue};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use kailash_core::{Error, ErrorKind, Result, Retry, Text, TraceParent};
+use kailash_core::{Error, ErrorKind, Result, Retry, SyncBox, Text, TraceParent};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -112,7 +113,7 @@ impl Peers {
 
 /// The client for one peer. Clones share its connection.
 #[derive(Clone)]
-pub struct Peer(Arc<PeerShared>);
+pub struct Peer(Arc<SyncBox<PeerShared>>);
 
 struct PeerShared {
     peers: Peers,
@@ -145,7 +146,7 @@ struct Connection {
 
 impl Peer {
     fn new(peers: Peers, target: PeerTarget) -> Self {
-        Self(Arc::new(PeerShared { peers, target, connection: tokio::sync::Mutex::new(None) }))
+        Self(Arc::new(SyncBox::new(PeerShared { peers, target, connection: tokio::sync::Mutex::new(None) })))
     }
 
     /// Forwards a client request to the peer, with `parent` as its trace context.
@@ -191,7 +192,7 @@ impl Peer {
     /// Sends a request and decodes the response, within `timeout`.
     async fn round_trip<T: DeserializeOwned>(&self, request: Request<Body>, timeout: Duration) -> Result<T> {
         let result = tokio::time::timeout(timeout, async {
-            let response = self.send(request).await?;
+            let response = self.send(request).boxed().await?;
             let content = Limited::new(response.into_body(), MAX_MESSAGE).collect().await;
             content.map(|content| content.to_bytes()).map_err(|error| unreachable(&self.0.target, &error))
         });
@@ -238,7 +239,7 @@ impl Peer {
     }
 
     async fn connect(&self) -> Result<Connection> {
-        let PeerShared { peers, target, .. } = &*self.0;
+        let PeerShared { peers, target, .. } = &**self.0;
         let (address, member) = match target {
             PeerTarget::Member(member) => {
                 let unknown = || {
