@@ -180,3 +180,28 @@ fn core_and_local_runtime_depend_on_fewer_than_sixty_crates() {
     let count: usize = crates.values().map(BTreeSet::len).sum();
     assert!(crates.contains_key("kailash-core") && count < 60, "{count} crates: {crates:?}");
 }
+
+#[test]
+fn each_test_belongs_to_exactly_one_tier() {
+    let config: toml::Table = include_str!("../.config/nextest.toml").parse().expect("valid TOML");
+    let filter = |tier: &str| config["profile"][tier]["default-filter"].as_str().expect("a filter");
+    assert_eq!(filter("quick"), format!("not (\n{})", filter("slow")));
+}
+
+#[test]
+fn first_command_compiles_no_host_or_protocol() {
+    let crates = crates_of("first-run", "");
+    for forbidden in ["aws-lc-sys", "clap", "hyper", "kailash-edge", "redis", "sqlx", "wasmtime"] {
+        assert!(!crates.contains_key(forbidden), "first-run pulls in {forbidden}");
+    }
+}
+
+#[test]
+fn host_starts_its_tasks_behind_erased_types() {
+    for (path, text) in sources("src").into_iter().filter(|(path, _)| !path.contains("/tests")) {
+        let code = text.split("\nmod tests {").next().unwrap_or_default();
+        for call in ["tokio::spawn(", "tokio::task::spawn_blocking("] {
+            assert!(!code.contains(call), "{path}: use `kailash_runtime::task` in place of `{call}..)`");
+        }
+    }
+}

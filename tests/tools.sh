@@ -1,25 +1,80 @@
-# The Cargo tools of tests/run and tests/soak, in pinned versions. Sourced by both, from the root of the repository.
+# Installs the tools of the tests, in pinned versions. Source it from the root of the repository.
 
-declare -A tool_versions=([cargo-deny]=0.19.0 [cargo-fuzz]=0.13.2 [cargo-nextest]=0.9.143)
+target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+all_features=full,wasm
+
+declare -A tool_versions=([biome]=2.4.10 [cargo-deny]=0.19.0 [cargo-fuzz]=0.13.2 [cargo-nextest]=0.9.143)
 
 is_pinned_version() { # TOOL
   [ "$("$1" --version 2>/dev/null | awk 'NR == 1 { print $2 }')" = "${tool_versions[$1]}" ]
 }
 
-# Puts the pinned version of a tool on PATH. Prefers an existing install, then conda-forge, then a build from crates.io.
+# Puts the pinned version of a tool on PATH. Prefers an existing install, then conda-forge, then npm or crates.io.
 # It installs below the target folder and replaces nothing that the user has installed.
 use_tool() { # TOOL
   is_pinned_version "$1" && return
   local version="${tool_versions[$1]}" place
-  place="$(realpath -m "${CARGO_TARGET_DIR:-target}")/tools/$1-$version"
+  place="$target/tools/$1-$version"
   export PATH="$place/bin:$PATH"
   is_pinned_version "$1" && return
   echo "installing $1 $version in $place"
   rm -rf "$place"
   if ! command -v micromamba >/dev/null 2>&1 ||
      ! micromamba create --quiet --yes --prefix "$place" --override-channels --channel conda-forge "$1==$version"; then
-    cargo install --locked --version "$version" --root "$place" "$1"
+    case "$1" in
+      biome) npm install --global --prefix "$place" "@biomejs/biome@$version" ;;
+      *) cargo install --locked --version "$version" --root "$place" "$1" ;;
+    esac
   fi
   hash -r
   is_pinned_version "$1" || { echo "$1 $version was installed in $place, but does not run" >&2; exit 2; }
+}
+
+# Installs the Debian packages of tests/slow that are missing, or fails with their names.
+install_packages() {
+  local -A package_of=(
+    [cc]=gcc [c++]=g++ [make]=make [python3]=python3 [git]=git [curl]=curl [openssl]=openssl [man]=man-db
+    [mosquitto]=mosquitto [mosquitto_pub]=mosquitto-clients [redis-server]=redis-server [pgbouncer]=pgbouncer
+    [chromium]=chromium [fiu-run]=fiu-utils [strace]=strace [unshare]=util-linux [ip]=iproute2
+  )
+  local missing=() name
+  for name in "${!package_of[@]}"; do
+    PATH="$PATH:/usr/sbin" command -v "$name" > /dev/null || missing+=("${package_of[$name]}")
+  done
+  command -v initdb > /dev/null || compgen -G '/usr/lib/postgresql/*/bin/initdb' > /dev/null || missing+=(postgresql)
+  compgen -G '/usr/lib/*/faketime/libfaketime.so.1' > /dev/null || missing+=(libfaketime)
+  python3 -c 'import ensurepip' 2> /dev/null || missing+=(python3-venv)
+  [ ${#missing[@]} -gt 0 ] || return 0
+  if [ "$(id -u)" != 0 ] || ! command -v apt-get > /dev/null; then
+    echo "install these packages: ${missing[*]}" >&2
+    return 2
+  fi
+  echo "installing ${missing[*]}"
+  apt-get update -qq
+  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "${missing[@]}" > /dev/null
+}
+
+# Creates a virtual environment below the target folder, and again when the requirements change.
+install_python_tools() { # NAME REQUIREMENTS
+  local place="$target/$1"
+  cmp -s "$2" "$place/installed.txt" && return
+  echo "installing $2 in $place"
+  python3 -m venv --clear "$place"
+  "$place/bin/pip" install --quiet --disable-pip-version-check --require-hashes --only-binary :all: -r "$2"
+  cp "$2" "$place/installed.txt"
+}
+
+# Installs llama.cpp's server from conda-forge. Without micromamba, it must be on PATH.
+install_model_server() {
+  local place="$target/llama.cpp" wanted='llama.cpp=9222=cpu*'
+  [ "$(cat "$place/installed.txt" 2> /dev/null)" != "$wanted" ] || return 0
+  if command -v micromamba > /dev/null; then
+    echo "installing llama.cpp in $place"
+    rm -rf "$place"
+    micromamba create --quiet --yes --prefix "$place" --override-channels --channel conda-forge "$wanted"
+    echo "$wanted" > "$place/installed.txt"
+  elif ! command -v llama-server > /dev/null; then
+    echo "the tests with a language model need \`llama-server\` on PATH, or \`micromamba\` to install it" >&2
+    return 2
+  fi
 }

@@ -46,9 +46,10 @@ fn completed_nodes(folder: &Folder) -> Vec<String> {
 
 #[test]
 fn run_killed_at_any_point_resumes_and_every_effect_happens_once() {
-    const ROUNDS: usize = 50;
+    // Sixteen rounds have each list of kill points once during nodes, and once between them. `tests/soak` repeats them.
+    let rounds = 16 * crate::faults::rounds(1) as usize;
     let (mut kills_during_node, mut kills) = (0, 0);
-    for round in 0..ROUNDS {
+    for round in 0..rounds {
         let sink = EffectSink::default();
         let (address, arrived) = sink.open();
         let folder = Folder::with("chain.json", chain(&address, true));
@@ -57,7 +58,7 @@ fn run_killed_at_any_point_resumes_and_every_effect_happens_once() {
         let kill_points: &[usize] =
             [&[0][..], &[1], &[2], &[3], &[0, 1], &[1, 0], &[2, 0], &[0, 0, 0]][round % 8];
         for kill_point in kill_points {
-            let between = round % 5 == 4;
+            let between = round % 16 >= 8;
             if !between {
                 sink.hold_after(*kill_point);
             }
@@ -100,7 +101,7 @@ fn run_killed_at_any_point_resumes_and_every_effect_happens_once() {
         assert_eq!(shown["status"], "completed");
     }
     println!("{kills} kills, {kills_during_node} of them while a node ran");
-    assert!(kills_during_node >= 40, "only {kills_during_node} kills happened while a node ran");
+    assert!(kills_during_node >= rounds * 4 / 5, "only {kills_during_node} kills happened while a node ran");
 }
 
 #[test]

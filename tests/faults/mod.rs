@@ -35,7 +35,7 @@ fn is_thorough() -> bool {
 }
 
 /// Returns how often a fault is injected: `KAILASH_FAULT_ROUNDS` if it is set, otherwise `default`.
-fn rounds(default: u32) -> u32 {
+pub(crate) fn rounds(default: u32) -> u32 {
     std::env::var("KAILASH_FAULT_ROUNDS")
         .map_or(default, |rounds| rounds.parse().expect("a number of rounds"))
 }

@@ -1,4 +1,4 @@
-//! Both adapters and both nodes against llama.cpp's server with a real model. `tests/run tools` installs the server.
+//! Both adapters and both nodes against llama.cpp's server with a real model. `tests/slow tools` installs the server.
 
 use std::{
     io::{BufRead, BufReader},
@@ -72,7 +72,7 @@ impl LlamaServer {
             // A router starts one process for each model.
             .process_group(0)
             .spawn()
-            .expect("llama-server is installed: run `tests/run tools`");
+            .expect("llama-server is installed: run `tests/slow tools`");
         let mut server = Self { url: String::new(), process, folder };
         let mut log = BufReader::new(output);
         let url =

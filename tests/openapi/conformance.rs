@@ -9,10 +9,10 @@ use crate::openapi::{
 };
 
 /// Returns the number of generated requests per operation, and their seed. For a longer test:
-/// `KAILASH_OPENAPI_EXAMPLES=1000 KAILASH_OPENAPI_SEED=7 cargo nextest run --test openapi`.
+/// `KAILASH_OPENAPI_EXAMPLES=1000 KAILASH_OPENAPI_SEED=7 cargo nextest run --test integration openapi`.
 fn examples_and_seed() -> (String, String) {
     let env_or = |name, default: &str| std::env::var(name).unwrap_or_else(|_| default.to_owned());
-    (env_or("KAILASH_OPENAPI_EXAMPLES", "25"), env_or("KAILASH_OPENAPI_SEED", "1"))
+    (env_or("KAILASH_OPENAPI_EXAMPLES", "5"), env_or("KAILASH_OPENAPI_SEED", "1"))
 }
 
 /// A generated token names writes that never arrive, so its request would wait for the whole timeout. On one host, no

@@ -1,4 +1,4 @@
-//! Runs the OpenAPI tools that `tests/run openapi_tools` installs below the target folder.
+//! Runs the OpenAPI tools that `tests/slow tools` installs below the target folder.
 
 use std::{path::Path, process::Command};
 
@@ -8,7 +8,7 @@ pub(crate) fn tool(name: &str) -> Command {
     let path = target.join("schemathesis/bin").join(name);
     assert!(
         path.is_file(),
-        "{} is missing. Install the tools of tests/openapi/requirements.txt with `tests/run openapi_tools`, or by hand: \
+        "{} is missing. Install the tools of tests/openapi/requirements.txt with `tests/slow tools`, or by hand: \
          python3 -m venv {target}/schemathesis && {target}/schemathesis/bin/pip install --require-hashes -r tests/openapi/requirements.txt",
         path.display(),
         target = target.display(),

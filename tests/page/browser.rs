@@ -51,7 +51,7 @@ fn chromium() -> PathBuf {
     let found = std::env::split_paths(&path)
         .flat_map(|folder| ["chromium", "chromium-browser", "google-chrome"].map(|name| folder.join(name)))
         .find(|file| file.is_file());
-    found.expect("the web UI tests need Chromium: install the package chromium, as `tests/run tools` does")
+    found.expect("the web UI tests need Chromium: install the package chromium, as `tests/slow tools` does")
 }
 
 impl Browser {

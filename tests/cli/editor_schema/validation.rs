@@ -16,7 +16,7 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 /// Returns the error that the schema finds in each document, if any.
 fn schema_errors(documents: &[Value]) -> Vec<Option<String>> {
     let python = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("schemathesis/bin/python");
-    assert!(python.is_file(), "{} is missing; install it with `tests/run openapi_tools`", python.display());
+    assert!(python.is_file(), "{} is missing; install it with `tests/slow tools`", python.display());
     let folder = Folder::with("documents.json", json!(documents).to_string());
     folder.write("schema.json", folder.kailash(&["schema"]).out);
     let mut command = Command::new(python);
