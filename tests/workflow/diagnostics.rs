@@ -245,7 +245,7 @@ mod spans {
     impl<S: tracing::Subscriber> Layer<S> for SlowExit {
         fn on_exit(&self, _: &tracing::Id, _: layer::Context<'_, S>) {
             if thread::current().id() != self.0 {
-                thread::park_timeout(std::time::Duration::from_millis(20));
+                thread::park_timeout(Duration::from_millis(20));
             }
         }
     }

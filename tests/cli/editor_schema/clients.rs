@@ -65,7 +65,7 @@ mod needs_mosquitto {
 
     #[test]
     fn mqtt_subscriber_example_receives_the_reading_of_the_publisher_example() {
-        use std::{fs::File, net::TcpListener, process::Command};
+        use std::{fs::File, process::Command};
 
         use crate::cli::support::{Folder, KillOnDrop, wait_until};
 
