@@ -1,6 +1,6 @@
 //! Starts tokio tasks behind erased types.
 //!
-//! tokio compiles its task machinery, some 150 functions, again for each type of future or closure. These functions box
+//! tokio compiles its task machinery again for each type of future or closure. These functions box
 //! their argument, so tasks share that code. It costs an allocation; call tokio directly for a task per node or item.
 
 use std::any::Any;

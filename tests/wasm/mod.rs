@@ -1,6 +1,6 @@
 //! The node type `WebAssembly` and the function templates, through the real program. Run `tests/wasm/tools` first.
 
-#![expect(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod flows;
 mod placed;
