@@ -234,7 +234,7 @@ def render(kinds, rows):
 def source_files(root):
     """Yields the path and text of each Rust file of the crates, without comments and test modules."""
     members = re.search(r"^members = \[(.*?)\]", read(root / "Cargo.toml"), re.M | re.S)[1]
-    crates = [".", *re.findall(r'"(.+?)"', members)]
+    crates = [".", *(crate for crate in re.findall(r'"(.+?)"', members) if not crate.startswith("examples/"))]
     paths = sorted(path for crate in crates for path in (root / crate / "src").rglob("*.rs"))
     test_modules, texts = set(), {}
     for path in paths:

@@ -26,11 +26,11 @@ pub async fn run(path: &Path) -> Result<String, Box<dyn Error>> {
     Ok(sections.join("\n"))
 }
 
-/// Returns the outputs of the nodes that feed no other node.
+/// Returns the outputs of the nodes that feed no later node.
 fn final_outputs(results: &Results) -> Map {
     let workflow = results.workflow();
-    let producers: BTreeSet<_> =
-        workflow.edges().iter().map(|edge| &workflow.nodes()[edge.from].id).collect();
+    let forward_edges = workflow.edges().iter().filter(|edge| edge.cycle.is_none());
+    let producers: BTreeSet<_> = forward_edges.map(|edge| &workflow.nodes()[edge.from].id).collect();
     let mut values = Map::new();
     for (node, outputs) in results.done().filter(|(node, _)| !producers.contains(node)) {
         for (output, value) in outputs {
