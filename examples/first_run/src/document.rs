@@ -10,7 +10,8 @@ use kailash::{
 
 /// Runs the document at `path`, and returns its outputs as text.
 pub async fn run(path: &Path) -> Result<String, Box<dyn Error>> {
-    let text = fs::read_to_string(path).map_err(|error| format!("cannot read {path:?}: {error}"))?;
+    let bytes = fs::read(path).map_err(|error| format!("cannot read {path:?}: {error}"))?;
+    let text = String::from_utf8(bytes).map_err(|_| format!("cannot read {path:?}: save it as UTF-8"))?;
     let workflow = format::read(&text, Syntax::of_path(path))
         .and_then(|document| WorkflowBuilder::from(document).build(&kailash::catalog()))
         .map_err(|issues| explain(&issues, path))?;

@@ -52,7 +52,7 @@ async fn main() -> ExitCode {
     let arguments: Vec<_> = env::args_os().skip(1).collect();
     let report = match arguments.as_slice() {
         [] => latency_report().await,
-        [path] if path != "--help" => document::run(path.as_ref()).await,
+        [path] if path != "--help" && path != "-h" => document::run(path.as_ref()).await,
         _ => Err("usage: cargo run -p first-run [WORKFLOW.yaml | WORKFLOW.json]".into()),
     };
     match report {
