@@ -119,6 +119,7 @@ impl HostProcess {
     }
 
     /// Sends SIGTERM and waits for the exit.
+    #[cfg(feature = "otlp")]
     pub(crate) fn stop(mut self) {
         signal(&self.child, "-TERM");
         assert!(self.child.wait().unwrap().success());
