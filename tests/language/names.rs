@@ -23,7 +23,7 @@ fn defined_type(line: &str) -> Option<&str> {
 
 #[test]
 fn definitions_are_recognised() {
-    assert_eq!(defined_type("    pub(in crate::language::host) struct Told<'a> {"), Some("Told"));
+    assert_eq!(defined_type("    pub(in crate::host) struct Told<'a> {"), Some("Told"));
     assert_eq!(defined_type("pub enum Kept {"), Some("Kept"));
     assert_eq!(defined_type("// a struct Told"), None);
 }
