@@ -19,7 +19,6 @@ mod serve;
 mod wasm;
 mod workflow;
 
-mod ports;
 #[expect(clippy::unwrap_used, reason = "a test panics if its setup fails")]
 #[path = "../nodes/src/sql/tests/server.rs"]
 mod postgres;

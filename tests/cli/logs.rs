@@ -38,7 +38,7 @@ mod unwritable {
     }
 
     fn free_address() -> String {
-        crate::ports::reserve_address().to_string()
+        kailash_core::testing::reserve_address().to_string()
     }
 
     async fn wait_until_healthy(address: &str) -> ApiClient {

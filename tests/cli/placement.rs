@@ -2,15 +2,13 @@
 
 use std::{process::Stdio, time::Duration};
 
+use kailash_core::testing::reserve_address;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::{
-    cli::{
-        process::{ApiClient, ChildProcess, SERVE, eventually},
-        support::{CommandOutput, Folder},
-    },
-    ports::reserve_address,
+use crate::cli::{
+    process::{ApiClient, ChildProcess, SERVE, eventually},
+    support::{CommandOutput, Folder},
 };
 
 const COUNTER: &str = r#"

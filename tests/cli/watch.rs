@@ -265,9 +265,7 @@ fn invalid_url_key_or_run_is_rejected_with_a_hint() {
         assert_eq!((output.code, output.out.as_str()), (2, ""), "{output:?}");
         assert!(output.err.contains(&format!("error[{code}]")) && output.err.contains(hint), "{output:?}");
     };
-    let closed = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}", closed.local_addr().unwrap());
-    drop(closed);
+    let url = format!("http://{}", kailash_core::testing::reserve_address());
     refused(&["--url", &url], "host.unreachable", "kailash serve");
     refused(&["--url", &url, "last"], "host.unreachable", "kailash serve");
     refused(&["--url", "ftp://x"], "url.invalid", "http://127.0.0.1:8470");

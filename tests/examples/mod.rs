@@ -20,11 +20,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use kailash_core::testing::reserve_address;
 use serde_json::Value;
 #[cfg(feature = "vision")]
 use serde_json::json;
-
-use crate::ports::reserve_address;
 
 fn examples() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("examples")

@@ -8,12 +8,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use kailash_core::testing::reserve_address;
 use serde_json::{Value, json};
 
 use self::{host::TestHost, mcp_client::McpClient};
+use crate::cli::mcp_client;
 use crate::functions::world::{World, text};
 use crate::page::host;
-use crate::{cli::mcp_client, ports::reserve_address};
 
 /// The code of every function. No case calls a function on a real host.
 const FUNCTION: &str = "def handler(a, b):\n    return a + b\n";

@@ -1,11 +1,9 @@
 //! Tests of the view of edge data: replicas, their lag, and settling a conflict.
 
+use kailash_core::testing::reserve_address;
 use serde_json::{Value, json};
 
-use crate::{
-    page::{appearance::FIND_LAYOUT_FAULTS, browser::Browser, flows::wait_for_api, host::TestHost},
-    ports::reserve_address,
-};
+use crate::page::{appearance::FIND_LAYOUT_FAULTS, browser::Browser, flows::wait_for_api, host::TestHost};
 
 /// A key that is markup, and that a path must encode.
 const KEY: &str = "<img src=x>/bolt m8?";

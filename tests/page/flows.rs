@@ -1,11 +1,9 @@
 //! Tests of the view of flows: where nodes run, and moving one to another host.
 
+use kailash_core::testing::reserve_address;
 use serde_json::{Value, json};
 
-use crate::{
-    page::{appearance::FIND_LAYOUT_FAULTS, browser::Browser, host::TestHost},
-    ports::reserve_address,
-};
+use crate::page::{appearance::FIND_LAYOUT_FAULTS, browser::Browser, host::TestHost};
 
 const COUNTER: (&str, &str) = (
     "counter.yaml",

@@ -25,12 +25,15 @@ mod disk;
 #[expect(clippy::expect_used, reason = "a check panics with the violated rule")]
 pub mod lease;
 mod node;
+mod ports;
 #[expect(clippy::expect_used, reason = "a check panics with the violated rule")]
 pub mod run_log;
 
 pub use checks::{Check, CheckFuture};
 pub use disk::SimulatedDisk;
 pub use node::{NodeTest, StreamOutput};
+#[doc(hidden)]
+pub use ports::reserve_address;
 
 #[cfg(feature = "testing")]
 #[doc(hidden)]

@@ -1,9 +1,9 @@
 //! The hosts that nodes may connect to.
 
+use kailash_core::testing::reserve_address;
 use serde_json::{Value, json};
 
 use super::{ConfinedHost, RecordingServer, TOKEN, assert_denied, outputs, single_node};
-use crate::ports::reserve_address;
 
 /// Returns a config for each node type that opens connections, with `endpoint` (`host:port`) as its target.
 fn network_nodes(endpoint: &str) -> Vec<(&'static str, Value)> {

@@ -10,10 +10,10 @@ use axum::{
     },
     routing::{get, post},
 };
+use kailash_core::testing::reserve_address;
 use serde_json::{Value, json};
 
 use super::examples::check_results;
-use crate::ports::reserve_address;
 
 fn web_service() -> Router {
     let device = |id: &str| json!({"name": format!("pump {id}")});

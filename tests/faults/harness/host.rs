@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use kailash_core::testing::reserve_address;
 use rustix::process::Signal;
 use serde_json::Value as Json;
 use tokio::{
@@ -16,7 +17,6 @@ use tokio::{
 };
 
 use super::process::{self, state};
-use crate::ports::reserve_address;
 
 /// Timeout of waits for a log line or a status.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);

@@ -14,12 +14,11 @@ use kailash::{
     host::{Host, config::Layers},
     http::Listener,
 };
+use kailash_core::testing::reserve_address;
 use reqwest::Client;
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
-
-use crate::ports::reserve_address;
 
 /// A host in this process that is a member of a cluster.
 pub(crate) struct ClusterMember {

@@ -2,7 +2,7 @@
 
 use std::{net::TcpListener, time::Duration};
 
-use kailash_core::{RunStatus, workflow::Params};
+use kailash_core::{RunStatus, testing::reserve_address, workflow::Params};
 use kailash_runtime::{Fleet, PeerConnector, RedisSockets};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -24,8 +24,7 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(40);
 /// Starts a primary, and a replica that has caught up with it.
 async fn replicated(options: &str) -> (RedisServer, RedisServer) {
     let start = || {
-        let free = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
-        let port = free.expect("a free port").port();
+        let port = reserve_address().port();
         let options = format!("--bind 127.0.0.1 --port {port} --repl-diskless-sync-delay 0 {options}");
         (RedisServer::with(&options), port)
     };

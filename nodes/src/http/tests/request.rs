@@ -186,7 +186,7 @@ async fn redirect_to_another_scheme_is_rejected() {
 
 #[tokio::test]
 async fn redirected_post_is_not_resent_when_the_target_fails() {
-    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let free = kailash_core::testing::reserve_address();
     for (method_name, idempotent, code, sent) in [
         ("POST", false, "http.in_doubt", 1),
         ("POST", true, "http.connect", 3),
@@ -252,7 +252,7 @@ async fn post_is_not_retryable_after_a_429_from_a_redirect_target() {
 
 #[tokio::test]
 async fn unreachable_server_is_unavailable() {
-    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let free = kailash_core::testing::reserve_address();
     let error = run(value!({}), value!({"url": (format!("http://{free}/a?k=hunter2"))})).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "http.connect"));
     assert_eq!(error.place(), Some(format!("http://{free}/a").as_str()));

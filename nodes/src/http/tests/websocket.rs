@@ -220,7 +220,7 @@ async fn rejected_handshake_is_neither_retried_nor_redirected() {
 
 #[tokio::test]
 async fn connection_failures_have_distinct_codes() {
-    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let free = kailash_core::testing::reserve_address();
     let error = run(value!({}), value!({"url": (format!("ws://{free}/"))})).await.unwrap_err();
     assert_eq!((error.code(), error.retry() == Retry::Never), ("http.connect", false));
     let (url, _) = start_ws_server(echo).await;

@@ -7,6 +7,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use kailash_core::testing::reserve_address;
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     process::{Child, Command},
@@ -50,13 +51,9 @@ impl TestBroker {
     pub(super) async fn start_with(settings: impl FnOnce(&Path) -> String) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let settings = settings(folder.path());
-        for _ in 0..10 {
-            let port = free_port();
-            if let Some((process, log)) = spawn_broker(folder.path(), &settings, port).await {
-                return Self { port, folder, clients: MqttClients::default(), settings, process, log };
-            }
-        }
-        panic!("no port was free");
+        let port = reserve_address().port();
+        let (process, log) = spawn_broker(folder.path(), &settings, port).await.expect("the port is free");
+        Self { port, folder, clients: MqttClients::default(), settings, process, log }
     }
 
     pub(super) fn url(&self) -> String {
@@ -95,10 +92,6 @@ impl TestBroker {
         let started = spawn_broker(self.folder.path(), &self.settings, self.port).await;
         (self.process, self.log) = started.expect("the port is free again");
     }
-}
-
-fn free_port() -> u16 {
-    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 /// Starts a broker and waits until it listens. Returns `None` if the port is in use.

@@ -205,7 +205,7 @@ mod tests {
 
     /// Returns a target for a closed port, a listener, and a target for that listener.
     fn ports() -> (Value, std::net::TcpListener, Value) {
-        let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let free = kailash_core::testing::reserve_address();
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let target =

@@ -36,7 +36,7 @@ async fn missing_secret_is_reported() {
 
 #[tokio::test]
 async fn refused_connection_fails_immediately_and_a_silent_server_times_out() {
-    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let free = kailash_core::testing::reserve_address();
     let db = TestDatabase::with_secret(&format!("postgres://u:hunter2@{free}/db"));
     let error = db.sql("SELECT 1", Value::Null).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "sql.connect"));

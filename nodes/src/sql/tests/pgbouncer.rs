@@ -5,7 +5,9 @@ use std::{
     process::Child,
 };
 
-use super::server::{PASSWORD, TestServer, free_port, shell};
+use kailash_core::testing::reserve_address;
+
+use super::server::{PASSWORD, TestServer, shell};
 
 const SCRIPT: &str = r#"
 trap '' INT
@@ -30,7 +32,7 @@ pub(super) struct PgBouncer {
 impl PgBouncer {
     /// Pools at most `size` sessions of the database `postgres` in `mode`. Consecutive transactions get different sessions.
     pub(super) fn start(server: &TestServer, mode: &str, size: usize) -> Self {
-        let port = free_port();
+        let port = reserve_address().port();
         let mut command = shell(SCRIPT);
         command.env("PORT", port.to_string()).env("SERVER_PORT", server.port.to_string());
         command

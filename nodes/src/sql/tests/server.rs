@@ -8,11 +8,12 @@
 
 use std::{
     io::{BufRead, BufReader, Write},
-    net::TcpListener,
     path::PathBuf,
     process::{Child, ChildStdin, ChildStdout, Command, Stdio},
     sync::{Mutex, OnceLock},
 };
+
+use kailash_core::testing::reserve_address;
 
 pub(super) const PASSWORD: &str = "pw-hunter2";
 
@@ -54,7 +55,7 @@ impl TestServer {
 
     /// Starts a server for one test.
     pub(crate) fn start() -> Self {
-        let port = free_port();
+        let port = reserve_address().port();
         let mut command = shell(SCRIPT);
         command.env("PORT", port.to_string()).env("PASSWORD", PASSWORD);
         let mut shell = command.spawn().unwrap();
@@ -81,10 +82,6 @@ impl TestServer {
         self.pipes.lock().unwrap().1.read_line(&mut line).unwrap();
         line
     }
-}
-
-pub(super) fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 /// Returns a command that runs `script` in a new folder `$DIR`, with pipes for its input and output.

@@ -99,9 +99,7 @@ fn the_collector_receives_the_spans_of_a_run_under_its_remote_parent() {
 
 #[test]
 fn an_unreachable_collector_is_reported_at_shutdown() {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let config = config(&format!("http://{}", listener.local_addr().unwrap()));
-    drop(listener);
+    let config = config(&format!("http://{}", kailash_core::testing::reserve_address()));
     let (layer, exporter) =
         export(&config.telemetry.otlp_endpoint.clone().unwrap(), &config.telemetry).unwrap();
     let _guard = tracing::subscriber::set_default(tracing_subscriber::registry().with(layer));

@@ -1,7 +1,6 @@
 //! Tests with three real hosts and separate exporters: the peer requests of a node appear in its trace.
 
 use std::{
-    net::TcpListener,
     sync::mpsc::{Receiver, Sender, channel},
     thread::{self, JoinHandle},
 };
@@ -87,7 +86,7 @@ async fn serve_requests(
 #[test]
 fn the_peer_requests_of_a_node_appear_in_its_trace() {
     let (url, received) = collector();
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let address = kailash_core::testing::reserve_address();
     let endpoint_setting = format!("telemetry.otlp_endpoint={url}");
     let first = TracedHost::start("edge-1", &[endpoint_setting.clone(), format!("cluster.listen={address}")]);
     let joins =

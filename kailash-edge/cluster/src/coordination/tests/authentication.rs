@@ -22,7 +22,7 @@ async fn peer_with_a_wrong_token_is_rejected() {
     let error =
         peer.forward(&PeerRequest::ReadIndex, None, std::time::Duration::from_secs(5)).await.unwrap_err();
     assert_eq!(error.code(), "peer.token");
-    let mut host = TestHost::new().await;
+    let mut host = TestHost::new();
     host.start("guessed").await;
     let error = host.coordinator().join(&[cluster.hosts[0].address()], true).await.unwrap_err();
     assert_eq!(error.code(), "peer.token");

@@ -9,7 +9,10 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{exec::SystemClock, testing::SimulatedDisk};
+use kailash_core::{
+    exec::SystemClock,
+    testing::{SimulatedDisk, reserve_address},
+};
 use tokio::{net::TcpListener, task::JoinHandle};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -54,7 +57,7 @@ impl TestCluster {
     async fn start(count: usize, observer: SharedObserver) -> Self {
         let mut cluster = Self { hosts: Vec::new() };
         for number in 0..count {
-            let mut host = TestHost { observer: observer.clone(), ..TestHost::new().await };
+            let mut host = TestHost { observer: observer.clone(), ..TestHost::new() };
             host.start(TOKEN).await;
             match cluster.hosts.first() {
                 None => drop(host.coordinator().found().await.unwrap()),
@@ -92,8 +95,8 @@ impl TestCluster {
 }
 
 impl TestHost {
-    pub(in crate::coordination) async fn new() -> Self {
-        let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    pub(in crate::coordination) fn new() -> Self {
+        let address = reserve_address();
         Self { disk: SimulatedDisk::default(), address, observer: SharedObserver::default(), running: None }
     }
 

@@ -84,7 +84,7 @@ async fn single_member_cluster_grows_to_three_without_data_loss() {
     cluster.hosts[0].stop().await;
     cluster.hosts[0].start(TOKEN).await;
     for _ in 0..2 {
-        let mut host = TestHost::new().await;
+        let mut host = TestHost::new();
         host.start(TOKEN).await;
         host.coordinator().join(&[cluster.hosts[0].address()], true).await.unwrap();
         cluster.hosts.push(host);
