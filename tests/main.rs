@@ -8,6 +8,7 @@ mod examples;
 mod faults;
 mod functions;
 mod guides;
+mod http_client;
 mod hub;
 mod language;
 mod llm;

@@ -11,9 +11,12 @@ use std::{
 use reqwest::Client;
 use serde_json::{Value, json};
 
-use crate::cli::{
-    serve::{ServeProcess, folder},
-    support::signal,
+use crate::{
+    cli::{
+        serve::{ServeProcess, folder},
+        support::signal,
+    },
+    http_client,
 };
 
 /// The number of runs in the backlog, and how many may run concurrently.
@@ -124,7 +127,7 @@ async fn backlog_of_a_thousand_runs_resumes_gradually_and_does_not_block_new_run
         format!("runs.slow_start_s={}", SLOW_START.as_secs()),
     ];
     let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
-    let (folder, client, first_gate) = (folder(), Client::new(), GatedServer::default());
+    let (folder, client, first_gate) = (folder(), http_client::new(), GatedServer::default());
     let mut serving = ServeProcess::with(&folder, &client, &settings);
     let gate = GatedServer::default();
     let (first_address, address) = (first_gate.listen(), gate.listen());

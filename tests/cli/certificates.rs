@@ -20,7 +20,10 @@ use tokio_rustls::rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
 
-use crate::cli::support::{CommandOutput, Folder, KillOnDrop};
+use crate::{
+    cli::support::{CommandOutput, Folder, KillOnDrop},
+    http_client,
+};
 
 /// Recorded instead of a path when a connection carries no request.
 const REFUSED: &str = "refused";
@@ -106,7 +109,7 @@ async fn delivered_paths(scheme: &'static str, trusted: &str, settings: &[&str])
     let slow =
         json!({"operation": "record_metric", "edge_node": "press", "metric_type": "latency", "value": 3});
     let workflow = json!({"format": "1.0", "name": "slow", "nodes": {"slow": {"type": "EdgeMonitoring", "config": slow}}});
-    let run = reqwest::Client::new().post(format!("{url}/execute")).json(&json!({"workflow": workflow}));
+    let run = http_client::new().post(format!("{url}/execute")).json(&json!({"workflow": workflow}));
     let run = run.send().await.unwrap();
     assert_eq!(run.status(), 200, "{:?}", run.text().await);
     let output = CommandOutput::from_output(

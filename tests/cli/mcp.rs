@@ -4,10 +4,13 @@ use std::{collections::BTreeSet, net::TcpListener};
 
 use serde_json::{Value, json};
 
-use crate::cli::{
-    mcp_client::McpClient,
-    serve::ServeProcess,
-    support::{ADD, Folder, KillOnDrop, wait_until},
+use crate::{
+    cli::{
+        mcp_client::McpClient,
+        serve::ServeProcess,
+        support::{ADD, Folder, KillOnDrop, wait_until},
+    },
+    http_client,
 };
 
 const WORKFLOWS: [(&str, &str); 4] = [
@@ -55,7 +58,7 @@ impl KeyedHost {
             );
         }
         let settings = ["--set", "identity.id=gate", "--set", "identity.labels.site=berlin"];
-        let ServeProcess { child, url, .. } = ServeProcess::with(&folder, &reqwest::Client::new(), &settings);
+        let ServeProcess { child, url, .. } = ServeProcess::with(&folder, &http_client::new(), &settings);
         Self { _process: KillOnDrop(child), url, folder }
     }
 

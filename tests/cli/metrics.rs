@@ -8,9 +8,12 @@ use std::{
 
 use serde_json::{Value, json};
 
-use crate::cli::{
-    redis::{HostProcess, RedisServer, WorkerProcess},
-    support::{CommandOutput, Folder},
+use crate::{
+    cli::{
+        redis::{HostProcess, RedisServer, WorkerProcess},
+        support::{CommandOutput, Folder},
+    },
+    http_client,
 };
 
 /// Limit on the duration of a scrape, well below the Prometheus timeout of 10 s.
@@ -19,7 +22,7 @@ const MAX_SCRAPE_DURATION: Duration = Duration::from_secs(5);
 /// Scrapes `url`, checks the duration, and returns the samples by name and labels.
 async fn scrape(url: &str) -> Vec<(String, f64)> {
     let started = Instant::now();
-    let response = reqwest::get(url).await.unwrap();
+    let response = http_client::new().get(url).send().await.unwrap();
     assert_eq!(response.status(), 200);
     let text = response.text().await.unwrap();
     assert!(started.elapsed() < MAX_SCRAPE_DURATION, "{:?}", started.elapsed());
@@ -59,13 +62,7 @@ mod needs_redis {
         let run = async |node: Value| {
             let workflow = json!({"format": "1.0", "name": "one", "nodes": {"node": node}});
             let url = format!("{}/execute", host.url);
-            reqwest::Client::new()
-                .post(url)
-                .json(&json!({ "workflow": workflow }))
-                .send()
-                .await
-                .unwrap()
-                .status()
+            http_client::new().post(url).json(&json!({ "workflow": workflow })).send().await.unwrap().status()
         };
         let expression = |text| json!({"type": "Expression", "config": {"expression": text}});
         assert_eq!(run(expression("1 + 1")).await, 200);
@@ -80,7 +77,9 @@ mod needs_redis {
             connection = Some(accepted.await.unwrap());
             let (worker_url, metrics) = (worker.metrics.as_deref().unwrap(), format!("{}/metrics", host.url));
             let samples = scrape(worker_url).await;
-            let health = reqwest::get(worker_url.replace("/metrics", "/health"))
+            let health = http_client::new()
+                .get(worker_url.replace("/metrics", "/health"))
+                .send()
                 .await
                 .unwrap()
                 .json::<Value>()

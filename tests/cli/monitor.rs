@@ -7,9 +7,12 @@ use std::{
 
 use serde_json::Value;
 
-use crate::cli::{
-    serve::{ServeProcess, folder},
-    support::{Folder, KillOnDrop},
+use crate::{
+    cli::{
+        serve::{ServeProcess, folder},
+        support::{Folder, KillOnDrop},
+    },
+    http_client,
 };
 
 /// Returns whether a report contains the usage of `resource`.
@@ -55,7 +58,7 @@ fn json_reports_are_printed_periodically() {
 fn remote_machine_is_reported_by_its_host() {
     let folder = folder();
     let ServeProcess { child, url, .. } =
-        ServeProcess::with(&folder, &reqwest::Client::new(), &["--set", "monitor.every_s=1"]);
+        ServeProcess::with(&folder, &http_client::new(), &["--set", "monitor.every_s=1"]);
     let host = KillOnDrop(child);
     // CPU usage is available after the second sample.
     let report = loop {

@@ -6,9 +6,12 @@ use kailash_core::testing::reserve_address;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cli::{
-    process::{ApiClient, ChildProcess, SERVE, eventually},
-    support::{CommandOutput, Folder},
+use crate::{
+    cli::{
+        process::{ApiClient, ChildProcess, SERVE, eventually},
+        support::{CommandOutput, Folder},
+    },
+    http_client,
 };
 
 const COUNTER: &str = r#"
@@ -339,7 +342,7 @@ async fn cluster_map_withholds_the_documents_of_placed_flows() {
     let (status, entry) = cluster.api.get("/cluster/map/lifecycle%2Fdesired%2Fflow%2Fcounter").await;
     assert_eq!((status, &entry["value"]), (200, &Value::Null), "{entry}");
 
-    let client = reqwest::Client::builder().tls_certs_only([]).build().unwrap();
+    let client = http_client::new();
     let url = format!("{}/cluster/watch?from={}", cluster.url, entry["created"]);
     let (mut stream, mut events) = (client.get(url).send().await.unwrap(), String::new());
     while !events.contains(r#""open""#) {

@@ -10,7 +10,10 @@ use reqwest::{Client, Method};
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
-use crate::cli::support::{KillOnDrop, signal};
+use crate::{
+    cli::support::{KillOnDrop, signal},
+    http_client,
+};
 
 /// The arguments of a host with its data in `data`.
 pub(crate) const SERVE: [&str; 5] = ["serve", "--data", "data", "--listen", "127.0.0.1:0"];
@@ -94,8 +97,7 @@ pub(crate) struct ApiClient {
 
 impl ApiClient {
     pub(crate) fn at(url: String) -> Self {
-        // Loading the system's certificates would take longer than the requests.
-        Self { client: Client::builder().tls_certs_only([]).build().unwrap(), url, key: None }
+        Self { client: http_client::new(), url, key: None }
     }
 
     pub(crate) fn with_key(&self, key: &str) -> Self {

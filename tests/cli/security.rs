@@ -2,12 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use reqwest::{Client, Method};
+use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cli::{
-    serve::ServeProcess,
-    support::{ADD, Folder, signal},
+use crate::{
+    cli::{
+        serve::ServeProcess,
+        support::{ADD, Folder, signal},
+    },
+    http_client,
 };
 
 /// A host that is killed when the test ends.
@@ -16,11 +19,11 @@ struct HostProcess(ServeProcess);
 impl HostProcess {
     fn start(folder: &Folder, arguments: &[&str]) -> Self {
         std::fs::create_dir_all(folder.path("flows")).unwrap();
-        Self(ServeProcess::with(folder, &Client::new(), arguments))
+        Self(ServeProcess::with(folder, &http_client::new(), arguments))
     }
 
     async fn send(&self, method: Method, path: &str, key: Option<&str>, body: &str) -> String {
-        let mut request = Client::new().request(method, format!("{}{path}", self.0.url));
+        let mut request = http_client::new().request(method, format!("{}{path}", self.0.url));
         if let Some(key) = key {
             request = request.bearer_auth(key);
         }

@@ -14,9 +14,12 @@ use std::{
 use reqwest::Client;
 use serde_json::{Value, json};
 
-use crate::cli::{
-    sink::EffectSink,
-    support::{Folder, signal},
+use crate::{
+    cli::{
+        sink::EffectSink,
+        support::{Folder, signal},
+    },
+    http_client,
 };
 
 /// Number of concurrent clients.
@@ -162,7 +165,7 @@ async fn under_load(
 async fn sigterm_under_load_completes_or_suspends_every_run() {
     let (folder, sink) = (folder(), EffectSink::default());
     let (address, _arrived) = sink.open();
-    let (submitted, next, client) = (SubmittedRuns::default(), Arc::default(), Client::new());
+    let (submitted, next, client) = (SubmittedRuns::default(), Arc::default(), http_client::new());
     let mut server = ServeProcess::start(&folder, &client);
     let mut started = Instant::now();
     let stop = |child: &mut Child| {
@@ -190,7 +193,7 @@ async fn repeated_kills_under_load_lose_no_run_and_duplicate_no_effect() {
     const ROUNDS: u32 = 8;
     let (folder, sink) = (folder(), EffectSink::default());
     let (address, _arrived) = sink.open();
-    let (submitted, next, client) = (SubmittedRuns::default(), Arc::default(), Client::new());
+    let (submitted, next, client) = (SubmittedRuns::default(), Arc::default(), http_client::new());
     for round in 0..ROUNDS {
         let mut server = ServeProcess::start(&folder, &client);
         under_load(&mut server, (&sink, &address), (&submitted, &next), 40 + 7 * round, |child| {

@@ -4,10 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
-use crate::cli::{
-    process::{ChildProcess, SERVE},
-    redis::{HostProcess, RedisServer, WorkerProcess},
-    support::Folder,
+use crate::{
+    cli::{
+        process::{ChildProcess, SERVE},
+        redis::{HostProcess, RedisServer, WorkerProcess},
+        support::Folder,
+    },
+    http_client,
 };
 
 #[path = "../../src/host/trace/tests/collector.rs"]
@@ -36,7 +39,7 @@ async fn worker_spans_belong_to_the_trace_of_the_caller() {
         "bad": {"type": "Expression", "config": {"expression": "item.none.there", "item": "hunter2"}}},
         "connections": [{"from": "one.sorted_data", "to": "two.data"}]});
     for trace in 1..=RUNS {
-        let request = reqwest::Client::new().post(format!("{}/execute", host.url));
+        let request = http_client::new().post(format!("{}/execute", host.url));
         let request = request.header("traceparent", format!("00-{trace:032x}-{PARENT:016x}-01"));
         let response = request.json(&json!({ "workflow": workflow })).send().await.unwrap();
         assert!(response.text().await.unwrap().contains("\"two\""));

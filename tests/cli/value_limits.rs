@@ -1,11 +1,13 @@
 //! Documents that would exhaust the memory fail with a clear error, in a real host and in `kailash run`.
 
-use reqwest::Client;
 use serde_json::{Map, Value, json};
 
-use crate::cli::{
-    serve::ServeProcess,
-    support::{ADD, CommandOutput, Folder},
+use crate::{
+    cli::{
+        serve::ServeProcess,
+        support::{ADD, CommandOutput, Folder},
+    },
+    http_client,
 };
 
 /// Address space limit of the processes. If a value limit is missing, the process dies instead of the machine.
@@ -48,15 +50,16 @@ struct LimitedHost(ServeProcess);
 impl LimitedHost {
     fn start(folder: &Folder, settings: &[&str]) -> Self {
         let arguments = [&["serve", "--data", "data", "--listen", "127.0.0.1:0"], settings].concat();
-        Self(ServeProcess::spawn(folder.limited(ADDRESS_SPACE_MIB, &arguments), &Client::new()))
+        Self(ServeProcess::spawn(folder.limited(ADDRESS_SPACE_MIB, &arguments), &http_client::new()))
     }
 
     /// Registers `document`, runs it and returns the response.
     async fn execute(&self, name: &str, document: &Value) -> Value {
         let url = format!("{}/workflows/{name}", self.0.url);
-        let registered = Client::new().put(&url).json(document).send().await.unwrap();
+        let registered = http_client::new().put(&url).json(document).send().await.unwrap();
         assert!(registered.status().is_success(), "{name}: {}", registered.text().await.unwrap());
-        let response = Client::new().post(format!("{url}/execute")).json(&json!({})).send().await.unwrap();
+        let response =
+            http_client::new().post(format!("{url}/execute")).json(&json!({})).send().await.unwrap();
         response.json().await.unwrap()
     }
 

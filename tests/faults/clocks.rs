@@ -6,6 +6,7 @@ use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 
 use super::harness::{Launcher, TestCluster};
+use crate::http_client;
 
 /// The library that fakes the time, from the Debian package libfaketime.
 const FAKETIME: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1";
@@ -44,7 +45,7 @@ async fn clock_jumps_and_drift_neither_expire_a_lease_early_nor_grant_it_twice()
         std::fs::write(file(index), "+0\n").unwrap();
     }
     let mut cluster = TestCluster::with(3, |index| with_fake_clock(&file(index)), &[]).await;
-    let http = reqwest::Client::new();
+    let http = http_client::new();
     for (name, skew) in [("an hour ahead", "+1h\n"), ("an hour behind", "-1h\n"), ("5 % fast", "+0 x1.05\n")]
     {
         let leader = cluster.leader().await;

@@ -12,13 +12,14 @@ use std::{
 use serde_json::{Value as Json, json};
 
 use super::harness::TestCluster;
+use crate::http_client;
 
 /// Time within which a host with damaged files must exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Writes `count` entries of `bytes` bytes, to produce log segments and snapshots.
 async fn fill(url: &str, from: u32, count: u32, bytes: usize) {
-    let http = reqwest::Client::new();
+    let http = http_client::new();
     for n in from..from + count {
         let put = http.put(format!("{url}/cluster/map/e{n}")).json(&json!({ "value": "x".repeat(bytes) }));
         put.send().await.unwrap().error_for_status().unwrap();
@@ -75,7 +76,7 @@ async fn torn_log_tail_is_truncated_and_replicated_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn flipped_bit_stops_the_host_which_rejoins_as_a_new_member() {
     let mut cluster = TestCluster::new(3).await;
-    let http = reqwest::Client::new();
+    let http = http_client::new();
     let kinds: [(&str, &str, DamageOffset); 5] = [
         ("the middle of the log", ".log", |length| length / 2),
         ("the header of the log", ".log", |_| 2),

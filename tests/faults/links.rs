@@ -10,6 +10,7 @@ use super::{
     harness::{HostProcess, LinkFault, TestCluster, Workload},
     rounds,
 };
+use crate::http_client;
 
 /// Limit on the time to converge after a partition heals. The target is 5 s.
 const MAX_CONVERGENCE_TIME: Duration = Duration::from_secs(3 * 5);
@@ -101,7 +102,7 @@ async fn isolated_leader_rejects_linearizable_reads() {
     let mut cluster = TestCluster::new(3).await;
     let leader = cluster.leader().await;
     let others: Vec<usize> = (0..3).filter(|index| *index != leader).collect();
-    let http = reqwest::Client::builder().timeout(super::harness::REQUEST_TIMEOUT).build().unwrap();
+    let http = http_client::with_timeout(super::harness::REQUEST_TIMEOUT);
     let url = |host: usize, query: &str| format!("{}/cluster/map/k{query}", cluster.hosts[host].url);
     let put = |host, value: u32| http.put(url(host, "")).json(&json!({ "value": value })).send();
     put(leader, 1).await.unwrap().error_for_status().unwrap();
@@ -168,14 +169,14 @@ async fn over_slow_links_an_idle_cluster_serves_and_another_leader_is_elected() 
 /// Writes an entry through `host`. Returns how long that took.
 async fn time_write(host: &HostProcess) -> Duration {
     time_until_success(|| {
-        reqwest::Client::new().put(format!("{}/cluster/map/slow", host.url)).json(&json!({ "value": 1 }))
+        http_client::new().put(format!("{}/cluster/map/slow", host.url)).json(&json!({ "value": 1 }))
     })
     .await
 }
 
 /// Reads that entry through `host` with a linearizable read. Returns how long that took.
 async fn time_read(host: &HostProcess) -> Duration {
-    time_until_success(|| reqwest::Client::new().get(format!("{}/cluster/map/slow", host.url))).await
+    time_until_success(|| http_client::new().get(format!("{}/cluster/map/slow", host.url))).await
 }
 
 /// Repeats a request until it succeeds. Returns how long that took.

@@ -3,6 +3,7 @@
 use serde_json::Value as Json;
 
 use super::harness::{Launcher, LinkFault, TestCluster, Workload};
+use crate::http_client;
 
 fn voters(status: &Json) -> usize {
     status["members"]
@@ -12,7 +13,7 @@ fn voters(status: &Json) -> usize {
 
 async fn remove(cluster: &TestCluster, index: usize, via: usize) {
     let url = format!("{}/cluster/members/{}", cluster.hosts[via].url, cluster.hosts[index].name);
-    let response = reqwest::Client::new().delete(url).send().await.unwrap();
+    let response = http_client::new().delete(url).send().await.unwrap();
     assert_eq!(response.status(), 204, "{}", response.text().await.unwrap());
 }
 

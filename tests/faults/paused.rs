@@ -9,6 +9,7 @@ use super::{
     harness::{TestCluster, Workload},
     rounds,
 };
+use crate::http_client;
 
 /// The duration of a lease.
 const TTL_S: f64 = 1.0;
@@ -35,7 +36,7 @@ impl FencedResource {
 async fn paused_leader_serves_no_stale_data_and_its_leases_are_fenced() {
     let mut cluster = TestCluster::new(3).await;
     let clients = Workload::start(cluster.hosts.iter().map(|host| host.url.clone()), 6);
-    let http = reqwest::Client::builder().timeout(super::harness::REQUEST_TIMEOUT).build().unwrap();
+    let http = http_client::with_timeout(super::harness::REQUEST_TIMEOUT);
     let acquire = |url: String, holder: &'static str| {
         let request = http.post(format!("{url}/cluster/leases/press"));
         let request = request.json(&json!({ "holder": holder, "ttl_s": TTL_S }));

@@ -3,6 +3,7 @@
 use serde_json::{Value as Json, json};
 
 use super::harness::{Launcher, TestCluster};
+use crate::http_client;
 
 /// Writes a token to a file and returns the setting that refers to it.
 fn token(root: &std::path::Path, name: &str, token: &str) -> String {
@@ -37,7 +38,7 @@ async fn host_with_a_wrong_token_or_of_another_cluster_is_rejected() {
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_and_unknown_operations_are_rejected_without_data_loss() {
     let mut cluster = TestCluster::new(1).await;
-    let (http, url) = (reqwest::Client::new(), cluster.hosts[0].url.clone());
+    let (http, url) = (http_client::new(), cluster.hosts[0].url.clone());
     let put = |key: &str, value: Json| {
         http.put(format!("{url}/cluster/map/{key}")).json(&json!({ "value": value })).send()
     };

@@ -16,6 +16,7 @@ use super::{
     clocks::with_fake_clock,
     harness::{HostProcess, Launcher, TestCluster},
 };
+use crate::http_client;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const RUN_STARTED_LOG: &str = "a run began by the clock";
@@ -69,7 +70,7 @@ async fn wait_for_more_lines(hosts: &[HostProcess], message: &str, count: usize)
 async fn get(host: &HostProcess, path: &str) -> String {
     let started = Instant::now();
     loop {
-        match reqwest::get(format!("{}{path}", host.url)).await {
+        match http_client::new().get(format!("{}{path}", host.url)).send().await {
             Ok(response) if response.status().is_success() => return response.text().await.unwrap(),
             response => assert!(started.elapsed() < TIMEOUT, "{path}: {response:?}\n{}", host.log()),
         }
@@ -95,7 +96,7 @@ async fn delay(host: &HostProcess, seconds: u32) -> String {
     get(host, "/health").await;
     let run =
         json!({ "workflow": { "nodes": { "wait": { "type": "Delay", "config": { "seconds": seconds } } } } });
-    let response = reqwest::Client::new().post(format!("{}/execute", host.url)).json(&run).send();
+    let response = http_client::new().post(format!("{}/execute", host.url)).json(&run).send();
     let response: Json = response.await.unwrap().json().await.unwrap();
     response["run_id"].as_str().unwrap_or_else(|| panic!("{response}")).to_owned()
 }
@@ -236,7 +237,7 @@ async fn assert_skips_until_the_run_ends(hosts: &[HostProcess], owner: usize) {
     assert!(counted >= 2, "{counted} skips are counted");
 
     let signal = format!("{}/runs/{}/signal", hosts[owner].url, runs["runs"][0]["run_id"].as_str().unwrap());
-    let signal = reqwest::Client::new().post(signal).json(&json!({ "name": "go", "value": 1 }));
+    let signal = http_client::new().post(signal).json(&json!({ "name": "go", "value": 1 }));
     signal.send().await.unwrap().error_for_status().unwrap();
     wait_until(hosts, "the next run", || logged_times(hosts, RUN_STARTED_LOG).len() == 2).await;
 }

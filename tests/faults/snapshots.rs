@@ -7,6 +7,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::harness::{LinkFault, TestCluster};
+use crate::http_client;
 
 /// Limit on the time for a follower to catch up. The target is 30 s.
 const MAX_CATCH_UP_TIME: Duration = Duration::from_secs(3 * 30);
@@ -15,7 +16,7 @@ const ENTRIES: u32 = 1600;
 
 /// Writes more entries than the log retains, so that the leader purges its start.
 async fn outgrow_log(cluster: &TestCluster, leader: usize, round: u32) {
-    let (http, url) = (reqwest::Client::new(), &cluster.hosts[leader].url);
+    let (http, url) = (http_client::new(), &cluster.hosts[leader].url);
     let puts = stream::iter(0..ENTRIES).map(|n| {
         let put = http.put(format!("{url}/cluster/map/e{n}"));
         let put = put.json(&json!({ "value": format!("{round}-{}", "x".repeat(2500)) }));

@@ -9,13 +9,14 @@ use super::{
     harness::{HostProcess, Launcher, TestCluster},
     is_thorough,
 };
+use crate::http_client;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const SCHEDULE: &str = "/schedules/tick";
 
 /// Polls `path` until the response satisfies `condition`, and returns it.
 async fn wait_for(host: &HostProcess, path: &str, condition: impl Fn(&Json) -> bool) -> Json {
-    let (client, started) = (reqwest::Client::new(), Instant::now());
+    let (client, started) = (http_client::new(), Instant::now());
     loop {
         let body = match client.get(format!("{}{path}", host.url)).send().await {
             Ok(response) => response.json().await.unwrap(),
@@ -40,7 +41,7 @@ async fn wait_for_run(cluster: &TestCluster, through: usize, previous: Option<&s
 
 async fn end_run(host: &HostProcess, run: &str) {
     wait_for(host, &format!("/runs/{run}"), |run| run["status"] == "suspended").await;
-    let signal = reqwest::Client::new().post(format!("{}/runs/{run}/signal", host.url));
+    let signal = http_client::new().post(format!("{}/runs/{run}/signal", host.url));
     signal.json(&json!({ "name": "go", "value": 1 })).send().await.unwrap().error_for_status().unwrap();
 }
 
@@ -53,7 +54,7 @@ async fn kill_during_a_run(stays_away: bool) {
     let journal = if stays_away { "journal.place=cluster" } else { "journal.place=host" };
     let mut cluster = TestCluster::with(3, |_| Launcher::default(), &[&folder, journal]).await;
     let definition = json!({ "workflow": "tick", "cron": "* * * * * *", "max_runs": 2 });
-    let request = reqwest::Client::new().put(format!("{}{SCHEDULE}", cluster.hosts[0].url));
+    let request = http_client::new().put(format!("{}{SCHEDULE}", cluster.hosts[0].url));
     request.json(&definition).send().await.unwrap().error_for_status().unwrap();
 
     let (killed, first) = wait_for_run(&cluster, 0, None).await;

@@ -12,9 +12,12 @@ use kailash_core::testing::reserve_address;
 use serde_json::{Value, json};
 
 use self::{host::TestHost, mcp_client::McpClient};
-use crate::cli::mcp_client;
-use crate::functions::world::{World, text};
-use crate::page::host;
+use crate::{
+    cli::mcp_client,
+    functions::world::{World, text},
+    http_client,
+    page::host,
+};
 
 /// The code of every function. No case calls a function on a real host.
 const FUNCTION: &str = "def handler(a, b):\n    return a + b\n";
@@ -73,7 +76,7 @@ impl McpOps {
     }
 
     async fn online_hosts(&self) -> usize {
-        let client = reqwest::Client::builder().no_proxy().build().unwrap();
+        let client = http_client::new();
         let fleet: Value = client.get(self.hosts[0].url("fleet")).send().await.unwrap().json().await.unwrap();
         fleet["hosts"].as_array().into_iter().flatten().filter(|host| host["status"] == "online").count()
     }

@@ -23,6 +23,8 @@ use tempfile::TempDir;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
+use crate::http_client;
+
 /// State that a test shares with its nodes, to control and observe them.
 #[derive(Clone)]
 pub(crate) struct NodeProbe(Arc<ProbeState>);
@@ -200,7 +202,7 @@ impl TestServer {
         let listener = Listener::bind(Arc::clone(&host)).await.unwrap();
         let (address, stop) = (listener.address(), CancellationToken::new());
         tokio::spawn(listener.serve(stop.clone(), RESPONSE_GRACE_PERIOD));
-        Self { host, address, probe, client: reqwest::Client::new(), stop, data }
+        Self { host, address, probe, client: http_client::new(), stop, data }
     }
 
     /// Stops the host as SIGTERM does, and starts another one on the same data.

@@ -2,11 +2,14 @@
 
 use serde_json::{Value, json};
 
-use crate::wasm::{
-    COUNT, assert_counted, command,
-    harness::{Launcher, TestCluster},
-    output_of,
-    support::{Folder, wait_until},
+use crate::{
+    http_client,
+    wasm::{
+        COUNT, assert_counted, command,
+        harness::{Launcher, TestCluster},
+        output_of,
+        support::{Folder, wait_until},
+    },
 };
 
 // The links between the hosts run on the test's executor, while the test itself blocks.
@@ -53,8 +56,8 @@ async fn placed_node_fetches_its_artifact_and_moves_with_its_keyed_state() {
 
     kailash(&["migrate", "ticks/count", "--to", "edge-2"]);
     logs_more(30);
-    let flow: Value =
-        reqwest::get(format!("{}/flows/ticks", cluster.hosts[0].url)).await.unwrap().json().await.unwrap();
+    let url = format!("{}/flows/ticks", cluster.hosts[0].url);
+    let flow: Value = http_client::new().get(url).send().await.unwrap().json().await.unwrap();
     let part = flow["parts"].as_array().unwrap().iter().find(|part| part["name"] == "count").unwrap();
     assert_eq!(part["host"], "edge-2", "{flow:#}");
     assert_counted(&folder.logged("out"), "tick", 3);

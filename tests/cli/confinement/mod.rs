@@ -16,7 +16,7 @@ use std::{
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cli::support::Folder;
+use crate::{cli::support::Folder, http_client};
 
 /// The value of the variables `SHOP_TOKEN` and `OTHER_TOKEN` of every host.
 const TOKEN: &str = "t0ken-of-the-host";
@@ -68,7 +68,7 @@ impl ConfinedHost {
     }
 
     async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> (u16, Value) {
-        let client = reqwest::Client::builder().no_proxy().build().unwrap();
+        let client = http_client::new();
         let mut request = client.request(method, format!("{}{path}", self.url));
         if let Some(key) = &self.key {
             request = request.bearer_auth(key);

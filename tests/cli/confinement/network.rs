@@ -4,6 +4,7 @@ use kailash_core::testing::reserve_address;
 use serde_json::{Value, json};
 
 use super::{ConfinedHost, RecordingServer, TOKEN, assert_denied, outputs, single_node};
+use crate::http_client;
 
 /// Returns a config for each node type that opens connections, with `endpoint` (`host:port`) as its target.
 fn network_nodes(endpoint: &str) -> Vec<(&'static str, Value)> {
@@ -133,7 +134,7 @@ async fn a_flow_listens_and_replies_only_on_a_listed_address() {
     let (status, response) = host.register("echo", &echo).await;
     assert_eq!(status, 201, "{response}");
     host.send(reqwest::Method::PUT, "/flows/echo", Some(&json!({}))).await;
-    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let client = http_client::new();
     for _ in 0..1000 {
         if let Ok(response) =
             client.post(format!("http://127.0.0.1:{port}/echo")).json(&json!("ping")).send().await

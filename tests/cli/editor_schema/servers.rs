@@ -6,7 +6,10 @@ use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
 
 use super::examples::save;
-use crate::cli::support::{Folder, KillOnDrop, wait_until};
+use crate::{
+    cli::support::{Folder, KillOnDrop, wait_until},
+    http_client,
+};
 
 const GATEWAY: (&str, &str) = ("127.0.0.1:8090", "127.0.0.1:0");
 const REQUESTS: (&str, &str) = ("127.0.0.1:8091", "127.0.0.1:0");
@@ -53,7 +56,7 @@ impl ServingExample {
 
 fn send(request: impl FnOnce(&Client) -> RequestBuilder) -> (u16, Vec<u8>) {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-        let response = request(&Client::builder().no_proxy().build().unwrap()).send().await.unwrap();
+        let response = request(&http_client::new()).send().await.unwrap();
         (response.status().as_u16(), response.bytes().await.unwrap().to_vec())
     })
 }

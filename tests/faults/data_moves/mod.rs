@@ -9,6 +9,7 @@ use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 
 use super::harness::{Launcher, TestCluster};
+use crate::http_client;
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -21,7 +22,7 @@ struct MoveScenario {
 impl MoveScenario {
     async fn new(settings: &[&str]) -> Self {
         let cluster = TestCluster::with(3, |_| Launcher::default(), settings).await;
-        let scenario = Self { cluster, http: reqwest::Client::new() };
+        let scenario = Self { cluster, http: http_client::new() };
         scenario
             .wait_for("the directory", async || {
                 let hosts = scenario.get(0, "/hosts").await.to_string();

@@ -14,7 +14,10 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::scenario::{DEVICE, WAIT_TIMEOUT};
-use crate::faults::edge_data::scenario::{random_text, send, succeeds};
+use crate::{
+    faults::edge_data::scenario::{random_text, send, succeeds},
+    http_client,
+};
 
 pub(super) const PIPELINE: &str = "reading";
 
@@ -66,7 +69,7 @@ fn canonical(output: &Json) -> String {
 
 impl DeviceClient {
     pub(super) fn new(device_url: &str, hub_url: &str) -> Self {
-        let http = reqwest::Client::builder().no_proxy().timeout(WAIT_TIMEOUT).build().unwrap();
+        let http = http_client::with_timeout(WAIT_TIMEOUT);
         Self { http, device_url: device_url.into(), hub_url: hub_url.into(), history: Arc::default() }
     }
 

@@ -6,9 +6,12 @@ use jiff::Timestamp;
 use serde_json::{Value as Json, json};
 
 use super::scenario::{DataScenario, HOSTS, entry_path, versions};
-use crate::faults::{
-    clocks::{wall_clock, with_fake_clock},
-    harness::{Launcher, TestCluster},
+use crate::{
+    faults::{
+        clocks::{wall_clock, with_fake_clock},
+        harness::{Launcher, TestCluster},
+    },
+    http_client,
 };
 
 const AHEAD: usize = 2;
@@ -23,7 +26,7 @@ async fn host_whose_clock_is_a_year_ahead_does_not_win() {
     let launcher = |index| if index == AHEAD { with_fake_clock(&clock) } else { Launcher::default() };
     let mut scenario = DataScenario::new(TestCluster::with(3, launcher, &[]).await).await;
     scenario.define("products", json!({})).await;
-    let http = reqwest::Client::new();
+    let http = http_client::new();
     let now = wall_clock(&scenario.cluster.hosts[0].url, &http).await;
     let days_ahead = |entry: Json| {
         let timestamp: Timestamp = entry["timestamp"].as_str().unwrap().parse().unwrap();

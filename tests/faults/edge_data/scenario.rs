@@ -7,7 +7,10 @@ use reqwest::{Method, RequestBuilder};
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 
-use crate::faults::harness::{LinkFault, TestCluster};
+use crate::{
+    faults::harness::{LinkFault, TestCluster},
+    http_client,
+};
 
 /// The indexes of the hosts. Their names are `edge-1`, `edge-2` and `edge-3`.
 pub(super) const HOSTS: [usize; 3] = [0, 1, 2];
@@ -22,7 +25,7 @@ pub(super) struct DataScenario {
 impl DataScenario {
     /// Waits until each host of `cluster` knows the others.
     pub(super) async fn new(cluster: TestCluster) -> Self {
-        let http = reqwest::Client::builder().timeout(WAIT_TIMEOUT).build().unwrap();
+        let http = http_client::with_timeout(WAIT_TIMEOUT);
         let scenario = Self { cluster, http };
         let names_all =
             |hosts: &Json| scenario.cluster.hosts.iter().all(|host| hosts.to_string().contains(&host.name));

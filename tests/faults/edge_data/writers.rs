@@ -14,6 +14,7 @@ use serde_json::{Value as Json, json};
 use tokio::{task::JoinHandle, time::sleep};
 
 use super::scenario::{HOSTS, entry_path};
+use crate::http_client;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const STEP_INTERVAL: Duration = Duration::from_millis(20);
@@ -75,7 +76,7 @@ impl CollectionWriter {
         let is_stopped = Arc::new(AtomicBool::new(false));
         let (shared_progress, stop) = (Arc::clone(&progress), Arc::clone(&is_stopped));
         let task = tokio::spawn(async move {
-            let http = reqwest::Client::builder().timeout(REQUEST_TIMEOUT).build().unwrap();
+            let http = http_client::with_timeout(REQUEST_TIMEOUT);
             let (mut history, mut step) = (Vec::new(), 0);
             while !stop.load(Ordering::SeqCst) {
                 let writes = HOSTS.map(|host| pattern.write(&http, &urls[host], collection, host, step));

@@ -9,7 +9,10 @@ use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 
 use super::tick_server::{KEYS, TickServer};
-use crate::faults::harness::{Launcher, TestCluster};
+use crate::{
+    faults::harness::{Launcher, TestCluster},
+    http_client,
+};
 
 /// The name of the flow.
 pub(super) const FLOW: &str = "ticks";
@@ -100,7 +103,7 @@ pub(super) struct FlowScenario {
 impl FlowScenario {
     /// Creates the scenario without deploying the flow.
     pub(super) async fn new(cluster: TestCluster, standbys: usize) -> Self {
-        let http = reqwest::Client::builder().timeout(REQUEST_TIMEOUT).build().unwrap();
+        let http = http_client::with_timeout(REQUEST_TIMEOUT);
         let server = TickServer::new().await;
         Self { cluster, server, http, isolated: None, standbys, responses: RefCell::default() }
     }

@@ -7,6 +7,7 @@ use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
 use super::{FaultyLinks, HostProcess, Launcher, host::free_address};
+use crate::http_client;
 
 /// A cluster of hosts. edge-1 bootstraps it and the others join.
 pub(crate) struct TestCluster {
@@ -180,7 +181,7 @@ async fn entries(url: &str) -> Vec<Json> {
     let mut entries_so_far: Vec<Json> = Vec::new();
     loop {
         let after = entries_so_far.last().map_or("", |entry| entry["key"].as_str().unwrap()).to_owned();
-        let request = reqwest::Client::new().get(format!("{url}/cluster/map"));
+        let request = http_client::new().get(format!("{url}/cluster/map"));
         let request = request.query(&[("stale_ok", "true"), ("limit", "1000"), ("after", &after)]);
         let page: Json = request.send().await.unwrap().json().await.unwrap();
         entries_so_far.extend(page["entries"].as_array().unwrap().iter().cloned());

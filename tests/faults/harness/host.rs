@@ -17,6 +17,7 @@ use tokio::{
 };
 
 use super::process::{self, state};
+use crate::http_client;
 
 /// Timeout of waits for a log line or a status.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -202,7 +203,7 @@ impl HostProcess {
 
     /// Returns the cluster status that the host reports, or `None` if it does not respond.
     pub(crate) async fn status(&self) -> Option<Json> {
-        let client = reqwest::Client::builder().timeout(Duration::from_secs(3)).build().unwrap();
+        let client = http_client::with_timeout(Duration::from_secs(3));
         let response = client.get(format!("{}/cluster", self.url)).send().await.ok()?;
         response.json().await.ok()
     }

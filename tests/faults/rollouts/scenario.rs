@@ -7,7 +7,10 @@ use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 
 use super::subject::{SubjectKind, TestVersion};
-use crate::faults::harness::{LinkFault, TestCluster};
+use crate::{
+    faults::harness::{LinkFault, TestCluster},
+    http_client,
+};
 
 pub(super) const HOSTS: usize = 3;
 pub(super) const SUBJECT: &str = "convert";
@@ -26,7 +29,7 @@ pub(super) struct RolloutScenario {
 
 impl RolloutScenario {
     pub(super) async fn new() -> Self {
-        let client = Client::builder().timeout(Duration::from_secs(10)).build().unwrap();
+        let client = http_client::with_timeout(Duration::from_secs(10));
         let cluster = TestCluster::new(HOSTS).await;
         let scenario = Self { cluster, client, kind: SubjectKind::Workflow, stable: 0, latest: 0 };
         scenario.wait_until_online().await;

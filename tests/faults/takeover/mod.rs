@@ -16,6 +16,7 @@ use super::{
     harness::{Launcher, LinkFault, TestCluster},
     rounds,
 };
+use crate::http_client;
 
 /// Time until a host is declared dead. The timeout adds the time that its runs may take after that, and triples the
 /// sum.
@@ -72,7 +73,7 @@ impl TakeoverScenario {
     async fn with(leader_offset: usize, launcher: &Launcher, settings: &[&str]) -> Self {
         let settings = [&["journal.place=cluster"], settings].concat();
         let mut cluster = TestCluster::with(3, |_| launcher.clone(), &settings).await;
-        let (server, http) = (EffectServer::new().await, reqwest::Client::new());
+        let (server, http) = (EffectServer::new().await, http_client::new());
         let driver = (cluster.leader().await + leader_offset) % 3;
         let mut scenario = Self {
             cluster,

@@ -9,13 +9,16 @@ use tokio::{
 };
 
 use super::TAKEOVER_TIMEOUT;
-use crate::faults::harness::{Launcher, LinkFault, TestCluster};
+use crate::{
+    faults::harness::{Launcher, LinkFault, TestCluster},
+    http_client,
+};
 
 /// Repeats a `POST` while the response is 503.
 async fn post(url: &str, body: &Json) -> (u16, String) {
     let started = Instant::now();
     loop {
-        let response = reqwest::Client::new().post(url).json(body).send().await.unwrap();
+        let response = http_client::new().post(url).json(body).send().await.unwrap();
         let (status, text) = (response.status().as_u16(), response.text().await.unwrap());
         if status != 503 || started.elapsed() > TAKEOVER_TIMEOUT {
             return (status, text);

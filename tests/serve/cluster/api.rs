@@ -1,10 +1,11 @@
 //! The cluster API over HTTP: entries, leases, watches and members.
 
 use futures_util::StreamExt;
-use reqwest::{Client, Method, StatusCode};
+use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 
 use super::{ClusterMember, start_three, stop};
+use crate::http_client;
 
 impl ClusterMember {
     /// Sends a request to a path under `/cluster`. Returns the status and the body.
@@ -141,7 +142,7 @@ async fn watch_delivers_changes_in_order_and_resumes_at_another_host() {
     let rest = members[2].events(&path, Some(&first[3].0), |events| events.len() == 2).await;
     assert_eq!(values(&rest), [4, 5].map(Json::from));
     let refused =
-        Client::new().get(format!("{}/cluster/watch", members[0].http)).header("Last-Event-ID", "x");
+        http_client::new().get(format!("{}/cluster/watch", members[0].http)).header("Last-Event-ID", "x");
     assert_eq!(refused.send().await.unwrap().status(), StatusCode::UNPROCESSABLE_ENTITY);
 }
 
@@ -162,7 +163,7 @@ async fn cluster_reports_its_status_and_removes_members() {
     assert_eq!(status, StatusCode::OK, "{body}");
     let body = members[0].wait_for_cluster(|body| body["quorum"] == true && body["leader"] != leader).await;
     assert_eq!(body["term"], 2, "{body}");
-    let metrics = Client::new().get(format!("{}/metrics", members[0].http)).send().await.unwrap();
+    let metrics = http_client::new().get(format!("{}/metrics", members[0].http)).send().await.unwrap();
     let metrics = metrics.text().await.unwrap();
     for line in ["kailash_cluster_term 2", "kailash_cluster_quorum 1", "kailash_cluster_voters 3"] {
         assert!(metrics.contains(line), "{line} is missing in\n{metrics}");

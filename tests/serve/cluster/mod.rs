@@ -20,6 +20,8 @@ use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
+use crate::http_client;
+
 /// A host in this process that is a member of a cluster.
 pub(crate) struct ClusterMember {
     host: Option<Arc<Host>>,
@@ -40,7 +42,7 @@ impl ClusterMember {
         let host =
             Arc::new(Host::start(Layers::new().settings(settings).unwrap().config().unwrap()).await.unwrap());
         let listener = Listener::bind(Arc::clone(&host)).await.unwrap();
-        let (http, client, stop) = (listener.url(), Client::new(), CancellationToken::new());
+        let (http, client, stop) = (listener.url(), http_client::new(), CancellationToken::new());
         tokio::spawn(listener.serve(stop.clone(), std::time::Duration::ZERO));
         Self { host: Some(host), http, client, stop }
     }

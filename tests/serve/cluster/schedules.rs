@@ -6,12 +6,14 @@ use serde_json::Value as Json;
 use tempfile::TempDir;
 
 use super::{ClusterMember, free_address, listen, stop};
+use crate::http_client;
 
 /// Number of runs to wait for.
 const RUNS: usize = 4;
 
 async fn start_times(member: &ClusterMember) -> Vec<String> {
-    let response = reqwest::get(format!("{}/runs?workflow=tick", member.http)).await.unwrap();
+    let response =
+        http_client::new().get(format!("{}/runs?workflow=tick", member.http)).send().await.unwrap();
     let body: Json = response.json().await.unwrap();
     let runs = body["runs"].as_array().unwrap();
     runs.iter().map(|run| run["began"].as_str().unwrap().to_owned()).collect()
@@ -86,7 +88,8 @@ async fn host_that_skipped_a_workflow_leaves_its_schedule_to_the_others() {
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
     for (schedule, status) in [("tick", 200), ("broken", 404)] {
-        let claim = reqwest::get(format!("{}/cluster/map/schedule%2F{schedule}", member.http)).await.unwrap();
+        let url = format!("{}/cluster/map/schedule%2F{schedule}", member.http);
+        let claim = http_client::new().get(url).send().await.unwrap();
         assert_eq!(claim.status().as_u16(), status, "{schedule}");
     }
     member.stop.cancel();
@@ -108,10 +111,12 @@ async fn stored_schedule_runs_each_occurrence_once_in_the_cluster() {
     }
     let url = |member: &ClusterMember| format!("{}/schedules/tick", member.http);
     let definition = serde_json::json!({"workflow": "tick", "every_s": 0.1, "max_runs": RUNS});
-    let created = reqwest::Client::new().put(url(&members[1])).json(&definition).send().await.unwrap();
+    let client = http_client::new();
+    let created = client.put(url(&members[1])).json(&definition).send().await.unwrap();
     assert_eq!(created.status(), 201);
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
-    while reqwest::get(url(&members[2])).await.unwrap().json::<Json>().await.unwrap()["state"] != "completed"
+    while client.get(url(&members[2])).send().await.unwrap().json::<Json>().await.unwrap()["state"]
+        != "completed"
     {
         assert!(std::time::Instant::now() < deadline, "the schedule does not complete");
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;

@@ -13,7 +13,10 @@ use tempfile::TempDir;
 use tokio::{net::TcpListener, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
-use crate::serve::support::{RESPONSE_GRACE_PERIOD, read_response, wait_until};
+use crate::{
+    http_client,
+    serve::support::{RESPONSE_GRACE_PERIOD, read_response, wait_until},
+};
 
 /// A pipeline of the edge dialect whose output is `{"text": "CELSIUS UNIT"}`.
 fn label(unit: &str) -> Json {
@@ -82,7 +85,7 @@ impl DeviceServer {
         let listener = Listener::bind(Arc::clone(runtime.host())).await.unwrap();
         let (url, stop) = (listener.url(), CancellationToken::new());
         let serving = tokio::spawn(listener.serve(stop.clone(), RESPONSE_GRACE_PERIOD));
-        Self { runtime, url, client: reqwest::Client::builder().no_proxy().build().unwrap(), stop, serving }
+        Self { runtime, url, client: http_client::new(), stop, serving }
     }
 
     async fn stop(self) {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use reqwest::{Client, Method, StatusCode};
 use serde_json::{Value as Json, json};
 
-use crate::serve::support::read_response;
+use crate::{http_client, serve::support::read_response};
 
 /// The API of one host.
 struct HostApi {
@@ -18,7 +18,7 @@ struct HostApi {
 
 impl HostApi {
     fn new(url: String) -> Self {
-        Self { url, client: Client::new() }
+        Self { url, client: http_client::new() }
     }
 
     async fn send(&self, method: Method, path: &str, body: &Json) -> (StatusCode, Json) {
