@@ -27,7 +27,7 @@ async fn rolling_restart_loses_and_repeats_nothing() {
 async fn rolling_update_keeps_the_counts_and_repeats_nothing() {
     let (scenario, before) = FlowScenario::on_three_hosts().await;
     assert_eq!(scenario.server.history().version(), 1);
-    let version = scenario.deploy(&scenario.document(2, 2000), &spread_over_hosts()).await;
+    let version = scenario.deploy(&scenario.document(2, 50_000), &spread_over_hosts()).await;
     assert!(before.values().all(|part| part.version < Some(version)));
     let description = "all parts run the new version";
     scenario
@@ -55,7 +55,7 @@ async fn flow_resumes_after_all_hosts_were_killed_at_once() {
 async fn survivor_of_two_hosts_keeps_its_own_parts_and_takes_over_none() {
     let mut scenario =
         FlowScenario::new(TestCluster::with(2, |_| Launcher::default(), &SETTINGS).await, 0).await;
-    let (mut document, mut place) = (scenario.document(1, 100), json!({}));
+    let (mut document, mut place) = (scenario.document(1, 2_500), json!({}));
     document["nodes"]["total"] = json!({ "type": "Counter" });
     let link = json!({ "from": "clock.ticks", "to": "total.data", "stream": "durable" });
     document["connections"].as_array_mut().unwrap().push(link);

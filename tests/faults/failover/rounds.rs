@@ -31,7 +31,7 @@ async fn flow_keeps_one_owner_and_every_tick_through_seeded_faults() {
         Launcher { wrapper: disks.wrapper(), ..with_fake_clock(&clocks[index]) }
     };
     let scenario = FlowScenario::new(TestCluster::in_folder(root, 3, launcher, &SETTINGS).await, 1).await;
-    scenario.deploy(&scenario.document(1, 2000), &spread_over_hosts()).await;
+    scenario.deploy(&scenario.document(1, 50_000), &spread_over_hosts()).await;
     let mut parts = scenario.settle().await;
     let mut injector = FaultInjector { scenario, disks, clocks };
 

@@ -18,8 +18,9 @@ use crate::{
 pub(super) const FLOW: &str = "ticks";
 /// The settings of every host. Parts move only when a test or a fault moves them.
 pub(super) const SETTINGS: [&str; 2] = ["placement.rebalance=false", "placement.report_cpu=false"];
-/// The number of ticks in a second.
-pub(super) const TICKS_PER_S: usize = 25;
+/// The number of ticks in a second. The hosts must deliver more than this on a busy machine, or the backlog of a fault
+/// never shrinks.
+pub(super) const TICKS_PER_S: usize = if cfg!(debug_assertions) { 10 } else { 25 };
 
 /// Limit on every wait. Only a hang exceeds it.
 pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -111,13 +112,14 @@ impl FlowScenario {
     /// Starts three hosts that each run a part, and waits until the flow is settled.
     pub(super) async fn on_three_hosts() -> (Self, FlowParts) {
         let scenario = Self::new(TestCluster::with(3, |_| Launcher::default(), &SETTINGS).await, 1).await;
-        scenario.deploy(&scenario.document(1, 2000), &spread_over_hosts()).await;
+        scenario.deploy(&scenario.document(1, 50_000), &spread_over_hosts()).await;
         let parts = scenario.settle().await;
         (scenario, parts)
     }
 
-    /// Returns the document of the flow. Each item has the field `version`, and `padding` bytes that fill the ledgers.
-    pub(super) fn document(&self, version: u64, padding: usize) -> Json {
+    /// Returns the document of the flow. Each item has the field `version`, and padding that fills the ledgers.
+    pub(super) fn document(&self, version: u64, bytes_per_s: usize) -> Json {
+        let padding = bytes_per_s / TICKS_PER_S;
         let expression = format!(
             "{{'tick': item.tick, 'at': item.at, 'key': item.tick % {KEYS}, 'version': {version}, 'padding': '-' * {padding}}}"
         );
