@@ -238,7 +238,8 @@ impl Browser {
         let metrics = self.call("Page.getLayoutMetrics", &json!({}));
         let size = &metrics["cssContentSize"];
         let clip = json!({"x": 0, "y": 0, "width": size["width"], "height": size["height"], "scale": 1});
-        let shot = json!({"format": "png", "captureBeyondViewport": true, "clip": clip});
+        let shot =
+            json!({"format": "png", "optimizeForSpeed": true, "captureBeyondViewport": true, "clip": clip});
         let shot = self.call("Page.captureScreenshot", &shot);
         let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).with_file_name("page");
         std::fs::create_dir_all(&folder).unwrap();
