@@ -4,8 +4,6 @@
 
 mod backlog;
 mod catalog;
-#[cfg(feature = "otlp")]
-mod certificates;
 mod cluster;
 mod columns;
 mod confinement;
@@ -39,6 +37,8 @@ mod mcp_unavailable;
 mod metrics;
 mod monitor;
 mod new;
+#[cfg(feature = "otlp")]
+mod otlp;
 mod outputs;
 mod own_nodes;
 mod params;
@@ -58,8 +58,6 @@ mod sink;
 mod stream_warnings;
 pub(crate) mod support;
 mod test_command;
-#[cfg(feature = "otlp")]
-mod traces;
 mod validate;
 #[cfg(target_os = "linux")]
 mod value_limits;

@@ -2,8 +2,6 @@
 
 mod python;
 #[cfg(feature = "wasm")]
-mod scheduled;
-#[cfg(feature = "wasm")]
 mod wasm;
 
 use std::{path::Path, process::Command, time::Duration};

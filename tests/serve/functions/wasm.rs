@@ -1,5 +1,7 @@
 //! Functions in WebAssembly.
 
+mod scheduled;
+
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::json;
 
-use super::{deploy, wait_for};
+use super::{CONVERT, deploy, wait_for};
 use crate::serve::cluster::ClusterMember;
 
 /// Runs `kailash schedule` with `arguments` separated by spaces, and returns its stdout.
@@ -20,7 +20,7 @@ fn schedule(host: &ClusterMember, arguments: &str) -> String {
 async fn schedule_calls_a_function_until_max_runs() {
     let data = tempfile::tempdir().unwrap();
     let host = ClusterMember::start(&data, "one", &[]).await;
-    deploy(&host, "convert", include_str!("to_fahrenheit.wat"), json!({})).await;
+    deploy(&host, "convert", CONVERT, json!({})).await;
     schedule(&host, "add twice --function convert --input [25] --every 100ms --max-runs 2");
     let ended = wait_for(&host, "/schedules/twice", |schedule| schedule["state"] == "completed").await;
     assert_eq!(ended["run_count"], 2);

@@ -3,14 +3,12 @@
 use kailash_core::{RunStatus, exec::Priority, format::Syntax, format::read, workflow::Params};
 use tracing_subscriber::layer::SubscriberExt;
 
-use super::{
-    super::{TraceParent, export},
-    collector::{ExportedSpan, collector},
-};
+use super::collector::{ExportedSpan, collector};
 use crate::host::{
     Host,
     config::{Config, Layers},
     runs::Request,
+    trace::{RUNS, TraceParent, export},
 };
 
 const FLOW: &str = r#"{
@@ -103,7 +101,7 @@ fn an_unreachable_collector_is_reported_at_shutdown() {
     let (layer, exporter) =
         export(&config.telemetry.otlp_endpoint.clone().unwrap(), &config.telemetry).unwrap();
     let _guard = tracing::subscriber::set_default(tracing_subscriber::registry().with(layer));
-    drop(tracing::debug_span!(target: super::super::RUNS, "run"));
+    drop(tracing::debug_span!(target: RUNS, "run"));
     let error = exporter.shut_down().unwrap_err();
     assert_eq!(error.code(), "otlp.flush", "{error}");
 }

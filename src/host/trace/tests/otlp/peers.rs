@@ -9,14 +9,12 @@ use kailash_core::{RunStatus, Value, exec::Priority, format::Syntax, format::rea
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tracing_subscriber::layer::SubscriberExt;
 
-use super::{
-    super::{TraceParent, export},
-    collector::{ExportRequest, ExportedSpan, collector},
-};
+use super::collector::{ExportRequest, ExportedSpan, collector};
 use crate::host::{
     Host,
     config::{Config, Layers},
     runs::Request,
+    trace::{TraceParent, export},
 };
 
 const FLOW: &str = r#"{

@@ -1,0 +1,6 @@
+//! Tests of the export to an OTLP collector.
+
+mod collector;
+mod export;
+mod metrics;
+mod peers;

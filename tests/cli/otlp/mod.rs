@@ -1,0 +1,4 @@
+//! Tests whose hosts export to an OTLP collector.
+
+mod certificates;
+mod traces;
