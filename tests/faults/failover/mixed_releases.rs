@@ -24,7 +24,7 @@ use super::{
     migrations::plan_request,
     scenario::{FlowScenario, host_name, starts},
 };
-use crate::faults::harness::{Launcher, TestCluster};
+use crate::faults::harness::Launcher;
 
 /// The index of the old member.
 const OLD: usize = 3;
@@ -38,7 +38,7 @@ enum OldMember {
 impl OldMember {
     async fn join(scenario: &mut FlowScenario) -> Self {
         let Ok(program) = std::env::var("KAILASH_PREVIOUS_PROGRAM") else {
-            return Self::join_as_library(&scenario.cluster).await;
+            return Self::join_as_library(scenario).await;
         };
         assert_eq!(scenario.cluster.prepare(Launcher::default(), &[]).await, OLD);
         scenario.cluster.hosts[OLD].program = Some(program);
@@ -48,9 +48,9 @@ impl OldMember {
         Self::Program
     }
 
-    async fn join_as_library(cluster: &TestCluster) -> Self {
-        let (folder, listener) =
-            (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    async fn join_as_library(scenario: &FlowScenario) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let lifecycle = watch::Sender::new(Lifecycle::at(State::Active));
         let settings = Settings {
             address: listener.local_addr().unwrap().to_string().into(),
@@ -68,8 +68,13 @@ impl OldMember {
                 tokio::spawn(serve_connection(stream, Arc::clone(&handler)));
             }
         });
-        let seeds: Vec<Text> = cluster.admit_test_process().iter().map(Text::from).collect();
-        coordinator.join(&seeds, true).await.unwrap();
+        let seeds: Vec<Text> = scenario.cluster.admit_test_process().iter().map(Text::from).collect();
+        // One call gives up after five seconds, which can be too short to copy the log. A host calls again, too.
+        let has_joined = async || match coordinator.join(&seeds, true).await {
+            Err(error) if error.code() == "coordinate.join" => None,
+            joined => Some(joined.unwrap()),
+        };
+        scenario.wait_until("the old member has joined", has_joined).await;
         Self::Library { coordinator, _lifecycle: lifecycle, _folder: folder }
     }
 
