@@ -5,6 +5,8 @@
 //!              <─stdout── "done" for each command
 //! ```
 //! However the process ends, the shell then reads the end of its input, stops the server and removes its files.
+//!
+//! `initdb` takes over a second of CPU, so the first server leaves its result in the temporary folder for the others.
 
 use std::{
     io::{BufRead, BufReader, Write},
@@ -21,9 +23,15 @@ const SCRIPT: &str = r#"
 trap '' INT
 start() { pg_ctl -w -t 60 -D "$DIR/data" -l "$DIR/log" start \
   -o "-c fsync=off -c max_connections=40 -c listen_addresses=127.0.0.1 -c unix_socket_directories=$DIR -p $PORT"; }
-printf %s "$PASSWORD" > "$DIR/password"
-if initdb -D "$DIR/data" -U kailash --pwfile="$DIR/password" --auth=scram-sha-256 --no-sync -E UTF8 --locale=C \
-  > "$DIR/log" 2>&1 && start >> "$DIR/log" 2>&1
+create() {
+  options="-U kailash --pwfile=password --auth=scram-sha-256 --no-sync -E UTF8 --locale=C --wal-segsize=1"
+  template="$DIR/../kailash-pg-$(echo "$(id -u) $(initdb --version) $options $PASSWORD" | cksum | tr ' ' -).tar"
+  [ -O "$template" ] && tar -xf "$template" && return
+  rm -rf data
+  printf %s "$PASSWORD" > password
+  initdb -D data $options && tar -cf data.tar data && { mv data.tar "$template" || true; }
+}
+if create > "$DIR/log" 2>&1 && start >> "$DIR/log" 2>&1
 then echo done; else tail -n 5 "$DIR/log"; fi
 while read -r command; do
   case "$command" in
