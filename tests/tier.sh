@@ -20,7 +20,14 @@ usage() {
 
 [ "${1:-}" != --help ] || usage
 rm -rf "$reports"
-mkdir -p "$reports"
+mkdir -p "$reports/bin"
+
+# The tests start Python hundreds of times, and the shim of a version manager such as pyenv takes longer than that start.
+if python=$(python3 -c 'import sys; print(sys.executable)' 2> /dev/null); then
+  printf '#!/bin/sh\nexec "%s" "$@"\n' "$python" > "$reports/bin/python3"
+  chmod +x "$reports/bin/python3"
+fi
+PATH="$reports/bin:$PATH"
 
 # Builds the program, the tests and the examples that they run, once for all steps of a tier.
 build_tests() { # CARGO-OPTION...
