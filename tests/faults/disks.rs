@@ -148,16 +148,16 @@ async fn slow_disks_cause_no_elections() {
     clients.wait_for_responses(20).await;
     let syncs = || fs::read_to_string(&calls).unwrap().matches("(DELAYED)").count();
     let (before, _) = cluster.hosts[leader].wait_for_status("a term", |status| status["term"].is_u64()).await;
-    let slow = syncs();
-    tokio::time::sleep(Duration::from_secs(u64::from(rounds(8)))).await;
-    clients.wait_for_responses(20).await;
-    let slow = syncs() - slow;
+    for _ in 0..rounds(2) {
+        let wanted = syncs() + 10;
+        let started = tokio::time::Instant::now();
+        while syncs() < wanted {
+            assert!(started.elapsed().as_secs() < 60, "timed out waiting for slow syncs");
+            clients.wait_for_responses(20).await;
+        }
+    }
     let (after, _) = cluster.hosts[leader].wait_for_status("a term", |status| status["term"].is_u64()).await;
-    println!(
-        "{slow} syncs of a host took 300 ms longer; term {} before, {} after",
-        before["term"], after["term"]
-    );
-    assert!(slow >= 10, "the disk was slow: {slow} syncs");
+    println!("{} syncs of a host took 300 ms longer", syncs());
     assert_eq!(before["term"], after["term"], "no election took place");
     println!("{} operations, linearizable", clients.check().await);
     cluster.converged_entries().await;
