@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use kailash_core::{Workflow, WorkflowBuilder, exec::NodeOptions, value, workflow::Params};
-use kailash_runtime::Fleet;
+use kailash_runtime::{DistributedRuntime, Fleet};
+use tokio::time::timeout;
 
 use super::{
     effect_log::registry,
@@ -12,10 +13,8 @@ use super::{
 };
 use crate::distributed::server::RedisServer;
 
-/// The rate limit per second, and the number of tasks.
-const LIMIT: (u32, usize) = (50, 200);
-/// The number of tasks in a second queue without a limit. Each takes 20 ms.
-const UNLIMITED_TASKS: usize = 600;
+/// The number of tasks in the queue with a limit.
+const LIMITED_TASKS: usize = 200;
 
 /// Builds a workflow of `count` independent nodes for `queue`.
 fn independent_tasks(node: &str, queue: &str, count: usize, ms: i64) -> Workflow {
@@ -27,42 +26,32 @@ fn independent_tasks(node: &str, queue: &str, count: usize, ms: i64) -> Workflow
     builder.build(&registry()).expect("the workflow is valid")
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rate_limit_holds_across_workers_and_slows_no_other_queue() {
+/// Starts three workers that serve the queues `default` and `limited`, the latter with `limit`.
+async fn fleet_with_limit(limit: &str) -> (FaultEnv, Fleet, DistributedRuntime) {
     let options = WorkerOptions { queues: "default,limited", ..WorkerOptions::default() };
     let mut env = FaultEnv::with(RedisServer::start(), 0, options);
     let fleet = Fleet::connect(&env.server.url(), "kailash").await.expect("the broker");
-    let limit = format!("{}/s", LIMIT.0).parse().expect("a rate");
-    fleet.limit("limited", Some(limit)).await.expect("it is set");
+    fleet.limit("limited", Some(limit.parse().expect("a rate"))).await.expect("it is set");
     env.workers = (0..3).map(|_| env.worker()).collect();
     let runtime = env.runtime().await;
-    while runtime.workers().len() < env.workers.len() {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    let start_run = |workflow: &Workflow| runtime.start(workflow, Params::new()).expect("the run starts");
-    let (started, limited) = (Instant::now(), start_run(&independent_tasks("Count", "limited", LIMIT.1, 1)));
-    start_run(&independent_tasks("Keyed", "default", UNLIMITED_TASKS, 20)).await.expect("it completes");
-    let unlimited_elapsed = started.elapsed();
+    wait_until("the driver knows all workers", || runtime.workers().len() == env.workers.len()).await;
+    (env, fleet, runtime)
+}
 
-    let state =
-        fleet.queues().await.expect("queues are listed").into_iter().find(|queue| queue.name == "limited");
-    let state = state.expect("the queue exists");
-    assert_eq!(state.limit, Some(limit));
-    let held = env.workers.len() * env.options.concurrency;
-    assert!(
-        state.waiting > 0 && state.under_way as usize <= held,
-        "tasks above the limit stay in the queue: {state:?}"
-    );
-
-    limited.await.expect("it completes");
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rate_limit_holds_across_workers() {
+    const RATE: usize = 50;
+    // The tasks of a tenth of a second may start as one burst.
+    const BURST: usize = RATE / 10 + 1;
+    let (env, fleet, runtime) = fleet_with_limit(&format!("{RATE}/s")).await;
+    let workflow = independent_tasks("Count", "limited", LIMITED_TASKS, 1);
+    let started = Instant::now();
+    runtime.execute_async(&workflow, Params::new()).await.expect("it completes");
     let elapsed = started.elapsed();
+
     let records = env.effects.records();
-    let mut start_times: Vec<Duration> = records
-        .iter()
-        .filter(|record| record.phase == "begin" && record.node == "Count")
-        .map(|record| record.at)
-        .collect();
-    start_times.sort_unstable();
+    let start_times: Vec<Duration> =
+        records.iter().filter(|record| record.phase == "begin").map(|record| record.at).collect();
     let in_a_second = |from: &Duration| {
         start_times.iter().filter(|at| (*from..*from + Duration::from_secs(1)).contains(at)).count()
     };
@@ -74,27 +63,42 @@ async fn rate_limit_holds_across_workers_and_slows_no_other_queue() {
     let script_rate =
         script_calls.expect("scripts were called") / elapsed.as_secs_f64() / env.workers.len() as f64;
     println!(
-        "{} tasks at {}/s took {elapsed:?}, at most {peak} per second; {UNLIMITED_TASKS} others took {unlimited_elapsed:?}; \
-         {script_rate:.0} scripts per second and worker",
-        LIMIT.1, LIMIT.0
+        "{LIMITED_TASKS} tasks at {RATE}/s took {elapsed:?}, at most {peak} per second; \
+         {script_rate:.0} scripts per second and worker"
     );
-    // The tasks of a tenth of a second may start as one burst.
-    let (rate, burst) = (LIMIT.0 as usize, LIMIT.0 as usize / 10 + 1);
-    assert!(peak <= rate + 2 * burst, "{peak} tasks started in one second");
-    let min_duration = Duration::from_secs_f64((LIMIT.1 - burst) as f64 / f64::from(LIMIT.0));
+    assert!(peak <= RATE + 2 * BURST, "{peak} tasks started in one second");
+    let min_duration = Duration::from_secs_f64((LIMITED_TASKS - BURST) as f64 / RATE as f64);
     assert!(
         (min_duration.mul_f64(0.95)..min_duration * 2).contains(&elapsed),
         "took {elapsed:?}; the limit implies {min_duration:?}"
     );
-    assert!(unlimited_elapsed < Duration::from_secs(3), "12 at a time need 1 s");
     assert!(script_rate < 400.0, "no worker polls in a busy loop");
-
-    let limited = start_run(&independent_tasks("Count", "limited", 10 * LIMIT.1, 1));
     fleet.limit("limited", None).await.expect("it is lifted");
-    let started = Instant::now();
-    limited.await.expect("it completes");
-    println!("{} tasks without a limit took {:?}", 10 * LIMIT.1, started.elapsed());
-    assert!(started.elapsed() < Duration::from_secs(15), "with the limit they would need 40 s");
+    env.assert_clean().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rate_limit_delays_no_other_queue_and_can_be_lifted() {
+    // At this rate, either run would take several times the timeout.
+    const LIMIT: &str = "1/s";
+    const TIMEOUT: Duration = Duration::from_secs(40);
+    let (env, fleet, runtime) = fleet_with_limit(LIMIT).await;
+    let start_run = |workflow: &Workflow| runtime.start(workflow, Params::new()).expect("the run starts");
+    let limited = start_run(&independent_tasks("Count", "limited", LIMITED_TASKS, 1));
+    let unlimited = start_run(&independent_tasks("Keyed", "default", 600, 20));
+    timeout(TIMEOUT, unlimited).await.expect("the other queue is not delayed").expect("it completes");
+
+    let queues = fleet.queues().await.expect("queues are listed");
+    let state = queues.iter().find(|queue| queue.name == "limited").expect("the queue exists");
+    assert_eq!(state.limit, Some(LIMIT.parse().expect("a rate")));
+    let held = env.workers.len() * env.options.concurrency;
+    assert!(
+        state.waiting > 0 && state.under_way as usize <= held,
+        "tasks above the limit stay in the queue: {state:?}"
+    );
+
+    fleet.limit("limited", None).await.expect("it is lifted");
+    timeout(TIMEOUT, limited).await.expect("the limit no longer applies").expect("it completes");
     assert_eq!(env.server.query::<u64>(&format!("XLEN {QUEUE}")), 0);
     env.assert_clean().await;
 }
