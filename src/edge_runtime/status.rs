@@ -3,6 +3,7 @@
 use kailash_core::Result;
 #[cfg(feature = "http")]
 use kailash_nodes::llm::files::CachedModel;
+#[cfg(feature = "http")]
 use kailash_runtime::task;
 
 use crate::host::{
