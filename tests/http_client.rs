@@ -6,6 +6,9 @@ use std::time::Duration;
 
 use reqwest::{Client, ClientBuilder};
 
+/// A host may close a connection that is idle for longer. A test that waits for a command would not notice that.
+const MAX_IDLE_TIME: Duration = Duration::from_secs(1);
+
 /// Returns a client without a timeout.
 pub(crate) fn new() -> Client {
     builder().build().unwrap()
@@ -18,5 +21,5 @@ pub(crate) fn with_timeout(timeout: Duration) -> Client {
 
 fn builder() -> ClientBuilder {
     // Loading the system's certificates would take longer than the requests.
-    Client::builder().no_proxy().tls_certs_only([])
+    Client::builder().no_proxy().tls_certs_only([]).pool_idle_timeout(MAX_IDLE_TIME)
 }
