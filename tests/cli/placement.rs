@@ -432,12 +432,12 @@ async fn reliable_links_lose_nothing_when_all_hosts_stall_for_longer_than_their_
 
     cluster.processes.iter().for_each(|host| host.signal("-STOP"));
     tokio::time::sleep(Duration::from_millis(2500)).await;
-    let before = cluster.folder.logged("counts").len();
     cluster.processes.iter().for_each(|host| host.signal("-CONT"));
 
-    // These take longer than a lease, so any takeover has happened by then.
-    eventually("more counts", async || (cluster.folder.logged("counts").len() > before + 600).then_some(()))
-        .await;
+    // This is longer than a lease, so any takeover has happened by then.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let before = cluster.folder.logged("counts").len();
+    eventually("more counts", async || (cluster.folder.logged("counts").len() > before).then_some(())).await;
     cluster.succeed("flow stop memory");
     assert_each_tick_is_counted_once(&cluster);
 }
