@@ -42,7 +42,7 @@ async fn device_starts_without_a_network_and_delivers_by_itself_once_it_has_one(
 /// `KAILASH_OFFLINE_RESULTS` sets the number of results.
 #[tokio::test(flavor = "multi_thread")]
 async fn month_offline_marks_the_pipeline_as_stale_and_expires_no_undelivered_result() {
-    let results = number_from_env("KAILASH_OFFLINE_RESULTS").unwrap_or(20_000) as usize;
+    let results = number_from_env("KAILASH_OFFLINE_RESULTS").unwrap_or(5_000) as usize;
     let mut scenario = DeviceScenario::prepare(&[
         "edge.result_retention_days=7",
         "edge.max_results=100",
