@@ -183,7 +183,9 @@ fn core_and_local_runtime_depend_on_fewer_than_sixty_crates() {
 
 #[test]
 fn each_test_belongs_to_exactly_one_tier() {
-    let config: toml::Table = include_str!("../.config/nextest.toml").parse().expect("valid TOML");
+    // With `include_str!`, each change of the file would compile all integration tests again.
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/.config/nextest.toml");
+    let config: toml::Table = std::fs::read_to_string(path).expect("a file").parse().expect("valid TOML");
     let filter = |tier: &str| config["profile"][tier]["default-filter"].as_str().expect("a filter");
     assert_eq!(filter("quick"), format!("not (\n{})", filter("slow")));
 }
