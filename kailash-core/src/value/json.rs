@@ -1,6 +1,7 @@
 //! JSON encoding of values, with ordered maps, and bytes and arrays as tagged base64.
 //!
-//! Binary serde formats get raw bytes and may contain NaN. A duplicate key is rejected, except in external data.
+//! Binary serde formats get raw bytes and may contain NaN. A duplicate key is rejected, except in external data. A map
+//! that has the key of a tag but not its exact form is an ordinary map.
 //!
 //! ```text
 //! {"$bytes": "aGVsbG8="}
@@ -312,45 +313,41 @@ impl<'de> Visitor<'de> for ValueVisitor {
 
     fn visit_map<A: MapAccess<'de>>(self, entries: A) -> Result<Value, A::Error> {
         let map = read_map(entries, self.0)?;
-        let untagged = match map.entry_at(0) {
-            Some((key, value)) if map.len() == 1 => untag(key, value),
-            _ => Ok(None),
-        };
-        match untagged {
-            Ok(Some(untagged)) => Ok(untagged),
-            // External data may use a key of this name for another purpose.
-            Err(error) if self.0.duplicates == DuplicateKeys::Reject => Err(de::Error::custom(error)),
-            _ => Ok(map.into()),
-        }
+        Ok(untag(map, self.0.human_readable))
     }
 }
 
-/// Decodes the bytes or array of a tagged map. Returns `None` for any other key.
-pub(super) fn untag(key: &str, value: &Value) -> Result<Option<Value>, String> {
-    let decode = |data: &Value| match data {
-        Value::Str(text) => BASE64.decode(text.as_str()).map_err(|error| format!("`{key}`: {error}")),
-        Value::Bytes(bytes) => Ok(bytes.to_vec()),
-        _ => Err(format!("`{key}` must be base64 text")),
-    };
-    match key {
-        BYTES_TAG => decode(value).map(|bytes| Some(Value::bytes(bytes))),
-        ARRAY_TAG => {
-            let part = |name| value.get(name).ok_or_else(|| format!("`{key}` lacks `{name}`"));
-            let dtype = part("dtype")?.as_str().unwrap_or_default();
-            let numbers = Numbers::from_le_bytes(dtype, &decode(part("data")?)?)
-                .ok_or_else(|| format!("`{key}`: data is not a whole number of `{dtype}`"))?;
-            let array = match value.get("shape") {
-                None => Some(Array::new(numbers)),
-                Some(shape) => {
-                    let dimensions = shape.as_list().unwrap_or_default().iter();
-                    dimensions
-                        .map(|n| n.as_u64().and_then(|n| usize::try_from(n).ok()))
-                        .collect::<Option<Vec<_>>>()
-                        .and_then(|shape| Array::with_shape(numbers, shape))
-                }
-            };
-            array.map(|array| Some(array.into())).ok_or_else(|| format!("`{key}`: shape and data disagree"))
+/// Returns the bytes or the array that `map` spells, or else `map`. Binary formats never write base64, so text stays
+/// text in them.
+#[inline]
+pub(super) fn untag(map: Map, reads_base64: bool) -> Value {
+    let untagged = match map.entry_at(0).filter(|_| map.len() == 1) {
+        Some((key, Value::Str(text))) if reads_base64 && key.as_str() == BYTES_TAG => {
+            BASE64.decode(text.as_str()).ok().map(Value::bytes)
         }
-        _ => Ok(None),
+        Some((key, Value::Map(parts))) if key.as_str() == ARRAY_TAG => {
+            read_array(parts, reads_base64).map(Value::from)
+        }
+        _ => None,
+    };
+    untagged.unwrap_or_else(|| map.into())
+}
+
+fn read_array(parts: &Map, reads_base64: bool) -> Option<Array> {
+    let dtype = parts.get("dtype")?.as_str()?;
+    let numbers = match parts.get("data")? {
+        Value::Bytes(bytes) => Numbers::from_le_bytes(dtype, bytes)?,
+        Value::Str(text) if reads_base64 => {
+            Numbers::from_le_bytes(dtype, &BASE64.decode(text.as_str()).ok()?)?
+        }
+        _ => return None,
+    };
+    match (parts.get("shape"), parts.len()) {
+        (None, 2) => Some(Array::new(numbers)),
+        (Some(Value::List(shape)), 3) => {
+            let dimensions = shape.iter().map(|length| usize::try_from(length.as_u64()?).ok());
+            Array::with_shape(numbers, dimensions.collect::<Option<Vec<_>>>()?)
+        }
+        _ => None,
     }
 }

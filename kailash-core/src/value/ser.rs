@@ -97,9 +97,18 @@ mod tests {
     }
 
     #[test]
-    fn malformed_tag_is_rejected() {
-        assert!(Value::from_json(r#"{"$bytes": "???"}"#).is_err());
-        assert!(Value::from_json(r#"{"$array": {"dtype": "f64", "data": "AAA="}}"#).is_err());
-        assert!(Value::from_json(r#"{"$array": {"dtype": "u8", "shape": [3], "data": "AAA="}}"#).is_err());
+    fn map_that_only_resembles_a_tag_stays_a_map() {
+        for json in [
+            r#"{"$bytes":5}"#,
+            r#"{"$bytes":"???"}"#,
+            r#"{"$bytes":{"$bytes":"AQI="}}"#,
+            r#"{"$array":[1]}"#,
+            r#"{"$array":{"dtype":"f64","data":"AAA="}}"#,
+            r#"{"$array":{"dtype":"u8","shape":[3],"data":"AAA="}}"#,
+            r#"{"$array":{"dtype":"u8","shape":"round","data":"AA=="}}"#,
+            r#"{"$array":{"dtype":"u8","data":"AAA=","unit":"mm"}}"#,
+        ] {
+            assert_eq!(Value::from_json(json).unwrap().to_json().unwrap(), json);
+        }
     }
 }

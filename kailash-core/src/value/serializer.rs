@@ -241,9 +241,7 @@ impl SerializeMap for MapSerializer {
 
     /// The bytes and arrays of a `Value` arrive as tagged maps.
     fn end(self) -> Result<Value, Mismatch> {
-        let only_entry = self.map.entry_at(0).filter(|_| self.map.len() == 1);
-        let untagged = only_entry.and_then(|(key, value)| untag(key, value).ok().flatten());
-        Ok(untagged.unwrap_or_else(|| self.map.into()))
+        Ok(untag(self.map, true))
     }
 }
 

@@ -96,7 +96,6 @@ fn invalid_json_is_rejected_with_its_location() {
         "{\"nodes\": {}} x",
         "{\"a\": 01}",
         "{\"nodes\": {}, \"connections\": 1e999}",
-        "{\"x\": {\"$bytes\": \"?\"}}",
     ];
     let all: String = texts.iter().map(|text| format!("{text}\n{}\n", json_issues(text))).collect();
     insta::assert_snapshot!(all + &json_issues(&"[".repeat(1000)));

@@ -3,14 +3,16 @@
 use std::sync::Arc;
 
 use kailash_core::{
-    Error, Map, Result, Value,
+    Error, ErrorKind, Map, Result, Retry, Size, Value,
     exec::Timestamp,
     node::{Item, Origin},
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-/// The maximum nesting depth when decoding. It exceeds the depth of any value.
+/// The maximum nesting depth when decoding.
 const MAX_DEPTH: usize = 256;
+/// The maximum depth of a value. A record and an array add levels of their own.
+const MAX_VALUE_DEPTH: usize = 248;
 
 /// The parts of an item other than its value: its id, its time in microseconds, and its metadata map.
 pub(super) type ItemMetadata<M> = (Option<(u64, i64)>, Option<M>);
@@ -24,6 +26,18 @@ pub(super) fn metadata(item: &Item) -> ItemMetadata<&Map> {
 pub(super) fn item_from_parts((origin, meta): ItemMetadata<Map>, value: Value) -> Item {
     let origin = origin.map(|(id, at)| Origin { id, at: Timestamp::from_unix_micros(at) });
     Item { value, origin, meta: meta.map(Arc::new) }
+}
+
+/// Refuses a value that could be encoded but not decoded, and would block all items after it.
+///
+/// # Errors
+/// Kind `Limit`, code `value.depth`.
+pub(super) fn check_depth(value: &Value) -> Result<()> {
+    if Size::of(value, u64::MAX).depth <= MAX_VALUE_DEPTH {
+        return Ok(());
+    }
+    let message = format!("a link cannot store or send a value of more than {MAX_VALUE_DEPTH} levels");
+    Err(Error::new(ErrorKind::Limit, "value.depth", message).with_retry(Retry::Never))
 }
 
 /// Appends the encoding of `content` to `bytes`.
@@ -57,4 +71,64 @@ pub(super) fn decoder<T: DeserializeOwned>(bytes: &[u8]) -> impl FnMut() -> Resu
 
 fn decode_error(error: &rmp_serde::decode::Error) -> Error {
     Error::internal(format!("cannot decode flow data: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::{Array, Numbers, Text};
+    use proptest::{collection::vec, prelude::*, sample::select};
+
+    use super::*;
+
+    /// Values that often resemble tagged bytes or arrays.
+    fn values() -> impl Strategy<Value = Value> {
+        let leaf = prop_oneof![
+            Just(Value::Null),
+            any::<bool>().prop_map(Value::from),
+            any::<i64>().prop_map(Value::from),
+            any::<u64>().prop_map(Value::from),
+            (-1e300..1e300).prop_map(Value::Float),
+            select(vec!["", "AQI=", "1234", "u8", "?", "\0\u{2028}"]).prop_map(Value::from),
+            vec(any::<u8>(), 0..4).prop_map(Value::bytes),
+            vec(any::<i16>(), 0..4).prop_map(|numbers| Value::from(Array::new(Numbers::I16(numbers.into())))),
+        ];
+        leaf.prop_recursive(4, 24, 3, |inner| {
+            let key = select(vec!["$bytes", "$array", "$artifact", "data", "shape"]).prop_map(Text::from);
+            prop_oneof![
+                1 => vec(inner.clone(), 0..3).prop_map(Value::list),
+                3 => vec((key, inner), 0..3).prop_map(|entries| Value::from(Map::from_iter(entries))),
+            ]
+        })
+    }
+
+    proptest! {
+        /// Journals, workers, collections, the replicated map and devices encode values in the same way.
+        #[test]
+        fn every_value_survives_messagepack(value in values()) {
+            let mut bytes = Vec::new();
+            encode(&mut bytes, &value).unwrap();
+            prop_assert_eq!(&decode::<Value>(&mut &bytes[..]).unwrap(), &value);
+            prop_assert_eq!(&decoder::<Value>(&bytes)().unwrap(), &value);
+        }
+
+        #[test]
+        fn json_of_every_value_survives_each_reader(value in values()) {
+            let json = value.to_json().unwrap();
+            for read in [Value::from_json(&json), Value::from_external_json(json.as_bytes()), value.read()] {
+                prop_assert_eq!(&read.unwrap().to_json().unwrap(), &json);
+            }
+        }
+    }
+
+    #[test]
+    fn deepest_accepted_value_is_decoded() {
+        let array = Value::from(Array::new(Numbers::U8(vec![1].into())));
+        let deepest = (0..MAX_VALUE_DEPTH).fold(array, |inner, _| Value::list(vec![inner]));
+        check_depth(&deepest).unwrap();
+        let mut bytes = Vec::new();
+        encode(&mut bytes, &("key", [&deepest])).unwrap();
+        let (_, slot) = decode::<(Text, Value)>(&mut &bytes[..]).unwrap();
+        assert_eq!(slot, Value::list(vec![deepest]));
+        assert_eq!(check_depth(&slot).unwrap_err().code(), "value.depth");
+    }
 }

@@ -125,7 +125,7 @@ impl Script {
         if !reply.printed.is_empty() {
             tracing::info!(target: "kailash::python", unit = %cx.unit(), "{}", reply.printed.trim_end());
         }
-        let value = Value::from_json_slice(&reply.value).map_err(|error| {
+        let value = reply.to_value().map_err(|error| {
             let message = format!("cannot convert the result to a value: {}", error.message());
             Error::invalid("python.value", message).at("result")
         })?;

@@ -93,7 +93,7 @@ impl FieldType {
                 })
             }
             (Self::Json, _) => {
-                // Not all that can be written can be read: too deep a value, or a malformed `$bytes`.
+                // JSON can be written deeper than it can be read.
                 let json = value.to_json().and_then(|json| Value::from_json(&json).map(|_| json));
                 within_limit(json.map_err(|error| format!("is not valid JSON: {}", error.message()))?.len())
             }

@@ -87,7 +87,7 @@ impl FunctionBody for PythonFunction {
     async fn call(&self, input: Value, call: &CallContext<'_>) -> Result<Value> {
         let reply = self.run(Some(&input)).await.map_err(|error| self.error(error))?;
         call.log(&reply.printed);
-        Value::from_json_slice(&reply.value)
+        reply.to_value()
     }
 
     async fn warm_up(&self) -> Result<()> {

@@ -105,7 +105,7 @@ impl DesiredStore for ClusterStore {
 
     async fn put(&self, record: &DesiredRecord, expected: Option<u64>) -> Result<u64> {
         let (key, value) =
-            (kailash_core::Text::from(entry_key(&record.key)), Encoded::of(&to_value(record)?)?);
+            (kailash_core::Text::from(entry_key(&record.key)), Encoded::of_any_depth(&to_value(record)?)?);
         // No reader could decode such a record.
         if record.key.kind.contains('/') || value.value().is_err() {
             let message = format!("`{}` has a `/` in its kind, or is nested too deeply", record.key);

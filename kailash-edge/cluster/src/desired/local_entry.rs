@@ -24,7 +24,7 @@ pub(super) fn encode((key, record): &RecordChange) -> Result<Bytes> {
         Some(record) => StoredChange::Put { revision: record.revision, record: &*record.value },
         None => StoredChange::Delete { key: key.clone() },
     };
-    let body = Encoded::of(&to_value(&change)?)?;
+    let body = Encoded::of_any_depth(&to_value(&change)?)?;
     let mut bytes = Vec::with_capacity(4 + body.len());
     bytes.put_u16_le(FORMAT.major);
     bytes.put_u16_le(FORMAT.minor);

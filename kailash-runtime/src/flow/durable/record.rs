@@ -180,6 +180,7 @@ impl RecordEncoder {
 
     /// Adds a state entry. All entries must come before the first item.
     pub(super) fn add_entry(&mut self, (key, value): &StateEntry) -> Result<()> {
+        value.iter().try_for_each(codec::check_depth)?;
         self.add(&(key, value.as_slice()))?;
         self.header.entries += 1;
         Ok(())
@@ -187,6 +188,7 @@ impl RecordEncoder {
 
     /// Adds an item that `output` emitted.
     pub(super) fn add_item(&mut self, output: usize, item: Item) -> Result<()> {
+        codec::check_depth(&item.value)?;
         let (origin, meta) = codec::metadata(&item);
         let stored: StoredItem<&Value, &Map> = (output, origin, meta, &item.value);
         self.add(&stored)?;

@@ -33,6 +33,7 @@ impl ItemEncoder {
         if self.large_bytes + self.small.len() >= TARGET_FRAME_BYTES {
             return Ok(false);
         }
+        codec::check_depth(&item.value)?;
         let large_value = item.value.as_bytes().filter(|bytes| bytes.len() >= ZERO_COPY_MIN_BYTES);
         let (before, null) = (self.small.len(), Value::Null);
         let encoded: FrameItem<&Map, &Value> = match large_value {

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kailash_core::{Error, Value};
+
 /// How the code of a [`Call`] is run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Mode {
@@ -49,7 +51,7 @@ pub enum Sandbox {
 /// Values are encoded as JSON, with two single-key objects for types that JSON lacks. Bytes are `{"$bytes":
 /// "<base64>"}`. A one-dimensional numeric array is `{"$array": {"dtype": "f64", "data": "<base64 of little endian
 /// numbers>"}}`, where dtype is `f64`, `f32`, or `i` or `u` with 8, 16, 32 or 64. The code sees an array as a numpy
-/// array if numpy can be imported, otherwise as an `array.array`.
+/// array if numpy can be imported, otherwise as an `array.array`. An input may also have a `shape`.
 #[derive(Debug, Clone)]
 pub struct Call {
     /// The Python source; for [`Mode::Transform`] a JSON list of sources.
@@ -80,4 +82,23 @@ pub struct Reply {
     /// [`PythonSettings::max_captured_output`](super::PythonSettings::max_captured_output) is truncated, and a final
     /// line reports that.
     pub printed: String,
+}
+
+impl Reply {
+    /// Parses the result.
+    ///
+    /// # Errors
+    /// Kind `Invalid` if a [`Value`] cannot hold it.
+    pub fn to_value(&self) -> kailash_core::Result<Value> {
+        // The JSON reader would take an array of these types for a map.
+        let json = String::from_utf8_lossy(&self.value);
+        let mut dtypes =
+            json.split(r#"{"$array":{"dtype":""#).skip(1).filter_map(|rest| rest.split('"').next());
+        if let Some(dtype) = dtypes.find(|dtype| ["i8", "u16", "u32", "u64"].contains(dtype)) {
+            let message =
+                format!("an array of `{dtype}` cannot be returned: convert it to a list or to `i64`");
+            return Err(Error::invalid("python.value", message));
+        }
+        Value::from_json_slice(&self.value)
+    }
 }

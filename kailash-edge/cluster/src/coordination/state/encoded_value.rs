@@ -8,6 +8,8 @@ use crate::coordination::msgpack;
 
 /// The nesting limit of a replicated value: twice that of JSON and of expressions.
 const MAX_DEPTH: usize = 256;
+/// The levels that an array, and a list to which the value is appended, can add.
+const SPARE_DEPTH: usize = 6;
 
 /// A value in MessagePack. Members store and forward it without decoding it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -20,6 +22,15 @@ impl Encoded {
     /// # Errors
     /// Kind `Invalid`, code `value.depth`, if the value is nested too deeply.
     pub fn of(value: &Value) -> Result<Self> {
+        let max_depth = MAX_DEPTH - SPARE_DEPTH;
+        if value.is_deeper(max_depth) {
+            return Err(Error::invalid("value.depth", format!("the value has more than {max_depth} levels")));
+        }
+        Self::of_any_depth(value)
+    }
+
+    /// Encodes a value that is already stored, or that the caller reads back itself.
+    pub(crate) fn of_any_depth(value: &Value) -> Result<Self> {
         let bytes = rmp_serde::to_vec_named(value);
         bytes
             .map(|bytes| Self(bytes.into()))

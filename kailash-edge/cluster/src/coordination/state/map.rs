@@ -1,7 +1,7 @@
 //! The replicated map: entries with versions.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use kailash_core::{Error, Result, Text, Value, exec::Token};
+use kailash_core::{ARRAY_TAG, BYTES_TAG, Error, Result, Text, Value, exec::Token};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -178,10 +178,30 @@ pub(super) fn append<K: Keys>(
             )));
         };
         list.push(value);
+        if list.iter().any(has_false_tag) {
+            let message = format!(
+                "the list `{key}` would hold a map whose only key is `{BYTES_TAG}` or `{ARRAY_TAG}`: set the whole list"
+            );
+            return Ok(Err(Refusal::invalid("map.list", message)));
+        }
         let details = WriteDetails { length: list.len() as u64, ..WriteDetails::default() };
-        let value = Encoded::of(&Value::list(list))?;
+        // An error here would stop every member.
+        let value = Encoded::of_any_depth(&Value::list(list))?;
         Ok(Ok(EntryUpdate { value, ttl: existing.and_then(|entry| entry.ttl), details }))
     })
+}
+
+/// Returns whether `value` holds a map that only resembles tagged bytes or an array. Members of earlier releases refuse
+/// to append it, and all members must reach the same state.
+fn has_false_tag(value: &Value) -> bool {
+    match value {
+        Value::Map(map) if map.len() == 1 && (map.contains_key(BYTES_TAG) || map.contains_key(ARRAY_TAG)) => {
+            !matches!(value.read(), Ok(Value::Bytes(_) | Value::Array(_)))
+        }
+        Value::Map(map) => map.values().any(has_false_tag),
+        Value::List(items) => items.iter().any(has_false_tag),
+        _ => false,
+    }
 }
 
 pub(super) fn delete<K: Keys>(

@@ -31,7 +31,7 @@ fn an_unreadable_proposal_does_not_enter_the_log() {
 
 #[test]
 fn increment_and_append_refuse_unreadable_values() {
-    // A workflow can build the first one; it is written like bytes and cannot be read back.
+    // Members of earlier releases cannot read the first one.
     let tagged = Encoded::of(&value!({"$bytes": 1})).expect("the value is flat");
     once(async || {
         let member = TestMember::leader().await;

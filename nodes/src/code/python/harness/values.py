@@ -82,34 +82,49 @@ def decode(raw):
 
 
 def revive(pairs):
+    """The object that a tagged dict spells. A dict that only resembles one stays a dict."""
     if len(pairs) != 1:
         return pairs
-    if "$bytes" in pairs:
-        return binascii.a2b_base64(pairs["$bytes"])
-    if "$array" in pairs:
-        return revive_array(**pairs["$array"])
-    if pairs.get("$float") in NON_FINITE:
-        return float(pairs["$float"])
-    if "$frame" in pairs:
-        import pandas
+    try:
+        if "$bytes" in pairs:
+            return bytes_of(pairs["$bytes"])
+        if "$array" in pairs:
+            return revive_array(**pairs["$array"])
+        if pairs.get("$float") in NON_FINITE:
+            return float(pairs["$float"])
+        if "$frame" in pairs and sorted(pairs["$frame"]) == ["columns", "data", "index"]:
+            import pandas
 
-        return pandas.DataFrame(**pairs["$frame"])
+            return pandas.DataFrame(**pairs["$frame"])
+    except (KeyError, TypeError, ValueError):
+        pass
     return pairs
 
 
-def revive_array(dtype, data):
-    if dtype not in ARRAY_CODES:
-        raise ValueError("unknown array dtype %r" % (dtype,))
-    raw = binascii.a2b_base64(data)
-    numpy = numpy_if_there()
-    if numpy is not None:
-        little = "<%s%d" % (dtype[0], int(dtype[1:]) // 8)
-        return numpy.frombuffer(bytearray(raw), dtype=little)
-    values = array.array(ARRAY_CODES[dtype])
-    values.frombytes(raw)
+def revive_array(dtype, data, shape=None):
+    values = array.array(ARRAY_CODES[dtype], bytes_of(data))
     if sys.byteorder == "big":
         values.byteswap()
+    if shape is None:
+        shape = [len(values)]
+    count = 1
+    for length in shape:
+        count *= int.__index__(length)
+    if count != len(values):
+        raise ValueError("shape and data disagree")
+    numpy = numpy_if_there()
+    if numpy is not None:
+        return numpy.frombuffer(values, dtype=values.typecode).reshape(shape)
+    for length in reversed(shape[1:]):
+        values = [values[start : start + length] for start in range(0, len(values), length)]
     return values
+
+
+def bytes_of(text):
+    raw = binascii.a2b_base64(text)
+    if base64_of(raw) != text:  # the decoder skips what is not base64
+        raise ValueError("not base64")
+    return raw
 
 
 def base64_of(raw):

@@ -64,12 +64,25 @@ async fn arrays_round_trip() {
 }
 
 #[tokio::test]
-async fn array_of_unknown_dtype_is_rejected() {
-    let input = json!({ "v": {"$array": {"dtype": "c128", "data": ""}} });
-    assert!(matches!(
-        fail(&pool(), call_with_inputs("result = 1", &input)).await,
-        PythonError::NotJson { .. }
-    ));
+async fn map_that_only_resembles_a_tag_stays_a_map() {
+    let maps = json!([
+        {"$bytes": 5}, {"$bytes": "?"}, {"$array": [1]}, {"$array": {"dtype": "c128", "data": ""}}, {"$frame": 1},
+        {"$array": {"dtype": "u8", "shape": [2], "data": "AQID"}},
+    ]);
+    assert_eq!(round_trip(&maps).await, maps);
+}
+
+#[tokio::test]
+async fn array_keeps_its_shape() {
+    let input = json!({ "v": {"$array": {"dtype": "u8", "shape": [2, 3], "data": "AQIDBAUG"}} });
+    assert_eq!(run(&pool(), call_with_inputs("result = int(v[1][0])", &input)).await, json!(4));
+}
+
+#[tokio::test]
+async fn array_of_a_dtype_that_values_lack_is_refused() {
+    let input = json!({ "v": {"$array": {"dtype": "u16", "data": "AQI="}} });
+    let reply = pool().call(call_with_inputs("result = v", &input)).await.unwrap();
+    assert_eq!(reply.to_value().unwrap_err().code(), "python.value");
 }
 
 #[tokio::test]
