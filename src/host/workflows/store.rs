@@ -7,9 +7,9 @@ use std::{
 };
 
 use kailash_core::{
-    Error, ErrorKind, Result, Text,
+    Error, ErrorKind, MAX_DEPTH, Result, Text,
     exec::Timestamp,
-    format::{Syntax, to_text},
+    format::{Syntax, write},
     workflow::{Dialect, Document},
 };
 use kailash_nodes::pipeline::{self, FolderSource};
@@ -85,7 +85,7 @@ impl WorkflowStore {
         registered: Timestamp,
         document: &Document,
     ) -> Result<()> {
-        let text = to_text(document, Dialect::Own, Syntax::Json)?;
+        let text = encode(document)?;
         let path = self.path(name, number);
         if let Some(folder) = path.parent() {
             fs::create_dir_all(folder).map_err(|error| Error::io(folder, error))?;
@@ -112,6 +112,18 @@ impl WorkflowStore {
     fn path(&self, name: &str, number: u32) -> PathBuf {
         self.0.join(name).join(format!("{number}.json"))
     }
+}
+
+/// Returns the JSON of `document`, unless the next start could not read it. Indentation would multiply its size.
+fn encode(document: &Document) -> Result<String> {
+    let value = write(document, Dialect::Own)?;
+    let text = value.to_json()?;
+    if text.len() as u64 > MAX_BYTES || value.is_deeper(MAX_DEPTH) {
+        let message =
+            format!("the stored document would exceed {} MiB or {MAX_DEPTH} levels", MAX_BYTES >> 20);
+        return Err(Error::invalid("document.limit", message).with_hint("move its data into a file"));
+    }
+    Ok(text)
 }
 
 fn load_version(folder: &Path, file: &Path) -> Result<Option<StoredVersion>> {
@@ -156,4 +168,22 @@ pub(super) fn list_entries(folder: &Path) -> Result<Vec<PathBuf>> {
     let mut listed = listed.map_err(|error| Error::io(folder, error))?;
     listed.sort_unstable();
     Ok(listed)
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::{Value, format::document_of, value};
+
+    use super::*;
+
+    #[test]
+    fn nesting_neither_inflates_a_stored_document_nor_makes_it_unreadable() {
+        let stored = |levels| {
+            let item = (0..levels).fold(Value::Null, |inner, _| Value::list(vec![inner]));
+            let nodes = value!({"t": {"type": "Template", "config": {"item": item}}});
+            encode(&document_of(&value!({"format": "1.0", "name": "deep", "nodes": nodes})).unwrap())
+        };
+        assert!(stored(100).unwrap().len() < 1000);
+        assert_eq!(stored(MAX_DEPTH).unwrap_err().code(), "document.limit");
+    }
 }
