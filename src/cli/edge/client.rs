@@ -18,7 +18,7 @@ use crate::{
     cli::{
         load,
         refusal::Refusal,
-        remote::ClientError,
+        remote::{ClientError, parse_response},
         serve,
         term::{TermPainter, err},
     },
@@ -169,7 +169,9 @@ impl DeviceClient {
         };
         match (status.is_success(), body.is_empty()) {
             (true, true) => Ok(Value::Null),
-            (true, false) => Ok(Value::from_json_slice(&body)?),
+            (true, false) => {
+                parse_response(&body).map_err(|error| Error::invalid("json.syntax", error.to_string()).into())
+            }
             (false, _) => Err(refusal_of(status, &body)),
         }
     }

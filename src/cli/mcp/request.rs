@@ -127,7 +127,7 @@ async fn send(client: &HostClient, request: RequestBuilder) -> Result<Json, Tool
     let response = request.send().await.map_err(|error| ClientError::unreachable(client.url(), &error))?;
     let status = response.status();
     let body = client.read_body(response).await?;
-    let parsed = serde_json::from_slice::<Json>(&body);
+    let parsed = crate::cli::remote::parse_response::<Json>(&body);
     if status.is_success() {
         return parsed.map_err(|error| ClientError::not_a_host(client.url(), &error.to_string()).into());
     }

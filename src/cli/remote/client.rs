@@ -15,7 +15,7 @@ use reqwest::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::error::ClientError;
+use super::{error::ClientError, json::parse_response};
 use crate::cli::term::{TermPainter, err};
 
 /// The timeouts for connecting and for each read. A host sends a keepalive on a stream every 15 s.
@@ -115,7 +115,7 @@ impl HostClient {
         query: &[(&str, String)],
     ) -> Result<T, ClientError> {
         let body = self.read_body(self.get(path, query, "application/json").await?).await?;
-        serde_json::from_slice(&body).map_err(|error| ClientError::not_a_host(self.url(), &error.to_string()))
+        parse_response(&body).map_err(|error| ClientError::not_a_host(self.url(), &error.to_string()))
     }
 
     /// Sends a request without a body and discards the response.
@@ -130,7 +130,7 @@ impl HostClient {
         path: &str,
     ) -> Result<T, ClientError> {
         let body = self.read_body(self.send(method, path, &[], "application/json").await?).await?;
-        serde_json::from_slice(&body).map_err(|error| ClientError::not_a_host(self.url(), &error.to_string()))
+        parse_response(&body).map_err(|error| ClientError::not_a_host(self.url(), &error.to_string()))
     }
 
     /// Sends `body` as JSON to `path` and parses the JSON response.
@@ -142,7 +142,7 @@ impl HostClient {
     ) -> Result<T, ClientError> {
         let request = self.request(method, path, "application/json")?.json(body);
         let body = self.read_body(self.execute(request).await?).await?;
-        serde_json::from_slice(&body).map_err(|error| ClientError::not_a_host(self.url(), &error.to_string()))
+        parse_response(&body).map_err(|error| ClientError::not_a_host(self.url(), &error.to_string()))
     }
 
     async fn get(

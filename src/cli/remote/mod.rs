@@ -2,11 +2,13 @@
 
 mod client;
 mod error;
+mod json;
 mod path;
 mod sse;
 
 pub(super) use client::HostClient;
 pub(super) use error::ClientError;
+pub(super) use json::parse_response;
 pub(super) use path::encode_segment;
 pub(super) use sse::{MessageTooLong, SseMessage, SseParser};
 
