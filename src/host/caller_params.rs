@@ -7,6 +7,11 @@ use kailash_core::{
 };
 use kailash_nodes::pipeline;
 
+/// The maximum number of inputs of one run.
+const MAX_INPUTS: usize = 10_000;
+/// The maximum product of nodes and inputs without a node, each of which is offered to every node.
+const MAX_BINDINGS: usize = 1_000_000;
+
 /// The inputs that a caller may set in a workflow that declares no inputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -37,6 +42,7 @@ pub(crate) fn params(workflow: &Workflow, inputs: Map, rights: InputRights) -> R
         return if rights == InputRights::All { Ok(params) } else { reject_code_inputs(workflow, params) };
     }
     let params = workflow.params(inputs);
+    check_count(workflow, &params)?;
     if rights == InputRights::All || params.is_empty() {
         return Ok(params);
     }
@@ -65,6 +71,20 @@ pub(crate) fn params(workflow: &Workflow, inputs: Map, rights: InputRights) -> R
         }
     }
     if checker.issues.is_empty() { Ok(allowed) } else { Err(Issues(checker.issues)) }
+}
+
+fn check_count(workflow: &Workflow, params: &Params) -> Result<(), Issues> {
+    let shared = params.everywhere().len();
+    let total = shared + params.nodes().map(|(_, inputs)| inputs.len()).sum::<usize>();
+    let max_shared = MAX_BINDINGS / workflow.nodes().len().max(1);
+    let message = if total > MAX_INPUTS {
+        format!("the run has {total} inputs, and the limit is {MAX_INPUTS}")
+    } else if shared > max_shared {
+        format!("{shared} inputs name no node, and the limit for this workflow is {max_shared}")
+    } else {
+        return Ok(());
+    };
+    Err(Issues(vec![Issue::error("param.count", message).at("inputs").hint("send them as one map or list")]))
 }
 
 /// Rejects a workflow in which a caller's data could become code.

@@ -29,7 +29,7 @@ use super::{
     audit::AuditedRequest,
     caller::{Caller, ClientId},
     connections::ClientConnection,
-    problem::Problem,
+    problem::{Problem, without_suggestion},
     state::App,
 };
 use crate::host::{
@@ -240,15 +240,17 @@ async fn admit(app: &App, route: &str, mut request: Request, next: Next) -> Resu
         .try_acquire()
         .map_err(|_| Problem::busy("http.requests", "too many requests are in progress"))?;
     let mut audited = None;
+    let mut sees_all_names = true;
     if let Some(caller) = guard.caller(&host.keys, request.headers(), &connection).await? {
         audited = AuditedRequest::start(&host.audit, &caller, route, &request);
+        sees_all_names = caller.key.as_ref().is_none_or(|key| key.restrictions.workflows.is_none());
         request.extensions_mut().insert(caller);
     }
     let response = next.run(request).await;
     if audited.is_some_and(|audited| audited.finish(&response)) {
         host.audit.flush(Series::Changes).await;
     }
-    Ok(response)
+    Ok(if sees_all_names { response } else { without_suggestion(response) })
 }
 
 pub(super) fn extract_token(headers: &HeaderMap) -> Option<&str> {

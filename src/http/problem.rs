@@ -14,8 +14,11 @@ use kailash_core::{
 use kailash_runtime::RunError;
 use serde_json::{Map as JsonMap, Value as Json, json};
 
+/// The longest text of a member, in bytes. Messages quote names and values of the request.
+const MAX_TEXT_BYTES: usize = 8000;
+
 /// An error response.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Problem {
     status: StatusCode,
     retry: Retry,
@@ -66,21 +69,25 @@ impl From<&Error> for Problem {
             "type": format!("urn:kailash:error:{}", error.code()),
             "title": title(error.kind()),
             "status": status.as_u16(),
-            "detail": error.message(),
+            "detail": shorten(error.message()),
             "kind": error.kind().as_str(),
             "code": error.code(),
             "retry": error.retry().as_str(),
         });
         let Json::Object(mut body) = body else { unreachable!("the literal is an object") };
         for (name, text) in [("place", error.place()), ("hint", error.hint())] {
-            body.extend(text.map(|text| (name.to_owned(), text.into())));
+            body.extend(text.map(|text| (name.to_owned(), shorten(text))));
         }
         Self { status, retry: error.retry(), body }
     }
 }
 
 impl From<Issues> for Problem {
-    fn from(issues: Issues) -> Self {
+    fn from(mut issues: Issues) -> Self {
+        if issues.0.len() > Issues::ENOUGH {
+            issues.0.sort_by_key(|issue| !issue.is_error());
+            issues.0.truncate(Issues::ENOUGH);
+        }
         let details: Vec<Json> = issues.0.iter().map(issue_json).collect();
         let missing = issues.kind() == ErrorKind::Missing;
         let problem = Self::from(Error::from(issues)).with("issues", details);
@@ -111,9 +118,28 @@ impl From<RunError> for Problem {
 
 fn issue_json(issue: &Issue) -> Json {
     json!({
-        "code": issue.code, "message": issue.message, "node": issue.node, "place": issue.place, "hint": issue.hint,
+        "code": issue.code, "message": shorten(&issue.message), "node": issue.node,
+        "place": issue.place.as_deref().map(shorten), "hint": issue.hint.as_deref().map(shorten),
         "severity": if issue.is_error() { "error" } else { "warning" },
     })
+}
+
+fn shorten(text: &str) -> Json {
+    if text.len() <= MAX_TEXT_BYTES {
+        return text.into();
+    }
+    format!("{}...", &text[..text.floor_char_boundary(MAX_TEXT_BYTES)]).into()
+}
+
+/// Removes the hint of a 404 that suggests another name, for a caller who may not see all names.
+pub(super) fn without_suggestion(mut response: Response) -> Response {
+    match response.extensions_mut().remove::<Problem>() {
+        Some(mut problem) if problem.text("hint").starts_with("did you mean") => {
+            problem.body.remove("hint");
+            problem.into_response()
+        }
+        _ => response,
+    }
 }
 
 fn title(kind: ErrorKind) -> &'static str {
@@ -144,6 +170,9 @@ impl IntoResponse for Problem {
             (self.retry, self.status)
         {
             headers.insert(header::RETRY_AFTER, HeaderValue::from(retry_after_seconds(delay)));
+        }
+        if self.status == StatusCode::NOT_FOUND {
+            response.extensions_mut().insert(self);
         }
         response
     }

@@ -145,3 +145,16 @@ async fn text_with_injection_payloads_passes_through_unchanged() {
     let (status, body) = server.post("/workflows/count/execute", &inputs(text)).await;
     assert_eq!((status, body["outputs"]["count"]["out"].as_str()), (StatusCode::OK, Some(text)));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refusal_does_not_grow_with_the_request() {
+    let server = TestServer::new().await;
+    let (status, refusal) = server.post("/execute", &json!({"workflow": "z".repeat(100_000)})).await;
+    assert!(status == 404 && refusal.to_string().len() < 10_000);
+    for (count, code, listed) in [(5000, "param.unknown", 100), (10_001, "param.count", 1)] {
+        let inputs: serde_json::Value = (0..count).map(|number| (format!("k{number}"), 1)).collect();
+        let (_, refusal) = server.post("/workflows/count/execute", &json!({"inputs": inputs})).await;
+        assert_eq!(refusal["issues"][0]["code"], code);
+        assert_eq!(refusal["issues"].as_array().unwrap().len(), listed);
+    }
+}

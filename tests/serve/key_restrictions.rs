@@ -147,6 +147,9 @@ async fn a_key_with_a_list_sees_and_runs_only_those_workflows() {
     ] {
         assert_eq!(code(&get(&server, &key, path).await), (403, "key.workflow"), "{path}");
     }
+    assert_eq!(get(&server, &admin, "/workflows/coutn").await.1["hint"], "did you mean `count`?");
+    let (status, refusal) = get(&server, &key, "/workflows/coutn").await;
+    assert!(status == 404 && !refusal.to_string().contains("did you mean"), "{refusal}");
     for (path, body) in [("/workflows/wait/execute", json!({})), ("/execute", json!({"workflow": "wait"}))] {
         assert_eq!(code(&post(&server, &key, path, &body).await), (403, "key.workflow"), "{path}");
     }

@@ -1,11 +1,18 @@
 //! Finds the most similar name, for "did you mean" hints.
 
+/// A longer text is no misspelt name, and a comparison takes the product of both lengths.
+const MAX_NAME_BYTES: usize = 256;
+
 /// Returns the candidate most similar to `name`, if it is similar enough to suggest (Jaro-Winkler similarity, Winkler
 /// 1990).
 pub fn nearest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    if name.len() > MAX_NAME_BYTES {
+        return None;
+    }
     let lowercase = name.to_lowercase();
     candidates
         .into_iter()
+        .filter(|candidate| candidate.len() <= MAX_NAME_BYTES)
         .map(|candidate| (strsim::jaro_winkler(&lowercase, &candidate.to_lowercase()), candidate))
         .filter(|(similarity, _)| *similarity > 0.8)
         .max_by(|a, b| a.0.total_cmp(&b.0))
@@ -22,5 +29,12 @@ mod tests {
         assert_eq!(nearest("CsvRaeder", names), Some("CSVReader"));
         assert_eq!(nearest("swich", names), Some("Switch"));
         assert_eq!(nearest("Quantum", names), None);
+    }
+
+    #[test]
+    fn long_texts_are_not_compared() {
+        let long = "a".repeat(MAX_NAME_BYTES + 1);
+        assert_eq!(nearest(&long, [&long[1..]]), None);
+        assert_eq!(nearest(&long[1..], [long.as_str()]), None);
     }
 }

@@ -185,7 +185,9 @@ impl Validator<'_> {
                 let message = format!("the parent `{parent}` of cycle `{}` does not exist", cycle.id);
                 let issue = Issue::error("cycle.parent.unknown", message).at("connections");
                 let candidates = self.cycles.iter().map(|cycle| cycle.id.as_str());
-                self.issues.push(match nearest(parent, candidates) {
+                self.suggestions_left = self.suggestions_left.saturating_sub(1);
+                let suggestion = (self.suggestions_left > 0).then(|| nearest(parent, candidates));
+                self.issues.push(match suggestion.flatten() {
                     Some(suggestion) => issue.hint(format!("did you mean `{suggestion}`?")),
                     None => issue.hint("parent_cycle must be the cycle_id of the enclosing cycle"),
                 });

@@ -81,7 +81,9 @@ impl Validator<'_> {
     ) -> Result<Option<(usize, usize)>, Issue> {
         let Some(node_index) = self.positions.get(id.as_str()).copied() else {
             let issue = Issue::error("input.node.unknown", format!("there is no node `{id}`"));
-            return Err(match nearest(id, self.positions.keys().copied()) {
+            self.suggestions_left = self.suggestions_left.saturating_sub(1);
+            let suggestion = (self.suggestions_left > 0).then(|| nearest(id, self.positions.keys().copied()));
+            return Err(match suggestion.flatten() {
                 Some(suggestion) => issue.hint(format!("did you mean `{suggestion}.{input}`?")),
                 None => issue,
             });

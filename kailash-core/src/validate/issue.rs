@@ -128,6 +128,9 @@ impl fmt::Display for Issue {
 pub struct Issues(pub Vec<Issue>);
 
 impl Issues {
+    /// The number of issues after which a check of a caller's input may stop.
+    pub const ENOUGH: usize = 100;
+
     /// Returns the kind of the first error.
     #[must_use]
     pub fn kind(&self) -> ErrorKind {

@@ -209,14 +209,14 @@ impl Workflow {
     /// Converts a map of declared inputs to run parameters, for callers who may set nothing else.
     ///
     /// # Errors
-    /// One issue per undeclared name: code `param.closed` (kind `Denied`) if a node has such an input, otherwise code
-    /// `param.unknown`.
+    /// One issue for each of the first undeclared names: code `param.closed` (kind `Denied`) if a node has such an input,
+    /// otherwise code `param.unknown`.
     pub fn declared_params(&self, map: Map) -> Result<Params, Issues> {
         let (mut params, mut issues) = (Params::new(), Vec::new());
         for (name, value) in map {
             if self.input(&name).is_some() {
                 params.set_everywhere(name, value);
-            } else {
+            } else if issues.len() < Issues::ENOUGH {
                 self.report_undeclared(&name, &value, &mut issues);
             }
         }
@@ -226,7 +226,7 @@ impl Workflow {
     fn report_undeclared(&self, name: &Text, value: &Value, issues: &mut Vec<Issue>) {
         let node_inputs = self.position(name).zip(value.as_map().filter(|inputs| !inputs.is_empty()));
         if let Some((node, inputs)) = node_inputs {
-            issues.extend(inputs.keys().map(|input| {
+            issues.extend(inputs.keys().take(Issues::ENOUGH).map(|input| {
                 let index = self.nodes()[node].inputs.iter().position(|candidate| candidate == input);
                 let end = index.map(|index| (node, index));
                 let replacement = self

@@ -1,6 +1,9 @@
 //! Validates run parameters against a plan before the run starts and resolves one value per input.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 use kailash_core::{
     Text, Value, Workflow, nearest,
@@ -200,8 +203,13 @@ impl<'p> ParamBinder<'p> {
         let params = self.workflow.translate_params(params);
         self.bind_global(&params);
         self.bind_per_node(&params);
-        let extra: HashMap<_, _> = self.extra.into_iter().map(|(node, named)| (node, named.into())).collect();
+        let extra: HashMap<_, _> =
+            self.extra.into_iter().map(|(node, named)| (node, last_of_each(named))).collect();
         ((!extra.is_empty()).then(|| Arc::new(extra)), self.issues)
+    }
+
+    fn wants_issues(&self) -> bool {
+        self.issues.len() < Issues::ENOUGH
     }
 
     fn bind_global(&mut self, params: &Params) {
@@ -218,7 +226,7 @@ impl<'p> ParamBinder<'p> {
                     self.set(node_index, node, name, value);
                 }
             }
-            if !matched {
+            if !matched && self.wants_issues() {
                 let issue = self.unknown_global_issue(name);
                 self.issues.push(issue);
             }
@@ -257,6 +265,9 @@ impl<'p> ParamBinder<'p> {
     fn bind_per_node(&mut self, params: &Params) {
         let workflow = self.workflow;
         for (id, inputs) in params.nodes() {
+            if !self.wants_issues() {
+                return;
+            }
             let Some(node_index) = self.positions.get(id.as_str()).copied() else {
                 let issue =
                     Issue::error("param.node.unknown", format!("there is no node `{id}`")).at(self.origin);
@@ -302,9 +313,8 @@ impl<'p> ParamBinder<'p> {
         let Some(input) = node.inputs.iter().position(|input| input == name) else {
             if ports.open_inputs && !is_static(node, name) {
                 let extra = self.extra.entry(position(node_index)).or_default();
-                extra.retain(|(existing, _)| existing != name);
                 extra.push((name.clone(), value.clone()));
-            } else {
+            } else if self.wants_issues() {
                 self.issues.push(unknown_input_issue(node, name).in_node(&node.id, self.origin));
             }
             return;
@@ -328,6 +338,17 @@ impl<'p> ParamBinder<'p> {
         }
         self.values[self.input_offsets[node_index] as usize + input] = Some(value.clone());
     }
+}
+
+/// Keeps the last value of each name.
+fn last_of_each(mut params: Vec<NamedParam>) -> Arc<[NamedParam]> {
+    if params.len() > 1 {
+        let mut names = HashSet::with_capacity(params.len());
+        params.reverse();
+        params.retain(|(name, _)| names.insert(name.clone()));
+        params.reverse();
+    }
+    params.into()
 }
 
 fn is_static(node: &Node, name: &str) -> bool {

@@ -285,7 +285,7 @@ impl Workflows {
     /// deadlocks if a writer waits in between.
     fn unknown(&self, name: &str) -> Error {
         let names = self.names();
-        let error = Error::missing("workflow.unknown", format!("there is no workflow `{name}`"));
+        let error = Error::missing("workflow.unknown", format!("there is no workflow `{name:.200}`"));
         match kailash_core::nearest(name, names.iter().map(Text::as_str)) {
             Some(similar) => error.with_hint(format!("did you mean `{similar}`?")),
             None => error.with_hint("GET /workflows lists them"),
