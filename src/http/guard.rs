@@ -3,10 +3,9 @@
 //! Liveness and readiness probes are served under any load. The routes of devices have their own keys and limits.
 
 use std::{
-    collections::HashMap,
     net::{IpAddr, SocketAddr},
     num::NonZeroU32,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Instant,
 };
 
@@ -18,7 +17,7 @@ use axum::{
 };
 #[cfg(feature = "sql")]
 use futures_util::FutureExt;
-use governor::{DefaultDirectRateLimiter, DefaultKeyedRateLimiter, Quota};
+use governor::{DefaultKeyedRateLimiter, Quota};
 use kailash_core::{Error, ErrorKind};
 use kailash_runtime::task;
 use tokio::sync::Semaphore;
@@ -35,7 +34,7 @@ use super::{
 use crate::host::{
     audit::Series,
     config::HttpSection,
-    keys::{Key, Keys},
+    keys::{Key, KeyRates, Keys},
 };
 
 /// How many keys of release 0.1.0 are checked with Argon2 concurrently. Each check takes 19 MiB and tens of
@@ -53,9 +52,9 @@ pub(super) struct RequestGuard {
     hashing: Arc<Semaphore>,
     /// Permits for requests that wait for hashing, so that guessed tokens leave capacity for valid ones.
     hashing_queue: Semaphore,
+    /// The rate limiter of addresses and devices.
     rate: Option<DefaultKeyedRateLimiter<ClientId>>,
-    /// The rate limiters of keys that have their own rate, by key id.
-    key_rates: Mutex<HashMap<String, DefaultDirectRateLimiter>>,
+    key_rates: KeyRates,
     #[cfg(feature = "sql")]
     pub(super) devices: hub::DeviceGate,
 }
@@ -70,7 +69,7 @@ enum KeyRequirement {
 
 impl RequestGuard {
     /// Creates the guard of a listener at `address`.
-    pub(super) fn new(section: &HttpSection, address: SocketAddr, keys: &Keys) -> Self {
+    pub(super) fn new(section: &HttpSection, address: SocketAddr, keys: &Keys, key_rates: &KeyRates) -> Self {
         let key_requirement = if section.require_key || !address.ip().is_loopback() {
             KeyRequirement::Always
         } else if section.trust_loopback || keys.is_legacy_folder() {
@@ -87,7 +86,7 @@ impl RequestGuard {
             hashing: Arc::new(Semaphore::new(MAX_CONCURRENT_HASHES)),
             hashing_queue: Semaphore::new(section.max_requests.div_ceil(2)),
             rate,
-            key_rates: Mutex::default(),
+            key_rates: key_rates.clone(),
             #[cfg(feature = "sql")]
             devices: hub::DeviceGate::new(section),
         }
@@ -182,13 +181,11 @@ impl RequestGuard {
     }
 
     pub(super) fn check_rate(&self, key: Option<&Key>, address: IpAddr) -> Result<(), Problem> {
-        let Some((key, rate)) = key.and_then(|key| Some((key, key.restrictions.rate_per_s?))) else {
-            let client = || key.map_or(ClientId::Address(address), |key| ClientId::Key(key.id.clone()));
-            return self.check_client_rate(client);
-        };
-        let mut limiters = self.key_rates.lock().unwrap_or_else(PoisonError::into_inner);
-        let new = || DefaultDirectRateLimiter::direct(Quota::per_second(rate));
-        limiters.entry(key.id.clone()).or_insert_with(new).check().map_err(|_| rate_exceeded())
+        match key {
+            Some(key) if self.key_rates.admit(&key.id, &key.restrictions) => Ok(()),
+            Some(_) => Err(rate_exceeded()),
+            None => self.check_client_rate(|| ClientId::Address(address)),
+        }
     }
 
     /// Counts a request against `http.rate_per_s`.

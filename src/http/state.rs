@@ -38,7 +38,7 @@ impl App {
         address: SocketAddr,
         stopping: CancellationToken,
     ) -> Self {
-        let guard = RequestGuard::new(&config, address, &host.keys);
+        let guard = RequestGuard::new(&config, address, &host.keys, &host.key_rates);
         Self(Arc::new(SyncBox::new(AppState {
             host,
             config,

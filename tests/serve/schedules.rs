@@ -118,12 +118,6 @@ async fn restrictions_of_a_key_hold_for_its_schedules() {
     for body in [json!({"workflow": "broken", "at": PAST}), json!({"function": "f", "at": PAST})] {
         assert_eq!(code(&send(&server, &key, Method::PUT, "/a", body).await), (403, "key.workflow"));
     }
-    let mut restrictions = Restrictions::default();
-    restrictions.rate_per_s = Some(100.try_into().unwrap());
-    let (_, slow) =
-        server.host.keys.add_restricted("slow", "execute".parse().unwrap(), restrictions).unwrap();
-    let body = json!({"workflow": "count", "at": PAST});
-    assert_eq!(code(&send(&server, &slow, Method::PUT, "/a", body).await), (403, "schedule.key"));
     for (path, workflow) in [("/hidden", "broken"), ("/foreign", "count")] {
         let body = json!({"workflow": workflow, "input": {"x": "secret"}, "cron": "0 0 1 1 *"});
         assert_eq!(send(&server, &admin, Method::PUT, path, body).await.0, 201);
@@ -155,4 +149,15 @@ fn prefix_of_a_key_does_not_match_the_runs_of_functions() {
     let mut restrictions = Restrictions::default();
     restrictions.workflows = Some(vec!["f*".into()]);
     assert!(restrictions.allow_workflow("functional") && !restrictions.allow_workflow("function:pay"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn runs_of_a_schedule_count_against_the_rate_of_its_key() {
+    let server = TestServer::with(&["http.rate_per_s=1"]).await;
+    let (_, key) = server.host.keys.add("user", Scopes::all()).unwrap();
+    let started = Instant::now();
+    let often = json!({"workflow": "count", "input": {"x": 1}, "every_s": 0.1});
+    assert_eq!(send(&server, &key, Method::PUT, "/often", often).await.0, 201);
+    wait_until(|| server.probe.calls() >= 2).await;
+    assert!(started.elapsed() > Duration::from_millis(1900), "the request and each run count");
 }

@@ -3,6 +3,7 @@
 mod file;
 mod hash;
 mod loopback;
+mod rate;
 mod restrictions;
 mod scope;
 
@@ -20,6 +21,7 @@ use kailash_core::{
 use serde::{Deserialize, Serialize};
 
 pub(super) use self::loopback::prepare_folder;
+pub(crate) use self::rate::KeyRates;
 pub use self::{
     restrictions::Restrictions,
     scope::{Scope, Scopes},

@@ -23,6 +23,7 @@ use crate::host::{
     directory, exposure, files,
     flows::Flows,
     functions::FunctionsSetup,
+    keys::KeyRates,
     metrics::MachineMetrics,
     monitor, peer_availability, persistence,
     placement::{DataLinks, HostParts, Placement},
@@ -146,7 +147,8 @@ impl Host {
         crate::host::models::spawn(&models, &config, &mut supervisor);
         let artifacts = Artifacts::start(&config, &unusable, &mut supervisor)?;
         let functions = functions.start(&parts, &placement, &rollouts, &artifacts, &metrics);
-        let schedules = Schedules::new(schedules, &config, &identity.id, &keys, &functions);
+        let key_rates = KeyRates::new(config.http.rate_per_s);
+        let schedules = Schedules::new(schedules, &config, &identity.id, &keys, &key_rates, &functions);
 
         let mut host = Self {
             config,
@@ -171,6 +173,7 @@ impl Host {
             metrics,
             bus,
             keys,
+            key_rates,
             audit,
             cluster,
             monitoring,

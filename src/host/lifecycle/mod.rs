@@ -18,7 +18,7 @@ use super::{
     device::Device,
     flows::Flows,
     functions::Functions,
-    keys::Keys,
+    keys::{KeyRates, Keys},
     monitor, persistence,
     placement::Placement,
     rollouts::{self, Rollouts},
@@ -85,6 +85,7 @@ pub struct Host {
     /// The predictive warming service, if the nodes have one.
     warming: Option<Warming>,
     pub(crate) schedules: Schedules,
+    pub(crate) key_rates: KeyRates,
     pub(super) unusable: UnusableFiles,
     supervisor: Supervisor,
 }

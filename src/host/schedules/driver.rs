@@ -235,6 +235,9 @@ impl Schedules {
         name: &str,
         (revision, mut record): (u64, ScheduleRecord),
     ) -> Result<(u64, ScheduleRecord)> {
+        if let Some(owner) = &record.owner {
+            self.0.key_rates.wait_for_turn(&owner.key, &owner.restrictions).await;
+        }
         let at = self.now();
         record.progress.begin(&record.definition.rule()?, at);
         record.claim = Some(RunClaim { host: self.0.host.clone(), at, run: None, is_replaced: false });

@@ -25,7 +25,7 @@ use crate::host::{
     files::private_folder,
     folder_lock::when_unlocked,
     functions::Functions,
-    keys::{Key, Keys, Restrictions, Scope},
+    keys::{Key, KeyRates, Keys, Restrictions, Scope},
     runs::Request,
     supervisor::{FailurePolicy, Supervisor},
     workflows::check_name,
@@ -43,6 +43,7 @@ pub(super) struct SchedulesShared {
     pub(super) scheduler: CronScheduler,
     pub(super) host: Text,
     pub(super) keys: Keys,
+    pub(super) key_rates: KeyRates,
     functions: Functions,
     /// `http.execute_overrides_config`.
     execute_overrides_config: bool,
@@ -86,6 +87,7 @@ impl Schedules {
         config: &Config,
         host: &str,
         keys: &Keys,
+        key_rates: &KeyRates,
         functions: &Functions,
     ) -> Self {
         let cluster =
@@ -94,6 +96,7 @@ impl Schedules {
             scheduler,
             host: host.into(),
             keys: keys.clone(),
+            key_rates: key_rates.clone(),
             functions: functions.clone(),
             execute_overrides_config: config.http.execute_overrides_config,
             folder: config.host.data.join("schedules"),
@@ -274,11 +277,6 @@ impl Schedules {
                 "key.workflow",
                 format!("the API key does not list `{name}`"),
             ));
-        }
-        if owner.is_some_and(|owner| owner.restrictions.rate_per_s.is_some()) {
-            let message = "the API key has a rate limit, which a schedule would evade";
-            return Err(Error::new(ErrorKind::Denied, "schedule.key", message)
-                .with_hint("use a key without `--rate`"));
         }
         let (workflow, inputs) = match (target, &definition.input) {
             (ScheduleTarget::Function(name), input) => {
