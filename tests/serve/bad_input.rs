@@ -158,3 +158,15 @@ async fn refusal_does_not_grow_with_the_request() {
         assert_eq!(refusal["issues"].as_array().unwrap().len(), listed);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wide_table_of_short_rows_stops_at_the_memory_limit() {
+    let server = TestServer::with(&["runs.max_value_bytes=1048576"]).await;
+    let header: Vec<String> = (0..500).map(|number| format!("c{number}")).collect();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, header.join(",") + &"\n1".repeat(5000)).unwrap();
+    let nodes = json!({"read": {"type": "CSVReader", "config": {"file_path": file.path()}}});
+    server.post("/workflows", &json!({"format": "1.0", "name": "wide", "nodes": nodes})).await;
+    let (_, failure) = server.post("/workflows/wide/execute", &json!({})).await;
+    assert!(failure.to_string().contains("the rows would take more than 1 MiB"), "{failure}");
+}

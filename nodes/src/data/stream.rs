@@ -25,11 +25,17 @@ pub(super) trait RowReader: Send + Sized + 'static {
     /// Returns the number of bytes read so far.
     fn bytes_read(&self) -> u64;
 
+    /// Returns the maximum number of rows to convert at once, if a row can be far larger than its bytes in the file.
+    fn max_rows(&self) -> usize {
+        usize::MAX
+    }
+
     /// Reads up to `limit` rows. The result is empty at the end.
     fn read_batch(&mut self, limit: usize) -> Result<Vec<Value>> {
         let mut rows = Vec::new();
         let start = self.bytes_read();
-        while rows.len() < BATCH_ROWS.min(limit) && self.bytes_read() - start < BATCH_BYTES {
+        let limit = limit.min(BATCH_ROWS).min(self.max_rows());
+        while rows.len() < limit && self.bytes_read() - start < BATCH_BYTES {
             let Some(row) = self.next_row()? else { break };
             rows.push(row);
         }

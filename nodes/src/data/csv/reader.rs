@@ -13,7 +13,10 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{dialect::parse_delimiter, rows::TableRowReader};
+use super::{
+    dialect::parse_delimiter,
+    rows::{TableRowReader, min_bytes},
+};
 use crate::data::{
     encoding::Encoding,
     files::{self, DEFAULT_MAX_BYTES},
@@ -249,7 +252,10 @@ impl CsvReadRequest {
 fn read_indexed(mut rows: TableRowReader, index: &str, cx: &Context) -> Result<(Vec<Value>, Map)> {
     let column = rows.column(index)?;
     let (mut data, mut indexed) = (Vec::new(), Map::new());
+    let mut bytes = 0;
     while let Some(row) = rows.next_row()? {
+        bytes += min_bytes(&row);
+        cx.check_value_bytes("the rows", bytes)?;
         let key = rows.cell(column);
         if indexed.insert(&key, row.clone()).is_some() {
             let message = format!("duplicate key `{key}` in index column `{index}`");

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use kailash_core::{
-    Error, ErrorKind, Result, Text, Value,
+    Error, ErrorKind, Map, Result, Text, Value,
     columns::{Cell, Columns},
     node::Context,
 };
@@ -17,6 +17,8 @@ use crate::data::{
 const MIN_COLUMN_ROWS: usize = 8;
 /// Limits the work that downstream nodes do for one batch of very short rows.
 const MAX_COLUMN_ROWS: usize = 8192;
+/// Limits the memory of one batch. Short rows are filled up to the width of the header.
+const MAX_BATCH_CELLS: usize = 1 << 18;
 /// When a file is read at once, rows share their batch only after this many bytes. A shared row keeps its batch in
 /// memory, which pays off only for large tables.
 const SHARED_ROWS_THRESHOLD_BYTES: u64 = 1 << 20;
@@ -110,11 +112,15 @@ impl RowReader for TableRowReader {
         self.table.bytes_read()
     }
 
+    fn max_rows(&self) -> usize {
+        (MAX_BATCH_CELLS / self.table.columns().len().max(1)).clamp(1, MAX_COLUMN_ROWS)
+    }
+
     fn read_columns(&mut self) -> Result<Option<Columns>> {
         self.fill()?;
         let batch = self.batch.as_ref().filter(|batch| batch.len() - self.next >= MIN_COLUMN_ROWS);
         let columns =
-            batch.and_then(|batch| batch.to_columns(self.next..batch.len().min(self.next + MAX_COLUMN_ROWS)));
+            batch.and_then(|batch| batch.to_columns(self.next..batch.len().min(self.next + self.max_rows())));
         let Some(columns) = columns else { return Ok(None) };
         self.next += columns.len();
         let row_memory = |row| estimate_memory(columns.iter().map(|(_, column)| column.cell(row)));
@@ -124,15 +130,25 @@ impl RowReader for TableRowReader {
 
     fn read_all(mut self, cx: &Context) -> Result<Vec<Value>> {
         let mut rows = Vec::new();
+        let mut bytes = 0;
         loop {
             cx.check()?;
+            let start = rows.len();
             match self.read_chunk(self.bytes_read() > SHARED_ROWS_THRESHOLD_BYTES, usize::MAX)? {
                 RowChunk::Columns(columns) => columns.shared_rows(&mut rows),
                 RowChunk::Rows(more) if more.is_empty() => return Ok(rows),
                 RowChunk::Rows(mut more) => rows.append(&mut more),
             }
+            bytes += rows[start..].iter().map(min_bytes).sum::<u64>();
+            cx.check_value_bytes("the rows", bytes)?;
         }
     }
+}
+
+/// Returns what `row` counts at least against the limit of a run, without visiting its cells.
+pub(super) fn min_bytes(row: &Value) -> u64 {
+    let cells = row.as_map().map_or_else(|| row.as_list().unwrap_or_default().len(), Map::len);
+    (cells * size_of::<Value>()) as u64
 }
 
 /// Estimates the memory use of a row in bytes. Short cells cost more memory per byte of the file.
