@@ -147,9 +147,9 @@ fn variable_set(setup: &StageSetup<'_>) -> Result<Arc<dyn Component>> {
 fn schema_validate(setup: &StageSetup<'_>) -> Result<Arc<dyn Component>> {
     let schema =
         DataSchema::checked(setup.literal.get("schema").cloned().unwrap_or_else(|| Map::new().into()))?;
-    compute(move |call, _| {
+    compute(move |call, cx| {
         let data = input_or_all(call, "data");
-        Ok(match schema::best_match(&schema.violations(&data)?) {
+        Ok(match schema::best_match(&schema.violations(&data, &|| cx.check())?) {
             None => value!({"valid": true, "data": data}),
             Some(violation) => value!({"valid": false, "error": (violation.report()?)}),
         })

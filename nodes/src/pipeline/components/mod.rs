@@ -99,8 +99,10 @@ impl JsonSchemaCheck {
     }
 
     /// Describes the most relevant way in which `data` violates the schema.
-    pub(super) fn first_violation(&self, data: &Value) -> Result<Option<String>> {
-        schema::best_match(&self.0.violations(data)?).map(|violation| violation.report()).transpose()
+    pub(super) fn first_violation(&self, data: &Value, cx: &Context) -> Result<Option<String>> {
+        schema::best_match(&self.0.violations(data, &|| cx.check())?)
+            .map(|violation| violation.report())
+            .transpose()
     }
 }
 

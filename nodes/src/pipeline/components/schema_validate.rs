@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kailash_core::{Map, Result, Value, value};
+use kailash_core::{Map, Result, Value, node::Context, value};
 
 use super::{
     Fields, compute,
@@ -28,11 +28,11 @@ pub(super) const TYPE: ComponentType = ComponentType {
 fn prepare(setup: &StageSetup<'_>) -> Result<Arc<dyn Component>> {
     let literal = Fields::new(setup.literal).required(SCHEMA).ok();
     let prepared = literal.map(compile).transpose()?;
-    compute(move |call, _| {
+    compute(move |call, cx| {
         let fields = Fields::new(&call.settings);
         match &prepared {
-            Some(schema) => validate(fields, schema),
-            None => validate(fields, &compile(fields.required(SCHEMA)?)?),
+            Some(schema) => validate(fields, schema, cx),
+            None => validate(fields, &compile(fields.required(SCHEMA)?)?, cx),
         }
     })
 }
@@ -42,14 +42,18 @@ fn compile(schema: Map) -> Result<DataSchema> {
     DataSchema::new(schema.into(), SchemaDraft::Seven)
 }
 
-fn validate(fields: Fields<'_>, schema: &DataSchema) -> Result<Value> {
+fn validate(fields: Fields<'_>, schema: &DataSchema, cx: &Context) -> Result<Value> {
     let mut data: Value = fields.required("data")?;
     let max_errors = if fields.or("collect_all_errors", true)? { usize::MAX } else { 1 };
     if fields.or("coerce_types", false)? {
         data = coerce(&data, schema.root())?;
     }
-    let errors: Vec<_> =
-        schema.violations(&data)?.iter().take(max_errors).map(|found| found.record()).collect();
+    let errors: Vec<_> = schema
+        .violations(&data, &|| cx.check())?
+        .iter()
+        .take(max_errors)
+        .map(|found| found.record())
+        .collect();
     let count = errors.len();
     Ok(value!({"valid": (count == 0), "data": data, "errors": errors, "error_count": count}))
 }

@@ -43,7 +43,8 @@ impl SchemaCheck {
         let mut violation = None;
         for candidate in candidates {
             violation =
-                self.schema.first_violation(candidate).unwrap_or_else(|error| Some(error.to_string()));
+                self.schema.first_violation(candidate, cx).unwrap_or_else(|error| Some(error.to_string()));
+            cx.check()?;
             if violation.is_none() {
                 break;
             }

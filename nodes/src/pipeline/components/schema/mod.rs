@@ -90,23 +90,27 @@ impl DataSchema {
     /// Returns how `data` violates the schema, in the order of the schema's keywords.
     ///
     /// # Errors
-    /// Kind `Invalid`, code `pipeline.schema`; kind `Limit`, code `pipeline.work`.
-    pub(super) fn violations(&self, data: &Value) -> Result<Vec<SchemaViolation>> {
-        SchemaWalk::new(self).check(&self.root, data)
+    /// Kind `Invalid`, code `pipeline.schema`; kind `Limit`, code `pipeline.work`; the error of `check_cancelled`.
+    pub(super) fn violations(
+        &self,
+        data: &Value,
+        check_cancelled: &dyn Fn() -> Result<()>,
+    ) -> Result<Vec<SchemaViolation>> {
+        SchemaWalk::new(self, check_cancelled).check(&self.root, data)
     }
 
     /// Returns whether `pattern` matches anywhere in `text`.
     fn matches(&self, pattern: &str, text: &str) -> Result<bool> {
         let mut patterns = self.patterns.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(compiled) = patterns.get(pattern) {
-            return Ok(compiled.is_match(text));
+        if let Some(compiled) = patterns.get_mut(pattern) {
+            return compiled.is_match(text);
         }
         if patterns.len() >= MAX_PATTERNS {
             return Err(malformed(&format!("it has more than {MAX_PATTERNS} patterns")));
         }
         let used: usize = patterns.values().map(|compiled| compiled.bytes).sum();
         let compiled = SchemaPattern::compile(pattern, used)?;
-        Ok(patterns.entry(pattern.into()).or_insert(compiled).is_match(text))
+        patterns.entry(pattern.into()).or_insert(compiled).is_match(text)
     }
 
     /// Returns the part of the schema that a JSON pointer such as `#/$defs/a` names.

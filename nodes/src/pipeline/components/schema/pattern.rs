@@ -1,14 +1,22 @@
-//! The regular expressions of schemas, which match in linear time.
+//! The regular expressions of schemas, and the work that a match takes.
+
+use std::error::Error as StdError;
 
 use kailash_core::Result;
-use regex::{Regex, RegexBuilder};
+use regex_automata::{
+    Input,
+    hybrid::dfa::{Cache, DFA},
+    nfa::thompson::{NFA, WhichCaptures, pikevm::PikeVM},
+};
 
 use super::malformed;
-use crate::pipeline::condition::exceeded;
+use crate::pipeline::condition::{WorkBudget, exceeded};
 
-/// The size limits under which an expression is compiled, in turn. `regex` does not report the size of an expression,
-/// so it counts as the first limit that it fits.
-pub(super) const SIZE_LIMITS: [usize; 4] = [32 << 10, 256 << 10, 1 << 20, 4 << 20];
+/// The maximum size of one compiled expression.
+const MAX_EXPRESSION_BYTES: usize = 4 << 20;
+
+/// The size of the states that a lazy DFA may build before it gives up. Building them takes time in proportion.
+const DFA_CACHE_BYTES: usize = 2 << 20;
 
 /// The maximum size of all expressions of one schema.
 pub(super) const MAX_TOTAL_BYTES: usize = 128 << 20;
@@ -19,8 +27,8 @@ const MAX_LOOKAHEADS: usize = 16;
 /// Expressions, each with whether it must match. Lookaheads directly after `^`, as rules for passwords have them,
 /// become expressions of their own; other lookarounds and backreferences are rejected.
 pub(super) struct SchemaPattern {
-    parts: Vec<(Regex, bool)>,
-    /// An upper estimate of the size of the expressions.
+    parts: Vec<(PatternMatcher, bool)>,
+    /// The size of the expressions.
     pub(super) bytes: usize,
 }
 
@@ -28,19 +36,19 @@ impl SchemaPattern {
     /// Compiles `pattern` for a schema whose other patterns take `used` bytes.
     pub(super) fn compile(pattern: &str, used: usize) -> Result<Self> {
         let mut bytes = 0;
-        let mut compile = |source: &str| -> Result<Regex> {
-            let (regex, size) = build(&source.replace("\\Z", "\\z")).map_err(|error| {
-                let error = error.to_string();
+        let mut compile = |source: &str| -> Result<PatternMatcher> {
+            let matcher = PatternMatcher::new(&source.replace("\\Z", "\\z")).map_err(|error| {
+                let error = error.source().unwrap_or(&*error).to_string();
                 malformed(&format!(
                     "the pattern `{pattern}` is not supported: {}",
                     error.lines().last().unwrap_or("")
                 ))
             })?;
-            bytes += size;
+            bytes += matcher.dfa.get_nfa().memory_usage();
             if used + bytes > MAX_TOTAL_BYTES {
                 return Err(exceeded(format!("needs more than {} MiB for patterns", MAX_TOTAL_BYTES >> 20)));
             }
-            Ok(regex)
+            Ok(matcher)
         };
         let (mut parts, mut rest) = (Vec::new(), pattern.strip_prefix('^').unwrap_or(""));
         while parts.len() < MAX_LOOKAHEADS
@@ -55,17 +63,48 @@ impl SchemaPattern {
         Ok(Self { parts, bytes })
     }
 
-    pub(super) fn is_match(&self, text: &str) -> bool {
-        self.parts.iter().all(|(regex, must_match)| regex.is_match(text) == *must_match)
+    pub(super) fn is_match(&mut self, text: &str) -> Result<bool> {
+        for (matcher, must_match) in &mut self.parts {
+            if matcher.is_match(text)? != *must_match {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }
 
-/// Compiles `source`, and returns it with the first of the [`SIZE_LIMITS`] that it fits.
-fn build(source: &str) -> std::result::Result<(Regex, usize), regex::Error> {
-    let attempt =
-        |limit: usize| RegexBuilder::new(source).size_limit(limit).build().map(|regex| (regex, limit));
-    let [smaller @ .., largest] = SIZE_LIMITS;
-    smaller.into_iter().find_map(|limit| attempt(limit).ok()).map_or_else(|| attempt(largest), Ok)
+/// One expression. The crate `regex` combines the same two engines, but does not tell when it takes the slow one.
+struct PatternMatcher {
+    dfa: DFA,
+    cache: Cache,
+    fallback: PikeVM,
+}
+
+impl PatternMatcher {
+    fn new(source: &str) -> Result<Self, Box<dyn StdError>> {
+        let config =
+            NFA::config().nfa_size_limit(Some(MAX_EXPRESSION_BYTES)).which_captures(WhichCaptures::Implicit);
+        let nfa = NFA::compiler().configure(config).build(source)?;
+        let config = DFA::config().unicode_word_boundary(true).minimum_cache_clear_count(Some(0));
+        let capacity = config.get_minimum_cache_capacity(&nfa)? + DFA_CACHE_BYTES;
+        let dfa = DFA::builder().configure(config.cache_capacity(capacity)).build_from_nfa(nfa.clone())?;
+        Ok(Self { cache: dfa.create_cache(), dfa, fallback: PikeVM::new_from_nfa(nfa)? })
+    }
+
+    fn is_match(&mut self, text: &str) -> Result<bool> {
+        let was_used = self.cache.search_total_len() > 0;
+        if let Ok(found) = self.dfa.try_search_fwd(&mut self.cache, &Input::new(text).earliest(true)) {
+            return Ok(found.is_some());
+        }
+        self.cache = self.dfa.create_cache();
+        // The states of earlier texts must not decide the result.
+        if was_used {
+            return self.is_match(text);
+        }
+        // The fallback cannot be interrupted, and may visit every state for each byte.
+        WorkBudget::default().spend(text.len().saturating_mul(self.dfa.get_nfa().states().len()))?;
+        Ok(self.fallback.is_match(&mut self.fallback.create_cache(), text))
+    }
 }
 
 /// Returns the offset of the parenthesis that closes the group at the start of `pattern`.

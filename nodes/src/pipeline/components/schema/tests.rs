@@ -10,7 +10,7 @@ const RECORDED: &str = include_str!("recorded.jsonl");
 
 fn failure(schema: Value, data: &Value) -> Error {
     DataSchema::new(schema, SchemaDraft::Seven)
-        .and_then(|schema| schema.violations(data))
+        .and_then(|schema| schema.violations(data, &|| Ok(())))
         .map(drop)
         .unwrap_err()
 }
@@ -21,10 +21,12 @@ fn violations_have_pythons_messages_order_and_layout() {
         let case = Value::from_json(line).unwrap();
         let [schema, data, errors, report] =
             ["schema", "data", "errors", "report"].map(|name| case.get(name).unwrap());
-        let violations =
-            DataSchema::new(schema.clone(), SchemaDraft::Seven).unwrap().violations(data).unwrap();
+        let violations = DataSchema::new(schema.clone(), SchemaDraft::Seven)
+            .unwrap()
+            .violations(data, &|| Ok(()))
+            .unwrap();
         assert_eq!(&violations.iter().map(SchemaViolation::record).collect::<Value>(), errors);
-        let violations = DataSchema::checked(schema.clone()).unwrap().violations(data).unwrap();
+        let violations = DataSchema::checked(schema.clone()).unwrap().violations(data, &|| Ok(())).unwrap();
         assert_eq!(best_match(&violations).map(|best| best.report().unwrap()).as_deref(), report.as_str());
     }
 }
@@ -73,9 +75,31 @@ fn long_type_lists_and_large_choices_count_as_work() {
 
 #[test]
 fn patterns_and_their_lookaheads_share_one_memory_limit() {
-    let used = pattern::MAX_TOTAL_BYTES - 2 * pattern::SIZE_LIMITS[0];
-    assert!(SchemaPattern::compile("^(?=a)a", used).unwrap().is_match("a"));
+    let used = pattern::MAX_TOTAL_BYTES - SchemaPattern::compile("^(?=a)a", 0).unwrap().bytes;
+    assert!(SchemaPattern::compile("^(?=a)a", used).unwrap().is_match("a").unwrap());
     for source in ["^(?=a)(?!b)a", "[ab]{9000}"] {
         assert_eq!(SchemaPattern::compile(source, used).map(drop).unwrap_err().code(), "pipeline.work");
     }
+}
+
+#[test]
+fn only_a_costly_pattern_is_refused_on_a_long_text() {
+    let is_match = |source, text: &str| SchemaPattern::compile(source, 0).unwrap().is_match(text);
+    let text = "ab".repeat(50_000);
+    assert!(is_match("^\\w+$", &text).unwrap());
+    assert!(is_match("^.{1,4000}$", &text[..4000]).unwrap());
+    assert!(is_match("\\bZoë\\b", "für Zoë").unwrap());
+    assert_eq!(is_match("[ab]*a[ab]{20000}c", &text).unwrap_err().code(), "pipeline.work");
+}
+
+#[test]
+fn cancellation_ends_a_validation_between_two_items() {
+    let checks = std::cell::Cell::new(0);
+    let cancel_later = || match checks.replace(checks.get() + 1) {
+        0..3 => Ok(()),
+        _ => Err(Error::internal("cancelled")),
+    };
+    let schema = DataSchema::new(value!({"items": {"type": "integer"}}), SchemaDraft::Seven).unwrap();
+    assert!(schema.violations(&value!([1, 2, 3, 4, 5]), &cancel_later).is_err());
+    assert_eq!(checks.get(), 4);
 }

@@ -18,6 +18,7 @@ const KEYWORD_STEPS: usize = 4;
 pub(super) struct SchemaWalk<'a> {
     root: &'a DataSchema,
     budget: WorkBudget,
+    check_cancelled: &'a dyn Fn() -> Result<()>,
     depth: usize,
 }
 
@@ -53,12 +54,13 @@ impl<'a> KeywordCheck<'a> {
 }
 
 impl<'a> SchemaWalk<'a> {
-    pub(super) fn new(root: &'a DataSchema) -> Self {
-        Self { root, budget: WorkBudget::default(), depth: 0 }
+    pub(super) fn new(root: &'a DataSchema, check_cancelled: &'a dyn Fn() -> Result<()>) -> Self {
+        Self { root, budget: WorkBudget::default(), check_cancelled, depth: 0 }
     }
 
     /// Returns the violations of `data`, with paths that start at `schema` and `data`.
     pub(super) fn check(&mut self, schema: &Value, data: &Value) -> Result<Vec<SchemaViolation>> {
+        (self.check_cancelled)()?;
         self.budget.spend(KEYWORD_STEPS)?;
         let keywords = match schema {
             Value::Bool(true) => return Ok(Vec::new()),
@@ -227,6 +229,7 @@ impl<'a> SchemaWalk<'a> {
     }
 
     fn matches(&mut self, pattern: &str, name: &str) -> Result<bool> {
+        (self.check_cancelled)()?;
         self.budget.spend(KEYWORD_STEPS + name.len())?;
         self.root.matches(pattern, name)
     }
