@@ -2,7 +2,10 @@
 
 use kailash::{
     ErrorKind, Retry,
-    host::{hub::EventQuery, uplink::RecordContent},
+    host::{
+        hub::{EventQuery, ResultQuery},
+        uplink::RecordContent,
+    },
 };
 
 use crate::hub::{
@@ -13,6 +16,7 @@ use crate::hub::{
 
 on_both_databases!(
     failed_transaction_stores_and_acknowledges_nothing,
+    damaged_record_is_reported_in_its_place,
     retention_follows_the_clock_of_the_hub,
     database_of_a_later_release_is_refused,
 );
@@ -33,6 +37,24 @@ async fn failed_transaction_stores_and_acknowledges_nothing(backend: Backend) {
     hub.sql("ALTER TABLE moved RENAME TO hub_events").await;
     assert!(device.send(&hub, 0..6).await.unwrap().is_accepted);
     assert_eq!(hub.numbers("pi").await, [0, 1, 2, 3, 4]);
+}
+
+async fn damaged_record_is_reported_in_its_place(backend: Backend) {
+    let hub = TestHub::start(backend, &[]).await;
+    let mut device = SimulatedDevice::add(&hub, "pi").await;
+    device.run(0..2);
+    device.log.extend([2, 3].map(|number| record(number, RecordContent::Alert("hot".into()))));
+    device.send(&hub, 0..4).await.unwrap();
+    for table in ["hub_results", "hub_events"] {
+        hub.sql(&format!("UPDATE {table} SET record = id WHERE seq = (SELECT MAX(seq) FROM {table})")).await;
+    }
+    let results = hub.results(&ResultQuery::default()).await.unwrap().results;
+    let codes: Vec<_> = results.iter().map(|result| Some(result.error.as_ref()?.code.as_str())).collect();
+    assert_eq!(codes, [Some("result.unreadable"), None]);
+    assert_eq!(results[0].pipeline, "cold-room");
+    let events = hub.events("pi", &EventQuery::default()).await.unwrap().events;
+    assert!(events[0].content.get("error").is_some());
+    assert_eq!(events[1].content.as_str(), Some("hot"));
 }
 
 async fn retention_follows_the_clock_of_the_hub(backend: Backend) {

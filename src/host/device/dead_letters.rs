@@ -43,7 +43,7 @@ pub struct DeadLetter {
     pub created_at: Timestamp,
     /// Its size in bytes.
     pub bytes: usize,
-    /// The hub's reason.
+    /// The hub's reason, or else why the letter cannot be read.
     pub reason: String,
 }
 
@@ -51,6 +51,18 @@ pub struct DeadLetter {
 struct LetterFile {
     reason: String,
     record: Bytes,
+}
+
+impl LetterFile {
+    fn describe(self, id: RunId) -> DeadLetter {
+        let unknown = (id, RecordKind::Result, Timestamp::from_unix_millis(0));
+        let (_, kind, created_at) = DeviceRecord::peek(&self.record).unwrap_or(unknown);
+        let pipeline = match DeviceRecord::decode(&self.record).map(|record| record.content) {
+            Ok(RecordContent::Result(result)) => Some(result.pipeline),
+            _ => None,
+        };
+        DeadLetter { id, kind, pipeline, created_at, bytes: self.record.len(), reason: self.reason }
+    }
 }
 
 pub(super) struct DeadLetters {
@@ -131,12 +143,18 @@ impl DeadLetters {
     /// Reads a letter. Returns `None` if someone has deleted its file.
     fn read(&self, id: RunId) -> Result<Option<LetterFile>> {
         let path = self.path(id);
+        let damaged = |cause: String| {
+            Error::invalid("outbox.damaged", format!("the dead letter is damaged: {cause}"))
+                .at(path.display().to_string())
+                .with_hint("delete the file")
+        };
         match fs::read(&path) {
-            Ok(content) => rmp_serde::from_slice(&content).map(Some).map_err(|error| {
-                Error::invalid("outbox.damaged", format!("the dead letter is damaged: {error}"))
-                    .at(path.display().to_string())
-                    .with_hint("delete the file")
-            }),
+            Ok(content) => {
+                let file: LetterFile =
+                    rmp_serde::from_slice(&content).map_err(|error| damaged(error.to_string()))?;
+                DeviceRecord::peek(&file.record).map_err(|error| damaged(error.message().to_owned()))?;
+                Ok(Some(file))
+            }
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 lock(&self.files).remove(&id);
                 Ok(None)
@@ -153,36 +171,34 @@ impl DeadLetters {
 }
 
 impl Device {
-    /// Returns the records that the hub has rejected, oldest first.
+    /// Returns the records that the hub has rejected, oldest first. A damaged letter has the damage as its reason.
     ///
     /// # Errors
-    /// A storage failure; code `outbox.damaged`.
+    /// The executor has shut down.
     pub async fn dead_letters(&self) -> Result<Vec<DeadLetter>> {
         self.blocking(|device| {
             let mut letters = Vec::new();
             for id in device.0.dead_letters.ids() {
-                let Some(LetterFile { reason, record }) = device.0.dead_letters.read(id)? else { continue };
-                let DeviceRecord { at: created_at, content, .. } = DeviceRecord::decode(&record)?;
-                let kind = content.kind();
-                let pipeline =
-                    if let RecordContent::Result(result) = content { Some(result.pipeline) } else { None };
-                letters.push(DeadLetter { id, kind, pipeline, created_at, bytes: record.len(), reason });
+                let damaged =
+                    |error: Error| Some(LetterFile { reason: error.to_string(), record: Bytes::new() });
+                let file = device.0.dead_letters.read(id).unwrap_or_else(damaged);
+                letters.extend(file.map(|file| file.describe(id)));
             }
             Ok(letters)
         })
         .await
     }
 
-    /// Puts the dead letters back into the outbox, and returns their number.
+    /// Puts the dead letters back into the outbox, and returns their number. Damaged ones stay.
     ///
     /// # Errors
-    /// A storage failure; code `outbox.damaged`.
+    /// A storage failure.
     pub async fn retry_dead_letters(&self) -> Result<usize> {
         // A sync could reject a record again before its file is removed.
         let _session = self.0.session.lock().await;
         let mut count = 0;
         for id in self.0.dead_letters.ids() {
-            let Some(letter) = self.blocking(move |device| device.0.dead_letters.read(id)).await? else {
+            let Ok(Some(letter)) = self.blocking(move |device| device.0.dead_letters.read(id)).await else {
                 continue;
             };
             let appended = tokio::time::timeout(RETRY_TIMEOUT, self.0.log.append(&letter.record, true)).await;

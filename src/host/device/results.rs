@@ -188,11 +188,7 @@ impl Device {
         let result = match DeviceRecord::decode(&record.encoded) {
             Ok(DeviceRecord { content: RecordContent::Result(result), .. }) => result,
             Ok(_) => return None,
-            // A malformed `$bytes` or `$array` from outside can be written but not read. It must not fail the page.
-            Err(error) => {
-                tracing::warn!(run = %record.id, %error, "a stored result cannot be read");
-                return None;
-            }
+            Err(error) => RunResult::unreadable(Text::default(), RunStatus::Failed, &error),
         };
         let delivery = if self.0.dead_letters.contains(record.id) {
             DeliveryState::Rejected

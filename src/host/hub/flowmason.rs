@@ -92,8 +92,5 @@ fn encode(result: &FlowmasonResult, max_bytes: usize) -> Result<Vec<u8>> {
     }
     let record = to_msgpack(result)?;
     check_size(record.len(), max_bytes)?;
-    // A malformed `$bytes` or `$array` can be written but not read, and would fail every page that lists it.
-    rmp_serde::from_slice::<FlowmasonResult>(&record)
-        .map_err(|error| Error::invalid("hub.record", format!("the result cannot be stored: {error}")))?;
     Ok(record)
 }

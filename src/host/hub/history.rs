@@ -1,6 +1,6 @@
 //! Reads pages of results and events, newest first by their arrival.
 
-use kailash_core::{Result, RunStatus, Text, Value};
+use kailash_core::{Result, RunId, RunStatus, Text, Value, exec::Timestamp, from_value, to_value, value};
 
 use super::{
     EventPage, EventQuery, FlowmasonResult, Hub, ResultPage, ResultQuery, StoredEvent, StoredResult,
@@ -8,7 +8,7 @@ use super::{
     devices::device_id,
     page_size, run_blocking,
 };
-use crate::host::uplink::{DeviceRecord, RecordContent};
+use crate::host::uplink::{DeviceRecord, RecordContent, ResultError, RunResult};
 
 /// A page ends with the record that brings it to this size.
 const MAX_PAGE_BYTES: u64 = 16 << 20;
@@ -84,7 +84,7 @@ impl Hub {
             Some(status) => filter.require("status <> 'completed' AND status = ?", params![status.as_str()]),
             None => {}
         }
-        let columns = "seq, received_ms, is_flowmason, record, \
+        let columns = "seq, id, received_ms, pipeline, status, is_flowmason, record, \
                        COALESCE((SELECT name FROM hub_devices WHERE hub_devices.id = device), '') AS name";
         let (rows, next) = filter.page(&mut connection, columns, size).await?;
         drop(connection);
@@ -104,7 +104,7 @@ impl Hub {
         if let Some(kind) = query.kind {
             filter.require("kind = ?", params![kind.as_str()]);
         }
-        let (rows, next) = filter.page(&mut connection, "seq, received_ms, record", size).await?;
+        let (rows, next) = filter.page(&mut connection, "seq, id, received_ms, kind, record", size).await?;
         drop(connection);
         let events = run_blocking(move || rows.iter().map(stored_event).collect::<Result<_>>()).await??;
         Ok(EventPage { events, next })
@@ -112,21 +112,33 @@ impl Hub {
 }
 
 fn stored_result(row: &SqlRow) -> Result<StoredResult> {
-    let (sequence, device, received_at) = (row.number("seq")?, row.text("name")?, row.time("received_ms")?);
+    decode_result(row).or_else(|error| {
+        let status = from_value(&Value::from(row.text("status")?))?;
+        uplink_result(
+            row,
+            stored_id(row)?,
+            None,
+            RunResult::unreadable(row.text("pipeline")?, status, &error),
+        )
+    })
+}
+
+fn decode_result(row: &SqlRow) -> Result<StoredResult> {
+    let sequence = row.number("seq")?;
     if row.flag("is_flowmason")? {
         let FlowmasonResult { id, run_id, pipeline_name, created_at, output, metadata } =
             row.msgpack("record")?;
         let millis = metadata.get("duration_ms").and_then(Value::as_f64);
         return Ok(StoredResult {
             sequence,
-            device,
+            device: row.text("name")?,
             id,
             run_id,
             pipeline: pipeline_name,
             version: Text::default(),
             status: RunStatus::Completed,
             ended_at: created_at,
-            received_at,
+            received_at: row.time("received_ms")?,
             duration_us: millis.map(|millis| (millis * 1000.0) as u64),
             output,
             error: None,
@@ -136,17 +148,26 @@ fn stored_result(row: &SqlRow) -> Result<StoredResult> {
     let DeviceRecord { id, at, content: RecordContent::Result(result) } = stored_record(row)? else {
         return Err(damaged(&format!("the result {sequence} is an event")));
     };
+    uplink_result(row, id, Some(at), result)
+}
+
+fn uplink_result(
+    row: &SqlRow,
+    id: RunId,
+    ended_at: Option<Timestamp>,
+    result: RunResult,
+) -> Result<StoredResult> {
     let id = Text::from(id.to_string());
     Ok(StoredResult {
-        sequence,
-        device,
+        sequence: row.number("seq")?,
+        device: row.text("name")?,
         run_id: id.clone(),
         id,
         pipeline: result.pipeline,
         version: result.version,
         status: result.status,
-        ended_at: Some(at),
-        received_at,
+        ended_at,
+        received_at: row.time("received_ms")?,
         duration_us: Some(result.duration_us),
         output: result.output,
         error: result.error,
@@ -155,6 +176,21 @@ fn stored_result(row: &SqlRow) -> Result<StoredResult> {
 }
 
 fn stored_event(row: &SqlRow) -> Result<StoredEvent> {
+    decode_event(row).or_else(|error| {
+        let received_at = row.time("received_ms")?;
+        let error = to_value(&ResultError::unreadable(&error))?;
+        Ok(StoredEvent {
+            sequence: row.number("seq")?,
+            id: stored_id(row)?,
+            kind: from_value(&Value::from(row.text("kind")?))?,
+            at: received_at,
+            received_at,
+            content: value!({"error": error}),
+        })
+    })
+}
+
+fn decode_event(row: &SqlRow) -> Result<StoredEvent> {
     let (sequence, DeviceRecord { id, at, content }) = (row.number("seq")?, stored_record(row)?);
     let kind = content.kind();
     let (RecordContent::Alert(content) | RecordContent::Log(content) | RecordContent::Sample(content)) =
@@ -163,6 +199,10 @@ fn stored_event(row: &SqlRow) -> Result<StoredEvent> {
         return Err(damaged(&format!("the event {sequence} is a result")));
     };
     Ok(StoredEvent { sequence, id, kind, at, received_at: row.time("received_ms")?, content })
+}
+
+fn stored_id(row: &SqlRow) -> Result<RunId> {
+    Ok(RunId::from_u128(row.bytes("id")?.first_chunk().map_or(0, |id| u128::from_be_bytes(*id))))
 }
 
 fn stored_record(row: &SqlRow) -> Result<DeviceRecord> {

@@ -99,6 +99,21 @@ pub struct ResultError {
     pub stage: Option<Text>,
 }
 
+impl RunResult {
+    /// Stands in for a stored result that cannot be read, so that a listing can report it by itself.
+    pub(crate) fn unreadable(pipeline: Text, status: RunStatus, cause: &Error) -> Self {
+        let error = Some(ResultError::unreadable(cause));
+        Self { pipeline, version: Text::default(), status, duration_us: 0, output: Value::Null, error }
+    }
+}
+
+impl ResultError {
+    pub(crate) fn unreadable(cause: &Error) -> Self {
+        let message = format!("the stored record cannot be read: {}", cause.message());
+        Self { code: "result.unreadable".into(), message, stage: None }
+    }
+}
+
 impl RecordContent {
     /// Returns the kind.
     #[must_use]

@@ -66,9 +66,11 @@ async fn flowmason_result_that_is_sent_again_is_stored_once_also_after_a_restart
     for body in ["[]", r#"{"pipeline_name": "p"}"#, r#"{"id": 7, "pipeline_name": "p"}"#, undated.as_str()] {
         assert_eq!(hub.refusal(post_result(&hub, &van, body)).await, "422 http.json", "{body}");
     }
-    let unreadable = r#"{"id": "1", "pipeline_name": "p", "output": {"$bytes": 5}}"#;
-    assert_eq!(hub.refusal(post_result(&hub, &van, unreadable)).await, "422 hub.record");
     assert_eq!(hub.get("/hub").await["results"], 2);
+
+    let reserved = r#"{"id": "1", "pipeline_name": "p", "output": {"$bytes": 5}}"#;
+    assert_eq!(hub.send(post_result(&hub, &van, reserved)).await.0, 201);
+    assert_eq!(hub.get("/devices/van/results").await["results"][0]["output"], json!({ "$bytes": 5 }));
 
     let deep =
         format!(r#"{{"id": "2", "pipeline_name": "p", "output": {}{}}}"#, "[".repeat(125), "]".repeat(125));

@@ -5,7 +5,7 @@ use std::fs;
 use kailash_core::{RunStatus, workflow::Params};
 
 use super::*;
-use crate::host::runs::Request;
+use crate::host::{runs::Request, uplink::DeviceRecord};
 
 fn folder_bytes(folder: &Path) -> u64 {
     fs::read_dir(folder).unwrap().map(|file| file.unwrap().metadata().unwrap().len()).sum()
@@ -193,4 +193,25 @@ async fn damaged_record_in_the_middle_costs_only_that_result() {
     let (host, device) = start(data.path(), &[]).await;
     runs.remove(1);
     assert_eq!((all_ids(&device).await, host.unusable_files()), (runs, 1));
+}
+
+#[tokio::test]
+async fn unreadable_result_and_damaged_dead_letter_are_reported_by_themselves() {
+    let data = tempfile::tempdir().unwrap();
+    let (_host, device) = start(data.path(), &[]).await;
+    let mut records = [1, 2, 3].map(|number| DeviceRecord::example(number).encode().unwrap());
+    records[1].pop();
+    for record in &records {
+        device.0.log.append(record, false).await.unwrap();
+        device.0.dead_letters.add(record, "unwanted").unwrap();
+    }
+    let results = all_results(&device).await;
+    let codes: Vec<_> = results.iter().map(|result| Some(result.error.as_ref()?.code.as_str())).collect();
+    assert_eq!(codes, [None, Some("result.unreadable"), None]);
+
+    fs::write(data.path().join(format!("device/dead-letters/{}", results[0].run_id)), "torn").unwrap();
+    let letters = device.dead_letters().await.unwrap();
+    let damaged: Vec<_> = letters.iter().map(|letter| letter.reason.contains("is damaged")).collect();
+    assert_eq!(damaged, [true, false, false]);
+    assert_eq!(device.retry_dead_letters().await.unwrap(), 2);
 }
