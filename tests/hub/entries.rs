@@ -1,7 +1,7 @@
 //! The two-way sync of pipelines, settings and state.
 
 use kailash::{Value, value};
-use kailash_edge::sync::Resolution;
+use kailash_edge::sync::{Change, Resolution, Write};
 
 use crate::hub::{
     simulated_device::SimulatedDevice,
@@ -12,6 +12,7 @@ on_both_databases!(
     entries_travel_both_ways_for_one_device_only,
     edit_on_the_device_stays_or_becomes_a_conflict,
     restored_hub_gets_its_entries_back_from_the_device,
+    device_returns_to_its_assigned_pipelines_after_a_deletion_and_a_restore,
     device_cannot_store_more_than_the_limit,
 );
 
@@ -103,6 +104,30 @@ async fn restored_hub_gets_its_entries_back_from_the_device(backend: Backend) {
     let entries = hub.entries("pi", "settings/", "", 10).await.unwrap();
     assert_eq!(entries.into_iter().map(|entry| entry.value).collect::<Vec<_>>(), [1, 2, 3].map(Value::from));
     assert_eq!(device.get("settings/c"), Some(value!(3)));
+}
+
+async fn device_returns_to_its_assigned_pipelines_after_a_deletion_and_a_restore(backend: Backend) {
+    let mut hub = TestHub::start(backend, &[]).await;
+    let mut device = SimulatedDevice::add(&hub, "pi").await;
+    hub.release("greet", "hello").await;
+    hub.release("removed", "bye").await;
+    device.sync(&hub).await.unwrap();
+    device.entries.write(Write::new("pipelines/greet", Change::Delete)).await.unwrap();
+    device.sync(&hub).await.unwrap();
+    assert_eq!(device.greeting("greet").unwrap(), "hello");
+
+    let backup = hub.take_backup().await;
+    hub.release("greet", "hei").await;
+    hub.release("later", "hei").await;
+    hub.remove_pipeline("removed").await.unwrap();
+    device.set("pipelines/own", edited("moin")).await;
+    device.sync(&hub).await.unwrap();
+    hub.restore(&backup).await;
+    device.sync(&hub).await.unwrap();
+    let greetings =
+        ["greet", "later", "removed", "own"].map(|name| device.greeting(name).unwrap_or_default());
+    assert_eq!(greetings, ["hello", "", "bye", "moin"]);
+    assert!(hub.conflicts("pi").await.unwrap().is_empty() && !device.has_news(&hub).await);
 }
 
 async fn device_cannot_store_more_than_the_limit(backend: Backend) {

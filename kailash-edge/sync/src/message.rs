@@ -119,6 +119,11 @@ impl Batch {
         self.deltas.is_empty()
     }
 
+    /// Returns the key of each delta.
+    pub fn keys(&self) -> impl Iterator<Item = &str> {
+        self.deltas.iter().map(|delta| delta.key.as_str())
+    }
+
     /// Returns the artifacts that its values [refer](crate::reference()) to.
     pub fn references(&self) -> impl Iterator<Item = BlobRef> {
         self.deltas.iter().flat_map(|delta| references(&delta.cell))

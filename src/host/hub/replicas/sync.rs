@@ -1,14 +1,14 @@
 //! One step of the two-way sync with a device.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use kailash_core::{Error, ErrorKind, Result, Retry, exec::Timestamp, to_value};
+use kailash_core::{Error, ErrorKind, Result, Retry, Text, exec::Timestamp, to_value};
 use kailash_edge::sync::{Batch, Change, MAX_VALUE_BYTES, Pull, Write};
 
 use super::{DeviceReplica, changed_meanwhile};
 use crate::host::{
     hub::{DeviceIdentity, Hub, pipelines::PipelineRelease},
-    uplink::{DEVICE, PIPELINES_PREFIX, SyncReply, SyncRequest},
+    uplink::{DEVICE, HUB, PIPELINES_PREFIX, SyncReply, SyncRequest},
 };
 
 /// The size of the batches that the hub asks for.
@@ -41,6 +41,8 @@ impl Hub {
         let now = self.now();
         if let Some(batch) = batch {
             admit(lease.get()?, batch, now, self.max_entries_bytes())?;
+            // The batch may have deleted a release, or brought back one that a restore has undone.
+            self.deliver(lease.get()?, &releases).await?;
         }
         lease.save().await?;
         let DeviceReplica { replica, token, .. } = lease.get()?;
@@ -51,21 +53,21 @@ impl Hub {
         })
     }
 
-    /// Writes the releases that differ from those that were written last, and deletes the pipelines that are no longer
-    /// assigned. The device's edit of any other pipeline stays.
+    /// Writes the releases that the device lacks or that differ from those written last, and deletes the pipelines that
+    /// are no longer assigned. The device's edit of any other pipeline stays.
     async fn deliver(&self, state: &mut DeviceReplica, releases: &[&PipelineRelease]) -> Result<()> {
         let (mut delivered, mut writes) = (BTreeMap::new(), Vec::new());
         for release in releases {
             let (name, stamp) = (release.name(), release.stamp());
-            if state.delivered.get(name) != Some(&stamp) {
+            let key = key_of(name);
+            if state.delivered.get(name) != Some(&stamp) || !matches!(state.replica.get(&key), Ok(Some(_))) {
                 let content = self.released_content(release).await?.ok_or_else(changed_meanwhile)?;
-                writes
-                    .push(Write::new(format!("{PIPELINES_PREFIX}{name}"), Change::Put(to_value(&content)?)));
+                writes.push(Write::new(key, Change::Put(to_value(&content)?)));
             }
             delivered.insert(name.clone(), stamp);
         }
         for name in state.delivered.keys().filter(|name| !delivered.contains_key(*name)) {
-            writes.push(Write::new(format!("{PIPELINES_PREFIX}{name}"), Change::Delete));
+            writes.push(Write::new(key_of(name), Change::Delete));
         }
         state.write(&writes, self.now())?;
         state.delivered = delivered;
@@ -73,8 +75,21 @@ impl Hub {
     }
 }
 
+fn key_of(pipeline: &str) -> String {
+    format!("{PIPELINES_PREFIX}{pipeline}")
+}
+
+/// Returns the time and the version of the entry of `pipeline`, if the hub wrote it and it has no conflict.
+fn written_by_hub(state: &DeviceReplica, pipeline: &str) -> Option<(Timestamp, u64)> {
+    let entry = state.replica.get(&key_of(pipeline)).ok()??;
+    (entry.host == HUB && !entry.has_conflict).then_some((entry.timestamp, entry.version))
+}
+
 fn admit(state: &mut DeviceReplica, batch: Batch, now: Timestamp, max_bytes: u64) -> Result<()> {
     let has_entries = !batch.is_empty();
+    let names: BTreeSet<_> = batch.keys().filter_map(|key| key.strip_prefix(PIPELINES_PREFIX)).collect();
+    let before: Vec<_> =
+        names.into_iter().map(|name| (Text::from(name), written_by_hub(state, name))).collect();
     let record = state.replica.admit(DEVICE, batch, now)?;
     // The stored size also covers what the size in memory does not count, such as the list of sessions. Up to twice the
     // memory, it may be outdated records.
@@ -86,6 +101,12 @@ fn admit(state: &mut DeviceReplica, batch: Batch, now: Timestamp, max_bytes: u64
         return Err(limit(message).with_hint("delete entries at the hub, or raise `devices.max_entries_mb`"));
     }
     let conflicts = state.apply(record)?.conflicts;
+    for (name, known) in before {
+        // A hub learns of its own write only after a restore. The empty stamp matches no release.
+        if written_by_hub(state, &name).is_some_and(|write| Some(write) != known) {
+            state.delivered.insert(name, Text::default());
+        }
+    }
     let mut transaction = state.replica.transaction(now);
     conflicts.iter().for_each(|key| transaction.demote_future_versions(key));
     let demotions = transaction.finish();
