@@ -76,7 +76,6 @@ async fn torn_log_tail_is_truncated_and_replicated_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn flipped_bit_stops_the_host_which_rejoins_as_a_new_member() {
     let mut cluster = TestCluster::new(3).await;
-    let http = http_client::new();
     let kinds: [(&str, &str, DamageOffset); 5] = [
         ("the middle of the log", ".log", |length| length / 2),
         ("the header of the log", ".log", |_| 2),
@@ -121,8 +120,8 @@ async fn flipped_bit_stops_the_host_which_rejoins_as_a_new_member() {
         cluster.hosts[index].wait_for_status("a quorum", |status| status["quorum"] == true).await;
         let new = cluster.hosts[index].status().await.unwrap()["member"].as_str().unwrap().to_owned();
         assert_ne!(old, new, "{name}: a member id is never reused");
-        let removed = http.delete(format!("{url}/cluster/members/{old}")).send().await.unwrap();
-        assert_eq!(removed.status(), 204, "{name}: {}", removed.text().await.unwrap());
+        let members = cluster.hosts[leader].status().await.unwrap()["members"].to_string();
+        assert!(!members.contains(&old), "{name}: {members}");
         let content: Vec<Json> = cluster.converged_entries().await;
         assert_eq!(content.len(), 300, "{name}: no entry is lost");
     }

@@ -74,9 +74,9 @@ async fn the_first_host_joins_again_after_losing_its_disk() {
     let (after, _) = cluster.hosts[0].wait_for_status("a majority", |status| status["quorum"] == true).await;
     assert_eq!(after["cluster"], before["cluster"]);
     assert_ne!(after["member"], before["member"]);
-    cluster.hosts[0]
-        .wait_for_status("four voters, including the lost member", |status| voters(status) == 4)
-        .await;
+    let lost = before["member"].as_str().unwrap();
+    let is_replaced = |status: &Json| voters(status) == 3 && !status["members"].to_string().contains(lost);
+    cluster.hosts[0].wait_for_status("three voters without the lost member", is_replaced).await;
     clients.wait_for_responses(50).await;
     println!("{} operations, linearizable", clients.check().await);
     cluster.converged_entries().await;

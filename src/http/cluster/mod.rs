@@ -217,7 +217,9 @@ pub(super) async fn remove(
         }
         _ => {
             let error = Error::invalid("cluster.member", format!("several members are named `{name}`"));
-            Err(error.with_hint("use the member id").into())
+            let ids: Vec<_> =
+                matching.iter().map(|member| format!("{} at {}", hex(member.id), member.address)).collect();
+            Err(error.with_hint(format!("use the member id: {}", ids.join(", "))).into())
         }
     }
 }

@@ -10,7 +10,7 @@ use openraft::{
 use tokio::time::{Instant, sleep};
 
 use super::{
-    Coordinator,
+    Coordinator, Role,
     coordinator::stopped_error,
     net::{ClusterId, PeerRequest, PeerResponse},
     raft::{Member, MemberId},
@@ -92,6 +92,13 @@ impl Coordinator {
             self.identity().join(cluster)?;
             self.0.peers.set_cluster(cluster);
         }
+        let status = self.status();
+        let voters: Vec<MemberId> = self.metrics().membership_config.voter_ids().collect();
+        if voters == [status.member] || status.role == Role::Leader && voters.contains(&status.member) {
+            // A seed could only redirect to this member, at an address that may be outdated.
+            self.announce().await?;
+            return Ok(PeerResponse::Done(cluster));
+        }
         let request = PeerRequest::Join { id: self.member(), member: self.local_member(), voter };
         peer.forward(&request, self.span(), self.0.settings.patience).await
     }
@@ -101,6 +108,15 @@ impl Coordinator {
         self.check_not_second_cluster()?;
         // The peer is authenticated, so the address that it reports is trusted.
         self.0.peers.set_address(id, &member.address);
+        if self.status().role != Role::Leader {
+            return Ok(PeerResponse::Leader(self.leader()));
+        }
+        for former in self.former_members(id, &member).await {
+            if let redirect @ PeerResponse::Leader(_) = self.remove_member(former).await? {
+                return Ok(redirect);
+            }
+            tracing::warn!(target: "kailash_edge::coordinate::members", host = %member.host, former, "a host replaces its former member");
+        }
         let membership = self.metrics().membership_config;
         let membership = membership.membership();
         if membership.get_node(&id) != Some(&member) {
@@ -123,6 +139,24 @@ impl Coordinator {
             return Ok(redirect);
         }
         self.done_response()
+    }
+
+    /// Returns the members that the host of member `id` was before it lost its disk.
+    async fn former_members(&self, id: MemberId, member: &Member) -> Vec<MemberId> {
+        let members = self.status().members;
+        let is_new = members.iter().all(|other| other.id != id);
+        let timeout = self.0.settings.peer_timeout();
+        let mut former = Vec::new();
+        for other in members.iter().filter(|other| other.id != id && other.id != self.member()) {
+            // A generated host name is lost with the disk.
+            let is_same_host = other.host == member.host || is_new && other.address == member.address;
+            // A member that responds is another host with the same settings.
+            let peer = self.0.peers.member(other.id);
+            if is_same_host && peer.forward(&PeerRequest::Status, None, timeout).await.is_err() {
+                former.push(other.id);
+            }
+        }
+        former
     }
 
     /// Removes a member. Runs on the leader.

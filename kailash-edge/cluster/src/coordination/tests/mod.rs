@@ -7,6 +7,7 @@ mod journals;
 mod leases;
 mod outcomes;
 mod partition;
+mod recovery;
 mod restarts;
 mod status;
 mod time;

@@ -9,7 +9,10 @@ use super::TestCluster;
 use crate::coordination::{Coordinator, GroupEvent, Observer, Role, Status};
 
 /// Waits until the status of `coordinator` satisfies `predicate`.
-async fn wait_for_status(coordinator: &Coordinator, predicate: impl Fn(&Status) -> bool) -> Status {
+pub(super) async fn wait_for_status(
+    coordinator: &Coordinator,
+    predicate: impl Fn(&Status) -> bool,
+) -> Status {
     let mut ticks = tokio::time::interval(Duration::from_millis(20));
     for _ in 0..500 {
         ticks.tick().await;
