@@ -29,6 +29,10 @@ pub(super) async fn ready(State(app): State<App>) -> Result<Response, Problem> {
     if unusable > 0 {
         body["unusable_files"] = unusable.into();
     }
+    // A host without a quorum stays ready: it serves local work, and its peers may start only once it is ready.
+    if let Some(has_quorum) = app.0.host.cluster.has_quorum() {
+        body["quorum"] = has_quorum.into();
+    }
     json_response(status, &body)
 }
 

@@ -170,7 +170,7 @@ fn write_status(
     for ((member, host), address) in status.members.iter().zip(&hosts).zip(&addresses) {
         let is_self = member.id == status.member;
         let role = match member {
-            _ if is_self => status.role.as_str(),
+            _ if is_self && status.role != "leader" => status.role.as_str(),
             MemberStatus { leader: true, .. } if status.quorum => "leader",
             // The last known leader; without a quorum it may have been replaced.
             MemberStatus { leader: true, .. } => "leader?",
@@ -179,7 +179,9 @@ fn write_status(
         };
         let role = format!("{role:<9}");
         let role = if member.leader && status.quorum { paint.bold(role) } else { role };
-        let lifecycle = format!("{:<11}", sanitize(&member.lifecycle));
+        // It takes a quorum to record that a host is gone.
+        let is_known = status.quorum || is_self || member.lifecycle == "gone";
+        let lifecycle = format!("{:<11}", sanitize(if is_known { &member.lifecycle } else { "unknown" }));
         let lifecycle = if member.lifecycle == "gone" { paint.red(lifecycle) } else { lifecycle };
         let lag = member.lag.map_or("?".to_owned(), |lag| lag.to_string());
         let last_seen = match member.silent_ms {

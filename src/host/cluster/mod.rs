@@ -118,6 +118,11 @@ impl Cluster {
         self.lifecycle.borrow().state()
     }
 
+    /// Returns whether this host reaches a majority, if it has a configured cluster.
+    pub(crate) fn has_quorum(&self) -> Option<bool> {
+        Some(self.coordination.if_started().filter(|_| self.is_configured)?.status().quorum)
+    }
+
     /// Subscribes to future cluster events.
     #[must_use]
     pub fn events(&self) -> broadcast::Receiver<Arc<ClusterEvent>> {

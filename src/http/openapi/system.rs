@@ -64,6 +64,7 @@ pub(super) fn schemas() -> Json {
             "pending": count("The number of queued runs."),
             "suspended": count("The number of runs that wait for a timer or a signal."),
             "unusable_files": count("The number of files that the host skipped, if any. `GET /security` lists them."),
-        }), &["unusable_files"]),
+            "quorum": { "type": "boolean", "description": "Whether the host reaches a majority, if it is in a cluster." },
+        }), &["unusable_files", "quorum"]),
     })
 }

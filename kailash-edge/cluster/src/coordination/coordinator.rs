@@ -49,6 +49,8 @@ pub(super) struct CoordinatorShared {
     identity: Mutex<IdentityFile>,
     pub(super) held_leases: HeldLeases,
     pub(super) last_contact: LastContact,
+    /// The term whose leader reports that it has no majority, or 0.
+    pub(super) term_without_quorum: AtomicU64,
     pub(super) invitations: Invitations,
     /// Whether each other host is reachable. Empty unless this member is the leader.
     pub(super) reachability: watch::Sender<BTreeMap<Text, bool>>,
@@ -109,6 +111,7 @@ impl Coordinator {
             identity,
             held_leases: HeldLeases::default(),
             last_contact: LastContact::default(),
+            term_without_quorum: AtomicU64::new(0),
             invitations: Invitations::default(),
             reachability: watch::Sender::default(),
             run_driver: Mutex::default(),

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, PoisonError},
+    sync::{Mutex, PoisonError, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
@@ -63,8 +63,8 @@ pub struct Status {
     pub term: u64,
     /// The leader, if this member knows one.
     pub leader: Option<MemberId>,
-    /// Whether a quorum is available: a majority has recently acknowledged this leader, or the leader has recently
-    /// contacted this member.
+    /// Whether a quorum is available: a majority has recently acknowledged this leader, or a leader with a majority has
+    /// recently contacted this member.
     pub quorum: bool,
     /// The index of the last entry in the member's log.
     pub last_log: Option<u64>,
@@ -110,7 +110,7 @@ pub struct MemberStatus {
     pub silent_ms: Option<u64>,
 }
 
-/// The time of the last request from each member.
+/// The time of the last heartbeat or entry from each member.
 #[derive(Default)]
 pub(super) struct LastContact(Mutex<BTreeMap<MemberId, Instant>>);
 
@@ -145,6 +145,7 @@ impl Coordinator {
             // A single voter is a quorum.
             Role::Leader if voters == [shared.peers.local().member] => true,
             Role::Leader => metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < peer_timeout),
+            _ if shared.term_without_quorum.load(Relaxed) == metrics.current_term => false,
             Role::Follower | Role::Learner => metrics
                 .current_leader
                 .and_then(|leader| shared.last_contact.elapsed(leader))
@@ -191,17 +192,35 @@ impl Coordinator {
     /// Returns the status with the leader's view of the members, if the leader responds within a second.
     pub async fn full_status(&self) -> Status {
         let mut status = self.status();
-        if let Some(leader) = status.leader.filter(|leader| *leader != status.member && status.quorum) {
-            let response = self
-                .0
-                .peers
-                .member(leader)
-                .forward(&PeerRequest::Status, self.span(), LEADER_STATUS_TIMEOUT)
-                .await;
-            if let Ok(PeerResponse::Status(leader_status)) = response {
-                status.members = leader_status.members;
-            }
+        if status.quorum
+            && let Some(leader_status) = self.leader_status(&status).await
+        {
+            status.members = leader_status.members;
         }
         status
+    }
+
+    /// Keeps asking the leader whether it has a majority, because it also sends heartbeats without one. Never returns.
+    pub(super) async fn follow_leader_quorum(self) {
+        loop {
+            let status = self.status();
+            let voters = status.members.iter().filter(|member| member.voter).count();
+            let is_majority_with_leader = status.role == Role::Follower && voters <= 3;
+            if is_majority_with_leader {
+                self.0.term_without_quorum.store(0, Relaxed);
+            } else if let Some(leader) = self.leader_status(&status).await {
+                self.0.term_without_quorum.store(if leader.quorum { 0 } else { status.term }, Relaxed);
+            }
+            tokio::time::sleep(self.0.settings.peer_timeout() / 2).await;
+        }
+    }
+
+    /// Returns the status of the leader, if that is another member and responds.
+    async fn leader_status(&self, own: &Status) -> Option<Status> {
+        let leader = self.0.peers.member(own.leader.filter(|leader| *leader != own.member)?);
+        match leader.forward(&PeerRequest::Status, self.span(), LEADER_STATUS_TIMEOUT).await {
+            Ok(PeerResponse::Status(status)) => Some(status),
+            _ => None,
+        }
     }
 }

@@ -45,7 +45,7 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Returns the Raft group and its state machine, while the member is running.
     fn raft(&self) -> Option<(Raft, MachineStore)>;
 
-    /// Called for each message from an authenticated peer.
+    /// Called for each heartbeat and each batch of entries from an authenticated peer.
     fn heard(&self, from: &AuthenticatedPeer);
 
     /// Called when the member of `cluster` at `address` expects another member here. The invitation has been verified.
@@ -147,7 +147,6 @@ async fn route<A: PeerHandler>(
     }
     // All other routes require an authenticated peer.
     let peer = session.authenticated_peer()?;
-    handler.heard(peer);
     if head.uri.path() == "/ask" {
         let parent =
             head.headers.get(TRACEPARENT).and_then(|parent| TraceParent::parse(parent.to_str().ok()?));
@@ -165,6 +164,7 @@ async fn route<A: PeerHandler>(
     })?;
     match head.uri.path() {
         "/append" => {
+            handler.heard(peer);
             let entries = frame::messages(body).map(|message| {
                 let valid = message.and_then(|request| validate::append(&request).map(|()| request));
                 valid.inspect_err(|error| tracing::debug!(target: "kailash_edge::coordinate::net::server", %error, "an append stream has failed"))

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::TestCluster;
+use super::{TestCluster, cluster::TOKEN};
 use crate::coordination::{Coordinator, GroupEvent, Observer, Role, Status};
 
 /// Waits until the status of `coordinator` satisfies `predicate`.
@@ -109,4 +109,18 @@ async fn leader_steps_down_on_request_and_before_shutdown() {
         term + 1,
         "the old leader triggered exactly one election"
     );
+}
+
+#[tokio::test]
+async fn follower_has_a_quorum_only_while_its_leader_has_one() {
+    let mut cluster = TestCluster::with_voters(4).await;
+    let leader = cluster.leader().await;
+    let follower = cluster.coordinator((leader + 1) % 4).clone();
+    wait_for_status(&follower, |status| status.quorum).await;
+    for other in [2, 3] {
+        cluster.hosts[(leader + other) % 4].crash().await;
+    }
+    wait_for_status(&follower, |status| !status.quorum).await;
+    cluster.hosts[(leader + 2) % 4].start(TOKEN).await;
+    wait_for_status(&follower, |status| status.quorum).await;
 }
