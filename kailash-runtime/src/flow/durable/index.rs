@@ -2,6 +2,7 @@
 
 use std::{
     collections::VecDeque,
+    num::NonZeroU32,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -21,6 +22,8 @@ const MAX_UNFLUSHED_BYTES: usize = 8 << 20;
 pub(super) struct LedgerBatch {
     index: u64,
     bytes: usize,
+    /// `None` for a batch that was cached when it was written: its readers share the disk of its ledger.
+    pub(super) checksum: Option<NonZeroU32>,
     pub(super) items: Vec<(usize, Item)>,
 }
 
@@ -63,7 +66,8 @@ impl LedgerBatch {
     /// A corrupt record or a newer format.
     pub(super) fn decode_all(first: u64, records: &[Bytes]) -> Result<VecDeque<Arc<Self>>> {
         let batch = |(index, record): (u64, &Bytes)| {
-            Ok(Arc::new(Self { index, bytes: record.len(), items: record::decode(record)?.items }))
+            let checksum = Some(record::checksum(record));
+            Ok(Arc::new(Self { index, bytes: record.len(), checksum, items: record::decode(record)?.items }))
         };
         (first..).zip(records).map(batch).collect()
     }
@@ -164,7 +168,7 @@ impl LedgerIndex {
                 (state.snapshot_record, state.ended) = (snapshot_record, ended);
                 state.next_record = first + records.len() as u64;
                 for (index, EncodedRecord { bytes, items }) in (first..).zip(records) {
-                    state.cache_batch(LedgerBatch { index, bytes: bytes.len(), items });
+                    state.cache_batch(LedgerBatch { index, bytes: bytes.len(), checksum: None, items });
                 }
             }
         }

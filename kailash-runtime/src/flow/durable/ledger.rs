@@ -15,14 +15,14 @@ use std::{
 
 use bytes::Bytes;
 use kailash_core::{
-    Error, ErrorKind, Result, RunId,
+    Error, ErrorKind, Result, Retry, RunId,
     log::{Disk, LogSettings, SegmentLog},
 };
 use tokio::sync::Notify;
 
 use super::{
     index::{LedgerIndex, MAX_CACHED_BYTES},
-    record::{self, EncodedRecord, LedgerOffset},
+    record::{self, EncodedRecord, LedgerOffset, RecordId},
     recovery::{RecoveredCheckpoint, read_record, read_records},
     subscription::OffsetAck,
 };
@@ -52,6 +52,15 @@ pub(in crate::flow) fn open_log(disk: impl Disk + 'static) -> Result<SegmentLog>
         ..LogSettings::default()
     };
     SegmentLog::open(disk, settings)
+}
+
+/// The code of the error for a link whose ends disagree about its items.
+pub(in crate::flow) const STATE_LOST: &str = "flow.state_lost";
+
+pub(in crate::flow) fn state_lost(message: &str) -> Error {
+    Error::new(ErrorKind::Conflict, STATE_LOST, message)
+        .with_retry(Retry::Never)
+        .with_hint("remove the flow, and deploy it again")
 }
 
 impl Ledger {
@@ -122,23 +131,35 @@ impl Ledger {
     }
 
     /// Returns the offset at which a reader of `output` resumes: `offset`, or the start of this ledger if `offset`
-    /// belongs to another one.
+    /// belongs to another one. A remote reader names the `last` record that it has received.
     ///
     /// # Errors
-    /// A corrupt record; code `flow.fenced` if this node or the reader has a newer owner.
-    pub(in crate::flow) fn resume_offset(&self, output: usize, offset: LedgerOffset) -> Result<LedgerOffset> {
+    /// A corrupt record; code `flow.state_lost` if this node can move, and it or the reader has an outdated state.
+    pub(in crate::flow) fn resume_offset(
+        &self,
+        output: usize,
+        offset: LedgerOffset,
+        last: Option<RecordId>,
+    ) -> Result<LedgerOffset> {
         // Purged records were consumed and future ones were not, so an offset outside the log is invalid.
         let is_valid = offset.flow.is_none_or(|flow| flow == self.flow)
-            && (self.log.first()..=self.next_record()).contains(&offset.record);
+            && (self.log.first()..=self.next_record()).contains(&offset.record)
+            && last.map_or(Ok(true), |last| self.has_written(last))?;
         if is_valid {
             Ok(LedgerOffset { flow: Some(self.flow), ..offset })
         } else if self.gate.is_some() && offset.flow == Some(self.flow) {
             // Starting again would repeat or skip items.
-            let message = format!("record {} is not in this copy of the ledger", offset.record);
-            Err(Error::new(ErrorKind::Unavailable, "flow.fenced", message))
+            let outdated = if offset.record < self.log.first() { "consumer" } else { "producer" };
+            Err(state_lost(&format!("the {outdated} of a link has returned with an older state")))
         } else {
             self.start_offset(output)
         }
+    }
+
+    /// Returns whether this ledger has the record, or has purged the one at its index.
+    fn has_written(&self, id: RecordId) -> Result<bool> {
+        Ok(id.index < self.next_record()
+            && self.log.read(id.index)?.is_none_or(|bytes| record::checksum(&bytes) == id.checksum))
     }
 
     /// Returns the [start offset](Self::start_offset) for a remote reader that has not reported its offset yet, and may
@@ -149,6 +170,7 @@ impl Ledger {
             record: self.log.first(),
             item: 0,
             consumed: self.index.emitted(output),
+            checksum: None,
         }
     }
 
@@ -164,7 +186,7 @@ impl Ledger {
             let header = record::decode_header(&read_record(&self.log, record)?)?.0;
             header.emitted_before.get(output).copied().unwrap_or(0)
         };
-        Ok(LedgerOffset { flow: Some(self.flow), record, item: 0, consumed })
+        Ok(LedgerOffset { flow: Some(self.flow), record, item: 0, consumed, checksum: None })
     }
 
     /// Appends the records of a checkpoint. Once they are on disk, readers can consume their items and the `acks` are

@@ -35,7 +35,7 @@ impl LedgerSource {
         offset: LedgerOffset,
         wakeup: &Arc<Notify>,
     ) -> Result<(Self, LedgerOffset)> {
-        let offset = ledger.resume_offset(output, offset)?;
+        let offset = ledger.resume_offset(output, offset, None)?;
         let reader = ledger.add_reader(output, capacity, offset, wakeup);
         Ok((Self::Local(Arc::clone(ledger), reader), offset))
     }

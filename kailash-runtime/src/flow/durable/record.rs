@@ -4,6 +4,8 @@
 //! │ state entries │ items │ header │ header length, format version │     MessagePack
 //! ```
 
+use std::num::NonZeroU32;
+
 use bytes::Bytes;
 use kailash_core::{
     Error, ErrorKind, FormatVersion, Map, Result, RunId, Text, Value,
@@ -63,6 +65,32 @@ pub(in crate::flow) struct LedgerOffset {
     /// The total number of items of the link before the offset.
     #[serde(rename = "taken")]
     pub(super) consumed: u64,
+    /// The checksum of the last record that the consumer has read from, if it is known.
+    #[serde(rename = "sum", default, skip_serializing_if = "Option::is_none")]
+    pub(super) checksum: Option<NonZeroU32>,
+}
+
+impl LedgerOffset {
+    /// Returns the last record that the consumer has read from.
+    pub(super) fn last_record(&self) -> Option<RecordId> {
+        Some(RecordId {
+            index: self.record.checked_sub(u64::from(self.item == 0))?,
+            checksum: self.checksum?,
+        })
+    }
+}
+
+/// Identifies a record. An index does not, because a ledger that was restored from a backup uses its indices again.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(in crate::flow) struct RecordId {
+    pub(super) index: u64,
+    pub(super) checksum: NonZeroU32,
+}
+
+/// Returns the checksum of an encoded record.
+pub(super) fn checksum(record: &[u8]) -> NonZeroU32 {
+    let [a, b, c, d, ..] = *blake3::hash(record).as_bytes();
+    NonZeroU32::MIN | u32::from_le_bytes([a, b, c, d])
 }
 
 /// The metadata of a record.
@@ -309,8 +337,16 @@ mod tests {
             encoder.add_item(*output, item.clone()).unwrap();
         }
         let link_id = DurableLinkId { from: "a".into(), output: "out".into(), input: "x".into() };
-        let offsets =
-            vec![(link_id, LedgerOffset { flow: Some(RunId::generate()), record: 5, item: 1, consumed: 9 })];
+        let offsets = vec![(
+            link_id,
+            LedgerOffset {
+                flow: Some(RunId::generate()),
+                record: 5,
+                item: 1,
+                consumed: 9,
+                checksum: NonZeroU32::new(7),
+            },
+        )];
         let outputs: Outputs = [None, Some(Value::Null), Some(1.into())].into_iter().collect();
         let records =
             encoder.finish(3, offsets.clone(), vec![(1, 2)], Some((&outputs, &"x".into()))).unwrap();

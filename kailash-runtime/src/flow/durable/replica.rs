@@ -15,7 +15,10 @@ use bytes::Bytes;
 use kailash_core::{Result, RunId};
 use tokio::sync::{Notify, watch};
 
-use super::{index::LedgerBatch, record::LedgerOffset};
+use super::{
+    index::LedgerBatch,
+    record::{LedgerOffset, RecordId},
+};
 
 /// The records received from a ledger in another process.
 pub(in crate::flow) struct LedgerReplica {
@@ -65,9 +68,17 @@ impl LedgerReplica {
         self.lock().next_record
     }
 
-    /// Returns the committed offset of the consumer.
+    /// Returns the committed offset of the consumer. It has no checksum, which earlier releases would not echo.
     pub(in crate::flow) fn committed_offset(&self) -> LedgerOffset {
-        *self.committed.borrow()
+        LedgerOffset { checksum: None, ..*self.committed.borrow() }
+    }
+
+    /// Returns the newest record that the consumer has received.
+    pub(in crate::flow) fn last_record(&self) -> Option<RecordId> {
+        match self.lock().batches.back() {
+            Some(batch) => Some(RecordId { index: batch.index(), checksum: batch.checksum? }),
+            None => self.committed.borrow().last_record(),
+        }
     }
 
     /// Discards all records and restarts at `offset`, because the remote ledger was replaced.

@@ -111,12 +111,18 @@ impl LedgerSubscription {
                     return LedgerPoll::Items(items);
                 }
                 self.offset.item += 1;
+                self.offset.checksum = batch.checksum;
                 if *output == self.filter.output {
                     items.extend(self.filter.select(item, self.offset.consumed));
                     self.offset.consumed += 1;
                 }
             }
-            self.offset = LedgerOffset { record: self.offset.record + 1, item: 0, ..self.offset };
+            self.offset = LedgerOffset {
+                record: self.offset.record + 1,
+                item: 0,
+                checksum: batch.checksum,
+                ..self.offset
+            };
             bytes += batch.bytes();
             self.bytes_since_checkpoint += batch.bytes();
         }

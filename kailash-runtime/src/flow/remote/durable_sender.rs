@@ -14,7 +14,7 @@ use super::{
     link_writer::LinkWriter,
     protocol::{LinkMessage, ResumePosition},
 };
-use crate::flow::durable::{Ledger, LedgerOffset};
+use crate::flow::durable::{Ledger, LedgerOffset, RecordId};
 
 /// Sends the records of a ledger to a remote node.
 pub(super) struct DurableLinkSender {
@@ -31,15 +31,19 @@ impl DurableLinkSender {
     /// Starts a session at the client's `position`. Returns the next record to send and the client's committed offset.
     ///
     /// # Errors
-    /// A corrupt record.
-    pub(super) fn resume(&self, position: ResumePosition) -> Result<(u64, LedgerOffset)> {
+    /// As [`Ledger::resume_offset`].
+    pub(super) fn resume(
+        &self,
+        position: ResumePosition,
+        last: Option<RecordId>,
+    ) -> Result<(u64, LedgerOffset)> {
         let (next, requested) = match position {
             ResumePosition::Ledger { next, committed } => (next, committed),
             ResumePosition::Memory { .. } => (0, LedgerOffset::default()),
         };
-        let committed = self.ledger.resume_offset(self.output, requested)?;
-        let has_replica = requested.flow == committed.flow
-            && (committed.record..=self.ledger.next_record()).contains(&next);
+        let committed = self.ledger.resume_offset(self.output, requested, last)?;
+        let has_replica =
+            requested == committed && (committed.record..=self.ledger.next_record()).contains(&next);
         Ok((if has_replica { next } else { committed.record }, committed))
     }
 

@@ -26,7 +26,7 @@ use super::{
     when_woken,
 };
 use crate::flow::{
-    durable::LedgerReplica,
+    durable::{LedgerReplica, STATE_LOST, state_lost},
     scope::{FlowPhase, FlowScope},
 };
 
@@ -152,7 +152,12 @@ impl LinkClient {
         let (reader, mut writer) = split(transport);
         let mut reader = BufReader::new(ReadTimeout::new(reader, IDLE_TIMEOUT));
         let (from, flow) = (self.destination.position(*instance), self.scope.fingerprint.clone());
-        let hello = ClientHello { major: FORMAT.major, minor: FORMAT.minor, flow, link: self.link, from };
+        let last = match &self.destination {
+            LinkDestination::Memory(_) => None,
+            LinkDestination::Ledger(replica) => replica.last_record(),
+        };
+        let hello =
+            ClientHello { major: FORMAT.major, minor: FORMAT.minor, flow, link: self.link, from, last };
         write(&mut writer, &hello, &[]).await?;
         match (read(&mut reader).await?.0, &self.destination) {
             (
@@ -169,6 +174,9 @@ impl LinkClient {
                 if position != from {
                     replica.reset(committed);
                 }
+            }
+            (LinkMessage::Refused { code, message }, _) if &*code == STATE_LOST => {
+                return Err(state_lost(&message));
             }
             (LinkMessage::Refused { code, message }, _) => return Err(refused(&code, &message)),
             _ => return Err(Error::internal("the first message on a link is not a welcome")),

@@ -106,7 +106,7 @@ impl LinkServer {
         &self,
         flow: &FlowScope,
         transport: Box<dyn LinkTransport>,
-        position: ResumePosition,
+        hello: &ClientHello,
     ) -> Result<()> {
         let mut own_generation = 0;
         self.generation.send_modify(|generation| {
@@ -116,7 +116,7 @@ impl LinkServer {
         let mut generation = self.generation.subscribe();
         tokio::select! {
             _ = when_woken(generation.wait_for(|generation| *generation != own_generation)) => Err(disconnected("a newer connection replaced this one")),
-            result = self.run_session(flow, transport, position) => result,
+            result = self.run_session(flow, transport, hello) => result,
         }
     }
 
@@ -124,13 +124,13 @@ impl LinkServer {
         &self,
         flow: &FlowScope,
         transport: Box<dyn LinkTransport>,
-        position: ResumePosition,
+        hello: &ClientHello,
     ) -> Result<()> {
         let (reader, writer) = split(transport);
         let mut writer = LinkWriter::new(writer);
         match &mut *self.sender.lock().await {
             LinkSender::Memory(link) => {
-                let next = link.resume(flow.id, position);
+                let next = link.resume(flow.id, hello.from);
                 let welcome = ResumePosition::Memory { instance: Some(flow.id), received: next };
                 writer.send(&LinkMessage::Welcome(welcome), &[]).await?;
                 let (credit_tx, mut credit) = watch::channel(Credit { received: next, limit: next });
@@ -143,7 +143,7 @@ impl LinkServer {
                 result
             }
             LinkSender::Ledger(link) => {
-                let (next, committed) = match link.resume(position) {
+                let (next, committed) = match link.resume(hello.from, hello.last) {
                     Ok(resumed) => resumed,
                     Err(error) => return reject(&mut writer, error).await,
                 };
@@ -196,7 +196,7 @@ pub(in crate::flow) async fn serve(
         links.get(&hello.link).ok_or_else(unknown)
     });
     match link {
-        Ok(link) => link.serve(flow, transport, hello.from).await,
+        Ok(link) => link.serve(flow, transport, &hello).await,
         Err(error) => reject(&mut LinkWriter::new(transport), error).await,
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use kailash_core::{Error, ErrorKind, FormatVersion, Result, Retry, RunId, Text};
 use serde::{Deserialize, Serialize};
 
-use crate::flow::durable::LedgerOffset;
+use crate::flow::durable::{LedgerOffset, RecordId};
 
 /// The version of the protocol.
 pub(super) const FORMAT: FormatVersion = FormatVersion::new(1, 0);
@@ -27,6 +27,9 @@ pub(super) struct ClientHello {
     pub(super) flow: Text,
     pub(super) link: u32,
     pub(super) from: ResumePosition,
+    /// The newest record that the client has received on a durable link.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) last: Option<RecordId>,
 }
 
 /// The position from which the client resumes.

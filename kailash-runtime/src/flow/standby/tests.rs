@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
 use super::{PartCopy, Primary, Standby};
-use crate::flow::durable::{CheckpointStore, CheckpointWriter};
+use crate::flow::durable::{CheckpointStore, CheckpointWriter, LedgerReplica};
 
 fn open(folder: &TempDir) -> PartCopy {
     PartCopy::open(folder.path(), RunId::from_u128(1), &["count".into()]).unwrap()
@@ -168,4 +168,27 @@ async fn copy_without_one_of_its_ledgers_is_not_complete() {
         std::fs::read_dir(folder.path()).unwrap().flatten().find(|entry| entry.path().is_dir()).unwrap();
     std::fs::remove_dir_all(ledger.path()).unwrap();
     assert!(!open(&folder).is_complete() && !open(&folder).is_complete());
+}
+
+#[tokio::test]
+async fn ledger_that_lost_records_refuses_their_consumer_however_far_it_grows() {
+    let [(_a, original), (_b, restored)] = copies();
+    let primary = original.lead(1).await.unwrap();
+    let mut original = writer(&primary);
+    set(&mut original, "n", 1);
+    original.flush().await.unwrap();
+    let consumer = LedgerReplica::new(0, original.ledger().start_offset(0).unwrap(), &Arc::default());
+    consumer.append(&original.ledger().read_records(0).unwrap()).unwrap();
+    let resume = |writer: &CheckpointWriter| {
+        writer.ledger().resume_offset(0, consumer.committed_offset(), consumer.last_record())
+    };
+    resume(&original).unwrap();
+
+    let primary = restored.lead(2).await.unwrap();
+    let mut restored = writer(&primary);
+    for n in 1..4 {
+        assert_eq!(resume(&restored).unwrap_err().code(), "flow.state_lost");
+        set(&mut restored, "n", n);
+        restored.flush().await.unwrap();
+    }
 }
