@@ -19,6 +19,19 @@ pub fn private_folder(folder: &Path) -> Result<()> {
     builder.recursive(true).create(folder).map_err(|error| Error::io(folder, error))
 }
 
+/// Creates an empty file that only its owner can access, and fails if it exists.
+pub(super) fn create_private(path: &Path) -> std::io::Result<std::fs::File> {
+    let mut options = std::fs::OpenOptions::new();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options.write(true).create_new(true).open(path)
+}
+
+pub(super) fn remove_if_present(path: &Path) -> std::io::Result<()> {
+    std::fs::remove_file(path)
+        .or_else(|error| if error.kind() == std::io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
 /// Writes a file atomically, accessible only to its owner. Blocks.
 pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {
     let mut file = AtomicFile::private(path)?;

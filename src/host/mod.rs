@@ -45,6 +45,7 @@ mod persistence;
 pub mod placement;
 mod preflight;
 pub mod prices;
+pub mod recovery;
 pub mod rollouts;
 mod run_usage;
 pub mod runs;

@@ -11,6 +11,9 @@ use std::{
 use super::Runner;
 use crate::{Error, ErrorKind as Kind, Result, Retry};
 
+/// The empty file that marks a folder as restored from a backup. Its logs may lack acknowledged records.
+pub const RESTORED_MARK: &str = "restored";
+
 /// The file mode that lets only the owner read and write.
 pub(super) const PRIVATE_FILE_MODE: u32 = 0o600;
 

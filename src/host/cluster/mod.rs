@@ -36,6 +36,7 @@ use super::{
     config::{ClusterSection, Config},
     folder_lock::when_unlocked,
     metrics::ClusterGauges,
+    recovery::mark_if_copied,
     trace::Spans,
 };
 
@@ -198,7 +199,9 @@ impl ClusterStarter {
             ..Settings::alone(identity.id.clone())
         }
         .with_heartbeat(Duration::from_millis(cluster.heartbeat_ms));
-        let disk: Arc<dyn Disk> = Arc::new(when_unlocked(|| Folder::open(host.data.join("cluster"))).await?);
+        let folder = when_unlocked(|| Folder::open(host.data.join("cluster"))).await?;
+        mark_if_copied(folder.path())?;
+        let disk: Arc<dyn Disk> = Arc::new(folder);
         let tls = identity.tls.as_ref().and_then(Tls::peers);
         let dial = tls.as_ref().map_or_else(plain_dial, PeerTls::dial);
         let opened = Coordinator::open(disk, settings, dial, Arc::new(SystemClock::default())).await;

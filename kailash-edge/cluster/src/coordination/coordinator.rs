@@ -10,7 +10,7 @@ use std::{
 
 use async_trait::async_trait;
 use kailash_core::{Error, ErrorKind, Result, SyncBox, Text, TraceParent, exec::Clock, log::Disk};
-use openraft::{RaftMetrics, async_runtime::watch::WatchReceiver};
+use openraft::{Config, RaftMetrics, async_runtime::watch::WatchReceiver};
 use tokio::sync::watch;
 
 use super::{
@@ -23,6 +23,7 @@ use super::{
         PeerResponse, Peers,
     },
     raft::{Member, MemberId, Raft, Types, histogram_patch, random_words},
+    restore::{RestoreProgress, RestoreState},
     service::CoordinatorService,
     state::Request,
     status::LastContact,
@@ -52,6 +53,7 @@ pub(super) struct CoordinatorShared {
     /// The term whose leader reports that it has no majority, or 0.
     pub(super) term_without_quorum: AtomicU64,
     pub(super) invitations: Invitations,
+    pub(super) restore: RestoreProgress,
     /// Whether each other host is reachable. Empty unless this member is the leader.
     pub(super) reachability: watch::Sender<BTreeMap<Text, bool>>,
     /// Handles run requests from other hosts, once a driver is registered.
@@ -81,7 +83,8 @@ impl Coordinator {
         clock: Arc<dyn Clock>,
     ) -> Result<(Self, CoordinatorService)> {
         settings.validate()?;
-        let config = Arc::new(settings.raft_config()?);
+        let restore = RestoreProgress::open(Arc::clone(&disk))?;
+        let config = Arc::new(Config { enable_elect: restore.is_current(), ..settings.raft_config()? });
         sync_files(&*disk)?;
         let identity = IdentityFile::open(Arc::clone(&disk))?;
         let MemberIdentity { member, cluster, .. } = identity.get();
@@ -113,6 +116,7 @@ impl Coordinator {
             last_contact: LastContact::default(),
             term_without_quorum: AtomicU64::new(0),
             invitations: Invitations::default(),
+            restore,
             reachability: watch::Sender::default(),
             run_driver: Mutex::default(),
             requests,
@@ -226,6 +230,10 @@ impl PeerHandler for Coordinator {
 
     fn raft(&self) -> Option<(Raft, MachineStore)> {
         Some((self.0.raft.clone(), self.0.machine.clone()))
+    }
+
+    fn restore_state(&self) -> RestoreState {
+        self.0.restore.state()
     }
 
     fn heard(&self, from: &AuthenticatedPeer) {

@@ -85,6 +85,7 @@ impl Coordinator {
     }
 
     async fn join_at(&self, address: &Text, voter: bool) -> Result<PeerResponse> {
+        self.0.restore.add_contact(address);
         let peer = self.0.peers.at(address);
         let cluster = peer.cluster().await?;
         if self.cluster().is_none() {
@@ -108,6 +109,7 @@ impl Coordinator {
         self.check_not_second_cluster()?;
         // The peer is authenticated, so the address that it reports is trusted.
         self.0.peers.set_address(id, &member.address);
+        self.0.restore.add_contact(&member.address);
         if self.status().role != Role::Leader {
             return Ok(PeerResponse::Leader(self.leader()));
         }

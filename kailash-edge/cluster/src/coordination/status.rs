@@ -145,6 +145,7 @@ impl Coordinator {
             // A single voter is a quorum.
             Role::Leader if voters == [shared.peers.local().member] => true,
             Role::Leader => metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < peer_timeout),
+            _ if !shared.restore.is_current() => false,
             _ if shared.term_without_quorum.load(Relaxed) == metrics.current_term => false,
             Role::Follower | Role::Learner => metrics
                 .current_leader

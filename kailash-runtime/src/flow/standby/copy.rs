@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! <folder>/complete           the copy has every record from the last snapshot on
+//! <folder>/restored           the copy comes from a backup, and has neither led nor caught up since
 //! <folder>/<hash of a node>/  the ledger of a node or of one of its replicas
 //! ```
 
@@ -17,7 +18,7 @@ use std::{
 
 use kailash_core::{
     Error, ErrorKind, Result, RunId, Text,
-    log::{Appended, Disk, Folder, SegmentLog, disk_error},
+    log::{Appended, Disk, Folder, RESTORED_MARK, SegmentLog, disk_error},
 };
 use tokio::{
     sync::{OwnedMutexGuard, watch},
@@ -47,6 +48,7 @@ pub(super) struct CopyFiles {
     pub(super) flow: RunId,
     pub(super) ledgers: Vec<LedgerCopy>,
     is_complete: AtomicBool,
+    is_restored: AtomicBool,
     /// The highest epoch so far, and a number that changes with each new writer.
     writer: watch::Sender<(u64, u64)>,
     /// The current writer holds this lock: the owner, or one session of a standby.
@@ -90,6 +92,7 @@ impl PartCopy {
             flow,
             ledgers: ledgers.iter().zip(paths).map(open).collect::<Result<_>>()?,
             is_complete: AtomicBool::new(is_complete),
+            is_restored: AtomicBool::new(folder.join(RESTORED_MARK).exists()),
             writer: watch::Sender::new((0, 0)),
             turn: Arc::default(),
             folder: root,
@@ -132,6 +135,25 @@ impl PartCopy {
         })
         .await?;
         self.0.is_complete.store(is_complete, SeqCst);
+        Ok(())
+    }
+
+    /// Returns whether the copy comes from a backup, and may therefore lack checkpoints that it has acknowledged.
+    #[must_use]
+    pub fn is_restored(&self) -> bool {
+        self.0.is_restored.load(SeqCst)
+    }
+
+    /// Records that no other copy is ahead of this one any more.
+    pub(super) async fn finish_restore(&self) -> Result<()> {
+        if self.is_restored() {
+            let files = Arc::clone(&self.0);
+            blocking(move || {
+                files.folder.remove(RESTORED_MARK).map_err(|error| folder_error(&error, files.folder.path()))
+            })
+            .await?;
+            self.0.is_restored.store(false, SeqCst);
+        }
         Ok(())
     }
 

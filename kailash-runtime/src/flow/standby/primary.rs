@@ -29,6 +29,7 @@ impl PartCopy {
     /// Code `flow.fenced` if the copy has seen a later epoch; a corrupt record; a full or failed disk.
     pub async fn lead(&self, epoch: u64) -> Result<Primary> {
         let turn = self.take_turn(epoch).await?;
+        self.finish_restore().await?;
         let files = Arc::clone(&self.0);
         let ends = blocking(move || {
             files.ledgers.iter().map(|ledger| last_checkpoint_end(&ledger.log)).collect::<Result<Vec<_>>>()

@@ -205,7 +205,7 @@ impl PartCopy {
         mut prepared: mpsc::UnboundedReceiver<Result<Bytes>>,
         ends: &[u64],
     ) -> Result<std::convert::Infallible> {
-        if !self.is_complete() {
+        if !self.is_complete() || self.is_restored() {
             stored.mark_changed();
         }
         loop {
@@ -214,6 +214,7 @@ impl PartCopy {
                     let stored = stored.borrow_and_update().clone()?;
                     if stored.iter().zip(ends).all(|(stored, end)| stored >= end) {
                         self.set_complete(true).await?;
+                        self.finish_restore().await?;
                     }
                     StandbyMessage::Stored(stored, self.is_complete())
                 }

@@ -192,3 +192,18 @@ async fn ledger_that_lost_records_refuses_their_consumer_however_far_it_grows() 
         restored.flush().await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn copy_counts_as_restored_until_it_has_caught_up() {
+    let [(_a, owner)] = copies();
+    let folder = tempfile::tempdir().unwrap();
+    let mark = folder.path().join(kailash_core::log::RESTORED_MARK);
+    std::fs::write(&mark, "").unwrap();
+    let restored = open(&folder);
+    assert!(restored.is_restored());
+    let primary = owner.lead(1).await.unwrap();
+    let standby = awaited(&primary);
+    connect(&standby, &restored, 1);
+    standby.catch_up().await;
+    assert!(!restored.is_restored() && !mark.exists());
+}

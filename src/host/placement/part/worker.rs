@@ -26,7 +26,7 @@ use super::{
     leadership::Leadership,
     remove_copy,
 };
-use crate::host::supervisor::RestartBackoff;
+use crate::host::{recovery::mark_if_copied, supervisor::RestartBackoff};
 
 mod lease_lapse;
 mod node_control;
@@ -159,10 +159,13 @@ impl PartWorker {
                 self.part.log("this host has lost checkpoints, so a standby takes over".into());
                 copy.set_complete(false).await?;
             }
+            // A restored copy runs only if no other one can be newer. Its consumers then check what it has.
+            let is_only_copy = assignment.owner == self.agent.host && assignment.in_sync().next().is_none();
+            let is_usable = |copy: &PartCopy| copy.is_complete() && (is_only_copy || !copy.is_restored());
             let facts = LocalFacts {
                 lease,
                 leases: &view.leases,
-                has_copy: self.copy.as_ref().is_some_and(PartCopy::is_complete),
+                has_copy: self.copy.as_ref().is_some_and(is_usable),
                 is_draining: *self.agent.phase.borrow() > AgentPhase::Serving,
                 standbys: &standbys,
             };
@@ -231,7 +234,11 @@ impl PartWorker {
         }
         if let (None, Some(definition)) = (&self.copy, &self.definition) {
             let (folder, ledgers) = (copy_folder(&self.agent.folder, &id), definition.part.ledgers());
-            self.copy = Some(blocking(move || PartCopy::open(&folder, id.deployment, &ledgers)).await?);
+            let open = move || {
+                mark_if_copied(&folder)?;
+                PartCopy::open(&folder, id.deployment, &ledgers)
+            };
+            self.copy = Some(blocking(open).await?);
         }
         if let Some(copy) = &self.copy {
             if assignment.epoch == 0 && assignment.owner == self.agent.host {

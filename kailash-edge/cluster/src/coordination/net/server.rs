@@ -26,7 +26,7 @@ use super::{
     snapshot, validate,
 };
 use crate::coordination::{
-    TimeReport, Times,
+    RestoreState, TimeReport, Times,
     raft::{Raft, Types},
     store::MachineStore,
 };
@@ -44,6 +44,11 @@ pub trait PeerHandler: Send + Sync + 'static {
 
     /// Returns the Raft group and its state machine, while the member is running.
     fn raft(&self) -> Option<(Raft, MachineStore)>;
+
+    /// Returns how far the local member can trust its log.
+    fn restore_state(&self) -> RestoreState {
+        RestoreState::Current
+    }
 
     /// Called for each heartbeat and each batch of entries from an authenticated peer.
     fn heard(&self, from: &AuthenticatedPeer);
@@ -162,11 +167,17 @@ async fn route<A: PeerHandler>(
     let (raft, store) = handler.raft().ok_or_else(|| {
         Error::new(ErrorKind::Unavailable, "coordinate.stopped", "the cluster member is not running")
     })?;
+    let restore = handler.restore_state();
     match head.uri.path() {
         "/append" => {
+            if restore == RestoreState::Unknown {
+                // The leader backs off after an error, but not after a stream that ends.
+                restore.check_current()?;
+            }
             handler.heard(peer);
-            let entries = frame::messages(body).map(|message| {
+            let entries = frame::messages(body).map(move |message| {
                 let valid = message.and_then(|request| validate::append(&request).map(|()| request));
+                let valid = valid.and_then(|request| restore.check_leader(&request.vote).map(|()| request));
                 valid.inspect_err(|error| tracing::debug!(target: "kailash_edge::coordinate::net::server", %error, "an append stream has failed"))
             });
             let entries = entries.take_while(|message| std::future::ready(message.is_ok()));
@@ -180,9 +191,21 @@ async fn route<A: PeerHandler>(
             let responses = responses.filter_map(|result| std::future::ready(result.ok()));
             Ok(Response::new(frame::body(responses)))
         }
-        "/vote" => raft_response(raft.vote(vote_request(body).await?)).await,
-        "/pre-vote" => raft_response(raft.pre_vote(vote_request(body).await?)).await,
+        "/vote" => {
+            let request = vote_request(body).await?;
+            restore.check_candidate(request.last_log_id)?;
+            raft_response(raft.vote(request)).await
+        }
+        "/pre-vote" => {
+            let request = vote_request(body).await?;
+            // A request without a log comes from another restored member, which asks for the last entry.
+            if request.last_log_id.is_some() {
+                restore.check_candidate(request.last_log_id)?;
+            }
+            raft_response(raft.pre_vote(request)).await
+        }
         "/transfer" => {
+            restore.check_current()?;
             let request: TransferLeaderRequest<Types> = read_message(body, 1 << 16).await?;
             validate::leader(request.from_leader(), request.last_log_id())?;
             raft_response(raft.handle_transfer_leader(request)).await

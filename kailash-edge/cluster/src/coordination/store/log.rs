@@ -110,6 +110,13 @@ impl LogStore {
         state.vote.is_none() && state.last.is_none()
     }
 
+    /// Returns the id of the last entry, once that is durable.
+    pub(in crate::coordination) async fn last_durable(&self) -> io::Result<Option<LogId>> {
+        let last = self.0.lock().last;
+        self.0.wait_for_writer(self.0.backlog.drained()).await?;
+        Ok(last)
+    }
+
     /// Returns whether entries or a vote wait for disk space.
     #[must_use]
     pub fn waits_for_space(&self) -> bool {

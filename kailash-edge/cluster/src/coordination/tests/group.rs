@@ -14,12 +14,12 @@ use crate::coordination::{
     state::{Command, CommandResponse, Encoded, Expect, LeaseGrant, NewEvent},
 };
 
-fn put(key: &str, value: impl Into<Value>) -> Command {
+pub(super) fn put(key: &str, value: impl Into<Value>) -> Command {
     let value = Encoded::of(&value.into()).unwrap();
     Command::Put { key: key.into(), value, expect: Expect::Any, ttl: None, fence: None }
 }
 
-async fn get(coordinator: &Coordinator, key: &str, consistency: Consistency) -> Option<Value> {
+pub(super) async fn get(coordinator: &Coordinator, key: &str, consistency: Consistency) -> Option<Value> {
     let reading = coordinator.get(key, consistency).await.unwrap();
     assert_eq!(reading.stale, consistency == Consistency::StaleOk);
     reading.value.map(|entry| entry.value.value().unwrap())

@@ -1,8 +1,21 @@
 //! Tests of hosts that return with an empty disk, an older one or another address.
 
-use kailash_core::testing::SimulatedDisk;
+use kailash_core::{
+    log::{Disk, RESTORED_MARK},
+    testing::SimulatedDisk,
+};
+use openraft::raft::{VoteRequest, VoteResponse};
 
-use super::{TestCluster, TestHost, cluster::TOKEN, status::wait_for_status};
+use super::{
+    TestCluster, TestHost,
+    cluster::TOKEN,
+    group::{get, put},
+    status::wait_for_status,
+};
+use crate::coordination::{
+    Consistency,
+    raft::{RPC_TIMEOUT, Types, Vote},
+};
 
 /// Starts a stopped host with an empty disk, and joins it through the first host.
 async fn join_with_empty_disk(cluster: &mut TestCluster, index: usize) {
@@ -36,4 +49,61 @@ async fn leader_announces_its_own_new_address() {
         status.members.iter().any(|member| member.address == moved.address())
     })
     .await;
+}
+
+/// Returns a copy of the host's disk with the mark of a restore.
+fn backup(host: &TestHost) -> SimulatedDisk {
+    let disk = host.disk.after_power_loss(0);
+    disk.create(RESTORED_MARK).unwrap();
+    disk
+}
+
+#[tokio::test]
+async fn restored_member_elects_no_leader_that_lacks_an_acknowledged_write() {
+    let mut cluster = TestCluster::with_voters(3).await;
+    for index in [1, 2] {
+        cluster.coordinator(index).catch_up().await.unwrap();
+    }
+    let copy = backup(&cluster.hosts[1]);
+    cluster.hosts[2].crash().await;
+    cluster.coordinator(0).propose(put("order", "paid")).await.unwrap();
+    cluster.hosts[0].crash().await;
+    cluster.hosts[1].crash().await;
+    cluster.hosts[1].disk = copy;
+    cluster.hosts[1].start(TOKEN).await;
+    cluster.hosts[2].start(TOKEN).await;
+
+    let lagging = cluster.coordinator(2);
+    let last = lagging.0.log.last_durable().await.unwrap();
+    let request = VoteRequest::<Types>::new(Vote::new(99, lagging.member()), last);
+    let restored = lagging.0.peers.at(&cluster.hosts[1].address());
+    let response = restored.call::<_, VoteResponse<Types>>("/vote", &request, RPC_TIMEOUT).await;
+    assert_eq!(response.unwrap_err().code(), "coordinate.behind");
+
+    cluster.hosts[0].start(TOKEN).await;
+    wait_for_status(cluster.coordinator(1), |status| status.quorum).await;
+    assert_eq!(get(cluster.coordinator(1), "order", Consistency::Linearizable).await, Some("paid".into()));
+    assert!(cluster.hosts[1].disk.open(RESTORED_MARK).is_err());
+}
+
+#[tokio::test]
+async fn cluster_of_restored_members_continues_from_the_newest_copy() {
+    for size in [1, 3] {
+        let mut cluster = TestCluster::with_voters(size).await;
+        let mut copies = Vec::new();
+        for (index, host) in cluster.hosts.iter().enumerate() {
+            host.coordinator().propose(put("copy", index.to_string())).await.unwrap();
+            host.coordinator().catch_up().await.unwrap();
+            host.coordinator().0.log.last_durable().await.unwrap();
+            copies.push(backup(host));
+        }
+        futures_util::future::join_all(cluster.hosts.iter_mut().map(TestHost::crash)).await;
+        for (host, copy) in cluster.hosts.iter_mut().zip(copies) {
+            host.disk = copy;
+            host.start(TOKEN).await;
+        }
+        wait_for_status(cluster.coordinator(0), |status| status.quorum).await;
+        let newest = (size - 1).to_string();
+        assert_eq!(get(cluster.coordinator(0), "copy", Consistency::Linearizable).await, Some(newest.into()));
+    }
 }

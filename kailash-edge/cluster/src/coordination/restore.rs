@@ -1,0 +1,178 @@
+//! Keeps a member that was restored from a backup out of elections until it has caught up.
+//!
+//! Such a member has forgotten votes and acknowledgements. Together with a lagging member, it could elect or confirm a
+//! leader that lacks committed entries. So it first asks its peers for the newest entry that exists.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use futures_util::future::join_all;
+use kailash_core::{
+    Error, ErrorKind, Result, Text,
+    log::{Disk, RESTORED_MARK, disk_error},
+};
+use openraft::raft::{VoteRequest, VoteResponse};
+use tokio::time::sleep;
+
+use super::{
+    Coordinator, Role, Status,
+    net::{PeerRequest, PeerResponse},
+    raft::{LogId, RPC_TIMEOUT, Types, Vote},
+    store::blocking,
+};
+
+/// How far a member can trust its own log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RestoreState {
+    /// The member was restored, and does not know what it lacks. It supports no candidate and no leader.
+    Unknown,
+    /// The member supports only candidates and leaders that are as recent as this entry.
+    Behind(LogId),
+    /// The member was not restored, or has caught up.
+    Current,
+}
+
+impl RestoreState {
+    /// Checks that the member may vote for a candidate whose log ends with `last`.
+    pub(super) fn check_candidate(self, last: Option<LogId>) -> Result<()> {
+        self.check(|newest| last >= Some(newest))
+    }
+
+    /// Checks that the member may acknowledge the leader of `vote`.
+    pub(super) fn check_leader(self, vote: &Vote) -> Result<()> {
+        self.check(|newest| vote.leader_id >= newest.leader_id)
+    }
+
+    /// Checks that the member may stand for election.
+    pub(super) fn check_current(self) -> Result<()> {
+        self.check(|_| false)
+    }
+
+    fn check(self, is_recent: impl FnOnce(LogId) -> bool) -> Result<()> {
+        match self {
+            Self::Current => Ok(()),
+            Self::Behind(newest) if is_recent(newest) => Ok(()),
+            _ => {
+                let message = "the member was restored from a backup, and has not caught up";
+                Err(Error::new(ErrorKind::Unavailable, "coordinate.behind", message))
+            }
+        }
+    }
+}
+
+/// The [`RestoreState`] of this member.
+pub(super) struct RestoreProgress {
+    disk: Arc<dyn Disk>,
+    state: Mutex<RestoreState>,
+    /// The addresses to ask. Those in the restored membership may be outdated.
+    contacts: Mutex<BTreeSet<Text>>,
+}
+
+impl RestoreProgress {
+    pub(super) fn open(disk: Arc<dyn Disk>) -> Result<Self> {
+        let files = disk.list().map_err(|error| disk_error(&error, "the folder of the cluster"))?;
+        let is_marked = files.iter().any(|name| name == RESTORED_MARK);
+        let state = if is_marked { RestoreState::Unknown } else { RestoreState::Current };
+        Ok(Self { disk, state: Mutex::new(state), contacts: Mutex::default() })
+    }
+
+    pub(super) fn state(&self) -> RestoreState {
+        *lock(&self.state)
+    }
+
+    pub(super) fn is_current(&self) -> bool {
+        self.state() == RestoreState::Current
+    }
+
+    pub(super) fn add_contact(&self, address: &Text) {
+        if self.state() == RestoreState::Unknown {
+            lock(&self.contacts).insert(address.clone());
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// What a peer reports about its log.
+struct LogReport {
+    status: Status,
+    /// Whether the peer leads a majority that does not include this member.
+    is_confirmed_leader: bool,
+    last: Option<LogId>,
+}
+
+impl Coordinator {
+    /// Lets a restored member vote again once it has caught up.
+    pub(super) async fn finish_restore(self) {
+        let restore = &self.0.restore;
+        if restore.is_current() {
+            return;
+        }
+        tracing::warn!(
+            target: "kailash_edge::coordinate::restore",
+            hint = "start the other voters; if a majority is lost, see `kailash cluster recover --help`",
+            "this member was restored from a copy, and does not vote until it has caught up"
+        );
+        if let Some(newest) = self.newest_entry_of_peers().await {
+            *lock(&restore.state) = RestoreState::Behind(newest);
+            while !self.0.log.last_durable().await.is_ok_and(|last| last >= Some(newest)) {
+                sleep(self.0.settings.heartbeat).await;
+            }
+        }
+        let disk = Arc::clone(&restore.disk);
+        let unmark = move || disk.remove(RESTORED_MARK).map_err(|error| disk_error(&error, RESTORED_MARK));
+        if let Err(error) = blocking(unmark).await {
+            tracing::warn!(target: "kailash_edge::coordinate::restore", %error, "cannot remove the mark of a restore");
+        }
+        *lock(&restore.state) = RestoreState::Current;
+        self.0.raft.runtime_config().elect(true);
+        tracing::info!(target: "kailash_edge::coordinate::restore", "this member has caught up");
+    }
+
+    /// Waits for reports from a confirmed leader, or else from all other voters. The newest of their logs has every
+    /// committed entry that any of their disks still has.
+    async fn newest_entry_of_peers(&self) -> Option<LogId> {
+        let mut reports: Vec<LogReport> = Vec::new();
+        loop {
+            let own = self.status();
+            let statuses = reports.iter().map(|report| &report.status).chain([&own]);
+            let mut has_all_voters = true;
+            for member in statuses.flat_map(|status| &status.members) {
+                if member.voter && member.id != own.member {
+                    self.0.restore.add_contact(&member.address);
+                    has_all_voters &= reports.iter().any(|report| report.status.member == member.id);
+                }
+            }
+            if has_all_voters || reports.iter().any(|report| report.is_confirmed_leader) {
+                return reports.iter().filter_map(|report| report.last).max();
+            }
+            sleep(self.0.settings.election.0).await;
+            let contacts = lock(&self.0.restore.contacts).clone();
+            let responses = join_all(contacts.into_iter().map(|address| self.log_report(address))).await;
+            reports = responses.into_iter().flatten().collect();
+        }
+    }
+
+    async fn log_report(&self, address: Text) -> Option<LogReport> {
+        let peer = self.0.peers.at(&address);
+        let Ok(PeerResponse::Status(status)) = peer.forward(&PeerRequest::Status, None, RPC_TIMEOUT).await
+        else {
+            return None;
+        };
+        let is_confirmed_leader = status.role == Role::Leader
+            && status.quorum
+            && matches!(
+                peer.forward(&PeerRequest::ReadIndex, None, RPC_TIMEOUT).await,
+                Ok(PeerResponse::ReadIndex(_))
+            );
+        // A pre-vote changes nothing, and members of every release respond with their last entry.
+        let request = VoteRequest::<Types>::new(Vote::new(0, self.member()), None);
+        let response: VoteResponse<Types> = peer.call("/pre-vote", &request, RPC_TIMEOUT).await.ok()?;
+        Some(LogReport { status, is_confirmed_leader, last: response.last_log_id })
+    }
+}
