@@ -3,9 +3,9 @@
 use clap::{ArgAction, CommandFactory, Parser, Subcommand};
 
 use super::{
-    artifact, audit, cluster, completions, convert, custom_tool::CustomTool, data, detect, flow, forecast,
-    graph, keys, man, migrate, monitor, new, nodes, place, resume, run, runs, schedule, schema, serve,
-    simulate_placement, simulate_warming, test, validate,
+    artifact, audit, backup, cluster, completions, convert, custom_tool::CustomTool, data, detect, flow,
+    forecast, graph, keys, man, migrate, monitor, new, nodes, place, resume, run, runs, schedule, schema,
+    serve, simulate_placement, simulate_warming, test, validate,
 };
 #[cfg(feature = "redis")]
 use super::{fleet, worker};
@@ -67,6 +67,10 @@ pub(super) enum Command {
     Mcp(super::mcp::Args),
     Keys(keys::Args),
     Audit(audit::Args),
+    /// Copy the data folder of a running or stopped host to a new folder
+    Backup(backup::Args),
+    /// Create the data folder of a host from a backup
+    Restore(backup::Args),
     Validate(validate::Args),
     Test(test::Args),
     Nodes(nodes::Args),

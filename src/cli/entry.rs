@@ -95,6 +95,8 @@ pub fn main() -> ExitCode {
         Command::Monitor(args) => monitor::main(args),
         Command::Mcp(args) => super::mcp::main(args),
         Command::Keys(args) => keys::main(args),
+        Command::Backup(args) => super::backup::backup(args),
+        Command::Restore(args) => super::backup::restore(args),
         Command::Audit(args) => audit::main(args),
         Command::Validate(args) => validate::main(args),
         Command::Test(args) => test::main(args),

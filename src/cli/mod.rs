@@ -22,6 +22,7 @@
 mod args;
 mod artifact;
 mod audit;
+mod backup;
 #[cfg(feature = "redis")]
 mod broker;
 mod cluster;

@@ -191,7 +191,10 @@ impl DiskFile for File {
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.write_all_at(bytes, offset)
+        // A backup pauses the logs of a host with exclusive locks. A file system without locks still takes the write.
+        let is_locked = self.lock_shared().is_ok();
+        let written = self.write_all_at(bytes, offset);
+        if is_locked { written.and(self.unlock()) } else { written }
     }
 
     fn read(&self, offset: u64, length: usize) -> io::Result<Vec<u8>> {

@@ -7,7 +7,7 @@ use kailash_nodes::{ServiceOptions, policy::NodePolicy};
 use super::Host;
 use crate::host::{
     Cluster, Identity, config::Config, confinement, formats, keys::Keys, monitor, persistence, prices,
-    trace::Spans, unusable_files::UnusableFiles,
+    recovery, trace::Spans, unusable_files::UnusableFiles,
 };
 
 impl Host {
@@ -59,6 +59,7 @@ impl Host {
 /// Creates or checks the data folder. Blocks.
 fn open_data_folder(config: &Config) -> Result<(Identity, UnusableFiles)> {
     formats::check(&config.host.data)?;
+    recovery::check_finished(&config.host.data)?;
     let unusable = UnusableFiles::new(Keys::open_unchecked(&config.host.data));
     let identity = Identity::open(config, &unusable)?;
     unusable.check_layout(&config.host.data);

@@ -1,5 +1,130 @@
 //! Backups of a data folder, and the return of a host from one.
 
+mod folder_copy;
 mod origin;
+#[cfg(feature = "sql")]
+mod sqlite;
 
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use kailash_core::{Error, Result};
+
+use self::folder_copy::{copy_folder, sync_path};
 pub(super) use self::origin::mark_if_copied;
+#[cfg(feature = "sql")]
+pub(super) use self::sqlite::copy_database;
+use super::{files::create_private, formats, private_folder};
+
+/// The file that exists in a backup or a restored folder until that is complete.
+const UNFINISHED: &str = "unfinished-copy";
+/// The folder that an empty volume has.
+const LOST_AND_FOUND: &str = "lost+found";
+/// A data folder has at least one of these.
+const SIGNS_OF_DATA: [&str; 5] = ["keys-required", "host-id", "journal", "monitor", "cluster"];
+
+/// Copies the folder `data` of a running or stopped host to the new folder `target`, and returns its size. Blocks.
+///
+/// # Errors
+/// Code `backup.folder` if `data` is no data folder or `target` is not empty; code `backup.busy`; storage errors.
+pub async fn backup(data: &Path, target: &Path) -> Result<u64> {
+    begin_copy(data, target)?;
+    let skipped = vec![PathBuf::from("hub/backups")];
+    // First, because the tables of models follow collections, and must not be ahead of them.
+    #[cfg(feature = "sql")]
+    let skipped = [skipped, sqlite::copy_databases(data, target).await?].concat();
+    let bytes = copy_folder(data, target, &skipped)?;
+    finish_copy(target).map(|()| bytes)
+}
+
+/// Copies `backup` to the new data folder `data`, marks that as restored, and returns its size. Blocks.
+///
+/// # Errors
+/// Code `backup.folder` if `backup` is no complete backup or `data` is not empty; storage errors.
+pub fn restore(backup: &Path, data: &Path) -> Result<u64> {
+    begin_copy(backup, data)?;
+    let bytes = copy_folder(backup, data, &[])?;
+    replicated_folders(data).try_for_each(|folder| origin::mark(&folder))?;
+    finish_copy(data).map(|()| bytes)
+}
+
+/// Refuses a folder whose backup or restore was interrupted.
+pub(super) fn check_finished(folder: &Path) -> Result<()> {
+    if folder.join(UNFINISHED).exists() {
+        return Err(unsuitable(
+            folder,
+            "is an unfinished copy",
+            "delete it, and repeat the backup or the restore",
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the folders whose records the host acknowledges to its peers.
+fn replicated_folders(data: &Path) -> impl Iterator<Item = PathBuf> {
+    let parts = fs::read_dir(data.join("placed")).into_iter().flatten().flatten();
+    parts.map(|part| part.path()).chain([data.join("cluster")]).filter(|folder| folder.is_dir())
+}
+
+fn begin_copy(source: &Path, target: &Path) -> Result<()> {
+    check_finished(source)?;
+    formats::check(source)?;
+    if !SIGNS_OF_DATA.iter().any(|name| source.join(name).exists()) {
+        return Err(unsuitable(
+            source,
+            "holds no data of a host",
+            "check the path, and the permission to read it",
+        ));
+    }
+    let failed = |error| Error::io(target, error);
+    let source = source.canonicalize().map_err(|error| Error::io(source, error))?;
+    let existing =
+        std::path::absolute(target).map_err(failed)?.ancestors().find_map(|path| path.canonicalize().ok());
+    if existing.is_some_and(|path| path.starts_with(&source)) {
+        return Err(unsuitable(target, "is inside the folder to copy", "name a folder outside it"));
+    }
+    private_folder(target)?;
+    if fs::read_dir(target).map_err(failed)?.flatten().any(|entry| entry.file_name() != LOST_AND_FOUND) {
+        return Err(unsuitable(
+            target,
+            "is not empty",
+            "name a new folder, or move this one away while no host uses it",
+        ));
+    }
+    create_private(&target.join(UNFINISHED)).and_then(|_| sync_path(target)).map_err(failed)
+}
+
+fn finish_copy(target: &Path) -> Result<()> {
+    let finished = fs::remove_file(target.join(UNFINISHED)).and_then(|()| sync_path(target));
+    finished.map_err(|error| Error::io(target, error))
+}
+
+fn unsuitable(folder: &Path, problem: &str, hint: &'static str) -> Error {
+    Error::invalid("backup.folder", format!("{} {problem}", folder.display())).with_hint(hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::log::RESTORED_MARK;
+
+    use super::*;
+
+    #[test]
+    fn restore_marks_the_folder_and_refuses_unsuitable_ones() {
+        let root = tempfile::tempdir().unwrap();
+        let [copy, data, other] = ["copy", "data", "other"].map(|name| root.path().join(name));
+        let folders = ["cluster", "placed/part"];
+        folders.iter().for_each(|folder| fs::create_dir_all(copy.join(folder)).unwrap());
+        restore(&copy, &data).unwrap();
+        assert!(folders.iter().all(|folder| data.join(folder).join(RESTORED_MARK).exists()));
+
+        let refusal = |from: &Path, to: &Path| restore(from, to).unwrap_err().message().to_owned();
+        assert!(refusal(&copy, &data).contains("not empty"));
+        assert!(refusal(&copy, &copy.join("inner")).contains("inside"));
+        assert!(refusal(&other, &data).contains("no data"));
+        fs::write(copy.join(UNFINISHED), "").unwrap();
+        assert!(refusal(&copy, &other).contains("unfinished"));
+    }
+}

@@ -1,13 +1,15 @@
-//! Copies a SQLite database while it is in use.
+//! Writes backups of the hub's SQLite database.
 
 use std::{fs, io, path::Path};
 
 use kailash_core::{Error, Result, exec::Timestamp};
 
-use super::{HubDatabase, create_private, params};
+use super::{FILE, HubDatabase};
 use crate::host::{
+    files::{create_private, remove_if_present},
     hub::{HubBackup, run_blocking},
     private_folder,
+    recovery::copy_database,
 };
 
 /// The copy until it is complete. The next backup replaces one that a crash has left.
@@ -24,19 +26,15 @@ impl HubDatabase {
         let of_file = |error: Error| self.failures.of_file(&error);
         let folder = self.folder.join("backups");
         let unfinished = folder.join(UNFINISHED);
-        let name = unfinished.to_str().ok_or_else(|| {
-            Error::invalid("hub.backup", "the path of the data folder is not UTF-8")
-                .with_hint("stop the hub, and copy the file `hub/hub.db`")
-        })?;
         private_folder(&folder).map_err(of_file)?;
         remove_if_present(&unfinished)
             .and_then(|()| create_private(&unfinished))
             .map_err(|error| of_file(Error::io(&unfinished, error)))?;
-        let mut connection = self.read().await?;
-        if let Err(error) = connection.execute_without_timeout("VACUUM INTO ?", params![name]).await {
+        self.prepare().await?;
+        if let Err(error) = copy_database(&self.folder.join(FILE), &unfinished).await {
             // It may be what fills the disk.
             remove_if_present(&unfinished).map_err(|error| of_file(Error::io(&unfinished, error)))?;
-            return Err(error);
+            return Err(self.failures.of_driver(&error));
         }
         let time = jiff::Timestamp::from_microsecond(now.unix_micros()).unwrap_or_default();
         let path = folder.join(format!("hub-{}.db", time.strftime("%Y%m%dT%H%M%S%.6fZ")));
@@ -57,9 +55,4 @@ fn finish(unfinished: &Path, path: &Path, folder: &Path) -> io::Result<u64> {
         fs::File::open(folder)?.sync_all()?;
     }
     Ok(file.metadata()?.len())
-}
-
-fn remove_if_present(path: &Path) -> io::Result<()> {
-    fs::remove_file(path)
-        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }

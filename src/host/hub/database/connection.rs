@@ -178,14 +178,6 @@ impl HubConnection {
     pub(super) async fn run_script(&mut self, script: &str) -> Result<()> {
         supervised!(self.run_script(script))
     }
-
-    /// Like [`Self::execute`], for a statement whose time grows with the database.
-    pub(super) async fn execute_without_timeout(&mut self, sql: &str, params: Vec<SqlParam>) -> Result<()> {
-        self.is_in_doubt = true;
-        let result = self.driver.as_mut().ok_or_else(stopped)?.execute(sql, params).await;
-        self.is_in_doubt = result.is_err();
-        result.map(drop).map_err(|error| self.failures.of_driver(&error))
-    }
 }
 
 impl Drop for HubConnection {

@@ -28,7 +28,7 @@ pub(super) use self::{
     failure::{damaged, stopped, unavailable},
     value::{SqlParam, SqlRow, params, to_json, to_msgpack},
 };
-use crate::host::{config::DevicesSection, metrics::HubMetrics, private_folder};
+use crate::host::{config::DevicesSection, files::create_private, metrics::HubMetrics, private_folder};
 
 const FILE: &str = "hub.db";
 
@@ -180,14 +180,6 @@ impl HubDatabase {
         }
         Ok(connection)
     }
-}
-
-/// Creates an empty file that only its owner can access, and fails if it exists.
-fn create_private(path: &std::path::Path) -> std::io::Result<()> {
-    let mut options = std::fs::OpenOptions::new();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    options.write(true).create_new(true).open(path).map(drop)
 }
 
 fn sqlite_pools(file: PathBuf, is_synced: bool) -> (DriverPool, DriverPool) {
