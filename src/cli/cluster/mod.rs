@@ -2,11 +2,13 @@
 //!
 //! ```text
 //! status, events, step-down, remove ──HTTP──> a host of the cluster
+//! recover ──files──> the data folder of a stopped host
 //! demo ──processes──> hosts on loopback, for trying out failover
 //! ```
 
 mod demo;
 mod events;
+mod recover;
 mod status;
 
 use std::process::ExitCode;
@@ -57,6 +59,7 @@ enum ClusterCommand {
         #[command(flatten)]
         host: HostOptions,
     },
+    Recover(recover::Args),
     Demo(demo::Args),
 }
 
@@ -80,6 +83,7 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
                 &format!("{} was removed from the cluster", sanitize(member)),
             )
         }
+        ClusterCommand::Recover(args) => recover::main(args),
         ClusterCommand::Demo(args) => demo::main(args),
     }
 }

@@ -1,4 +1,4 @@
-//! Backups of a data folder, and the return of a host from one.
+//! Backups of a data folder, the return of a host from one, and of a cluster from its last member.
 
 mod folder_copy;
 mod origin;
@@ -8,15 +8,23 @@ mod sqlite;
 use std::{
     fs,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
-use kailash_core::{Error, Result};
+use kailash_core::{
+    Error, Result,
+    log::{Folder, RESTORED_MARK},
+};
+use kailash_edge::coordination::SurvivingMember;
 
 use self::folder_copy::{copy_folder, sync_path};
 pub(super) use self::origin::mark_if_copied;
 #[cfg(feature = "sql")]
 pub(super) use self::sqlite::copy_database;
-use super::{files::create_private, formats, private_folder};
+use super::{
+    files::{create_private, remove_if_present},
+    formats, private_folder,
+};
 
 /// The file that exists in a backup or a restored folder until that is complete.
 const UNFINISHED: &str = "unfinished-copy";
@@ -48,6 +56,35 @@ pub fn restore(backup: &Path, data: &Path) -> Result<u64> {
     let bytes = copy_folder(backup, data, &[])?;
     replicated_folders(data).try_for_each(|folder| origin::mark(&folder))?;
     finish_copy(data).map(|()| bytes)
+}
+
+/// Opens the cluster member of the stopped host with the folder `data`. Blocks.
+///
+/// # Errors
+/// Code `log.locked` while the host runs; code `cluster.member` if the folder has no member; storage errors.
+pub async fn open_survivor(data: &Path) -> Result<SurvivingMember> {
+    check_finished(data)?;
+    formats::check(data)?;
+    let missing =
+        || Error::missing("cluster.member", format!("{} holds no member of a cluster", data.display()));
+    let folder = Some(data.join("cluster")).filter(|folder| folder.is_dir()).ok_or_else(missing)?;
+    let folder =
+        Folder::open(folder).map_err(|error| error.with_hint("stop the host, and run this as its user"))?;
+    SurvivingMember::open(Arc::new(folder)).await?.ok_or_else(missing)
+}
+
+/// Makes the `survivor` in the folder `data` the only member of its cluster. Blocks.
+///
+/// # Errors
+/// Storage errors.
+pub async fn recover_cluster(data: &Path, survivor: SurvivingMember) -> Result<()> {
+    survivor.recover().await?;
+    // Restored parts would wait for newer copies on the lost hosts.
+    for folder in replicated_folders(data) {
+        mark_if_copied(&folder)?;
+        remove_if_present(&folder.join(RESTORED_MARK)).map_err(|error| Error::io(&folder, error))?;
+    }
+    Ok(())
 }
 
 /// Refuses a folder whose backup or restore was interrupted.
@@ -107,8 +144,6 @@ fn unsuitable(folder: &Path, problem: &str, hint: &'static str) -> Error {
 
 #[cfg(test)]
 mod tests {
-    use kailash_core::log::RESTORED_MARK;
-
     use super::*;
 
     #[test]

@@ -38,9 +38,7 @@ impl IdentityFile {
         let identity = match stored {
             Some(identity) => identity,
             None => {
-                let [member, _] = random_words()?;
-                // Only 53 bits, so that a JSON number represents the id exactly.
-                let identity = MemberIdentity { member: (member >> 11) | 1, cluster: None, founder: false };
+                let identity = MemberIdentity { member: new_member_id()?, cluster: None, founder: false };
                 file.store(&identity)?;
                 identity
             }
@@ -71,9 +69,20 @@ impl IdentityFile {
         self.set(MemberIdentity { cluster: Some(cluster), founder: false, ..self.identity })
     }
 
+    /// Gives this member another id in the same cluster.
+    pub(super) fn set_member(&mut self, member: MemberId) -> Result<()> {
+        self.set(MemberIdentity { member, founder: false, ..self.identity })
+    }
+
     fn set(&mut self, identity: MemberIdentity) -> Result<()> {
         self.file.store(&identity)?;
         self.identity = identity;
         Ok(())
     }
+}
+
+/// Generates an id. It has only 53 bits, so that a JSON number represents it exactly.
+pub(super) fn new_member_id() -> Result<MemberId> {
+    let [random, _] = random_words()?;
+    Ok((random >> 11) | 1)
 }

@@ -35,6 +35,7 @@ mod settings;
 pub mod state;
 mod status;
 pub mod store;
+mod survivor;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -54,6 +55,7 @@ pub use service::CoordinatorService;
 pub use settings::{Compaction, Settings};
 pub use status::{MemberStatus, Role, SnapshotStatus, Status};
 pub use store::ChangedRuns;
+pub use survivor::SurvivingMember;
 pub use time::{ClusterTime, TimeReport, Times};
 pub use watch::Watch;
 

@@ -1,5 +1,7 @@
 //! Tests of hosts that return with an empty disk, an older one or another address.
 
+use std::sync::Arc;
+
 use kailash_core::{
     log::{Disk, RESTORED_MARK},
     testing::SimulatedDisk,
@@ -13,7 +15,7 @@ use super::{
     status::wait_for_status,
 };
 use crate::coordination::{
-    Consistency,
+    Consistency, SurvivingMember,
     raft::{RPC_TIMEOUT, Types, Vote},
 };
 
@@ -106,4 +108,24 @@ async fn cluster_of_restored_members_continues_from_the_newest_copy() {
         let newest = (size - 1).to_string();
         assert_eq!(get(cluster.coordinator(0), "copy", Consistency::Linearizable).await, Some(newest.into()));
     }
+}
+
+#[tokio::test]
+async fn recovered_cluster_keeps_its_state_and_admits_lost_hosts_only_with_empty_disks() {
+    let mut cluster = TestCluster::with_voters(2).await;
+    let id = cluster.coordinator(0).cluster();
+    cluster.coordinator(0).propose(put("order", "paid")).await.unwrap();
+    futures_util::future::join_all(cluster.hosts.iter_mut().map(TestHost::crash)).await;
+    let survivor = SurvivingMember::open(Arc::new(cluster.hosts[0].disk.clone())).await.unwrap().unwrap();
+    assert_eq!(survivor.other_hosts().len(), 1);
+    survivor.recover().await.unwrap();
+    cluster.hosts[0].start(TOKEN).await;
+
+    cluster.hosts[1].start(TOKEN).await;
+    let refused = cluster.coordinator(1).join(&[cluster.hosts[0].address()], true).await.unwrap_err();
+    assert_eq!(refused.code(), "coordinate.retired");
+    cluster.hosts[1].crash().await;
+    join_with_empty_disk(&mut cluster, 1).await;
+    assert_eq!(get(cluster.coordinator(1), "order", Consistency::Linearizable).await, Some("paid".into()));
+    assert_eq!(cluster.coordinator(1).cluster(), id);
 }
