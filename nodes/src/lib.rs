@@ -132,6 +132,9 @@ pub struct ServiceOptions {
     /// The sandbox of WebAssembly modules. Defaults to one without a cache on disk.
     #[cfg(feature = "wasm")]
     pub sandbox: Option<kailash_functions::sandbox::Sandbox>,
+    /// The compiler of WebAssembly modules. By default they are compiled in this process, without limits.
+    #[cfg(feature = "wasm")]
+    pub compiler: wasm::ModuleCompiler,
 }
 
 /// Builds the services that the catalog's node types need, with default settings. Starts nothing. Relative file paths
@@ -210,6 +213,7 @@ pub fn services(options: ServiceOptions) -> Result<Services> {
     #[cfg(feature = "wasm")]
     let services = services
         .with(options.sandbox.unwrap_or_default())?
+        .with(options.compiler)?
         .with(wasm::ModuleArtifacts::default())?
         .with(wasm::ModuleCache::default())?;
     let services = match options.folder {

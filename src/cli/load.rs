@@ -97,6 +97,13 @@ pub(super) fn services(policy: NodePolicy) -> Result<Services> {
     kailash_nodes::services(ServiceOptions {
         #[cfg(feature = "wasm")]
         sandbox: Some(kailash_nodes::wasm::user_sandbox(&policy)),
+        #[cfg(feature = "wasm")]
+        compiler: crate::host::config::FunctionsSection {
+            // A program that cannot find itself, as without `/proc`, must still run workflows.
+            compile_command: super::serve::own_command("fn", "compile").unwrap_or_default(),
+            ..Default::default()
+        }
+        .compiler(),
         policy,
         ..ServiceOptions::default()
     })

@@ -180,13 +180,20 @@ fn log_status(format: LogFormat, message: &str) -> Result<()> {
     Ok(())
 }
 
-/// Lets this program run the isolated nodes of flows, unless the config names another.
+/// Lets this program run the isolated nodes of flows and compile WebAssembly, unless the config names another.
 pub(super) fn default_to_own_program(config: &mut Config) -> std::io::Result<()> {
     if config.flows.part.is_empty() {
-        let program = path_text::encode(&std::env::current_exe()?).into_owned();
-        config.flows.part = vec![program, "flow".into(), "part".into()];
+        config.flows.part = own_command("flow", "part")?;
+    }
+    if cfg!(feature = "wasm") && config.functions.compile_command.is_empty() {
+        config.functions.compile_command = own_command("fn", "compile")?;
     }
     Ok(())
+}
+
+/// Returns the words that start a subcommand of this program.
+pub(super) fn own_command(group: &str, name: &str) -> std::io::Result<Vec<String>> {
+    Ok(vec![path_text::encode(&std::env::current_exe()?).into_owned(), group.into(), name.into()])
 }
 
 /// Returns the task that answers `kailash edge` until `stop`, if the host is a device.

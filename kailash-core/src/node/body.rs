@@ -255,7 +255,19 @@ impl Body {
         F: Fn(Context) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<()>> + Send + 'static,
     {
-        self.ready = Some(Arc::new(Warmup::new(description.into(), warm_up)));
+        self.ready = Some(Arc::new(Warmup::new(description.into(), false, warm_up)));
+        self
+    }
+
+    /// As [`with_warmup`](Self::with_warmup), without the runtime's timeout: for work that has its own limit and is
+    /// lost when it is interrupted, such as a compilation.
+    #[must_use]
+    pub fn with_long_warmup<F, Fut>(mut self, description: impl Into<Text>, warm_up: F) -> Self
+    where
+        F: Fn(Context) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<()>> + Send + 'static,
+    {
+        self.ready = Some(Arc::new(Warmup::new(description.into(), true, warm_up)));
         self
     }
 }

@@ -51,6 +51,15 @@ pub fn stack_limit(id: &str) -> Error {
     exceeded("function.stack_limit", message).with_hint("reduce its recursion")
 }
 
+/// The compilation of a module exceeded `limit`, such as `5 s of CPU time`.
+#[must_use]
+pub fn compile_limit(id: &str, limit: &str) -> Error {
+    let message = format!("the module of the function `{id}` takes more than {limit} to compile");
+    exceeded("function.compile_limit", message).with_hint(
+        "split its largest functions, or raise `functions.max_compile_mb` or `functions.max_compile_s`",
+    )
+}
+
 /// `max_calls` calls are already in progress.
 #[must_use]
 pub fn busy(id: &str, max_calls: u32) -> Error {

@@ -21,7 +21,7 @@ use tokio::{
 
 use super::{Engine, shared_state::current_executor};
 
-/// The timeout for all warmups of a workflow together.
+/// The timeout for all warmups of a workflow together, except the long ones.
 const WARMUP_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_CONCURRENT_WARMUPS: usize = 16;
 
@@ -48,19 +48,23 @@ pub(crate) async fn warm(engine: &Arc<Engine>, workflow: &Workflow) -> Result<Ve
 /// Runs each distinct warmup in `warmups` within [`WARMUP_TIMEOUT`].
 async fn run_warmups(warmups: &[Arc<Warmup>], scope: WarmupScope) -> Vec<WarmupReport> {
     let (until, deadline) = (Instant::now() + WARMUP_TIMEOUT, scope.clock.monotonic().after(WARMUP_TIMEOUT));
-    let cx = Context::new(Arc::new(scope), UnitKey::default(), 1, Some(deadline));
+    let scope: Arc<dyn RunScope> = Arc::new(scope);
+    let context = |warmup: &Warmup| {
+        Context::new(Arc::clone(&scope), UnitKey::default(), 1, (!warmup.is_long()).then_some(deadline))
+    };
     let mut seen = HashSet::new();
     let pending: Vec<_> = warmups
         .iter()
         .filter(|warmup| seen.insert(warmup.description()))
-        .map(|warmup| run_warmup(Arc::clone(warmup), cx.clone(), until))
+        .map(|warmup| run_warmup(Arc::clone(warmup), context(warmup), until))
         .collect();
     stream::iter(pending).buffered(MAX_CONCURRENT_WARMUPS).collect().await
 }
 
 async fn run_warmup(warmup: Arc<Warmup>, cx: Context, until: Instant) -> WarmupReport {
     let future = AssertUnwindSafe(async { warmup.run(cx).await }).catch_unwind();
-    let outcome = match timeout_at(until, future).await {
+    let finished = if warmup.is_long() { Ok(future.await) } else { timeout_at(until, future).await };
+    let outcome = match finished {
         Ok(outcome) => outcome.unwrap_or_else(|panic| Err(Error::panicked(&*panic))),
         Err(_) => {
             let message = format!("the warmup did not finish within {WARMUP_TIMEOUT:?}");
@@ -118,6 +122,7 @@ mod tests {
             }),
             body().with_warmup("a door", |cx| async move { cx.blocking(|| Ok(())).await }),
             body().with_warmup("a door", |_| async { Err(Error::internal("it was open")) }),
+            body().with_long_warmup("a heavy door", |_| tokio::time::sleep(WARMUP_TIMEOUT * 2).map(Ok)),
         ];
         let warmups: Vec<_> = bodies.into_iter().filter_map(|body| body.ready).collect();
         let scope = WarmupScope { clock: Arc::new(SystemClock::default()), tokio: Handle::current() };
@@ -132,6 +137,7 @@ mod tests {
                 ("a door that is stuck", Some("warming.timeout")),
                 ("a door without a house", Some("node.panic")),
                 ("a door", None),
+                ("a heavy door", None),
             ]
         );
     }

@@ -22,7 +22,9 @@ use kailash_functions::{
 };
 use tokio::sync::Semaphore;
 
-use super::{ModuleArtifacts, ModuleCache, check_grants, http_access, module_cache::ModuleSlot};
+use super::{
+    ModuleArtifacts, ModuleCache, ModuleCompiler, check_grants, http_access, module_cache::ModuleSlot,
+};
 use crate::{SecretRef, data, policy::FileAccess};
 
 /// The most bytes that are read from a file. The sandbox applies its own limit afterwards.
@@ -151,6 +153,11 @@ impl ModuleLoader {
             }
         };
         let http = (!spec.grants.hosts.is_empty()).then(|| http_access(&self.services)).transpose()?;
+        if let Some(compiler) = self.services.get::<ModuleCompiler>()
+            && let Err(error) = compiler.precompile(&self.sandbox, &code, &spec).await
+        {
+            return slot.store(Err(error));
+        }
         let sandbox = self.sandbox.clone();
         cx.blocking(move || {
             let _compiling = compiling;

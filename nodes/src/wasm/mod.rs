@@ -1,6 +1,7 @@
 //! The node type `WebAssembly`, and the node policy for everything else that runs in the sandbox.
 
 mod artifacts;
+mod compiler;
 mod grants;
 mod http;
 mod loader;
@@ -13,6 +14,7 @@ mod tests;
 use std::path::PathBuf;
 
 pub use artifacts::ModuleArtifacts;
+pub use compiler::{ModuleCompiler, compile_for_parent};
 pub use grants::check_grants;
 pub use http::http_access;
 use kailash_core::{Registry, Result};

@@ -41,7 +41,7 @@ impl ModuleCache {
 #[derive(Default)]
 pub(super) struct ModuleSlot {
     compiled: OnceLock<Result<WasmFunction>>,
-    /// The compiling thread owns the guard, so a cancelled run does not start a second compilation.
+    /// A loading thread cannot be cancelled, so it owns the guard: the next run does not start a second one.
     pub(super) compiling: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -53,7 +53,7 @@ impl ModuleSlot {
     /// Stores the result of a compilation, unless it is an error that another attempt may not have.
     pub(super) fn store(&self, result: Result<WasmFunction>) -> Result<WasmFunction> {
         match result {
-            Err(error) if error.kind() != ErrorKind::Invalid => Err(error),
+            Err(error) if !matches!(error.kind(), ErrorKind::Invalid | ErrorKind::Limit) => Err(error),
             result => self.compiled.get_or_init(|| result).clone(),
         }
     }

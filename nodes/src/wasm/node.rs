@@ -166,7 +166,7 @@ impl NodeType for WebAssembly {
                 .with_stream_adapter(StreamAdapter::PerItem),
             Some(settings) => keyed_body(loader, settings),
         };
-        Ok(body.blocking().with_warmup(format!("the module of `{}`", cx.node), move |cx| {
+        Ok(body.blocking().with_long_warmup(format!("the module of `{}`", cx.node), move |cx| {
             let loader = Arc::clone(&for_warmup);
             async move { loader.load(&cx).await.map(drop) }
         }))

@@ -56,6 +56,10 @@ enum FunctionCommand {
         #[command(flatten)]
         host: super::remote::HostOptions,
     },
+    /// Compile one module for the parent process
+    #[cfg(feature = "wasm")]
+    #[command(hide = true)]
+    Compile,
 }
 
 /// Runs the command.
@@ -68,6 +72,8 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
         FunctionCommand::List(output) => remote::list(output),
         FunctionCommand::Logs { name, output } => remote::logs(name, output),
         FunctionCommand::Rm { name, host } => remote::remove(name, host),
+        #[cfg(feature = "wasm")]
+        FunctionCommand::Compile => Ok(kailash_nodes::wasm::compile_for_parent()?),
     }
 }
 

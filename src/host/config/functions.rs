@@ -18,6 +18,15 @@ pub struct FunctionsSection {
     pub max_module_mb: u32,
     /// Maximum `timeout_seconds` of a deployed function.
     pub max_timeout_s: u32,
+    /// Maximum memory for the compilation of one WebAssembly module, in MiB.
+    pub max_compile_mb: u32,
+    /// Maximum CPU time for the compilation of one WebAssembly module, in seconds of all cores together.
+    pub max_compile_s: u32,
+    /// Command and arguments that compile a WebAssembly module: `kailash fn compile`, or a program that calls
+    /// `compile_for_parent`. `kailash serve` defaults to its own executable; without this key, other hosts compile in
+    /// their own process and without limits.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub compile_command: Vec<String>,
 }
 
 impl Default for FunctionsSection {
@@ -28,11 +37,23 @@ impl Default for FunctionsSection {
             max_memory_mb: 1024,
             max_module_mb: 64,
             max_timeout_s: 900,
+            max_compile_mb: 1024,
+            max_compile_s: 300,
+            compile_command: Vec::new(),
         }
     }
 }
 
 impl FunctionsSection {
+    /// Returns the compiler of this section, for `ServiceOptions::compiler`.
+    #[cfg(feature = "wasm")]
+    #[must_use]
+    pub fn compiler(&self) -> kailash_nodes::wasm::ModuleCompiler {
+        let command =
+            self.compile_command.iter().map(|word| kailash_core::path_text::decode(word).into_os_string());
+        kailash_nodes::wasm::ModuleCompiler::new(command, self.max_compile_mb, self.max_compile_s)
+    }
+
     /// Rejects limits of zero.
     pub(super) fn validate(&self) -> Result<()> {
         let zeros = [
@@ -41,6 +62,8 @@ impl FunctionsSection {
             ("max_memory_mb", self.max_memory_mb == 0),
             ("max_module_mb", self.max_module_mb == 0),
             ("max_timeout_s", self.max_timeout_s == 0),
+            ("max_compile_mb", self.max_compile_mb == 0),
+            ("max_compile_s", self.max_compile_s == 0),
         ];
         let Some((key, _)) = zeros.iter().find(|(_, is_zero)| *is_zero) else { return Ok(()) };
         Err(Error::invalid("config.zero", "a limit of 0 would allow nothing").at(format!("functions.{key}")))

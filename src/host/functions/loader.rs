@@ -51,18 +51,15 @@ impl FunctionLoader {
                 Ok(EdgeFunction::new(spec, body))
             }
             #[cfg(feature = "wasm")]
-            FunctionLanguage::Wasm => {
-                let loader = self.clone();
-                on_disk(move || loader.compile(&code, spec)).await
-            }
+            FunctionLanguage::Wasm => self.compile(code, spec).await,
             #[cfg(not(feature = "wasm"))]
             FunctionLanguage::Wasm => Err(wasm_not_built(&spec.id)),
         }
     }
 
     #[cfg(feature = "wasm")]
-    fn compile(&self, code: &[u8], mut spec: FunctionSpec) -> Result<EdgeFunction> {
-        use kailash_nodes::wasm::{check_grants, http_access};
+    async fn compile(&self, code: Bytes, mut spec: FunctionSpec) -> Result<EdgeFunction> {
+        use kailash_nodes::wasm::{ModuleCompiler, check_grants, http_access};
 
         // `nodes.types` may be all that keeps callers from the files and hosts that the policy allows.
         let policy = NodePolicy::of(&self.services);
@@ -74,10 +71,18 @@ impl FunctionLoader {
             return Err(Error::new(ErrorKind::Denied, "policy.type", message)
                 .with_hint("list it in the host's config, or grant no folders and hosts"));
         }
-        spec.grants = check_grants(&spec.grants, &self.services)?;
-        let http = (!spec.grants.hosts.is_empty()).then(|| http_access(&self.services)).transpose()?;
-        let body = self.sandbox.load(code, &spec, http)?;
-        Ok(EdgeFunction::new(spec, body))
+        let services = self.services.clone();
+        let (spec, http) = on_disk(move || {
+            spec.grants = check_grants(&spec.grants, &services)?;
+            let http = (!spec.grants.hosts.is_empty()).then(|| http_access(&services)).transpose()?;
+            Ok((spec, http))
+        })
+        .await?;
+        if let Some(compiler) = self.services.get::<ModuleCompiler>() {
+            compiler.precompile(&self.sandbox, &code, &spec).await?;
+        }
+        let sandbox = self.sandbox.clone();
+        on_disk(move || sandbox.load(&code, &spec, http).map(|body| EdgeFunction::new(spec, body))).await
     }
 
     /// Returns the code with this hash. Code that comes from another host is stored here too.

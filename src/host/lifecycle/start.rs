@@ -93,6 +93,7 @@ async fn open_services(
     #[cfg(feature = "wasm")]
     {
         options.sandbox = Some(config.sandbox());
+        options.compiler = config.functions.compiler();
     }
     #[cfg(feature = "http")]
     {

@@ -11,12 +11,15 @@ mod ticker;
 mod wasi;
 
 use std::{
+    borrow::Cow,
     fmt,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use kailash_core::Result;
+use wasmtime::{Engine, Module, component::Component};
 
 use self::{
     component::LinkedComponent,
@@ -29,6 +32,9 @@ pub use self::{
     http::{HttpAccess, HttpRequest, HttpResponse},
 };
 use crate::{FunctionSpec, errors, lock};
+
+/// After a write, wasmtime trims its cache on a thread that cannot be joined. It gets this long before an exit.
+const CACHE_CLEANUP_TIME: Duration = Duration::from_millis(50);
 
 /// The limits that all functions of a [`Sandbox`] share.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,7 +91,8 @@ impl Sandbox {
 
     /// Compiles and links a core module or a component, binary or text. It runs none of its code.
     ///
-    /// This blocks, for seconds if the module is large and not in the cache. Without `http`, every request fails.
+    /// This blocks. A module that is not in the cache is compiled in this process, without limits of memory and time.
+    /// Without `http`, every request fails.
     ///
     /// # Errors
     /// `function.invalid` if `spec` is invalid or exceeds the settings, `function.invalid_module` if the code is
@@ -98,12 +105,10 @@ impl Sandbox {
     ) -> Result<WasmFunction> {
         self.check(code, spec)?;
         let invalid = |reason: String| errors::invalid_module(&spec.id, printable(reason.as_bytes()));
-        let code = code.strip_prefix("\u{feff}".as_bytes()).unwrap_or(code);
-        let binary = wat::parse_bytes(code).map_err(|error| invalid(error.to_string()))?;
-        let kind = PoolKind::of(&binary, spec);
+        let binary = to_binary(code).map_err(|error| invalid(error.to_string()))?;
+        let kind = PoolKind::of(&binary, spec.fuel.is_some());
         let (pool, ticker) = lock(&self.pools).get(kind, &self.settings)?;
-        // The layer field of the header.
-        let code = if binary.get(6..8) == Some(&[1, 0]) {
+        let code = if is_component(&binary) {
             LinkedComponent::new(&pool, &binary).map(|(code, needs)| (Code::Component(code), needs))
         } else {
             LinkedModule::new(&pool, &binary).map(|(code, needs)| (Code::Module(code), needs))
@@ -117,7 +122,12 @@ impl Sandbox {
             .map(WasmFunction::from_loaded)
     }
 
-    fn check(&self, code: &[u8], spec: &FunctionSpec) -> Result<()> {
+    /// Makes the checks of [`load`](Self::load) that need no compilation.
+    ///
+    /// # Errors
+    /// `function.invalid` if `spec` is invalid or exceeds the settings, and `function.invalid_module` if `code` is
+    /// too large.
+    pub fn check(&self, code: &[u8], spec: &FunctionSpec) -> Result<()> {
         let SandboxSettings { max_instances, max_memory_mb, max_module_mb, .. } = *self.settings;
         spec.validate()?;
         if !(1..=pool::MAX_INSTANCES).contains(&max_instances) {
@@ -145,6 +155,37 @@ impl Sandbox {
             None => Ok(()),
         }
     }
+}
+
+/// Compiles `code` for the sandbox of another process, which has the same `cache_folder`. Reserves no instances.
+///
+/// # Errors
+/// The reason why the code is not valid.
+pub fn fill_cache(code: &[u8], counts_fuel: bool, cache_folder: Option<&Path>) -> Result<(), String> {
+    let cache = cache_folder.and_then(pool::open_cache);
+    let compile = || -> wasmtime::Result<()> {
+        let binary = to_binary(code)?;
+        let engine = Engine::new(&pool::engine_config(PoolKind::of(&binary, counts_fuel), cache.clone()))?;
+        if is_component(&binary) {
+            Component::from_binary(&engine, &binary).map(drop)
+        } else {
+            Module::from_binary(&engine, &binary).map(drop)
+        }
+    };
+    compile().map_err(|error| printable(format!("{error:#}").as_bytes()))?;
+    if cache.as_ref().is_some_and(|cache| cache.cache_hits() == 0) {
+        std::thread::park_timeout(CACHE_CLEANUP_TIME);
+    }
+    Ok(())
+}
+
+fn to_binary(code: &[u8]) -> wat::Result<Cow<'_, [u8]>> {
+    wat::parse_bytes(code.strip_prefix("\u{feff}".as_bytes()).unwrap_or(code))
+}
+
+/// Reads the layer field of the header.
+fn is_component(binary: &[u8]) -> bool {
+    binary.get(6..8) == Some(&[1, 0])
 }
 
 /// Makes text from a guest fit for an error message: one line of limited length.

@@ -12,7 +12,6 @@ use wasmtime::{
 };
 
 use super::{SandboxSettings, store::CallState, ticker::EpochTicker};
-use crate::FunctionSpec;
 
 /// Each instance reserves 4 GiB of address space, which lets compiled code omit bounds checks.
 pub(super) const MAX_INSTANCES: u32 = 4096;
@@ -31,8 +30,8 @@ pub(super) struct PoolKind {
 }
 
 impl PoolKind {
-    pub(super) fn of(binary: &[u8], spec: &FunctionSpec) -> Self {
-        Self { counts_fuel: spec.fuel.is_some(), maps_data: binary.len() >= LARGE_MODULE_BYTES }
+    pub(super) fn of(binary: &[u8], counts_fuel: bool) -> Self {
+        Self { counts_fuel, maps_data: binary.len() >= LARGE_MODULE_BYTES }
     }
 }
 
@@ -97,7 +96,7 @@ impl Pools {
     }
 }
 
-fn open_cache(folder: &Path) -> Option<Cache> {
+pub(super) fn open_cache(folder: &Path) -> Option<Cache> {
     let open = || -> wasmtime::Result<Cache> {
         let mut config = CacheConfig::new();
         config.with_directory(std::path::absolute(folder)?);
@@ -106,7 +105,8 @@ fn open_cache(folder: &Path) -> Option<Cache> {
     open().inspect_err(|error| tracing::warn!(?folder, %error, "cannot cache compiled functions")).ok()
 }
 
-fn new_engine(kind: PoolKind, instances: u32, cache: Option<Cache>) -> wasmtime::Result<Engine> {
+/// Returns all options that affect compiled code, and thereby its key in the cache.
+pub(super) fn engine_config(kind: PoolKind, cache: Option<Cache>) -> Config {
     let mut config = Config::new();
     config
         .cache(cache)
@@ -119,8 +119,13 @@ fn new_engine(kind: PoolKind, instances: u32, cache: Option<Cache>) -> wasmtime:
         .wasm_backtrace_max_frames(None)
         .generate_address_map(false)
         .debug_symbols(false)
-        .native_unwind_info(cfg!(windows))
-        .allocation_strategy(InstanceAllocationStrategy::Pooling(pooling(instances)));
+        .native_unwind_info(cfg!(windows));
+    config
+}
+
+fn new_engine(kind: PoolKind, instances: u32, cache: Option<Cache>) -> wasmtime::Result<Engine> {
+    let mut config = engine_config(kind, cache);
+    config.allocation_strategy(InstanceAllocationStrategy::Pooling(pooling(instances)));
     Engine::new(&config).or_else(|error| {
         // Many ARM kernels have only 512 GiB of address space.
         tracing::warn!(%error, "cannot reserve the instance pool, so calls are slower; lower `max_instances`");

@@ -125,3 +125,18 @@ fn text_may_begin_with_a_byte_order_mark() {
     let function = load(&format!("\u{feff}{}", module("", ECHO)), json!({}));
     assert_eq!(function.call_blocking(&Value::Int(1), None).unwrap(), Value::Int(1));
 }
+
+#[test]
+fn sandbox_finds_what_another_engine_has_compiled_for_it() {
+    let code = br#"(module (memory (export "memory") 1)
+        (func (export "alloc") (param i32) (result i32) (i32.const 0))
+        (func (export "call") (param i32 i32) (result i64) (i64.const 0)))"#;
+    let folder = tempfile::tempdir().unwrap();
+    let sandbox =
+        Sandbox::new(SandboxSettings { cache_folder: Some(folder.path().into()), ..Default::default() });
+    for fuel in [None, Some(1)] {
+        kailash_functions::sandbox::fill_cache(code, fuel.is_some(), Some(folder.path())).unwrap();
+        sandbox.load(code, &spec(json!({ "fuel": fuel })), None).unwrap();
+    }
+    assert_eq!(sandbox.cache_hits(), 2);
+}

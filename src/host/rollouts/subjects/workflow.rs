@@ -30,8 +30,12 @@ impl RolloutSubject for WorkflowSubject {
         let workflow = self.versions.stage(name, version).await?;
         let stopping = || Error::new(ErrorKind::Unavailable, "host.stopping", "the host is stopping");
         let runs = self.runs.upgrade().ok_or_else(stopping)?;
-        // A warmup that fails is repeated by the first run, and then counts for the gates.
-        runs.runtime().warm(&workflow).await?;
+        let reports = runs.runtime().warm(&workflow).await?;
+        // Any other warmup that fails is repeated by the first run, and then counts for the gates.
+        let mut failures = reports.into_iter().filter_map(|report| report.outcome.err());
+        if let Some(refusal) = failures.find(|error| error.code() == "function.compile_limit") {
+            return Err(refusal);
+        }
         // Before a first rollout, the host's own document is what the new version is compared with.
         self.versions.workflows.observe(name);
         Ok(())
