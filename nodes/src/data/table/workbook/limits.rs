@@ -14,6 +14,8 @@ const MAX_STREAM_TEXT_BYTES: u64 = 256 << 20;
 const XML_PER_TEXT_BYTE: u64 = 8;
 /// The memory that calamine uses for an `.ods` or `.xls` cell, including its formula.
 const CELL_BYTES: u64 = 56;
+/// An upper estimate of the memory that calamine uses for an `.xlsx` style, without its texts.
+const STYLE_BYTES: u64 = 512;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct WorkbookLimits {
@@ -45,8 +47,39 @@ impl WorkbookLimits {
             let bytes = io::copy(&mut part.take(remaining.saturating_add(1)), &mut io::sink())
                 .map_err(damaged_error)?;
             remaining = remaining.checked_sub(bytes).ok_or_else(too_large_error)?;
+            let name =
+                archive.name_for_index(index).and_then(Result::ok).unwrap_or_default().to_ascii_lowercase();
+            if name.ends_with("sharedstrings.xml") || name.ends_with("styles.xml") {
+                self.check_xlsx_tables(archive.by_index(index).map_err(damaged_error)?)?;
+            }
         }
         Ok(())
+    }
+
+    /// Checks the estimated memory use of the shared strings or styles of an `.xlsx`. Each takes five bytes of XML.
+    fn check_xlsx_tables(self, part: impl Read) -> Result<()> {
+        let mut reader = quick_xml::Reader::from_reader(BufReader::new(part));
+        reader.config_mut().check_end_names = false;
+        let mut buffer = Vec::new();
+        let mut bytes = 0;
+        let mut longest_text = 0;
+        while bytes <= self.decompressed_bytes {
+            buffer.clear();
+            match reader.read_event_into(&mut buffer) {
+                Ok(Event::Start(element) | Event::Empty(element)) => match element.local_name().as_ref() {
+                    "si" => bytes += CELL_BYTES,
+                    "font" | "fill" | "border" => bytes += STYLE_BYTES,
+                    // Each style has a copy of its font's name and of its number format.
+                    "xf" => bytes += STYLE_BYTES + 2 * longest_text,
+                    "name" | "numFmt" => longest_text = longest_text.max(element.len() as u64),
+                    _ => {}
+                },
+                // Calamine stops at the same error, and reports it if it needs that much of the part.
+                Ok(Event::Eof) | Err(_) => return Ok(()),
+                Ok(_) => {}
+            }
+        }
+        Err(too_large_error())
     }
 
     /// Checks the estimated memory use of all sheets in the `content.xml` of an `.ods`. One attribute there can repeat

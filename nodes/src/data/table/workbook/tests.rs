@@ -128,3 +128,17 @@ fn decompression_bomb_is_rejected() {
         archive(&[("mimetype", b"application/vnd.oasis.opendocument.spreadsheet"), ("content.xml", content)]);
     assert_eq!(read_bytes(&repeated, inferred()).unwrap_err().code(), "table.workbook_size");
 }
+
+#[test]
+fn shared_strings_and_styles_count_with_their_size_in_memory() {
+    let long_font = format!(r#"<font><name val="{}"/></font>"#, "a".repeat(10_000));
+    for (name, content) in [
+        ("xl/sharedStrings.xml", "<si/>".repeat(10_000)),
+        ("other/STYLES.xml", "<x:xf/>".repeat(2000)),
+        ("xl/styles.xml", long_font + &"<xf/>".repeat(100)),
+    ] {
+        let workbook = archive(&[("[Content_Types].xml", b""), (name, content.as_bytes())]);
+        let small = TableSettings { max_bytes: 1 << 16, ..inferred() };
+        assert_eq!(read_bytes(&workbook, small).unwrap_err().code(), "table.workbook_size", "{name}");
+    }
+}
