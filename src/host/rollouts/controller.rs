@@ -6,12 +6,12 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use kailash_core::Result;
-use kailash_edge::desired::is_stale_write;
+use kailash_edge::desired::{RolloutState, is_stale_write};
 use tokio::time::{Instant, sleep};
 
 use super::{
     FleetMember, RolloutService,
-    fleet::hosts_to_follow,
+    fleet::{hosts_at_completion, hosts_to_follow},
     records::{RolloutRecord, RolloutView, SubjectKey},
 };
 
@@ -77,6 +77,13 @@ impl RolloutService {
             let reports = reports.into_iter().map(|(host, report)| (host, report.progress)).collect();
             let mut record = RolloutRecord::clone(&stored.value);
             if record.rollout.step(&reports, now) {
+                if record.rollout.state() == RolloutState::Completed
+                    && !stored.value.rollout.state().has_ended()
+                {
+                    // In the same write, because a host without an assignment deletes the state of its flow.
+                    let hosts = hosts_at_completion(&record.rollout, &self.fleet_hosts(&view));
+                    record.rollout.reassign(hosts, now);
+                }
                 changes.push((key.clone(), record, stored.revision));
             }
         }

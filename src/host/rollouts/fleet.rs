@@ -304,7 +304,43 @@ pub(super) fn hosts_to_follow(
     (!is_same && !chosen.is_empty()).then_some(chosen)
 }
 
+/// Returns the targets of `rollout`, and the hosts of the previous version that are none only because they were away.
+pub(super) fn hosts_at_completion(rollout: &FleetRollout<SelectedVersion>, hosts: &[FleetHost]) -> Vec<Text> {
+    let selector = &rollout.candidate().selector;
+    let involved = rollout.hosts();
+    let absent = hosts
+        .iter()
+        .filter(|host| !host.is_draining && selector.matches(host))
+        .map(|host| &host.id)
+        .filter(|id| involved.contains(id) && !rollout.targets().contains(id));
+    rollout.targets().iter().chain(absent).take(selector.replicas.unwrap_or(usize::MAX)).cloned().collect()
+}
+
 pub(super) fn unknown_host(host: &str) -> Error {
     Error::missing("rollout.unknown_host", format!("the fleet has no host {host:?}"))
         .with_hint("`kailash fleet list` shows the ids of the hosts")
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::exec::Timestamp;
+
+    use super::*;
+    use crate::host::rollouts::{HostSelector, RolloutOptions, SubjectVersion};
+
+    #[test]
+    fn absent_host_gets_the_completed_version_unless_it_was_replaced() {
+        let ids: Vec<Text> = vec!["target".into(), "absent".into(), "unselected".into()];
+        let hosts: Vec<_> = ids.iter().map(FleetHost::new).collect();
+        for (replicas, expected) in [(None, 2), (Some(1), 1)] {
+            let subject = SubjectVersion { version: "1".into(), hash: "h".into(), payload: Value::Null };
+            let selector = HostSelector { hosts: ids[..2].to_vec(), replicas, ..HostSelector::default() };
+            let version = SelectedVersion { subject, selector };
+            let now = Timestamp::from_unix_millis(1);
+            let rollout =
+                FleetRollout::new(version.clone(), ids[..1].to_vec(), RolloutOptions::default(), now);
+            let rollout = rollout.unwrap().with_previous(version, ids.clone());
+            assert_eq!(hosts_at_completion(&rollout, &hosts), ids[..expected]);
+        }
+    }
 }

@@ -108,7 +108,7 @@ impl<V> FleetRollout<V> {
         })
     }
 
-    /// Sets the version that `hosts` serve before the rollout. Those that are not targets stop serving in the last step.
+    /// Sets the version that `hosts` serve before the rollout. Those that are not targets serve it until the rollout completes.
     #[must_use]
     pub fn with_previous(self, previous: V, hosts: Vec<Text>) -> Self {
         Self { previous: Some(previous), previous_hosts: hosts, ..self }
@@ -226,7 +226,6 @@ impl<V> FleetRollout<V> {
         let (serving, stages_candidate) = match self.phase {
             RolloutPhase::Completed | RolloutPhase::RollingBack | RolloutPhase::RolledBack => (stable, false),
             _ if self.switched.contains_key(host) => (Some(VersionRole::Candidate), false),
-            _ if self.switched.len() == self.targets.len() => (None, false),
             _ => (stable, is_among(&self.targets)),
         };
         HostAssignment { serving, stages_candidate }

@@ -397,3 +397,13 @@ fn cold_version_has_time_to_settle_unless_the_observation_is_set() {
         assert_eq!(fleet.finish(), expected, "{candidate:?}, {observe_s:?}");
     }
 }
+
+#[test]
+fn host_that_is_no_target_serves_the_previous_version_throughout() {
+    let mut fleet = canary(Build::Good);
+    fleet.finish();
+    let options = options(DeploymentStrategy::BlueGreen);
+    fleet.rollout = fleet.rollout.successor(Build::Slow, vec![host(0)], options, fleet.now).unwrap();
+    fleet.run_until(|fleet| fleet.count(Build::Good) < 3 || fleet.rollout.state().has_ended());
+    assert_eq!(fleet.rollout.state(), RolloutState::RolledBack);
+}
