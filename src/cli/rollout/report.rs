@@ -12,6 +12,8 @@ pub(super) struct RolloutReport {
     pub(super) kind: String,
     pub(super) name: String,
     pub(super) state: String,
+    #[serde(default)]
+    unproven: bool,
     strategy: String,
     pub(super) version: String,
     previous: Option<String>,
@@ -46,7 +48,7 @@ impl RolloutReport {
             1..=5 => format!(": {}", updated.join(", ")),
             _ => String::new(),
         };
-        let (state, count, total) = (self.state.replace('_', " "), updated.len(), self.hosts.len());
+        let (state, count, total) = (self.shown_state().replace('_', " "), updated.len(), self.hosts.len());
         let line = format!(
             "{}/{}: {state}, version {} on {count} of {total} hosts",
             self.kind, self.name, self.version
@@ -86,7 +88,7 @@ impl RolloutReport {
         let rows = rollouts.iter().map(|rollout| {
             [
                 format!("{}/{}", rollout.kind, rollout.name),
-                rollout.state.clone(),
+                rollout.shown_state(),
                 rollout.strategy.clone(),
                 rollout.version.clone(),
                 rollout.previous.clone().unwrap_or_else(|| "-".to_owned()),
@@ -95,6 +97,10 @@ impl RolloutReport {
             ]
         });
         aligned([header].into_iter().chain(rows))
+    }
+
+    fn shown_state(&self) -> String {
+        if self.unproven { format!("{} (unproven)", self.state) } else { self.state.clone() }
     }
 
     fn updated_hosts(&self) -> Vec<&str> {

@@ -28,7 +28,9 @@ impl RolloutService {
         let mut followed = None::<Instant>;
         loop {
             let view = Arc::clone(&views.borrow_and_update());
-            let active = view.rollouts.iter().filter(|(_, record)| record.value.rollout.needs_reports());
+            let active = view.rollouts.iter().filter(|(_, record)| {
+                record.value.rollout.needs_reports() || record.value.rollout.is_unproven()
+            });
             let active: Vec<_> = active.map(|(key, _)| key.clone()).collect();
             // The hosts of a single host's rollouts change only with its id.
             let is_renamed = view.rollouts.values().any(|record| self.has_former_id(&record.value.rollout));
@@ -43,7 +45,9 @@ impl RolloutService {
             if is_due {
                 followed = Some(Instant::now());
             }
-            let delay = if controls && !active.is_empty() { interval } else { FOLLOW_INTERVAL };
+            // An unproven version may wait for its calls for months.
+            let is_urgent = view.rollouts.values().any(|record| record.value.rollout.needs_reports());
+            let delay = if controls && is_urgent { interval } else { FOLLOW_INTERVAL };
             interval = tokio::select! {
                 _ = views.changed() => MIN_POLL_INTERVAL,
                 () = sleep(delay), if follows || !active.is_empty() => MAX_POLL_INTERVAL.min(interval * 2),

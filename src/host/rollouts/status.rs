@@ -33,6 +33,9 @@ pub struct RolloutStatus {
     pub name: Text,
     /// How far the rollout has come.
     pub state: RolloutState,
+    /// Whether it has completed with too few calls for a verdict. The gates judge the first calls when they arrive.
+    #[serde(default)]
+    pub unproven: bool,
     /// The strategy.
     pub strategy: DeploymentStrategy,
     /// The version that the rollout introduces.
@@ -211,6 +214,7 @@ impl RolloutStatus {
             kind: key.kind.clone(),
             name: key.name.clone(),
             state: rollout.state(),
+            unproven: rollout.is_unproven(),
             strategy: rollout.options().strategy(),
             version: subject.version.clone(),
             hash: subject.hash.clone(),

@@ -47,6 +47,12 @@ pub(super) fn rollout_kind(workflow: &Workflow) -> Option<&str> {
     mark_of(workflow.document())?.get("kind")?.as_str()
 }
 
+/// A pipeline has one code for both of its schemas, and only a mismatch of the input is the caller's fault.
+fn is_rejected_input(error: &Error) -> bool {
+    error.code() == "input.rejected"
+        || error.code() == "pipeline.mismatch" && error.message().contains("`input_schema`")
+}
+
 impl Workflows {
     /// Returns the kind of the rollout that owns `name`.
     pub(crate) fn owner(&self, name: &str) -> Option<Text> {
@@ -125,11 +131,12 @@ impl Workflows {
     }
 
     /// Counts a run that completed or failed, if its version is observed. Its duration includes suspensions, because
-    /// callers wait for those too.
+    /// callers wait for those too. A rejected input says nothing about the version.
     pub(in crate::host) fn record_run(&self, outcome: &RunOutcome) {
         if let Some((number, stats)) = self.0.observed.lock().get_mut(&outcome.workflow)
             && *number == outcome.version
             && matches!(outcome.status, RunStatus::Completed | RunStatus::Failed)
+            && !outcome.error.as_ref().is_some_and(is_rejected_input)
         {
             stats.record(outcome.at.saturating_since(outcome.began), outcome.status == RunStatus::Completed);
         }

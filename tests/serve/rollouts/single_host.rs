@@ -203,3 +203,20 @@ async fn flow_that_delays_its_items_is_taken_back() {
     let status = api.expect_end("flow/ticks", "rolled_back", &[]).await;
     assert!(reason(&status).contains("p95 latency"), "{status}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unproven_version_is_taken_back_for_errors_but_not_for_rejected_inputs() {
+    let server = TestServer::new().await;
+    let api = HostApi::new(server.url(""));
+    let path = "/rollouts/workflow/price";
+    let rejecting = json!({"format": "1.0", "nodes": {"n": {"type": "Reject", "config": {"when": "true", "message": "no"}}}});
+    api.start("workflow/price", "1", rejecting, json!({})).await;
+    api.expect_end("workflow/price", "completed", &[]).await;
+    assert_eq!(api.execute("price").await["code"], "input.rejected");
+    assert_eq!(api.call(Method::GET, path).await["hosts"][0]["calls"], 0);
+
+    api.start("workflow/price", "2", computing("1 // 0"), json!({})).await;
+    assert_eq!(api.expect_end("workflow/price", "completed", &[]).await["unproven"], true);
+    api.poll(path, |status| status["state"] == "rolled_back", async || drop(api.execute("price").await))
+        .await;
+}

@@ -3,7 +3,7 @@
 //! ```text
 //! pending ── all hosts have staged ──> in_progress ── the last step passes the gates ──> completed
 //!    │                                   │  ^ resume                                        │
-//!    │ a failure, a deadline, or undo    │  └─ paused, failed                               │ undo
+//!    │ a failure, a deadline, or undo    │  └─ paused, failed                               │ undo, or its first calls fail
 //!    └───────────────────────────────────┴──> rolling_back <────────────────────────────────┘
 //!                                                  └──> rolled_back
 //! ```
@@ -28,6 +28,15 @@ pub(super) enum RolloutPhase {
     Completed,
     RollingBack,
     RolledBack,
+}
+
+/// What the gates need to judge a version that has completed its rollout with too few calls.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct PendingVerdict {
+    /// The calls of the previous version.
+    pub(super) baseline: CallSample,
+    /// Since when enough calls have started.
+    pub(super) called_since: Option<Timestamp>,
 }
 
 /// The change of a fleet to the version `V`.
@@ -72,6 +81,8 @@ pub struct FleetRollout<V> {
     pub(super) step_started: Timestamp,
     pub(super) reason: Option<Text>,
     pub(super) failed_hosts: Vec<Text>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) unproven: Option<PendingVerdict>,
 }
 
 impl<V> FleetRollout<V> {
@@ -105,6 +116,7 @@ impl<V> FleetRollout<V> {
             step_started: now,
             reason: None,
             failed_hosts: Vec::new(),
+            unproven: None,
         })
     }
 
@@ -157,6 +169,12 @@ impl<V> FleetRollout<V> {
             RolloutPhase::RollingBack => RolloutState::RollingBack,
             RolloutPhase::RolledBack => RolloutState::RolledBack,
         }
+    }
+
+    /// Returns whether the rollout has completed with too few calls for a verdict. [`step`](Self::step) then judges the
+    /// first calls, and may still take the version back.
+    pub fn is_unproven(&self) -> bool {
+        self.unproven.is_some()
     }
 
     /// Returns the options.
@@ -264,10 +282,7 @@ impl<V> FleetRollout<V> {
     pub fn undo(&mut self, now: Timestamp) {
         if !matches!(self.phase, RolloutPhase::RollingBack | RolloutPhase::RolledBack) {
             if self.phase == RolloutPhase::Completed {
-                let retiring = std::mem::take(&mut self.retiring);
-                self.targets.extend(retiring);
-                self.switched =
-                    self.targets.iter().map(|host| (host.clone(), CallSample::default())).collect();
+                self.reopen();
             }
             self.is_paused = false;
             self.reason.get_or_insert_with(|| "undone on request".into());
@@ -293,9 +308,21 @@ impl<V> FleetRollout<V> {
         true
     }
 
-    /// Returns whether [`step`](Self::step) may have something to decide.
+    /// Returns whether [`step`](Self::step) may have something to decide, besides an [unproven](Self::is_unproven) version.
     pub fn needs_reports(&self) -> bool {
         !self.state().has_ended() || !self.retiring.is_empty()
+    }
+
+    /// Counts all hosts of a completed rollout as switched again.
+    pub(super) fn reopen(&mut self) {
+        let baseline = self.unproven.take().map(|pending| pending.baseline).unwrap_or_default();
+        self.targets.extend(std::mem::take(&mut self.retiring));
+        self.switched = self.targets.iter().map(|host| (host.clone(), baseline)).collect();
+    }
+
+    /// Returns whether a rollback leaves a version: that of an earlier rollout, or the hosts' own with the calls `baseline`.
+    pub(super) fn has_fallback(&self, baseline: CallSample) -> bool {
+        self.previous.is_some() || baseline.calls > 0
     }
 
     pub(super) fn enter(&mut self, phase: RolloutPhase, now: Timestamp) {

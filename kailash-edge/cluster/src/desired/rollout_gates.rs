@@ -113,7 +113,7 @@ impl HealthGates<'_> {
         sample.calls >= self.representative_calls()
     }
 
-    fn representative_calls(&self) -> u64 {
+    pub(super) fn representative_calls(&self) -> u64 {
         self.options.min_calls.filter(|calls| *calls > 0).unwrap_or(REPRESENTATIVE_CALLS)
     }
 

@@ -76,7 +76,7 @@ pub struct RolloutOptions {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_latency_ratio: Option<f64>,
     /// The calls that the new version must have answered to pass. The rollout fails if they do not arrive within the
-    /// deadline. With the default of 0, a version without calls passes.
+    /// deadline. With the default of 0, a version with fewer than 20 calls completes as unproven.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min_calls: Option<u64>,
     /// For how many seconds a step is observed. The default is 30 for a canary. Other strategies wait up to 10 s for

@@ -7,7 +7,7 @@ use kailash_core::{Text, exec::Timestamp};
 use super::{
     CallSample, DeploymentStrategy, FleetRollout, HostReport, MemberHealth, Rollout, RolloutMember,
     RolloutStep, RolloutStrategy, VersionRole,
-    fleet_rollout::RolloutPhase,
+    fleet_rollout::{PendingVerdict, RolloutPhase},
     rollout_gates::{GatePatience, HealthGates},
 };
 
@@ -50,7 +50,9 @@ impl<V> FleetRollout<V> {
                 self.advance(&reports, now)
             }
             RolloutPhase::RollingBack => Ok(self.finish_rollback(&reports, now)),
-            RolloutPhase::Completed | RolloutPhase::RolledBack => Ok(self.release_retiring(&reports, now)),
+            RolloutPhase::Completed | RolloutPhase::RolledBack => self
+                .judge_first_calls(&reports, now)
+                .map(|has_changed| self.release_retiring(&reports, now) || has_changed),
             RolloutPhase::Halted => Ok(false),
         };
         outcome.unwrap_or_else(|failure| {
@@ -115,7 +117,8 @@ impl<V> FleetRollout<V> {
 
     fn candidate_reports<'r>(&self, reports: &CurrentReports<'r>) -> Vec<(&'r Text, &'r HostReport)> {
         let serving = reports.iter().filter(|(host, report)| {
-            report.serving == Some(VersionRole::Candidate) && self.switched.contains_key(**host)
+            let has_switched = self.phase == RolloutPhase::Completed || self.switched.contains_key(**host);
+            report.serving == Some(VersionRole::Candidate) && has_switched
         });
         serving.map(|(host, report)| (*host, *report)).collect()
     }
@@ -169,6 +172,35 @@ impl<V> FleetRollout<V> {
         Ok(false)
     }
 
+    /// Applies the gates to an unproven version. Returns whether the record has changed.
+    fn judge_first_calls(
+        &mut self,
+        reports: &CurrentReports<'_>,
+        now: Timestamp,
+    ) -> Result<bool, StepFailure> {
+        let Some(mut pending) = self.unproven else { return Ok(false) };
+        let gates = HealthGates { options: &self.options, baseline: pending.baseline };
+        let serving = self.candidate_reports(reports);
+        let total = CallSample::merge(serving.iter().map(|(_, report)| report.sample));
+        if total.calls.saturating_add(total.running) >= gates.representative_calls() {
+            pending.called_since.get_or_insert(now);
+        }
+        let is_warm = pending.called_since.is_some_and(|since| now.saturating_since(since) >= WARM_UP);
+        let patience = if is_warm { GatePatience::Calls } else { GatePatience::CallsAndLatency };
+        match gates.pass(total, gates.representative_calls(), patience) {
+            Ok(false) => return Ok(self.unproven.replace(pending) != Some(pending)),
+            Ok(true) => {}
+            Err(problem) if self.has_fallback(pending.baseline) => {
+                self.reopen();
+                return Err(self.gate_failure(problem));
+            }
+            // A rollback would delete the only version, and the state of a flow with it.
+            Err(problem) => self.reason = Some(format!("{problem}; there is no version to return to").into()),
+        }
+        self.unproven = None;
+        Ok(true)
+    }
+
     fn gate_failure(&self, problem: impl std::fmt::Display) -> StepFailure {
         StepFailure::new(self.switched.keys().cloned().collect(), problem)
     }
@@ -185,6 +217,11 @@ impl<V> FleetRollout<V> {
         };
         let members: BTreeMap<_, _> = self.targets.iter().map(member).enumerate().collect();
         let RolloutStep::Update(batch) = rolling.step(&members) else {
+            let gates = self.gates(reports);
+            let total =
+                CallSample::merge(self.candidate_reports(reports).iter().map(|(_, report)| report.sample));
+            let pending = PendingVerdict { baseline: gates.baseline, called_since: None };
+            self.unproven = (!gates.is_representative(total)).then_some(pending);
             self.switched.clear();
             return self.enter(RolloutPhase::Completed, now);
         };

@@ -199,7 +199,7 @@ fn partitioned_canary_never_passes_and_converges_when_it_returns() {
 }
 
 #[test]
-fn version_without_calls_passes_only_without_min_calls() {
+fn version_without_calls_completes_only_without_min_calls() {
     for (min_calls, expected) in [(None, RolloutState::Completed), (Some(1), RolloutState::RolledBack)] {
         let options = RolloutOptions { min_calls, ..options(DeploymentStrategy::Canary) };
         let mut fleet = SimulatedFleet::new(4, Some(Build::Old), Build::Good, options);
@@ -406,4 +406,25 @@ fn host_that_is_no_target_serves_the_previous_version_throughout() {
     fleet.rollout = fleet.rollout.successor(Build::Slow, vec![host(0)], options, fleet.now).unwrap();
     fleet.run_until(|fleet| fleet.count(Build::Good) < 3 || fleet.rollout.state().has_ended());
     assert_eq!(fleet.rollout.state(), RolloutState::RolledBack);
+}
+
+#[test]
+fn unproven_version_is_judged_by_its_first_calls() {
+    for (previous, candidate, expected, has_failed) in [
+        (Some(Build::Old), Build::Good, RolloutState::Completed, false),
+        (Some(Build::Old), Build::Down, RolloutState::RolledBack, true),
+        (Some(Build::Old), Build::Slow, RolloutState::RolledBack, true),
+        (Some(Build::Old), Build::Hanging, RolloutState::RolledBack, true),
+        (None, Build::Down, RolloutState::Completed, true),
+    ] {
+        let mut fleet = SimulatedFleet::new(2, previous, candidate, RolloutOptions::default());
+        fleet.calls_per_tick = 0;
+        assert_eq!(fleet.finish(), RolloutState::Completed);
+        fleet.calls_per_tick = 1;
+        (0..9).for_each(|_| fleet.tick());
+        assert!(fleet.rollout.is_unproven(), "{candidate:?}");
+        fleet.run_until(|fleet| !fleet.rollout.is_unproven());
+        assert_eq!(fleet.finish(), expected, "{candidate:?}");
+        assert_eq!(fleet.rollout.reason().is_some(), has_failed, "{candidate:?}");
+    }
 }
