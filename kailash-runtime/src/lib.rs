@@ -27,7 +27,7 @@ pub use distributed::{
     QueueWork, RateLimit, Route, Worker, WorkerInfo, WorkerSettings, WorkerStats,
 };
 pub use flow::{
-    Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, ItemAges, LinkTransport, NodeStats,
+    Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, ItemAges, ItemHold, LinkTransport, NodeStats,
     PeerConnector, standby,
 };
 #[cfg(feature = "isolated")]

@@ -25,6 +25,7 @@ mod inbox;
 mod input_join;
 #[cfg(feature = "isolated")]
 mod isolated;
+mod item_hold;
 mod memory_link;
 mod node_task;
 mod outbox;
@@ -45,6 +46,7 @@ pub use completion::FlowCompletion;
 pub use handle::{Flow, FlowControl, FlowFolder};
 #[cfg(feature = "isolated")]
 pub use isolated::{FlowPart, IsolatedControl, IsolatedFlow, IsolatedRuntime};
+pub use item_hold::ItemHold;
 #[cfg(feature = "isolated")]
 pub use remote::SocketFolder;
 pub use remote::{LinkTransport, PeerConnector};

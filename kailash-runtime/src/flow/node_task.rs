@@ -304,7 +304,7 @@ impl NodeTask {
         };
         tokio::select! {
             () = tokio::time::sleep(delay) => Ok(()),
-            () = stopping => Err(Error::new(ErrorKind::Cancelled, DEFERRED_CODE, "the flow is stopping")),
+            () = stopping => Err(deferred()),
         }
     }
 
@@ -332,6 +332,10 @@ impl NodeTask {
 
 /// The error code with which a node defers its items to the next start of the flow.
 const DEFERRED_CODE: &str = "flow.left";
+
+pub(super) fn deferred() -> Error {
+    Error::new(ErrorKind::Cancelled, DEFERRED_CODE, "the flow is stopping")
+}
 
 /// Converts a panic of `future` into an error.
 pub(super) async fn catch_panic<T>(future: impl Future<Output = Result<T>>) -> Result<T> {

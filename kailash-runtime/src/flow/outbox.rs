@@ -9,7 +9,9 @@ use kailash_core::{
     node::{Emit, Item, Origin},
 };
 
-use super::{error_handling::ErrorHandler, memory_link::LinkProducer, replica_order::OrderTicket};
+use super::{
+    error_handling::ErrorHandler, memory_link::LinkProducer, replica_order::OrderTicket, scope::FlowScope,
+};
 
 /// An in-memory link from an output to a downstream node.
 pub(super) struct OutputLink {
@@ -36,6 +38,8 @@ pub(super) struct Outbox {
     pub(super) error_port: Option<usize>,
     /// The replica's ticket, if the replicas preserve the item order.
     pub(super) ticket: Option<Arc<OrderTicket>>,
+    /// The node's flow, if a failed item can stay in its link.
+    pub(super) holding_flow: Option<Arc<FlowScope>>,
 }
 
 impl Outbox {
@@ -60,6 +64,7 @@ impl Outbox {
             next_id,
             error_port: None,
             ticket: None,
+            holding_flow: None,
         }
     }
 
@@ -132,6 +137,9 @@ impl Outbox {
 #[async_trait]
 impl Emit for Outbox {
     async fn leave_out(&mut self, item: Item, error: Error) -> Result<()> {
+        if let Some(flow) = &self.holding_flow {
+            flow.wait_to_drop(&self.errors.counters, &error).await?;
+        }
         self.errors.record_failure(1, &error).map_err(|error| error.with_item(&item.value))?;
         self.send_error(item, &error).await
     }

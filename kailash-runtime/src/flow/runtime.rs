@@ -18,6 +18,7 @@ use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 use super::{
     durable::{CheckpointStore, LedgerStore},
     handle::{Flow, FlowControl, FlowFolder},
+    item_hold::ItemHold,
     remote::PeerConnector,
     scope::{FlowPhase, FlowScope},
     thread_placement::{run_bounded, spawn_on_thread},
@@ -218,6 +219,7 @@ impl FlowRuntime {
             id: RunId::generate(),
             durable_id,
             is_movable,
+            hold: self.folder.as_deref().map(ItemHold::in_folder),
             upstream_flows: Mutex::default(),
             fingerprint,
             names: plan

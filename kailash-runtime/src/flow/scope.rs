@@ -14,6 +14,7 @@ use kailash_core::{
 };
 use tokio::{runtime::Handle, sync::watch};
 
+use super::item_hold::ItemHold;
 use crate::plan::{FlowLink, FlowPlan};
 
 /// How long the state of a node that may be moving stays in memory. The target has started by then.
@@ -49,6 +50,8 @@ pub(super) struct FlowScope {
     pub(super) is_standalone: bool,
     /// Whether the local nodes may move to another host.
     pub(super) is_movable: bool,
+    /// `None` for a flow without a folder.
+    pub(super) hold: Option<ItemHold>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) phase: watch::Sender<FlowPhase>,
     /// Whether any node has work left for the next start.

@@ -146,6 +146,8 @@ impl FlowWiring {
             let mut outbox =
                 Outbox::new(outputs, durable_outputs(&flow.plan, index), errors, &flow.clock, slot);
             (outbox.error_port, outbox.ticket) = (error_port, ticket);
+            let drops_failed = error_port.is_none() && !errors.fail_fast;
+            outbox.holding_flow = (drops_failed && inbox.has_only_durable_links()).then(|| Arc::clone(flow));
             self.nodes.push(NodeTask {
                 flow: Arc::clone(flow),
                 node_index: index,

@@ -1,7 +1,7 @@
 //! The deployments that a rollout makes. Each stores the deployment that the first of them replaced.
 
 use kailash_core::{Error, Map, Result, Text, Workflow, exec::Timestamp};
-use kailash_runtime::ItemAges;
+use kailash_runtime::{ItemAges, ItemHold};
 
 use super::{
     FlowStatus, Flows, RemoteNodes, STOP_TIMEOUT,
@@ -116,6 +116,18 @@ impl Flows {
         self.find(name).map(|flow| FlowCounts::of(&flow)).unwrap_or_default()
     }
 
+    /// Sets the [`ItemHold`] of flow `name`.
+    pub(in crate::host) async fn hold_failed_items(&self, name: &str, holds: bool) -> Result<()> {
+        let hold = ItemHold::in_folder(&self.0.store.links(name));
+        self.blocking(move |_| hold.set(holds)).await
+    }
+
+    /// Returns the error of an item that a node of flow `name` holds.
+    pub(in crate::host) fn held_failure(&self, name: &str) -> Option<Error> {
+        let nodes = self.find(name).ok()?.stats().nodes;
+        nodes.iter().find_map(|node| Some(ItemHold::cause(node)?.clone().at(format!("node `{}`", node.node))))
+    }
+
     /// Reloads a running flow with `deployment` if its links are unchanged, and replaces it otherwise. Returns the
     /// counts from which it continues.
     pub(super) async fn switch(
@@ -125,7 +137,9 @@ impl Flows {
         version: Version,
     ) -> Result<FlowCounts> {
         let previous = self.lock().get(name).cloned();
-        if let Some(flow) = previous.filter(|_| deployment.desired == DesiredState::Running) {
+        // Only a restart delivers a held item again.
+        let may_reload = deployment.desired == DesiredState::Running && self.held_failure(name).is_none();
+        if let Some(flow) = previous.filter(|_| may_reload) {
             let (launcher, _) = self.validate(name, &version, &deployment)?;
             // Save first: after the reload, the flow may end and store that at any time.
             self.save_deployment(name, &deployment).await?;

@@ -192,7 +192,7 @@ impl RolloutService {
         let goal = MemberGoal::Follow(rollout.id(), assignment);
         let wanted =
             assignment.serving.and_then(|role| rollout.version(role)).map(|version| &version.subject);
-        let served = self.serve(key, wanted, goal).await;
+        let served = self.serve_holding(key, wanted, goal, assignment.holds_failed_items).await;
         // Also if the previous version cannot be served, since the candidate may be its repair.
         let staged = match assignment.stages_candidate {
             true => self.stage(key, &rollout.candidate().subject, goal).await.map(drop),
@@ -202,6 +202,26 @@ impl RolloutService {
         let has_failed = of_candidate.as_ref().is_err_and(|error| error.retry() == Retry::Never);
         self.member(key, |member| member.failed_rollout = has_failed.then(|| rollout.id()));
         staged.and(served)
+    }
+
+    /// Serves `version`. The hold on failed items starts before a candidate does, and outlasts one that is taken back.
+    async fn serve_holding(
+        &self,
+        key: &SubjectKey,
+        version: Option<&SubjectVersion>,
+        goal: MemberGoal,
+        holds: bool,
+    ) -> Result<()> {
+        let subject = self.subject(&key.kind).ok_or_else(|| unsupported(key))?;
+        if holds {
+            subject.hold_failed_items(&key.name, true).await?;
+        }
+        self.serve(key, version, goal).await?;
+        // A new goal may have cancelled the switch.
+        if self.member(key, |member| member.served() == version) {
+            subject.hold_failed_items(&key.name, holds).await?;
+        }
+        Ok(())
     }
 
     /// Stages `version`. Returns false if `goal` is outdated before that ends.
@@ -275,17 +295,23 @@ impl RolloutService {
         let is_served = |role: &VersionRole| {
             rollout.version(*role).is_some_and(|version| state.served() == Some(&version.subject))
         };
-        // The assigned role comes first, because both versions are equal if only the selector changes.
-        let assigned = rollout.assignment(&self.profile.id).serving;
-        let sample = self.subject(&key.kind).map(|subject| subject.observed(&key.name)).unwrap_or_default();
+        let assignment = rollout.assignment(&self.profile.id);
+        let subject = self.subject(&key.kind);
+        let sample = subject.as_ref().map(|subject| subject.observed(&key.name)).unwrap_or_default();
+        let held = subject
+            .filter(|_| assignment.holds_failed_items && is_served(&VersionRole::Candidate))
+            .and_then(|subject| subject.held_failure(&key.name));
+        let failure = state.error.clone().filter(|_| state.failed_rollout == Some(rollout.id()));
         let progress = HostReport {
             rollout: rollout.id(),
-            serving: assigned
+            // The assigned role comes first, because both versions are equal if only the selector changes.
+            serving: assignment
+                .serving
                 .into_iter()
                 .chain([VersionRole::Previous, VersionRole::Candidate])
                 .find(is_served),
             is_staged: state.staged.as_deref() == Some(&rollout.candidate().subject),
-            failure: state.error.clone().filter(|_| state.failed_rollout == Some(rollout.id())),
+            failure: failure.or_else(|| held.as_ref().map(describe)),
             sample,
             sampled_for: state.serving.as_ref().map(|(_, since)| since.elapsed()).unwrap_or_default(),
         };

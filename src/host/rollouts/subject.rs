@@ -3,7 +3,7 @@
 use std::fmt;
 
 use async_trait::async_trait;
-use kailash_core::{Result, Text, Value};
+use kailash_core::{Error, Result, Text, Value};
 use kailash_edge::desired::CallSample;
 use serde::{Deserialize, Serialize};
 
@@ -43,4 +43,14 @@ pub(crate) trait RolloutSubject: Send + Sync {
 
     /// Returns the calls since the last switch to another version.
     fn observed(&self, name: &str) -> CallSample;
+
+    /// Sets whether failed items are kept for another version. Only flows have items.
+    async fn hold_failed_items(&self, _name: &str, _holds: bool) -> Result<()> {
+        Ok(())
+    }
+
+    /// Returns the error of an item that is kept in this way.
+    fn held_failure(&self, _name: &str) -> Option<Error> {
+        None
+    }
 }

@@ -220,3 +220,29 @@ async fn unproven_version_is_taken_back_for_errors_but_not_for_rejected_inputs()
     api.poll(path, |status| status["state"] == "rolled_back", async || drop(api.execute("price").await))
         .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn flow_that_is_taken_back_loses_no_item_of_a_durable_link() {
+    let server = TestServer::new().await;
+    let api = HostApi::new(server.url(""));
+    // The node `check` fails on every item after a gap.
+    let checking = |expression: &str| {
+        let mut flow = ticking(expression);
+        flow["nodes"]["count"] = json!({"type": "Counter"});
+        flow["nodes"]["check"] =
+            computing("1 // (1 if item.tick == item['count'] else 0)")["nodes"]["n"].take();
+        let links = [("tick.ticks", "n.item"), ("n.result", "count.data"), ("count.counts", "check.item")];
+        flow["connections"] =
+            json!(links.map(|(from, to)| json!({"from": from, "to": to, "stream": "durable"})));
+        flow
+    };
+    api.start("flow/ticks", "1", checking("item"), json!({})).await;
+    api.expect_end("flow/ticks", "completed", &[]).await;
+    api.start("flow/ticks", "2", checking("item.tick // 0"), json!({})).await;
+    let status =
+        api.poll("/rollouts/flow/ticks", |status| status["state"] == "rolled_back", async || {}).await;
+    assert!(reason(&status).contains("stays in its durable link"), "{status}");
+    let has_checked = |node: &Json| node["node"] == "check" && node["given"].as_u64() > Some(20);
+    api.poll("/flows/ticks", |flow| flow["nodes"].as_array().unwrap().iter().any(has_checked), async || {})
+        .await;
+}

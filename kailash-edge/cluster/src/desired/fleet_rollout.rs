@@ -14,7 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use kailash_core::{Error, ErrorKind, Result, Retry, Text, exec::Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{CallSample, DeploymentStrategy, HostAssignment, RolloutOptions, RolloutState, VersionRole};
+use super::{
+    CallSample, DeploymentStrategy, HostAssignment, RolloutOptions, RolloutState, VersionRole,
+    rollout_gates::HealthGates,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -246,7 +249,16 @@ impl<V> FleetRollout<V> {
             _ if self.switched.contains_key(host) => (Some(VersionRole::Candidate), false),
             _ => (stable, is_among(&self.targets)),
         };
-        HostAssignment { serving, stages_candidate }
+        let holds_failed_items = serving == Some(VersionRole::Candidate) && self.holds_failed_items(host);
+        HostAssignment { serving, stages_candidate, holds_failed_items }
+    }
+
+    /// A held item blocks its flow and so fails the rollout, which suits only a flow whose items do not fail routinely.
+    fn holds_failed_items(&self, host: &str) -> bool {
+        let baseline = self.switched.get(host).copied().or(self.unproven.map(|pending| pending.baseline));
+        baseline.is_some_and(|baseline| {
+            self.has_fallback(baseline) && !HealthGates { options: &self.options, baseline }.expects_errors()
+        })
     }
 
     /// Stops further hosts from switching, and suspends the deadlines.

@@ -25,6 +25,8 @@ pub struct HostAssignment {
     pub serving: Option<VersionRole>,
     /// Whether to stage the candidate: to prepare it without serving it.
     pub stages_candidate: bool,
+    /// Whether a flow keeps an item on which it fails, because the previous version may return.
+    pub holds_failed_items: bool,
 }
 
 /// What a host has done for a rollout.

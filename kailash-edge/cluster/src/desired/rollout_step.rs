@@ -187,7 +187,11 @@ impl<V> FleetRollout<V> {
         }
         let is_warm = pending.called_since.is_some_and(|since| now.saturating_since(since) >= WARM_UP);
         let patience = if is_warm { GatePatience::Calls } else { GatePatience::CallsAndLatency };
-        match gates.pass(total, gates.representative_calls(), patience) {
+        let verdict = match serving.iter().find_map(|(_, report)| report.failure.as_ref()) {
+            Some(failure) => Err(failure.to_string()),
+            None => gates.pass(total, gates.representative_calls(), patience),
+        };
+        match verdict {
             Ok(false) => return Ok(self.unproven.replace(pending) != Some(pending)),
             Ok(true) => {}
             Err(problem) if self.has_fallback(pending.baseline) => {

@@ -428,3 +428,20 @@ fn unproven_version_is_judged_by_its_first_calls() {
         assert_eq!(fleet.rollout.reason().is_some(), has_failed, "{candidate:?}");
     }
 }
+
+#[test]
+fn failed_items_are_held_until_the_verdict_unless_errors_are_expected() {
+    for (previous, max_error_increase, holds) in [
+        (Some(Build::Old), None, true),
+        (Some(Build::Old), Some(0.1), false),
+        (Some(Build::Failing), None, false),
+        (None, None, false),
+    ] {
+        let options = RolloutOptions { max_error_increase, ..options(DeploymentStrategy::Rolling) };
+        let mut fleet = SimulatedFleet::new(1, previous, Build::Good, options);
+        fleet.run_until(|fleet| fleet.count(Build::Good) == 1);
+        assert_eq!(fleet.rollout.assignment("h0").holds_failed_items, holds, "{previous:?}");
+        fleet.finish();
+        assert!(!fleet.rollout.assignment("h0").holds_failed_items);
+    }
+}

@@ -7,7 +7,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use kailash_core::{Map, Result, Text, Value};
+use kailash_core::{Error, Map, Result, Text, Value};
 use kailash_edge::desired::CallSample;
 
 use super::document::DocumentVersions;
@@ -86,6 +86,7 @@ impl RolloutSubject for FlowSubject {
         let Some(version) = version else {
             // The flow first: after a crash in between, it would refer to a deleted version.
             self.flows.release_rollout(name).await?;
+            self.flows.hold_failed_items(name, false).await?;
             self.samplers().remove(name);
             return self.versions.release(name).await;
         };
@@ -107,6 +108,14 @@ impl RolloutSubject for FlowSubject {
             Some(sampler) => sampler.sample(&counts, Instant::now()),
             None => VersionSampler::default().sample(&counts, Instant::now()),
         }
+    }
+
+    async fn hold_failed_items(&self, name: &str, holds: bool) -> Result<()> {
+        self.flows.hold_failed_items(name, holds).await
+    }
+
+    fn held_failure(&self, name: &str) -> Option<Error> {
+        self.flows.held_failure(name)
     }
 }
 
