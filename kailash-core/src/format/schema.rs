@@ -52,7 +52,7 @@ struct WorkflowForm {
     /// 1.1.
     outputs: Option<BTreeMap<String, OutputForm>>,
     /// The rules by which a cluster places the nodes of a flow, by node id or `*` for all nodes. `{}` places them without
-    /// rules. Runs ignore it. Needs format 1.1.
+    /// rules. In a cluster, runs obey the hard rules. Needs format 1.1.
     place: Option<BTreeMap<String, Option<PlaceRules>>>,
     /// The effect of a failed node on the rest of a run.
     on_failure: Option<FailurePolicy>,

@@ -34,7 +34,7 @@ pub struct Document {
     /// The values that a run returns to callers, if the document declares them. Otherwise, callers get the outputs of
     /// every node.
     pub outputs: Option<Vec<OutputDraft>>,
-    /// The rules by which a cluster places the nodes, if the workflow is deployed as a flow. Runs ignore them.
+    /// The rules by which a cluster places the nodes of a flow. In a cluster, runs obey the hard rules.
     pub place: Option<PlaceSection>,
     /// How a failed node affects the rest of a run.
     pub on_failure: Option<FailurePolicy>,

@@ -101,7 +101,9 @@ impl Host {
         let usage = RunUsageRecorder::new(monitoring.clone(), warming.clone());
         let recorders = (metrics.clone(), spans, usage, audit.clone());
         let result_recorder = storage.as_ref().and_then(|storage| storage.recorder.clone());
-        let runs = Runs::new(runtime, storage, workflows.clone(), recorders, &config.runs, clock.clone());
+        let member = cluster.streams().map(|_| &profile);
+        let runs =
+            Runs::new(runtime, storage, workflows.clone(), recorders, &config.runs, clock.clone(), member);
         runs.recover(&config.host.data.join("journal"), &unusable).await?;
         #[cfg(feature = "sql")]
         let hub = crate::host::hub::Hub::start(

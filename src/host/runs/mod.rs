@@ -30,7 +30,7 @@
 //!
 //! | Subject | Files |
 //! |---|---|
-//! | Starting a run | `submit`; `run_limiter` (permits), `origin` (who started it), `scheduled_runs` (overlap) |
+//! | Starting a run | `submit`; `run_limiter` (permits), `place` (eligible hosts), `origin` (who started it), `scheduled_runs` (overlap) |
 //! | Driving it | `completion`, `outcome`; `replay` (the outcome from the journal) |
 //! | Continuing or stopping it | `resume`, `signal`, `cancel`; `detached` (outlives a cancelled caller) |
 //! | Host startup and shutdown | `recovery`, `backlog`, `quarantine` (crash loops), `drain` |
@@ -47,6 +47,7 @@ mod label;
 mod local_journal;
 mod origin;
 mod outcome;
+mod place;
 mod quarantine;
 mod recovery;
 mod replay;
@@ -71,6 +72,7 @@ use kailash_core::{
     Error, ErrorKind, Result, Retry, RunId, RunStatus, SyncBox, Text,
     exec::{Priority, Timestamp},
 };
+use kailash_edge::{directory::HostProfile, placement::Candidate};
 use kailash_runtime::{HistoryEntry, ResumeCondition, RunControl, Runtime, TimedHistoryEntry};
 use tokio::sync::{Notify, watch};
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
@@ -114,6 +116,8 @@ struct Inner {
     usage: RunUsageRecorder,
     audit: AuditLog,
     clock: HostClock,
+    /// What the rules under `place` are checked against. `None` without a cluster.
+    executor: Option<Candidate>,
     state: Mutex<RunsState>,
     /// Notified when a run starts, ends or is suspended.
     changed: Notify,
@@ -164,7 +168,7 @@ struct ActiveRun {
 }
 
 impl Runs {
-    /// Creates an empty set of runs.
+    /// Creates an empty set of runs. `member` is the profile of this host if it is in a cluster.
     pub(super) fn new(
         runtime: Arc<dyn Runtime>,
         storage: Option<RunStorage>,
@@ -172,6 +176,7 @@ impl Runs {
         (metrics, spans, usage, audit): (Metrics, Spans, RunUsageRecorder, AuditLog),
         limits: &RunsSection,
         clock: HostClock,
+        member: Option<&HostProfile>,
     ) -> Self {
         Self(Arc::new(SyncBox::new(Inner {
             runtime,
@@ -182,6 +187,7 @@ impl Runs {
             usage,
             audit,
             clock,
+            executor: member.map(|profile| place::executor(profile, limits.runtime)),
             state: Mutex::default(),
             changed: Notify::new(),
             timer: Notify::new(),

@@ -196,6 +196,7 @@ impl Runs {
         let journaled = storage.journal.load(run).await?;
         let version = self.summary(run)?.version;
         let workflow = self.workflow_of(&journaled, version).map_err(|error| document_error(&error))?;
+        self.check_place(&workflow)?;
         self.lock().table.set(run, RunStatus::Running, None, None);
         let prepared = self.0.runtime.prepare_resumed(&workflow, journaled, start).map_err(flatten_error)?;
         let (active, future) = self.track(prepared, (&workflow, version), true, token);

@@ -141,7 +141,7 @@ impl Runs {
     /// # Errors
     /// An invalid workflow or parameters; kind `Conflict`, code `submit.key`, for a different request with the same
     /// key; kind `Limit`, code `runs.waiting` or `runs.suspended`, if too many runs wait; kind `Unavailable` while the
-    /// host stops.
+    /// host stops; code `place.rejected` if this member of a cluster breaks a rule under `place`.
     pub async fn submit(&self, request: Request) -> Result<SubmittedRun, SubmitError> {
         self.submit_as(request, Submitter::internal(LIBRARY)).await
     }
@@ -192,6 +192,7 @@ impl Runs {
         request: Request,
         submitter: Submitter,
     ) -> Result<(SubmittedRun, Option<RunFuture>), SubmitError> {
+        self.check_place(&request.workflow)?;
         let run = RunId::generate();
         if self.0.storage.is_some() {
             self.cluster().check_writable().await?;

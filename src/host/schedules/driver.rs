@@ -27,7 +27,7 @@ use crate::host::{
     runs::{SubmitError, SubmitKey, Submitter},
 };
 
-/// How long a host of a cluster that lacks the workflow leaves an occurrence to the others. It then records the failure.
+/// How long a host of a cluster that cannot run the workflow leaves an occurrence to the others. It then records the failure.
 const MISSING_WORKFLOW_DELAY: Duration = Duration::from_secs(5);
 /// How long a claim outlasts the presence of its host. It covers a restart.
 const LOST_HOST_DELAY: Duration = Duration::from_secs(30);
@@ -152,13 +152,13 @@ impl Schedules {
         if scheduler.runs.is_draining() || home.is_some_and(|host| self.is_present(host)) {
             return Some(MAX_SLEEP);
         }
-        let lacks_workflow = scheduler.coordinator.is_some()
+        let cannot_run = scheduler.coordinator.is_some()
             && record
                 .definition
                 .workflow
                 .as_ref()
-                .is_some_and(|name| scheduler.workflows.newest(name).is_err());
-        Some(if lacks_workflow { due.after(MISSING_WORKFLOW_DELAY) } else { due }.saturating_since(now))
+                .is_some_and(|name| scheduler.check_runnable(name).is_err());
+        Some(if cannot_run { due.after(MISSING_WORKFLOW_DELAY) } else { due }.saturating_since(now))
     }
 
     /// Returns the time until this host should look after an open claim.

@@ -190,6 +190,11 @@ impl CronScheduler {
         open
     }
 
+    /// Checks that this host has `workflow` and may run it. Otherwise it must leave the occurrences to other hosts.
+    fn check_runnable(&self, workflow: &str) -> Result<()> {
+        self.runs.check_place(&self.workflows.newest(workflow)?.workflow)
+    }
+
     async fn start_occurrence(
         &self,
         schedule: &Schedule,
@@ -197,8 +202,7 @@ impl CronScheduler {
         due: DueOccurrence,
     ) -> Result<()> {
         let (name, at) = (schedule.name.as_str(), due.at);
-        // A host that skipped the workflow must not claim the occurrence from hosts that have it.
-        self.workflows.newest(&schedule.section.workflow)?;
+        self.check_runnable(&schedule.section.workflow)?;
         let claim = match claims {
             ClaimStore::Host(last) => self.claim_on_host(schedule, last, at),
             ClaimStore::Cluster(claims) => claims.claim(&schedule.timetable, at, !schedule.overlap).await?,

@@ -290,3 +290,23 @@ async fn ended_runs_over_the_limit_are_deleted_on_all_hosts() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_starts_and_resumes_only_on_a_host_that_satisfies_its_rules() {
+    let data = TempDir::new().unwrap();
+    let hosts = start_three_with(&data, CLUSTER).await;
+    let mut workflow = single_node("SignalWait", &json!({"signal_name": "go"}));
+    workflow["format"] = "1.1".into();
+    workflow["place"] = json!({"*": {"hosts": ["edge-1", "edge-3"]}});
+    let (_, refusal) = hosts[1].call(Method::POST, "/execute", json!({"workflow": workflow})).await;
+    assert_eq!(refusal["code"], "place.rejected", "{refusal}");
+
+    let run = hosts[0].start_run(&workflow).await;
+    let path = format!("/runs/{run}/signal");
+    hosts[1].wait_for_status(&run, "suspended").await;
+    let (_, refusal) = hosts[1].call(Method::POST, &path, json!({"name": "go"})).await;
+    assert_eq!(refusal["code"], "place.rejected", "{refusal}");
+    let (status, response) = hosts[2].call(Method::POST, &path, json!({"name": "go"})).await;
+    assert_eq!(status, StatusCode::NO_CONTENT, "{response}");
+    hosts[1].wait_for_status(&run, "completed").await;
+}

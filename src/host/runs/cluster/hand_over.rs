@@ -68,9 +68,8 @@ impl Runs {
         }
         self.discover(run).await?;
         let journaled = cluster.journal.load(run).await?;
-        self.workflow_of(&journaled, self.summary(run)?.version)
-            .map(drop)
-            .map_err(|error| document_error(&error))
+        let workflow = self.workflow_of(&journaled, self.summary(run)?.version);
+        self.check_place(&workflow.map_err(|error| document_error(&error))?)
     }
 
     /// Suspends a run, and awaits `resume`, which must make the host `to` call [`Runs::accept_hand_over`]. Returns for how
