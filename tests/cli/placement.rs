@@ -263,6 +263,12 @@ async fn migration_outlives_ctrl_c_and_a_rollback_fails_its_follower() {
     assert_eq!(follower.exit_code().await, Some(1));
     assert!(follower.log().contains("rolled back on request"), "{}", follower.log());
     assert!(cluster.folder.path("edge-1/datasets/readings").exists());
+
+    let moved = cluster.succeed("migrate data:readings --to edge-2 --json").json();
+    cluster.succeed("migrate data:readings --to edge-3");
+    cluster.refuse(&format!("migrate rollback {id}"), "migration.source");
+    let late = cluster.kailash(&format!("migrate rollback {}", moved["id"].as_str().unwrap()));
+    assert!(late.code == 1 && late.err.contains("is not on `edge-1`"), "{late:?}");
 }
 
 #[tokio::test]

@@ -233,9 +233,13 @@ impl Agent {
         }
         let has_cut_over = !migration.moved.is_empty()
             || migration.checkpoints.iter().any(|at| at.phase == MigrationPhase::Cutover);
+        // A user may ask long after the migration, when a workload has moved on or is gone.
+        let is_requested =
+            migration.failure.as_ref().is_some_and(|failure| failure.code == "migration.rolled_back");
         let mut moved = Vec::new();
         for workload in migration.batch() {
             let movable = match self.movable(workload) {
+                Err(error) if step == MigrationStep::MoveBack && is_requested => return Err(error),
                 // A flow that was removed leaves nothing to undo.
                 Err(_)
                     if matches!(
@@ -254,12 +258,16 @@ impl Agent {
                 MigrationStep::Abort => movable.abort(&cx).await?,
                 MigrationStep::Hold if is_here().await? => movable.hold(&cx).await?,
                 // Without a cut-over, data of that name on the target is not this migration's. A node may have failed over.
-                MigrationStep::MoveBack if !has_cut_over && workload.flow().is_none() => {}
-                MigrationStep::MoveBack if is_here().await? => {
+                MigrationStep::MoveBack
+                    if (has_cut_over || workload.flow().is_some()) && is_here().await? =>
+                {
                     let back =
                         MigrationRequest::new(self.host.clone(), cx.to.host.clone(), vec![workload.clone()]);
                     self.check_target(&self.view(), &back)?;
                     move_at_once(&*movable, &cx).await?;
+                }
+                MigrationStep::MoveBack if is_requested => {
+                    self.check_is_on(workload, &migration.request.source).await?;
                 }
                 MigrationStep::MoveBack => self.check_node_is_on(workload, &migration.request.source)?,
                 MigrationStep::Begin | MigrationStep::Hold => {}
@@ -307,6 +315,21 @@ impl Agent {
             _ if step == MigrationStep::CutOver => Ok(()),
             _ => Err(conflict("migration.source", format!("`{workload}` is no longer on `{}`", self.host))),
         }
+    }
+
+    /// Rejects a workload that `host` does not have.
+    pub(super) async fn check_is_on(&self, workload: &Workload, host: &Text) -> Result<()> {
+        self.check_node_is_on(workload, host)?;
+        let exists = match workload {
+            Workload::Node { .. } => owner_of(&self.view(), workload).is_some(),
+            _ => self.sizes(host, std::slice::from_ref(workload)).await?[0].is_some(),
+        };
+        exists.then_some(()).ok_or_else(|| {
+            conflict(
+                "migration.source",
+                format!("`{workload}` is not on `{host}`: it has moved on, ended or been deleted"),
+            )
+        })
     }
 
     /// Rejects a node that a failover has taken to another host than `expected`.

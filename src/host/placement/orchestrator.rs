@@ -72,7 +72,14 @@ impl Orchestrator for PlacementService {
                 is_new.then(|| ViewChange::Migration { id: id.into(), expected, value: Some(next.clone()) });
             Ok((next, change))
         };
-        Ok(agent.update(decide).await?.0)
+        let (migration, _) = agent.update(decide).await?;
+        // The rollback of a plan and a repeated one have no step that would check their result.
+        if migration.is_rolled_back {
+            for workload in migration.request.workloads.iter().skip(migration.finished) {
+                agent.check_is_on(workload, &migration.request.source).await?;
+            }
+        }
+        Ok(migration)
     }
 
     async fn progress(&self, id: &str) -> Result<MigrationProgress> {

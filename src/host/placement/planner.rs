@@ -150,7 +150,7 @@ impl Agent {
         }
     }
 
-    async fn sizes(&self, host: &str, workloads: &[Workload]) -> Result<Vec<Option<u64>>> {
+    pub(super) async fn sizes(&self, host: &str, workloads: &[Workload]) -> Result<Vec<Option<u64>>> {
         let sizes: Vec<_> =
             self.peers.call(host, &StreamRequest::Sizes(workloads.to_vec()), SIZES_TIMEOUT).await?;
         (sizes.len() == workloads.len())
