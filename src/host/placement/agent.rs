@@ -31,6 +31,7 @@ use super::{
 use crate::host::{
     cluster::{ClusterStreams, StreamReceiver},
     directory::LoadProbe,
+    flows::Flows,
     workflows::Workflows,
 };
 
@@ -61,6 +62,7 @@ pub(super) struct Agent {
     pub(super) peers: PeerStreams,
     pub(super) incoming: SyncBox<StreamReceiver>,
     pub(super) workflows: Workflows,
+    pub(super) flows: Flows,
     pub(super) runtime: SyncBox<FlowRuntime>,
     /// The folder of the parts' copies.
     pub(super) folder: PathBuf,
@@ -105,6 +107,7 @@ impl Agent {
             coordinator,
             incoming: SyncBox::new(incoming),
             workflows: host.workflows.clone(),
+            flows: host.flows.clone(),
             runtime: SyncBox::new(FlowRuntime::new(host.services.clone())),
             folder: data.join("placed"),
             settings: host.config.placement.controller(),

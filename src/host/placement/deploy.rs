@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::join_all;
 use kailash_core::{
     Error, ErrorKind, Map, Result, Retry, RunId, Text, Workflow,
     format::write,
@@ -22,6 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     PartState, PartStatus, PlacedFlow, Placement, agent::Agent, blocking, conflict, part::build_workflow,
+    protocol::StreamRequest,
 };
 use crate::host::flows::{FlowStatus, invalid_flow};
 
@@ -30,6 +32,9 @@ const MAX_PARTS: usize = 1000;
 
 /// How long a change waits for the parts to follow. It takes effect either way.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How long a deployment waits for a member to say whether it has a flow of that name.
+const NAME_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a stop waits for parts that have just started.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
@@ -44,7 +49,7 @@ impl Placement {
     /// A running flow is updated one part at a time and keeps its state. One that has ended starts from the beginning.
     ///
     /// # Errors
-    /// Kind `Conflict`: code `place.no_cluster`, `flow.unfit`, `place.unsatisfiable`, or `flow.changed` if the deployed flow
+    /// Kind `Conflict`: code `place.no_cluster`, `flow.unfit`, `flow.placed`, `place.unsatisfiable`, or `flow.changed` if the deployed flow
     /// has other nodes or links. Kind `Limit` for too many parts; kind `Unavailable` without a majority.
     pub async fn deploy(
         &self,
@@ -55,6 +60,9 @@ impl Placement {
         let (agent, name) = (self.0.agent()?, workflow.name());
         let spec = agent.flow_spec(workflow, parameters, &overrides).await?;
         let deployed = agent.fresh_view().await?.flows.get(name).cloned();
+        if deployed.is_none() {
+            agent.check_name_is_free(name).await?;
+        }
         let has_ended =
             deployed.is_some() && agent.placed_flow(name).await?.flow.standing == FlowStatus::Ended;
         let ended = deployed.filter(|_| has_ended).map(|flow| flow.value.id);
@@ -162,6 +170,20 @@ impl Placement {
 }
 
 impl Agent {
+    /// Rejects `name` if a member that answers has a flow of its own under it. Both flows would do the same work.
+    async fn check_name_is_free(&self, name: &Text) -> Result<()> {
+        let view = self.view();
+        let hosts: Vec<_> = view.hosts.keys().filter(|host| view.is_available(host)).cloned().collect();
+        let request = StreamRequest::HasFlow(name.clone());
+        let replies =
+            join_all(hosts.iter().map(|host| self.peers.call::<bool>(host, &request, NAME_TIMEOUT))).await;
+        let Some((host, _)) = hosts.iter().zip(replies).find(|(_, reply)| matches!(reply, Ok(true))) else {
+            return Ok(());
+        };
+        Err(conflict("flow.placed", format!("the host `{host}` has a flow `{name}` that is not placed"))
+            .with_hint(format!("remove it there first: `kailash flow remove {name}`")))
+    }
+
     /// Builds the record of a new deployment, and checks that its nodes can run as a flow.
     async fn flow_spec(
         self: &Arc<Self>,

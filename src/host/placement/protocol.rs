@@ -38,6 +38,8 @@ pub(super) enum StreamRequest {
     Functions,
     /// Returns what the host has staged and serves.
     Rollouts(ReportRequest),
+    /// Returns whether the host has a flow of this name that is not placed.
+    HasFlow(Text),
 }
 
 /// What the owner of a part reports about it.

@@ -78,6 +78,7 @@ impl Agent {
                 };
                 send_reply(&mut stream, &started).await
             }
+            StreamRequest::HasFlow(name) => send_reply(&mut stream, &Ok(self.flows.get(&name).is_ok())).await,
             StreamRequest::Load => send_reply(&mut stream, &Ok(self.own_load().await)).await,
             StreamRequest::FreeDisk => {
                 send_reply(&mut stream, &Ok(self.probe.sample().await.free_disk_bytes)).await

@@ -22,6 +22,7 @@ async fn rollouts_to_three_hosts_end_in_one_version() {
         Box::pin(failing_canary_is_taken_back(&hosts)),
         Box::pin(paused_rollout_resumes_and_is_undone(&hosts)),
         Box::pin(flow_is_reloaded_and_a_failing_one_taken_back(&hosts)),
+        Box::pin(flow_name_is_either_placed_or_local(&hosts)),
         Box::pin(pipeline_is_translated_on_each_host(&hosts)),
     );
     Box::pin(slow_canary_is_taken_back(&hosts)).await;
@@ -130,6 +131,16 @@ async fn flow_is_reloaded_and_a_failing_one_taken_back(hosts: &[HostApi]) {
     for host in hosts {
         host.poll("/flows/ticks", |flow| flow["code"] == "flow.unknown", async || {}).await;
     }
+}
+
+async fn flow_name_is_either_placed_or_local(hosts: &[HostApi]) {
+    let deploy = async |host: &HostApi, request: Json| {
+        host.send(Method::PUT, "/workflows/twice", &ticking("item")).await;
+        host.send(Method::PUT, "/flows/twice", &request).await.1
+    };
+    deploy(&hosts[1], json!({})).await;
+    assert_eq!(deploy(&hosts[0], json!({"place": {}})).await["code"], "flow.placed");
+    hosts[1].call(Method::DELETE, "/flows/twice").await;
 }
 
 async fn pipeline_is_translated_on_each_host(hosts: &[HostApi]) {
