@@ -136,11 +136,11 @@ pub(super) async fn create(
     content: RequestBody,
 ) -> Result<Response, Problem> {
     let body = content.json::<CreateMigrationRequest>()?;
-    let (orchestrator, starts) = (app.0.host.placement.orchestrator(), body.execute.unwrap_or(true));
-    let mut migration = orchestrator.plan(body.into_request()?).await?;
-    if starts {
-        migration = orchestrator.command(&migration.id, MigrationCommand::Execute).await?;
-    }
+    let placement = &app.0.host.placement;
+    let migration = match body.execute.unwrap_or(true) {
+        true => placement.start_migration(body.into_request()?).await?,
+        false => placement.orchestrator().plan(body.into_request()?).await?,
+    };
     let location = HeaderValue::try_from(format!("/migrations/{}", migration.id));
     let progress = with_progress(&app, migration).await;
     let mut response = json_response(StatusCode::CREATED, &migration_json(&progress, &caller))?;

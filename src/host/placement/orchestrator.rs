@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use kailash_core::{Error, Result, Text};
 use kailash_edge::{
     desired::Revised,
@@ -13,10 +14,17 @@ use kailash_edge::{
     placement::Candidate,
 };
 
-use super::{PlacementService, protocol::StreamRequest};
+use super::{Placement, PlacementService, protocol::StreamRequest};
 
 /// How long the source of a migration may take to report its byte counts.
 const PROGRESS_TIMEOUT: Duration = Duration::from_millis(500);
+
+impl Placement {
+    /// Plans and starts a migration in one write, so that an interrupted request leaves no mere plan behind.
+    pub(crate) fn start_migration(&self, request: MigrationRequest) -> BoxFuture<'_, Result<Migration>> {
+        Box::pin(async move { self.0.agent()?.plan_migration(request, MigrationControl::Run).await })
+    }
+}
 
 #[async_trait]
 impl Orchestrator for PlacementService {
@@ -58,7 +66,7 @@ impl Orchestrator for PlacementService {
 
     async fn plan(&self, request: MigrationRequest) -> Result<Migration> {
         request.validate()?;
-        self.agent()?.plan_migration(request).await
+        self.agent()?.plan_migration(request, MigrationControl::Plan).await
     }
 
     async fn command(&self, id: &str, command: MigrationCommand) -> Result<Migration> {

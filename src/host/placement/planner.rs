@@ -6,8 +6,8 @@ use futures_util::future::join_all;
 use kailash_core::{Error, ErrorKind, Result, Text, Value, from_value, nearest, workflow::PlaceRules};
 use kailash_edge::{
     orchestration::{
-        ClusterView, Migration, MigrationPhase, MigrationRequest, ViewChange, Workload, candidates,
-        part_request,
+        ClusterView, Migration, MigrationControl, MigrationPhase, MigrationRequest, ViewChange, Workload,
+        candidates, part_request,
     },
     placement::{Candidate, PlacementRequest, explain},
 };
@@ -35,8 +35,12 @@ const RULE_KEYS: [&str; 7] =
     ["hosts", "zones", "regions", "capabilities", "labels", "resources", "gpu_types"];
 
 impl Agent {
-    /// Checks `request`, and stores its plan.
-    pub(super) async fn plan_migration(self: &Arc<Self>, mut request: MigrationRequest) -> Result<Migration> {
+    /// Checks `request`, and stores its plan with `control`.
+    pub(super) async fn plan_migration(
+        self: &Arc<Self>,
+        mut request: MigrationRequest,
+        control: MigrationControl,
+    ) -> Result<Migration> {
         request.validate()?;
         let mut view = self.fresh_view().await?;
         if view.migrations.values().filter(|migration| migration.value.is_active()).count() >= MAX_ACTIVE {
@@ -82,6 +86,7 @@ impl Agent {
                 .with_hint("raise the bandwidth limit or the constraint"));
         }
         migration.check_exclusive(&view)?;
+        migration.control = control;
         ViewChange::Migration { id, expected: None, value: Some(migration.clone()) }
             .write(&self.store)
             .await?;
