@@ -219,7 +219,11 @@ impl RolloutService {
             host.is_overloaded = is_overloaded(percent(load.cpu), percent(load.memory));
             let (check, history) = self.check_health(&host, is_silent);
             let (healthy, heartbeat_age_s) = (check.healthy, check.heartbeat_age.as_secs_f64());
-            let (is_flapping, advice) = (history.is_flapping(FLAPPING_WINDOW), history.advice());
+            let is_flapping = history.is_flapping(FLAPPING_WINDOW);
+            let advice = match history.advice() {
+                HealthAdvice::Normal if host.is_overloaded => HealthAdvice::Rebalance,
+                advice => advice,
+            };
             FleetMember { host, url, load, monitor, heartbeat_age_s, healthy, is_flapping, advice }
         };
         hosts.into_iter().zip(replies).map(member).collect()

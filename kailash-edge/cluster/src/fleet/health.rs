@@ -51,6 +51,8 @@ pub enum HealthAdvice {
     Reboot,
     /// It has sent no heartbeat for more than an hour.
     Decommission,
+    /// It is healthy, but overloaded.
+    Rebalance,
 }
 
 impl fmt::Display for HealthAdvice {
@@ -62,6 +64,7 @@ impl fmt::Display for HealthAdvice {
             Self::InvestigateStatus(status) => write!(f, "Investigate node (status {status})"),
             Self::Reboot => f.write_str("Reboot node (flapping detected)"),
             Self::Decommission => f.write_str("Decommission node (offline > 1h)"),
+            Self::Rebalance => f.write_str("Rebalance or add hosts (overloaded)"),
         }
     }
 }
