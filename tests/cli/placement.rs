@@ -149,6 +149,7 @@ async fn placement_is_explained_before_and_after_a_deployment() {
         .write("placed.yaml", COUNTER.replace("1.0", "1.1") + "place: { count: { prefer: [edge-3] } }\n");
     let deployed = cluster.succeed("flow deploy placed.yaml");
     assert!(has_line(&deployed.err, "count on edge-3"), "{deployed:?}");
+    assert!(has_line(&deployed.err, "warning: the files of `log`"), "{deployed:?}");
     cluster.wait_until_counting_on("edge-3").await;
     for (command, line) in
         [("flow list", "count"), ("flow top counter", "count"), ("flow logs counter", "node count")]

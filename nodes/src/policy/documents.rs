@@ -78,6 +78,12 @@ struct DocumentGuard {
 }
 
 impl NodePolicy {
+    /// Returns whether the built-in node type `type_name` works on a file or a folder of its host.
+    #[must_use]
+    pub fn is_file_node(type_name: &str) -> bool {
+        matches!(fields(type_name), [(_, FieldKind::Read | FieldKind::Write)])
+    }
+
     /// Makes `registry` reject the nodes that the policy forbids. `folder` is the base of the relative paths of nodes.
     ///
     /// # Errors

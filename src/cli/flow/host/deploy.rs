@@ -9,7 +9,12 @@ use std::{
 
 use crate::host::random_hex;
 use anyhow::Result;
-use kailash_core::{Error, ErrorKind, Retry, Text, validate::Issue};
+use kailash_core::{
+    Error, ErrorKind, Retry, Text, Workflow,
+    validate::Issue,
+    workflow::{ALL_NODES, PlaceSection},
+};
+use kailash_nodes::policy::NodePolicy;
 use kailash_runtime::FlowRuntime;
 use reqwest::Method;
 use serde::de::IgnoredAny;
@@ -24,7 +29,7 @@ use crate::cli::{
     place::parse_rules,
     refusal::Refusal,
     remote::{ClientError, HostClient, encode_segment},
-    term::err,
+    term::{TermPainter, err, sanitize},
 };
 
 const EXAMPLES: &str = "\
@@ -164,6 +169,7 @@ fn deploy_to_cluster(args: &DeployArgs, loaded: HostDocument, rules: &[String]) 
         return Err(Refusal::from(error.with_retry(Retry::Never).with_hint(hint)).into());
     }
     let place = parse_rules(&workflow, rules).map_err(Refusal::from)?;
+    warn_of_unpinned_files(&workflow, &place)?;
     let (clients, name) = (args.engines.clients()?, encode_segment(workflow.name()));
     let deployed = async {
         let (client, path) = (&clients[0], format!("flows/{name}"));
@@ -172,6 +178,28 @@ fn deploy_to_cluster(args: &DeployArgs, loaded: HostDocument, rules: &[String]) 
         client.send_json::<FlowDetails>(Method::PUT, &path, &request).await
     };
     Ok(print_status(&block_on(deployed)?.map_err(Refusal::from)?.overview)?)
+}
+
+/// Warns of each node that uses local files and has no rule `hosts`, in the document or in `overrides`.
+fn warn_of_unpinned_files(workflow: &Workflow, overrides: &PlaceSection) -> Result<()> {
+    let is_pinned = |key: &str| {
+        let sections = workflow.document().place.iter().chain([overrides]);
+        sections.filter_map(|section| section.get(key)).any(|rules| !rules.hosts.is_empty())
+    };
+    for node in workflow.nodes() {
+        if NodePolicy::is_file_node(node.registered.spec().name)
+            && !is_pinned(&node.id)
+            && !is_pinned(ALL_NODES)
+        {
+            let label = TermPainter::stderr().yellow("warning");
+            let id = sanitize(&node.id);
+            writeln!(
+                err(),
+                "{label}: the files of `{id}` do not move with it; pin it with `--place {id}.hosts=HOST`"
+            )?;
+        }
+    }
+    Ok(())
 }
 
 /// Assigns the nodes to the engines, and sends each engine its share.
