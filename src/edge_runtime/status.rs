@@ -41,7 +41,7 @@ impl RuntimeStatus {
         #[cfg(not(feature = "http"))]
         let (llm_available, cached_models) = (false, 0);
         let (running, device) = (!host.runs.is_draining(), device.status());
-        let executor_ready = running && !host.runs.is_blocked_on_journal() && !device.is_disk_full;
+        let executor_ready = running && !device.is_disk_full;
         Ok(Self { running, executor_ready, llm_available, cached_models, device })
     }
 }

@@ -16,6 +16,15 @@ const MAX_QUEUED_BYTES: usize = 64 << 20;
 /// Called by the writer with the result of a job: for an append, the index of the first record.
 pub(super) type JobCallback = Box<dyn FnOnce(Result<u64>) + Send>;
 
+/// The segments that a purge deletes.
+#[derive(Clone, Copy)]
+pub(super) struct PurgeRange {
+    /// They end before this index.
+    pub(super) to: u64,
+    /// Whether the last segment may be among them.
+    pub(super) includes_last: bool,
+}
+
 /// A job for the writer.
 pub(super) enum WriterJob {
     Append {
@@ -27,9 +36,8 @@ pub(super) enum WriterJob {
         from: u64,
         callback: JobCallback,
     },
-    /// Deletes the segments that end before this index.
     Purge {
-        to: u64,
+        range: PurgeRange,
         callback: JobCallback,
     },
     /// Deletes all records and restarts at this index.
@@ -128,7 +136,7 @@ impl JobQueue {
     }
 
     /// Applies [`take_purges`] to the queued jobs.
-    pub(super) fn take_purges(&self) -> Vec<(u64, JobCallback)> {
+    pub(super) fn take_purges(&self) -> Vec<(PurgeRange, JobCallback)> {
         let mut state = self.lock();
         let purges = take_purges(&mut state.jobs).0;
         state.bytes -= purges.len();
@@ -151,14 +159,14 @@ impl JobQueue {
 
 /// Removes the purges from `jobs` that may overtake the appends ahead of them. It stops at a truncation or restart,
 /// which changes the meaning of indices. Also returns whether it reached the end of `jobs`.
-pub(super) fn take_purges(jobs: &mut VecDeque<WriterJob>) -> (Vec<(u64, JobCallback)>, bool) {
+pub(super) fn take_purges(jobs: &mut VecDeque<WriterJob>) -> (Vec<(PurgeRange, JobCallback)>, bool) {
     let is_barrier = |job: &WriterJob| matches!(job, WriterJob::Truncate { .. } | WriterJob::Restart { .. });
     let barrier = jobs.iter().position(is_barrier);
     let rest = jobs.split_off(barrier.unwrap_or(jobs.len()));
     let mut purges = Vec::new();
     for job in std::mem::take(jobs) {
         match job {
-            WriterJob::Purge { to, callback } => purges.push((to, callback)),
+            WriterJob::Purge { range, callback } => purges.push((range, callback)),
             other => jobs.push_back(other),
         }
     }

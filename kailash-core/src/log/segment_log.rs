@@ -15,7 +15,7 @@ use futures_channel::oneshot;
 
 use super::{
     disk::{Disk, disk_error},
-    queue::{JobCallback, JobQueue, WriterJob},
+    queue::{JobCallback, JobQueue, PurgeRange, WriterJob},
     record,
     recovery::recover,
     runner::ScheduledWriter,
@@ -171,7 +171,16 @@ impl SegmentLog {
     /// # Errors
     /// The errors of [`SegmentLog::append`].
     pub fn purge(&self, to: u64) -> Result<Appended> {
-        self.job(|callback| WriterJob::Purge { to, callback })
+        self.job(|callback| WriterJob::Purge { range: PurgeRange { to, includes_last: false }, callback })
+    }
+
+    /// Like [`SegmentLog::purge`], but also deletes the last segment if it ends at `to`, even while appends wait for a
+    /// full disk. After a power loss during that deletion, the log may be empty and start at index 0.
+    ///
+    /// # Errors
+    /// The errors of [`SegmentLog::append`].
+    pub fn purge_including_last(&self, to: u64) -> Result<Appended> {
+        self.job(|callback| WriterJob::Purge { range: PurgeRange { to, includes_last: true }, callback })
     }
 
     /// Deletes all records and restarts at index `next`. The future resolves to `next` when the change is durable.

@@ -344,6 +344,21 @@ fn purge_overtakes_an_append_blocked_on_a_full_disk() {
 }
 
 #[test]
+fn purge_of_the_last_segment_keeps_the_index_of_a_blocked_append() {
+    let disk = SimulatedDisk::default();
+    fill_log(&disk, 2);
+    let log = SegmentLog::open(disk.clone(), LogSettings { wait_for_room: true, ..SMALL_SEGMENTS }).unwrap();
+    disk.set_capacity(Some(0));
+    let blocked = log.append(vec![body(2, 50)]).unwrap();
+    wait_until(|| log.is_blocked_on_full_disk());
+    assert_eq!([1, 2].map(|to| block_on(log.purge_including_last(to).unwrap()).unwrap()), [0, 2]);
+    disk.set_capacity(None);
+    assert_eq!(block_on(blocked).unwrap(), 2);
+    drop(log);
+    assert_eq!(open(&disk).unwrap().read(2).unwrap(), Some(body(2, 50)));
+}
+
+#[test]
 fn without_gaps_rejects_writes_after_a_failed_append() {
     let disk = SimulatedDisk::default();
     let records = fill_log(&disk, 3);

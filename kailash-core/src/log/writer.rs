@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::{
     disk::{DiskFile, disk_error},
-    queue::{JobCallback, WriterJob, take_purges},
+    queue::{JobCallback, PurgeRange, WriterJob, take_purges},
     record,
     segment::{self, Segment, segment_name},
     segment_log::SharedLog,
@@ -87,8 +87,8 @@ impl LogWriter {
         if reached_end {
             purges.append(&mut self.shared.queue.take_purges());
         }
-        for (to, callback) in purges {
-            callback(self.purge(to));
+        for (range, callback) in purges {
+            callback(self.purge(range));
         }
     }
 
@@ -130,7 +130,7 @@ impl LogWriter {
             }
             match job {
                 Some(WriterJob::Truncate { from, callback }) => callback(self.truncate(from)),
-                Some(WriterJob::Purge { to, callback }) => callback(self.purge(to)),
+                Some(WriterJob::Purge { range, callback }) => callback(self.purge(range)),
                 Some(WriterJob::Restart { next, callback }) => {
                     let restarted = self.restart(next);
                     if block_when_full && self.is_disk_full(&restarted) {
@@ -327,7 +327,7 @@ impl LogWriter {
         Ok(next)
     }
 
-    fn purge(&mut self, to: u64) -> Result<u64> {
+    fn purge(&mut self, PurgeRange { to, includes_last }: PurgeRange) -> Result<u64> {
         let mut state = self.shared.lock();
         while state.segments.len() > 1
             && let Some(first) = state.segments.front().filter(|segment| segment.next() <= to)
@@ -336,7 +336,15 @@ impl LogWriter {
             self.shared.disk.remove(&segment_name(first.first)).map_err(io_error)?;
             state.segments.pop_front();
         }
-        Ok(state.segments.front().map_or(state.base, |first| first.first))
+        let first = state.segments.front().map_or(state.base, |first| first.first);
+        drop(state);
+        if !includes_last || first == to || self.shared.next() != to {
+            return Ok(first);
+        }
+        let restarted = self.restart(to);
+        // If the new segment does not fit, the next append creates it, and must continue the indices.
+        self.shared.lock().base = to;
+        if self.is_disk_full(&restarted) { Ok(to) } else { restarted }
     }
 }
 

@@ -71,6 +71,11 @@ impl ResultRecorder {
         self.log.check_room()
     }
 
+    /// Returns whether results wait for free disk space.
+    pub(in crate::host) fn is_blocked(&self) -> bool {
+        self.log.is_disk_full()
+    }
+
     /// Returns those of `runs` whose results the log has. Blocks while it reads the whole log.
     pub(in crate::host) fn ended_among(&self, runs: &HashSet<RunId>) -> Result<HashSet<RunId>> {
         let mut ended = HashSet::new();

@@ -54,7 +54,8 @@ pub(super) struct ResultLog {
     max_bytes: u64,
     segment_bytes: u64,
     policy: OutboxPolicy,
-    tail: Mutex<QueuedTail>,
+    /// The number of results once all queued records are written.
+    results: Mutex<u64>,
     /// One permit for each byte that may wait for the disk.
     queue: Semaphore,
     /// The first damage that a read has found.
@@ -67,14 +68,8 @@ pub(super) struct ResultLog {
     /// Serializes deletions, so that dropped results are counted once.
     deleting: tokio::sync::Mutex<()>,
     pub(super) id_ranges: IdRanges,
-    /// Notified while the outbox has a backlog.
+    /// Notified while the outbox has a backlog, or holds space on a full disk.
     pub(super) backlog: Notify,
-}
-
-/// The end of the log once all queued records are written.
-struct QueuedTail {
-    next: u64,
-    results: u64,
 }
 
 /// A record as it is stored.
@@ -116,7 +111,7 @@ impl ResultLog {
         };
         let log = salvage::open_or_salvage(&folder.join("log"), open, unusable)?;
         let this = Self {
-            tail: Mutex::new(QueuedTail { next: log.next(), results: 0 }),
+            results: Mutex::default(),
             bytes: AtomicU64::new(log.segments().iter().map(|(_, bytes)| bytes).sum()),
             log,
             queue: Semaphore::new(MAX_QUEUED_BYTES as usize),
@@ -130,7 +125,7 @@ impl ResultLog {
             id_ranges: IdRanges::default(),
             backlog: Notify::new(),
         };
-        lock(&this.tail).results = this.last()?.map_or(0, |last| last.results);
+        *lock(&this.results) = this.last()?.map_or(0, |last| last.results);
         // The log may be older than the cursor, if it was restored or salvaged.
         this.set_delivered(this.locate(cursor.delivered)?.unwrap_or(0))?;
         Ok(this)
@@ -155,12 +150,12 @@ impl ResultLog {
     fn enqueue(&self, encoded: &[u8], is_repeated: bool) -> Result<Appended> {
         let is_result = DeviceRecord::peek(encoded)?.1 == RecordKind::Result;
         let mut body = Vec::with_capacity(8 + encoded.len());
-        let mut tail = lock(&self.tail);
-        let results = tail.results + u64::from(is_result);
+        let mut queued = lock(&self.results);
+        let results = *queued + u64::from(is_result);
         body.put_u64_le(if is_repeated { results | REPEATED } else { results });
         body.put_slice(encoded);
         let appended = self.log.append(vec![body.into()])?;
-        *tail = QueuedTail { next: tail.next + 1, results };
+        *queued = results;
         self.bytes.fetch_add(encoded.len() as u64 + OVERHEAD_BYTES, Ordering::Relaxed);
         Ok(appended)
     }
@@ -204,27 +199,19 @@ impl ResultLog {
         self.enqueue(&record.encode()?, false).map(drop)
     }
 
-    /// Deletes the segments before the record `to`, and the last one too if `to` is the end and nothing is queued.
+    /// Deletes the segments before the record `to`, and the last one too if `to` is the end.
     pub(super) async fn delete_before(&self, to: u64) -> Result<()> {
         let _deleting = self.deleting.lock().await;
-        if self.log.left_by_purge(to) > self.first() {
+        let new_first = if to == self.next() { to } else { self.log.left_by_purge(to) };
+        if new_first > self.first() {
             self.delete_segments(to).await?;
-        }
-        let restart = {
-            let tail = lock(&self.tail);
-            let is_all = to == tail.next && to == self.next() && to > self.first();
-            is_all.then(|| self.log.restart(to).map(|restart| (restart, self.bytes()))).transpose()?
-        };
-        if let Some((restart, freed)) = restart {
-            restart.await?;
-            self.bytes.fetch_sub(freed, Ordering::Relaxed);
         }
         Ok(())
     }
 
     async fn delete_segments(&self, to: u64) -> Result<()> {
         let segments = self.log.segments();
-        let first = self.log.purge(to)?.await?;
+        let first = self.log.purge_including_last(to)?.await?;
         let freed: u64 = segments.iter().filter(|(start, _)| *start < first).map(|(_, bytes)| bytes).sum();
         // The headers of new segments were not counted.
         self.bytes.fetch_sub(freed.min(self.bytes()), Ordering::Relaxed);

@@ -54,6 +54,9 @@ impl Device {
             {
                 tracing::warn!(%error, "cannot delete old results");
             }
+            if self.is_disk_full() && self.0.log.delivered() < self.0.log.next() {
+                self.0.log.backlog.notify_one();
+            }
             if is_due {
                 self.save_cursor().await;
                 swept = Some(Instant::now());
@@ -66,7 +69,7 @@ impl Device {
 
     /// Returns whether runs wait for free disk space, for their journals or their results.
     pub(super) fn is_disk_full(&self) -> bool {
-        self.0.log.is_disk_full() || self.0.runs.is_blocked_on_journal()
+        self.0.runs.is_blocked_on_journal()
     }
 
     pub(super) async fn delete_expired(&self) -> Result<()> {

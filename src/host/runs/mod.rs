@@ -286,9 +286,13 @@ impl Runs {
     }
 
     /// Returns whether runs are blocked because the journal accepts no writes, usually because its disk is full.
+    /// The result log of a device counts as its journal.
     #[must_use]
     pub fn is_blocked_on_journal(&self) -> bool {
-        self.0.storage.as_ref().is_some_and(|storage| storage.journal.is_blocked())
+        self.0.storage.as_ref().is_some_and(|storage| {
+            storage.journal.is_blocked()
+                || storage.recorder.as_ref().is_some_and(|recorder| recorder.is_blocked())
+        })
     }
 
     /// Returns whether the host is stopping and rejects new runs.
