@@ -1,7 +1,7 @@
 //! The file that remembers how far the result log was delivered.
 //!
 //! Delivery does not depend on it: an old or lost cursor only makes the device send records that the hub already has. It
-//! is therefore saved rarely, which spares the flash.
+//! is therefore saved rarely, which spares the flash. Only the count of dropped results is saved at each change.
 
 use std::{io, path::Path};
 
@@ -25,6 +25,9 @@ pub(super) struct DeliveryCursor {
     /// The hub has the records before this position, or they are dead letters.
     pub(super) delivered: LogPosition,
     pub(super) dropped_results: u64,
+    /// The end of the segment that was dropped last, and its share of `dropped_results`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) last_drop: Option<(LogPosition, u64)>,
     pub(super) synced_at: Option<Timestamp>,
     /// Whether the device ever had a hub. Undelivered results then never expire, even in a process without one.
     pub(super) expects_hub: bool,
@@ -40,6 +43,7 @@ impl DeliveryCursor {
             format: FORMAT,
             delivered: LogPosition::default(),
             dropped_results: 0,
+            last_drop: None,
             synced_at: None,
             expects_hub: false,
         };

@@ -169,7 +169,7 @@ fn new_record(content: RecordContent) -> DeviceRecord {
 }
 
 /// Appends an event, unless no hub will ever get it or the outbox is too full for runs.
-async fn append_event(log: &ResultLog, record: &DeviceRecord) -> Result<()> {
+async fn append_event(log: &Arc<ResultLog>, record: &DeviceRecord) -> Result<()> {
     if !log.cursor().expects_hub || log.check_room().is_err() {
         return Ok(());
     }

@@ -167,7 +167,7 @@ impl Device {
 
     /// Saves the cursor and closes the replica, after the tasks have stopped.
     pub(super) async fn close(&self) {
-        self.save_cursor().await;
+        self.0.log.save_cursor().await;
         self.0.entries.close().await;
     }
 

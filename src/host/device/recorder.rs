@@ -9,7 +9,7 @@ use kailash_core::{
 use kailash_nodes::pipeline;
 use kailash_runtime::{EndRecorder, Results, RunEnd, RunEnding};
 
-use super::{FOLDER, cursor::DeliveryCursor, result_log::ResultLog};
+use super::{FOLDER, result_log::ResultLog};
 use crate::host::{
     config::EdgeSection,
     private_folder,
@@ -53,8 +53,7 @@ impl ResultRecorder {
     ) -> Result<Self> {
         let results = section.result_store_dir.clone().unwrap_or_else(|| data.join("results"));
         [&data.join(FOLDER), &results].into_iter().try_for_each(|folder| private_folder(folder))?;
-        let cursor = DeliveryCursor::load(&data.join(FOLDER), unusable)?;
-        Ok(Self { log: Arc::new(ResultLog::open(&results, section, cursor, unusable)?) })
+        Ok(Self { log: Arc::new(ResultLog::open(&results, section, data.join(FOLDER), unusable)?) })
     }
 
     pub(super) fn log(&self) -> &Arc<ResultLog> {

@@ -8,9 +8,9 @@
 //! memory does not grow with the log, apart from four bytes a record in the segment log.
 
 use std::{
-    path::Path,
+    path::{Path, PathBuf},
     sync::{
-        Mutex, OnceLock,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -65,6 +65,7 @@ pub(super) struct ResultLog {
     cursor: Mutex<DeliveryCursor>,
     /// The cursor as its file has it.
     pub(super) saved_cursor: Mutex<DeliveryCursor>,
+    pub(super) cursor_folder: PathBuf,
     /// Serializes deletions, so that dropped results are counted once.
     deleting: tokio::sync::Mutex<()>,
     pub(super) id_ranges: IdRanges,
@@ -98,9 +99,10 @@ impl ResultLog {
     pub(super) fn open(
         folder: &Path,
         section: &EdgeSection,
-        cursor: DeliveryCursor,
+        cursor_folder: PathBuf,
         unusable: &UnusableFiles,
     ) -> Result<Self> {
+        let cursor = DeliveryCursor::load(&cursor_folder, unusable)?;
         let max_bytes = section.outbox_mb << 20;
         let segment_bytes = (max_bytes / SEGMENTS).clamp(SEGMENT_BYTES_RANGE.0, SEGMENT_BYTES_RANGE.1);
         let open = |path: &Path, wait_for_room| {
@@ -121,6 +123,7 @@ impl ResultLog {
             policy: section.when_full,
             cursor: Mutex::new(cursor),
             saved_cursor: Mutex::new(cursor),
+            cursor_folder,
             deleting: tokio::sync::Mutex::default(),
             id_ranges: IdRanges::default(),
             backlog: Notify::new(),
@@ -128,11 +131,12 @@ impl ResultLog {
         *lock(&this.results) = this.last()?.map_or(0, |last| last.results);
         // The log may be older than the cursor, if it was restored or salvaged.
         this.set_delivered(this.locate(cursor.delivered)?.unwrap_or(0))?;
+        this.revert_unfinished_drop()?;
         Ok(this)
     }
 
     /// Appends an encoded record, and returns when it is durable. Waits while the disk is full.
-    pub(super) async fn append(&self, encoded: &[u8], is_repeated: bool) -> Result<()> {
+    pub(super) async fn append(self: &Arc<Self>, encoded: &[u8], is_repeated: bool) -> Result<()> {
         if self.needs_room() {
             // Boxed, because few appends take this branch.
             self.make_room().boxed().await?;
@@ -166,7 +170,7 @@ impl ResultLog {
     }
 
     /// Deletes the oldest segments: delivered ones, and undelivered ones if the policy allows it.
-    async fn make_room(&self) -> Result<()> {
+    async fn make_room(self: &Arc<Self>) -> Result<()> {
         let _deleting = self.deleting.lock().await;
         while self.needs_room()
             && let Some(&(second, _)) = self.log.segments().get(1)
@@ -176,17 +180,46 @@ impl ResultLog {
                 break;
             }
             let dropped = self.results_from(delivered).saturating_sub(self.results_from(second));
-            self.delete_segments(second).await?;
-            if second > delivered && dropped > 0 {
-                self.report_drop(dropped)?;
+            if dropped > 0 {
+                self.drop_segment(second, dropped).await?;
+            } else {
+                self.delete_segments(second).await?;
             }
         }
         Ok(())
     }
 
-    /// Counts undelivered results that are given up, and queues an alert.
+    /// Deletes the segment before `end`. Its `dropped` results are counted durably first, so that no crash hides them.
+    async fn drop_segment(self: &Arc<Self>, end: u64, dropped: u64) -> Result<()> {
+        self.revert_unfinished_drop()?;
+        let position = self.position(end)?;
+        self.update_cursor(|cursor| {
+            cursor.dropped_results += dropped;
+            cursor.last_drop = Some((position, dropped));
+        });
+        self.save_cursor().await;
+        self.delete_segments(end).await?;
+        // A full disk has room for the cursor only now.
+        self.save_cursor().await;
+        self.report_drop(dropped)
+    }
+
+    /// Takes back the count of the last drop if its segment is still there.
+    fn revert_unfinished_drop(&self) -> Result<()> {
+        if let Some((end, dropped)) = self.cursor().last_drop
+            && self.locate(end)?.is_some()
+        {
+            self.update_cursor(|cursor| {
+                cursor.dropped_results = cursor.dropped_results.saturating_sub(dropped);
+                cursor.last_drop = None;
+            });
+        }
+        Ok(())
+    }
+
+    /// Queues an alert about undelivered results that were given up and counted.
     pub(super) fn report_drop(&self, dropped: u64) -> Result<()> {
-        let total = self.update_cursor(|cursor| cursor.dropped_results += dropped).dropped_results;
+        let total = self.cursor().dropped_results;
         tracing::warn!(
             dropped,
             total,

@@ -1,11 +1,20 @@
 //! Deletes expired results, frees a full disk, and saves the cursor.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use kailash_core::{Result, exec::Timestamp};
+use kailash_runtime::task;
 use tokio_util::sync::CancellationToken;
 
-use super::{Device, cursor::DeliveryCursor, result_log::LoggedRecord};
+use super::{
+    Device,
+    cursor::DeliveryCursor,
+    lock,
+    result_log::{LoggedRecord, ResultLog},
+};
 use crate::host::clock::RetentionCutoff;
 
 /// How often the log is checked for a full or failed disk.
@@ -58,7 +67,7 @@ impl Device {
                 self.0.log.backlog.notify_one();
             }
             if is_due {
-                self.save_cursor().await;
+                self.0.log.save_cursor().await;
                 swept = Some(Instant::now());
             }
             if stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_none() {
@@ -95,18 +104,22 @@ impl Device {
         }
         Ok(end)
     }
+}
 
+impl ResultLog {
     /// Saves the cursor if it has changed.
-    pub(super) async fn save_cursor(&self) {
-        let saved = self.blocking(|device| {
-            let (cursor, mut saved) = (device.0.log.cursor(), super::lock(&device.0.log.saved_cursor));
+    pub(super) async fn save_cursor(self: &Arc<Self>) {
+        let log = Arc::clone(self);
+        let saved = task::spawn_blocking(move || -> Result<()> {
+            let mut saved = lock(&log.saved_cursor);
+            let cursor = log.cursor();
             if is_worth_saving(cursor, *saved) {
-                cursor.save(&device.0.folder)?;
+                cursor.save(&log.cursor_folder)?;
                 *saved = cursor;
             }
             Ok(())
         });
-        if let Err(error) = saved.await {
+        if let Ok(Err(error)) = saved.await {
             tracing::debug!(%error, "cannot save the cursor of the outbox");
         }
     }

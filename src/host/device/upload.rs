@@ -163,12 +163,17 @@ impl Device {
                     rejected_results += u64::from(is_result(record));
                 }
                 if dropped > 0 {
+                    device.0.log.update_cursor(|cursor| cursor.dropped_results += dropped);
                     device.0.log.report_drop(dropped)?;
                 }
                 device.0.log.set_delivered(upload.end().next)?;
                 Ok((records.into_iter().filter(is_result).count() as u64, rejected_results))
             })
             .await?;
+        if rejected_results > 0 {
+            // Some may have been dropped.
+            self.0.log.save_cursor().await;
+        }
         report.synced += results.saturating_sub(rejected_results);
         report.rejected += rejected_results;
         Ok(())

@@ -124,6 +124,26 @@ async fn full_outbox_drops_and_counts_its_oldest_results() {
     assert!(
         device.result(kept[0]).await.unwrap().is_some() && device.result(runs[0]).await.unwrap().is_none()
     );
+    let saved = Value::from_json_slice(&fs::read(data.path().join("device/cursor.json")).unwrap()).unwrap();
+    assert_eq!(
+        saved.get("dropped_results").and_then(Value::as_i64),
+        Some(status.dropped_results.cast_signed())
+    );
+}
+
+#[tokio::test]
+async fn drop_that_a_crash_has_prevented_is_not_counted() {
+    let data = tempfile::tempdir().unwrap();
+    let running = start(data.path(), &[]).await;
+    let log = &running.1.0.log;
+    log.append(&DeviceRecord::example(1).encode().unwrap(), false).await.unwrap();
+    let end = log.position(1).unwrap();
+    log.update_cursor(|cursor| {
+        cursor.dropped_results = 8;
+        cursor.last_drop = Some((end, 1));
+    });
+    stop(running).await;
+    assert_eq!(start(data.path(), &[]).await.1.status().dropped_results, 7);
 }
 
 #[tokio::test]
