@@ -20,6 +20,7 @@ mod execute;
 mod paged_disk;
 mod pipelines;
 mod recorder;
+mod result_key;
 mod result_log;
 mod results;
 mod retention;

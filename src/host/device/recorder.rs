@@ -4,15 +4,19 @@ use std::{collections::HashSet, path::Path, sync::Arc};
 
 use async_trait::async_trait;
 use kailash_core::{
-    Error, Result, RunId, RunStatus, Size, Text, Value, exec::Timestamp, value, workflow::Document,
+    Error, ErrorKind, Result, RunId, RunStatus, Size, Text, Value,
+    exec::{Priority, Timestamp},
+    value,
+    workflow::Document,
 };
 use kailash_nodes::pipeline;
-use kailash_runtime::{EndRecorder, Results, RunEnd, RunEnding};
+use kailash_runtime::{EndRecorder, Results, RunEnd, RunEnding, task};
 
-use super::{FOLDER, result_log::ResultLog};
+use super::{DeliveryState, FOLDER, StoredResult, result_key::ResultKey, result_log::ResultLog};
 use crate::host::{
     config::EdgeSection,
     private_folder,
+    runs::RunSummary,
     unusable_files::UnusableFiles,
     uplink::{DeviceRecord, MAX_RECORD_BYTES, RecordContent, ResultError, RunResult},
 };
@@ -42,6 +46,8 @@ pub(super) fn marked_version(document: &Document) -> Option<&str> {
 /// Stores the results of a device's runs.
 pub(in crate::host) struct ResultRecorder {
     log: Arc<ResultLog>,
+    /// Set in the recorder of one run.
+    key: Option<ResultKey>,
 }
 
 impl ResultRecorder {
@@ -53,7 +59,15 @@ impl ResultRecorder {
     ) -> Result<Self> {
         let results = section.result_store_dir.clone().unwrap_or_else(|| data.join("results"));
         [&data.join(FOLDER), &results].into_iter().try_for_each(|folder| private_folder(folder))?;
-        Ok(Self { log: Arc::new(ResultLog::open(&results, section, data.join(FOLDER), unusable)?) })
+        Ok(Self {
+            log: Arc::new(ResultLog::open(&results, section, data.join(FOLDER), unusable)?),
+            key: None,
+        })
+    }
+
+    /// Returns a recorder that stores the idempotency key of a run with its result.
+    pub(in crate::host) fn for_run(&self, summary: Option<&RunSummary>) -> Self {
+        Self { log: Arc::clone(&self.log), key: summary.and_then(ResultKey::of) }
     }
 
     pub(super) fn log(&self) -> &Arc<ResultLog> {
@@ -84,6 +98,40 @@ impl ResultRecorder {
         Ok(ended)
     }
 
+    /// Calls `visit` with each run that has an idempotency key, among the last `records` of the log. Blocks.
+    pub(in crate::host) fn scan_keyed_runs(
+        &self,
+        records: usize,
+        mut visit: impl FnMut(RunId, RunSummary),
+    ) -> Result<()> {
+        self.log.scan(self.log.next().saturating_sub(records as u64), u64::MAX, |_, encoded| {
+            if let Some(ResultKey { key, version }) = ResultKey::read(encoded)
+                && let Some(result) = decode_result(encoded)
+            {
+                let summary = RunSummary {
+                    workflow: result.pipeline_name,
+                    version,
+                    priority: Priority::default(),
+                    status: result.status,
+                    began: result.started_at,
+                    ended: Some(result.completed_at),
+                    until: None,
+                    key: Some(key),
+                };
+                visit(result.run_id, summary);
+            }
+            Ok(())
+        })
+    }
+
+    /// Returns the error in the result of `run`, if the log still has it. A result does not keep the error's kind.
+    pub(in crate::host) async fn error_of(&self, run: RunId) -> Option<Error> {
+        let log = Arc::clone(&self.log);
+        let read = move || decode_result(&log.read(log.find(run).ok()??).ok()??.encoded)?.error;
+        let ResultError { code, message, .. } = task::spawn_blocking(read).await.ok()??;
+        Some(Error::new(ErrorKind::Internal, code.to_string(), message))
+    }
+
     /// Stores the result of a run that has ended without being resumed.
     pub(in crate::host) async fn record_without_outputs(
         &self,
@@ -97,7 +145,13 @@ impl ResultRecorder {
     }
 
     async fn append(&self, id: RunId, at: Timestamp, mut result: RunResult) -> Result<()> {
-        let encode = |result| DeviceRecord { id, at, content: RecordContent::Result(result) }.encode();
+        let encode = |result| -> Result<Vec<u8>> {
+            let mut encoded = DeviceRecord { id, at, content: RecordContent::Result(result) }.encode()?;
+            if let Some(key) = self.key {
+                key.add_to(&mut encoded);
+            }
+            Ok(encoded)
+        };
         // Shared parts can make an output far larger than its memory, so it is measured before it is encoded.
         let limit = 8 * MAX_RECORD_BYTES as u64;
         if Size::of(&result.output, limit).bytes <= limit && !result.output.is_deeper(kailash_core::MAX_DEPTH)
@@ -123,6 +177,12 @@ impl EndRecorder for ResultRecorder {
     async fn record(&self, run: RunEnding<'_>) -> Result<()> {
         self.append(run.run, run.at, result_of(run.results, run.status, (run.began, run.at), run.error)).await
     }
+}
+
+fn decode_result(encoded: &[u8]) -> Option<StoredResult> {
+    let DeviceRecord { id, at, content } = DeviceRecord::decode(encoded).ok()?;
+    let RecordContent::Result(result) = content else { return None };
+    Some(StoredResult::new(id, at, result, DeliveryState::Pending))
 }
 
 /// Returns the result of a run that has `results`.

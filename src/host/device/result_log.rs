@@ -284,9 +284,17 @@ impl ResultLog {
 
     /// Calls `visit` with the index and the id of each record in `from..to`. Blocks.
     pub(super) fn scan_ids(&self, from: u64, to: u64, mut visit: impl FnMut(u64, RunId)) -> Result<()> {
-        self.log.scan(from, to, |index, body| {
-            DeviceRecord::peek(body.get(8..).unwrap_or_default()).map(|(id, ..)| visit(index, id))
-        })
+        self.scan(from, to, |index, encoded| DeviceRecord::peek(encoded).map(|(id, ..)| visit(index, id)))
+    }
+
+    /// Calls `visit` with the index of each record in `from..to`, and its encoded [`DeviceRecord`]. Blocks.
+    pub(super) fn scan(
+        &self,
+        from: u64,
+        to: u64,
+        mut visit: impl FnMut(u64, &[u8]) -> Result<()>,
+    ) -> Result<()> {
+        self.log.scan(from, to, |index, body| visit(index, body.get(8..).unwrap_or_default()))
     }
 
     fn last(&self) -> Result<Option<LoggedRecord>> {

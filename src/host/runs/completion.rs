@@ -75,7 +75,8 @@ impl Runs {
         let storage = self.0.storage.as_ref();
         let recorder = storage.and_then(|storage| storage.recorder_for(workflow.document()));
         if let Some(recorder) = recorder {
-            prepared.end_with(Arc::clone(recorder) as _);
+            let recorder = recorder.for_run(self.lock().table.get(prepared.id()));
+            prepared.end_with(Arc::new(recorder));
         }
         let keeps_journal = storage.is_some() && recorder.is_none();
         let (sender, outcome) = watch::channel(None);
@@ -178,7 +179,12 @@ impl Runs {
             if state.recent_outcomes.len() == MAX_RECENT_OUTCOMES
                 && let Some(oldest) = state.recent_outcomes.pop_front()
             {
-                state.table.remove(oldest.run);
+                let has_key = state.table.get(oldest.run).is_some_and(|summary| summary.key.is_some());
+                if has_key && self.0.storage.is_some() {
+                    state.keyed_results.insert(oldest.run);
+                } else {
+                    state.table.remove(oldest.run);
+                }
             }
             state.recent_outcomes.push_back(Arc::clone(&outcome));
         }

@@ -23,6 +23,7 @@
 //! | `Suspended` | | is only in its journal, until a timer, the backlog or a request resumes it |
 //! | `Suspended` | `incompatible` | cannot resume here, and is left to the other hosts |
 //! | ended | `recent_outcomes`, without a journal | remains until it is deleted or evicted |
+//! | ended | `keyed_results`, without a journal | remains for its idempotency key, as long as a run with a journal |
 //!
 //! `runs_by_key` and `runs_by_schedule` are only indexes, and may still contain ended runs.
 //!
@@ -156,6 +157,8 @@ struct RunsState {
     runs_by_schedule: HashMap<Text, HashSet<RunId>>,
     /// The outcomes of the most recent runs that have no journal: all on a host without one, and a device's pipelines.
     recent_outcomes: std::collections::VecDeque<Arc<RunOutcome>>,
+    /// The older runs of a device's pipelines that have an idempotency key. Only their results are stored.
+    keyed_results: HashSet<RunId>,
 }
 
 /// A run that this host is driving.
@@ -215,7 +218,8 @@ impl Runs {
 
     /// Returns the storage that has the journal of `run`. A pipeline of a device has none once it has ended.
     fn storage_of(&self, run: RunId) -> Option<&RunStorage> {
-        self.0.storage.as_ref().filter(|_| self.recent_outcome(run).is_none())
+        let is_keyed_result = self.lock().keyed_results.contains(&run);
+        self.0.storage.as_ref().filter(|_| !is_keyed_result && self.recent_outcome(run).is_none())
     }
 
     /// Returns the summary of a run.

@@ -48,6 +48,13 @@ impl Runs {
             }
         }
         self.settle_pipeline_runs(storage, unsettled).await?;
+        if let Some(recorder) = &storage.recorder {
+            let mut state = self.lock();
+            recorder.scan_keyed_runs(storage.section.keep_runs, |run, summary| {
+                state.table.insert(run, summary);
+                state.keyed_results.insert(run);
+            })?;
+        }
         if self.count(RunStatus::Suspended) == 0 {
             self.0.clock.reset();
         }

@@ -2,14 +2,35 @@
 
 use std::sync::Arc;
 
-use kailash_core::{Result, RunId};
+use kailash_core::{Result, RunId, RunStatus};
 
-use super::{RunOutcome, Runs, resume::flatten_error, unknown};
+use super::{RunOutcome, RunSummary, Runs, resume::flatten_error, unknown};
 
 impl Runs {
     /// Returns the outcome of a run that has no journal, if it is still in memory.
     pub(super) fn recent_outcome(&self, run: RunId) -> Option<Arc<RunOutcome>> {
         self.lock().recent_outcomes.iter().find(|outcome| outcome.run == run).cloned()
+    }
+
+    /// Returns the outcome of a run of which a device has only the result, and so no outputs of nodes.
+    async fn outcome_of_result(&self, run: RunId, summary: RunSummary) -> Result<Arc<RunOutcome>> {
+        let recorder = self.0.storage.as_ref().and_then(|storage| storage.recorder.as_ref());
+        let recorder = recorder.ok_or_else(|| unknown(run))?;
+        let RunSummary { workflow, version, status, began, ended, .. } = summary;
+        let error = if status == RunStatus::Completed { None } else { recorder.error_of(run).await };
+        let at = ended.unwrap_or(began);
+        Ok(Arc::new(RunOutcome {
+            run,
+            workflow,
+            version,
+            status,
+            began,
+            at,
+            results: None,
+            error,
+            errors: Vec::new(),
+            wait: None,
+        }))
     }
 
     /// Returns the outcome of a run that is not active, with the outputs of its nodes.
@@ -22,7 +43,7 @@ impl Runs {
         if let Some(recent) = self.recent_outcome(run) {
             return Ok(recent);
         }
-        let Some(storage) = &self.0.storage else { return Err(unknown(run)) };
+        let Some(storage) = self.storage_of(run) else { return self.outcome_of_result(run, summary).await };
         let wait = self.0.clock.to_wall_clock(storage.journal.summary(run).await?.wait);
         let journaled = storage.journal.load(run).await?;
         let workflow = self.workflow_of(&journaled, summary.version);

@@ -40,11 +40,13 @@ impl Runs {
             let message = format!("run {run} has not ended");
             return Err(Error::new(ErrorKind::Conflict, "run.open", message).with_hint("cancel it first"));
         }
-        if let Some(storage) = &self.0.storage {
+        let is_keyed_result = self.lock().keyed_results.contains(&run);
+        if let Some(storage) = self.0.storage.as_ref().filter(|_| !is_keyed_result) {
             storage.journal.prune(run).await?;
         }
         let mut state = self.lock();
         state.table.remove(run);
+        state.keyed_results.remove(&run);
         state.recent_outcomes.retain(|outcome| outcome.run != run);
         Ok(())
     }

@@ -229,7 +229,7 @@ impl Runs {
     ) -> Result<(SubmittedRun, Option<RunFuture>), SubmitError> {
         let storage = self.0.storage.as_ref();
         let recorder = storage.and_then(|storage| storage.recorder_for(request.workflow.document()));
-        recorder.map_or(Ok(()), |recorder| recorder.check_room())?;
+        let room = recorder.map_or(Ok(()), |recorder| recorder.check_room());
         let is_audited = recorder.is_none() || storage.is_some_and(|storage| !storage.spares_flash);
         let began = self.now();
         let summary = RunSummary {
@@ -254,6 +254,8 @@ impl Runs {
                     SubmittedRun { run: first, repeated: true, events: None, active, runs: self.clone() };
                 return Ok((first, None));
             }
+            // A repeated request needs no room.
+            room?;
             state.table.check_suspended(&summary, self.0.max_suspended)?;
             state.count_for_key(run, submitter)?;
             state.table.insert(run, summary);

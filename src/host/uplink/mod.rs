@@ -28,6 +28,7 @@ pub use message::{
     DeviceCredentials, DeviceReport, Enrolment, LogPosition, RejectedRecord, SharedPipeline, SyncReply,
     SyncRequest, Upload, UploadReply,
 };
+pub(crate) use record::PREFIX_BYTES;
 pub use record::{DeviceRecord, MAX_RECORD_BYTES, RecordContent, RecordKind, ResultError, RunResult};
 
 /// Answers 200 if the hub is up.

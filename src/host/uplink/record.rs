@@ -13,7 +13,7 @@ use super::codec::{encode_error, from_msgpack, malformed};
 /// The maximum size of an encoded record.
 pub const MAX_RECORD_BYTES: usize = 8 << 20;
 
-const PREFIX_BYTES: usize = 25;
+pub(crate) const PREFIX_BYTES: usize = 25;
 
 /// What a device has to tell its hub.
 #[derive(Clone, Debug, PartialEq)]

@@ -13,7 +13,7 @@ const NO_PIPELINE: &str = "The device has no such pipeline.";
 
 const EXECUTE_DESCRIPTION: &str = "\
 The result is stored and sent to the hub, also if the run fails, times out or is cancelled. Each of these is a 200 with \
-its `status`. The body may be omitted. An `Idempotency-Key` works as for workflows, until the device restarts.";
+its `status`. The body may be omitted. An `Idempotency-Key` works as for workflows.";
 
 fn operation(scope: Scope, id: &str, summary: &str) -> OperationBuilder {
     OperationBuilder::new(scope, id, "device", summary)

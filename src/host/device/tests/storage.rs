@@ -5,7 +5,10 @@ use std::fs;
 use kailash_core::{RunStatus, workflow::Params};
 
 use super::*;
-use crate::host::{runs::Request, uplink::DeviceRecord};
+use crate::host::{
+    runs::{Request, SubmitKey},
+    uplink::DeviceRecord,
+};
 
 fn folder_bytes(folder: &Path) -> u64 {
     fs::read_dir(folder).unwrap().map(|file| file.unwrap().metadata().unwrap().len()).sum()
@@ -234,4 +237,36 @@ async fn unreadable_result_and_damaged_dead_letter_are_reported_by_themselves() 
     let damaged: Vec<_> = letters.iter().map(|letter| letter.reason.contains("is damaged")).collect();
     assert_eq!(damaged, [true, false, false]);
     assert_eq!(device.retry_dead_letters().await.unwrap(), 2);
+}
+
+#[tokio::test]
+async fn idempotency_key_outlasts_later_runs_and_a_restart() {
+    let send = async |host: &Host, text: &str| {
+        let workflow = host.workflows.newest("echo").unwrap().workflow;
+        let params = kailash_nodes::pipeline::params(&workflow, text_input(text));
+        let key = Some(SubmitKey::new("echo", "order-17", text.as_bytes()));
+        let request = Request {
+            workflow,
+            version: 1,
+            params,
+            priority: Default::default(),
+            key,
+            listened: false,
+            parent: None,
+        };
+        let outcome = host.runs.execute(request).await.ok()?.ended;
+        Some((outcome.run, outcome.version, outcome.status))
+    };
+    let data = tempfile::tempdir().unwrap();
+    let running = start(data.path(), &[]).await;
+    cache_echo(&running.1).await;
+    let first = send(&running.0, "a").await.unwrap();
+    futures_util::future::join_all((0..260).map(|_| echo(&running.1, "other"))).await;
+    assert_eq!(send(&running.0, "a").await, Some(first));
+    stop(running).await;
+
+    let (host, device) = start(data.path(), &[]).await;
+    assert_eq!(send(&host, "a").await, Some(first));
+    assert_eq!(send(&host, "b").await, None, "the key belongs to another request");
+    assert_eq!(device.result(first.0).await.unwrap().unwrap().output, value!({"text": "a"}));
 }
