@@ -22,6 +22,7 @@ on_both_databases!(
     concurrent_uploads_share_transactions_and_stay_apart,
     bad_records_are_rejected_one_by_one,
     pages_filter_and_are_bounded_in_bytes,
+    records_and_pages_are_bounded_by_the_memory_of_their_values,
     contacts_need_no_transaction_and_events_are_bounded,
     flowmason_results_are_stored_once,
 );
@@ -152,6 +153,26 @@ async fn pages_filter_and_are_bounded_in_bytes(backend: Backend) {
     assert_eq!((first.results.len(), second.results.len(), second.next), (3, 1, None));
     query.limit = Some(10_001);
     assert_eq!(code(hub.results(&query).await), "hub.input");
+}
+
+async fn records_and_pages_are_bounded_by_the_memory_of_their_values(backend: Backend) {
+    let hub = TestHub::start(backend, &["devices.max_result_kb=300"]).await;
+    let mut device = SimulatedDevice::add(&hub, "pi").await;
+    for (number, lists) in (0..).zip([1, 110_000, 110_000, 130_000]) {
+        let output = Value::list(vec![value!([]); lists]);
+        device.log.push(record(number, result("p", RunStatus::Completed, output)));
+    }
+    let rejected = device.send(&hub, 0..4).await.unwrap().rejected;
+    assert!(
+        matches!(&rejected[..], [last] if last.index == 3 && last.reason.contains("in memory")),
+        "{rejected:?}"
+    );
+
+    let mut query = ResultQuery::default();
+    let first = hub.results(&query).await.unwrap();
+    query.before = first.next;
+    let second = hub.results(&query).await.unwrap();
+    assert_eq!((first.results.len(), second.results.len(), second.next), (2, 1, None));
 }
 
 async fn contacts_need_no_transaction_and_events_are_bounded(backend: Backend) {

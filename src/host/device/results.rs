@@ -9,9 +9,11 @@ use super::{
     Device, lock,
     result_log::{LoggedRecord, ResultLog},
 };
-use crate::host::uplink::{DeviceRecord, RecordContent, RecordKind, ResultError, RunResult};
+use crate::host::uplink::{
+    DeviceRecord, RecordContent, RecordKind, ResultError, RunResult, record_footprint,
+};
 
-/// The most results in a page, and the most bytes and records that are read for one.
+/// The most results in a page, and the most memory and records that are decoded for one.
 const MAX_PAGE_RESULTS: usize = 10_000;
 const MAX_PAGE_BYTES: usize = 32 << 20;
 const MAX_SCANNED_RECORDS: u64 = 200_000;
@@ -172,7 +174,7 @@ impl Device {
             if record.is_repeated || expiry.applies(index, &record) {
                 continue;
             }
-            bytes += record.encoded.len();
+            bytes += record.encoded.len() + record_footprint(&record.encoded).unwrap_or(0);
             let is_wanted = |result: &StoredResult| {
                 filter.pipeline.as_ref().is_none_or(|name| *name == result.pipeline_name)
             };

@@ -8,9 +8,9 @@ use super::{
     devices::device_id,
     page_size, run_blocking,
 };
-use crate::host::uplink::{DeviceRecord, RecordContent, ResultError, RunResult};
+use crate::host::uplink::{DeviceRecord, RecordContent, ResultError, RunResult, footprint, record_footprint};
 
-/// A page ends with the record that brings it to this size.
+/// A page ends with the record that brings it to this size, in the database or by the [`footprint`] of its values.
 const MAX_PAGE_BYTES: u64 = 16 << 20;
 
 /// The rows of `hub_results` or `hub_events` that a query selects.
@@ -88,7 +88,12 @@ impl Hub {
                        COALESCE((SELECT name FROM hub_devices WHERE hub_devices.id = device), '') AS name";
         let (rows, next) = filter.page(&mut connection, columns, size).await?;
         drop(connection);
-        let results = run_blocking(move || rows.iter().map(stored_result).collect::<Result<_>>()).await??;
+        let measure = |row: &SqlRow| match row.flag("is_flowmason")? {
+            true => footprint(row.bytes("record")?),
+            false => record_footprint(row.bytes("record")?),
+        };
+        let (results, next) =
+            run_blocking(move || decode_page(&rows, next, measure, stored_result)).await??;
         Ok(ResultPage { results, next })
     }
 
@@ -106,9 +111,29 @@ impl Hub {
         }
         let (rows, next) = filter.page(&mut connection, "seq, id, received_ms, kind, record", size).await?;
         drop(connection);
-        let events = run_blocking(move || rows.iter().map(stored_event).collect::<Result<_>>()).await??;
+        let measure = |row: &SqlRow| record_footprint(row.bytes("record")?);
+        let (events, next) = run_blocking(move || decode_page(&rows, next, measure, stored_event)).await??;
         Ok(EventPage { events, next })
     }
+}
+
+/// Decodes the first `rows` that fit into a page, and returns them with the `before` of the next one.
+fn decode_page<T>(
+    rows: &[SqlRow],
+    next: Option<u64>,
+    measure: fn(&SqlRow) -> Result<usize>,
+    decode: fn(&SqlRow) -> Result<T>,
+) -> Result<(Vec<T>, Option<u64>)> {
+    let mut page = Vec::new();
+    let mut bytes = 0;
+    for row in rows {
+        page.push(decode(row)?);
+        bytes += measure(row).unwrap_or(0) as u64;
+        if bytes >= MAX_PAGE_BYTES && page.len() < rows.len() {
+            return Ok((page, Some(row.number("seq")?)));
+        }
+    }
+    Ok((page, next))
 }
 
 fn stored_result(row: &SqlRow) -> Result<StoredResult> {

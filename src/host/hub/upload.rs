@@ -1,6 +1,8 @@
 //! Takes the upload of a device: checks its records one by one, and answers once they are durable.
 
-use kailash_core::{Error, Result, exec::Timestamp};
+use std::sync::Mutex;
+
+use kailash_core::{Error, Result, Value, exec::Timestamp};
 
 use super::{
     DeviceIdentity, Hub,
@@ -10,12 +12,18 @@ use super::{
 };
 use crate::host::uplink::{
     DeviceRecord, RecordBatch, RecordContent, RecordKind, RejectedRecord, Upload, UploadReply,
+    record_footprint,
 };
 
 /// Up to this size, decoding takes less time than a switch to another thread.
 const MAX_INLINE_BYTES: usize = 8 << 10;
 /// A sample is a few readings. Larger ones are ignored.
 const MAX_SAMPLE_BYTES: usize = 16 << 10;
+/// The values of a record may take this multiple of the largest record in memory. A list of numbers needs less.
+const MAX_EXPANSION: usize = 32;
+/// Records whose values take more memory are decoded one at a time, however many uploads are in progress.
+const MAX_CONCURRENT_FOOTPRINT: usize = 2 << 20;
+static LARGE_RECORD_TURN: Mutex<()> = Mutex::new(());
 
 /// The records and samples of an upload, ready to be stored.
 struct CheckedUpload {
@@ -111,14 +119,28 @@ fn check(upload: &Upload, device: i64, now: Timestamp, max_bytes: usize) -> Chec
     CheckedUpload { batch, samples, rejected }
 }
 
+/// Checks that a record can be read, and returns it without its value.
 fn decode(bytes: &[u8], max_bytes: usize) -> Result<DeviceRecord> {
     check_size(bytes.len(), max_bytes)?;
-    let record = DeviceRecord::decode(bytes)?;
-    match &record.content {
+    let footprint = if bytes.len() > MAX_INLINE_BYTES { record_footprint(bytes)? } else { 0 };
+    let limit = MAX_EXPANSION * max_bytes;
+    if footprint > limit {
+        let message = format!(
+            "the record takes {footprint} bytes in memory, and `devices.max_result_kb` allows {limit}"
+        );
+        return Err(Error::invalid("hub.record", message));
+    }
+    let _turn = (footprint > MAX_CONCURRENT_FOOTPRINT).then(|| LARGE_RECORD_TURN.lock());
+    let mut record = DeviceRecord::decode(bytes)?;
+    match &mut record.content {
         RecordContent::Result(result) if !result.status.is_end() => {
             let message = format!("a result cannot have the status `{}`", result.status.as_str());
-            Err(Error::invalid("hub.record", message))
+            return Err(Error::invalid("hub.record", message));
         }
-        _ => Ok(record),
+        RecordContent::Result(result) => result.output = Value::Null,
+        RecordContent::Alert(value) | RecordContent::Log(value) | RecordContent::Sample(value) => {
+            *value = Value::Null;
+        }
     }
+    Ok(record)
 }

@@ -19,11 +19,15 @@
 
 mod batch;
 mod codec;
+mod footprint;
 mod message;
 mod record;
 
 pub use batch::{MAX_BATCH_RECORDS, RecordBatch};
 pub use codec::{FORMAT, MAX_MESSAGE_BYTES, MEDIA_TYPE, decode, encode};
+#[cfg(feature = "sql")]
+pub(crate) use footprint::footprint;
+pub(crate) use footprint::record_footprint;
 pub use message::{
     DeviceCredentials, DeviceReport, Enrolment, LogPosition, RejectedRecord, SharedPipeline, SyncReply,
     SyncRequest, Upload, UploadReply,
