@@ -35,13 +35,14 @@ impl Default for ModelCacheSection {
 
 impl Config {
     /// Opens the model cache of this config, restricted by its node policy. It writes nothing, and is safe while a host
-    /// uses the folder.
+    /// uses the folder. It never evicts the models that `[llm]` names.
     ///
     /// # Errors
     /// An invalid `[model_cache]` or `[nodes]` section.
     #[cfg(feature = "http")]
     pub fn open_model_cache(&self) -> Result<ModelCache> {
-        Ok(self.unconfined_model_cache()?.with_policy(self.node_policy()?))
+        let in_use = self.llm.model.iter().chain(&self.llm.embedding_model).cloned().collect();
+        Ok(self.unconfined_model_cache()?.with_models_in_use(in_use).with_policy(self.node_policy()?))
     }
 
     #[cfg(feature = "http")]

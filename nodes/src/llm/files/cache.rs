@@ -22,8 +22,8 @@ use crate::policy::NodePolicy;
 
 /// Keeps model files by name, within a size limit. Any number of processes can share one folder.
 ///
-/// Before a file is added, the least recently used files are evicted until it fits. The cache deletes only files that
-/// it created. Files with equal content are stored once, and no file is ever held in memory.
+/// Once a new file is verified, the least recently used files that are not in use are evicted until it fits. The cache
+/// deletes only files that it created. Files with equal content are stored once, and no file is ever held in memory.
 ///
 /// Methods that are not `async` block on disk I/O. Besides the listed errors, each can fail with a storage failure, or
 /// with `format.newer` if a later release wrote the folder.
@@ -84,6 +84,13 @@ impl ModelCache {
     #[must_use]
     pub fn with_policy(self, policy: NodePolicy) -> Self {
         Self { hub: self.hub.with_policy(policy), ..self }
+    }
+
+    /// Never evicts `models`, each given by its name, file name, path or repository. Those that the cache has now are
+    /// also safe from other processes, as long as it or a clone exists.
+    #[must_use]
+    pub fn with_models_in_use(self, models: Vec<String>) -> Self {
+        Self { folder: Arc::new(self.folder.with_models_in_use(models)), ..self }
     }
 
     /// Returns the path of the folder.
@@ -165,14 +172,10 @@ impl ModelCache {
     fn copy(&self, source: &Path, file: &IncomingFile) -> Result<CachedModel> {
         match self.folder.reserve(file)? {
             Reservation::Stored(model) => Ok(*model),
-            Reservation::Open(mut part) => {
-                let copied =
-                    self.folder.make_room(file, &part).and_then(|()| part.copy_from(source, file.len));
-                match copied {
-                    Ok(()) => self.folder.commit(part, file),
-                    Err(error) => self.folder.discard(part).and(Err(error)),
-                }
-            }
+            Reservation::Open(mut part) => match part.copy_from(source, file.len) {
+                Ok(()) => self.folder.commit(part, file),
+                Err(error) => self.folder.discard(part).and(Err(error)),
+            },
             Reservation::Busy(_) => {
                 let message = format!("another transfer is storing the content of {}", source.display());
                 Err(Error::new(ErrorKind::Conflict, "model_file.busy", message)

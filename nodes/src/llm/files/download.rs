@@ -133,11 +133,7 @@ impl FileTransfer<'_> {
             if body.start < part.offset {
                 (part, self.resumed) = (change_part(self.folder, part, PartWriter::restart).await?, false);
             }
-            // Only now, because the node policy or a firewall may deny the server of the content.
-            part = make_room(self.folder, &self.file, part).await?;
             part = self.receive(body, part).await?;
-        } else {
-            part = make_room(self.folder, &self.file, part).await?;
         }
         let (folder, file) = (Arc::clone(self.folder), Arc::clone(&self.file));
         blocking(move || folder.commit(part, &file)).await
@@ -170,15 +166,6 @@ impl FileTransfer<'_> {
         }
         Ok(part)
     }
-}
-
-async fn make_room(
-    folder: &Arc<CacheFolder>,
-    file: &Arc<IncomingFile>,
-    part: PartWriter,
-) -> Result<PartWriter> {
-    let (folder, file) = (Arc::clone(folder), Arc::clone(file));
-    blocking(move || folder.make_room(&file, &part).map(|()| part)).await
 }
 
 /// Applies `change` off the async threads. The job owns the part, so a cancelled download unlocks it only after its last

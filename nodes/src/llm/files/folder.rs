@@ -15,7 +15,7 @@ use std::{
     fs::{self, File},
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
-    time::{SystemTime, UNIX_EPOCH},
+    time::UNIX_EPOCH,
 };
 
 use kailash_core::{
@@ -40,6 +40,8 @@ pub(super) struct CacheFolder {
     max_bytes: u64,
     pub(super) index: ModelIndex,
     downloads: PathBuf,
+    models_in_use: Vec<String>,
+    pins: Vec<LockedFile>,
 }
 
 /// A file that is about to be stored.
@@ -69,7 +71,24 @@ impl CacheFolder {
     pub(super) fn new(path: PathBuf, max_bytes: u64) -> Self {
         let root = path.join(".cache");
         let (index, downloads) = (ModelIndex { folder: root.join("index") }, root.join("downloads"));
-        Self { path, root, max_bytes, index, downloads }
+        Self { path, root, max_bytes, index, downloads, models_in_use: Vec::new(), pins: Vec::new() }
+    }
+
+    pub(super) fn with_models_in_use(&self, models_in_use: Vec<String>) -> Self {
+        let mut folder = Self { models_in_use, ..Self::new(self.path.clone(), self.max_bytes) };
+        // An index that cannot be read also fails every eviction.
+        let records = folder.index.records().unwrap_or_default();
+        let models = records.into_iter().filter_map(|record| folder.describe(record).ok()?);
+        let in_use = models.filter(|model| folder.is_named(&model.name, &model.filename, &model.path));
+        folder.pins = in_use.filter_map(|model| LockedFile::pin(&model.path)).collect();
+        folder
+    }
+
+    /// Returns whether a model is among the `models_in_use`. The name of a repository's file starts with the repository.
+    fn is_named(&self, name: &str, filename: &str, path: &Path) -> bool {
+        let mut models = self.models_in_use.iter().filter(|model| !model.is_empty());
+        models
+            .any(|model| Path::new(name).starts_with(model) || filename == model || path == Path::new(model))
     }
 
     /// Opens the store for one operation, because another process may have changed it.
@@ -101,8 +120,8 @@ impl CacheFolder {
         Ok(stored + list_parts(&self.downloads)?.iter().map(|part| part.written_bytes).sum::<u64>())
     }
 
-    /// Opens the part of `file` if it can fit, unless the cache already has the content. Evicts nothing: call
-    /// [`Self::make_room`] before the first write.
+    /// Opens the part of `file` if it can fit, unless the cache already has the content. Evicts no model, but
+    /// abandoned parts that are in the way.
     pub(super) fn reserve(&self, file: &IncomingFile) -> Result<Reservation> {
         let (_lock, store) = (self.lock()?, self.store()?);
         if let Some(content) = self.find_intact(&store, file)? {
@@ -115,7 +134,14 @@ impl CacheFolder {
             return Ok(Reservation::Busy(fs::metadata(&path).map_or(0, |part| part.len())));
         };
         match self.plan_eviction(&store, &self.index.records()?, file, &part) {
-            Ok(_) => Ok(Reservation::Open(part)),
+            Ok(plan) => {
+                for evictable in plan {
+                    if let Evictable::Part(abandoned) = evictable {
+                        remove_part(&abandoned)?;
+                    }
+                }
+                Ok(Reservation::Open(part))
+            }
             Err(error) if part.offset == 0 => remove_part(&path).and(Err(error)),
             Err(error) => Err(error),
         }
@@ -139,15 +165,14 @@ impl CacheFolder {
     }
 
     /// Evicts the least recently used files until `file` fits. Evicts nothing if it cannot fit.
-    pub(super) fn make_room(&self, file: &IncomingFile, own: &PartWriter) -> Result<()> {
-        let (_lock, store) = (self.lock()?, self.store()?);
+    fn make_room(&self, store: &FolderArtifactStore, file: &IncomingFile, own: &PartWriter) -> Result<()> {
         let records = self.index.records()?;
-        for evictable in self.plan_eviction(&store, &records, file, own)? {
+        for evictable in self.plan_eviction(store, &records, file, own)? {
             match evictable {
                 Evictable::Part(path) => remove_part(&path)?,
                 Evictable::Artifact(hash) => {
                     for record in records.iter().filter(|record| record.content.artifact() == Some(hash)) {
-                        tracing::info!(model = record.label.name, "evicting a model from the cache");
+                        tracing::warn!(model = record.label.name, "evicting a model from the cache");
                         self.index.remove(&record.label.name)?;
                     }
                     store.remove(&hash)?;
@@ -165,32 +190,47 @@ impl CacheFolder {
         file: &IncomingFile,
         own: &PartWriter,
     ) -> Result<Vec<Evictable>> {
-        let names_of = |hash| records.iter().filter(move |record| record.content.artifact() == Some(hash));
-        let mut candidates: Vec<(SystemTime, u64, Evictable)> = Vec::new();
+        let mut candidates = Vec::new();
+        let mut kept = file.len;
         for artifact in store.list()? {
-            let last_used =
-                names_of(artifact.hash).map(|record| record.last_used).max().unwrap_or(UNIX_EPOCH);
-            candidates.push((last_used, artifact.len, Evictable::Artifact(artifact.hash)));
+            let path = store.content_path(&artifact.hash);
+            // The model that `file` replaces loses its name in any case.
+            let others = records.iter().filter(|record| record.label.name != file.label.name);
+            let names: Vec<_> =
+                others.filter(|record| record.content.artifact() == Some(artifact.hash)).collect();
+            let is_pinned = LockedFile::is_pinned(&path);
+            if names
+                .iter()
+                .any(|record| is_pinned || self.is_named(&record.label.name, &record.label.filename, &path))
+            {
+                kept = kept.saturating_add(artifact.len);
+            } else {
+                let last_used = names.iter().map(|record| record.last_used).max().unwrap_or(UNIX_EPOCH);
+                candidates.push((last_used, artifact.len, Evictable::Artifact(artifact.hash)));
+            }
         }
-        let mut used = file.len;
+        let mut reserved = kept;
         for part in list_parts(&self.downloads)?.into_iter().filter(|part| part.path != own.path) {
             // Writers open parts only under the lock of the folder, so an idle part stays idle.
             if LockedFile::try_lock(&part.path)?.is_some() {
                 candidates.push((part.modified, part.written_bytes, Evictable::Part(part.path)));
             } else {
-                used = used.saturating_add(part.reserved_bytes);
+                reserved = reserved.saturating_add(part.reserved_bytes);
             }
         }
-        used = used.saturating_add(candidates.iter().map(|(_, len, _)| len).sum());
-        candidates.sort_by_key(|(last_used, ..)| *last_used);
-        let (mut evicted, mut freed) = (Vec::new(), 0);
+        self.check_fit(file, reserved, file.len.saturating_sub(own.offset))?;
+        // No model goes for unverified bytes: abandoned parts go first, and running ones make room for themselves.
+        candidates.sort_by_key(|(last_used, _, evictable)| {
+            (matches!(evictable, Evictable::Artifact(_)), *last_used)
+        });
+        let mut used = kept.saturating_add(candidates.iter().map(|(_, len, _)| len).sum());
+        let mut evicted = Vec::new();
         for (_, len, evictable) in candidates {
             if used > self.max_bytes {
-                (used, freed) = (used - len, freed + len);
+                used -= len;
                 evicted.push(evictable);
             }
         }
-        self.check_fit(file, used, (file.len - own.offset).saturating_sub(freed))?;
         Ok(evicted)
     }
 
@@ -200,9 +240,10 @@ impl CacheFolder {
         let (limit, raise) = (self.max_bytes, "raise the limit (`model_cache.max_gb` on a host)");
         let (reason, hint) = match free {
             _ if file.len > limit => (format!("the limit of the model cache is {limit} bytes"), raise),
-            _ if used > limit => {
-                (format!("other downloads reserve {} of {limit} bytes", used - file.len), raise)
-            }
+            _ if used > limit => (
+                format!("models in use and other downloads take {} of {limit} bytes", used - file.len),
+                raise,
+            ),
             Ok(free) if growth > free => {
                 (format!("the disk of {} has {free} bytes free", self.root.display()), "free some disk space")
             }
@@ -212,7 +253,7 @@ impl CacheFolder {
         Err(Error::new(ErrorKind::Limit, "model_file.full", message).with_retry(Retry::Never).with_hint(hint))
     }
 
-    /// Verifies the complete `part` and stores it. Discards a part with another checksum.
+    /// Verifies the complete `part`, makes room and stores it. Discards a part with another checksum.
     pub(super) fn commit(&self, part: PartWriter, file: &IncomingFile) -> Result<CachedModel> {
         let mut verifier = ChecksumVerifier::new(file.checksum.clone(), file.len);
         let hashed = HashedFile::read(&part.path, |bytes| verifier.update(bytes));
@@ -226,6 +267,7 @@ impl CacheFolder {
             _ => None,
         };
         let (_lock, store) = (self.lock()?, self.store()?);
+        self.make_room(&store, file, &part)?;
         let artifact = store.adopt(hashed)?;
         let location = ContentLocation::Artifact(artifact.hash);
         self.insert(

@@ -1,7 +1,7 @@
 //! Model files: a cache of artifacts with names, filled from a Hugging Face hub or from local files.
 //!
 //! ```text
-//! hub ──HEAD: size, checksum──> GET, resumable ──evict──> downloads/ ──verify, rename──> store/ <── index/ (names)
+//! hub ──HEAD: size, checksum──> GET, resumable ──> downloads/ ──verify, evict, rename──> store/ <── index/ (names)
 //! ```
 
 mod cache;
@@ -21,6 +21,8 @@ use std::{fs, io, path::Path};
 pub use cache::ModelCache;
 use kailash_core::{Error, ErrorKind, Result};
 pub use model::CachedModel;
+#[cfg(feature = "embeddings")]
+pub(super) use part::LockedFile;
 pub use request::{DownloadProgress, ModelDownload};
 
 /// Runs `job` on a thread that may block. Unlike `Context::blocking`, it works outside a run.

@@ -20,8 +20,9 @@ pub(super) const CHUNK_BYTES: usize = 1 << 20;
 /// The interval of syncs. It bounds the dirty pages, which would otherwise delay the syncs of journals.
 const SYNC_BYTES: u64 = 16 << 20;
 
-/// A file with an exclusive lock, which also excludes other processes.
-pub(super) struct LockedFile(File);
+/// A file with a lock, which also binds other processes.
+#[derive(Debug)]
+pub(in crate::llm) struct LockedFile(File);
 
 impl LockedFile {
     fn open(path: &Path) -> io::Result<File> {
@@ -33,6 +34,17 @@ impl LockedFile {
         Self::open(path)
             .and_then(|file| file.lock().map(|()| Self(file)))
             .map_err(|error| Error::io(path, error))
+    }
+
+    /// Marks the model at `path` as in use, which protects it from eviction. Returns `None` if it cannot be opened.
+    pub(in crate::llm) fn pin(path: &Path) -> Option<Self> {
+        let file = File::open(path).ok()?;
+        file.lock_shared().ok().map(|()| Self(file))
+    }
+
+    /// Returns whether any process has a [pin](Self::pin) on `path`.
+    pub(super) fn is_pinned(path: &Path) -> bool {
+        File::open(path).is_ok_and(|file| matches!(Self(file).0.try_lock(), Err(TryLockError::WouldBlock)))
     }
 
     /// Like [`Self::lock`], but returns `None` instead of waiting.

@@ -99,8 +99,7 @@ impl LocalEmbedder {
 
     async fn read_encoder(&self, model: &str) -> Result<Arc<SentenceEncoder>> {
         let files = self.files(model, &mut |_| ()).await?;
-        let loaded =
-            blocking(move || SentenceEncoder::load(&files.tokenizer, &files.weights, files.max_tokens));
+        let loaded = blocking(move || SentenceEncoder::load(files));
         loaded.await.map(Arc::new).map_err(|error| error.at(format!("model `{}`", model.escape_debug())))
     }
 

@@ -10,7 +10,8 @@ use kailash_core::{Error, Result};
 use rten::{Model, NodeId, Value};
 use rten_text::TokenId;
 
-use super::{model_error, tokenizer::BertTokenizer};
+use super::{model_error, source::EncoderFiles, tokenizer::BertTokenizer};
+use crate::llm::files::LockedFile;
 
 /// The limit of the ONNX format.
 const MAX_WEIGHTS_BYTES: u64 = 2 << 30;
@@ -26,6 +27,8 @@ pub(super) struct SentenceEncoder {
     attention_mask: NodeId,
     token_type_ids: Option<NodeId>,
     output: NodeId,
+    /// A device needs the files again after a restart, perhaps without a network.
+    _pins: [Option<LockedFile>; 2],
 }
 
 /// The tokens of a text, and its position in the request.
@@ -35,9 +38,9 @@ pub(super) struct TokenizedText {
 }
 
 impl SentenceEncoder {
-    pub(super) fn load(tokenizer: &Path, weights: &Path, max_tokens: usize) -> Result<Self> {
-        let tokenizer = BertTokenizer::parse(&read_file(tokenizer, MAX_JSON_BYTES)?)?;
-        let model = Model::load(read_file(weights, MAX_WEIGHTS_BYTES)?).map_err(model_error)?;
+    pub(super) fn load(EncoderFiles { tokenizer, weights, max_tokens, pins }: EncoderFiles) -> Result<Self> {
+        let tokenizer = BertTokenizer::parse(&read_file(&tokenizer, MAX_JSON_BYTES)?)?;
+        let model = Model::load(read_file(&weights, MAX_WEIGHTS_BYTES)?).map_err(model_error)?;
         let input = |name| model.node_id(name).map_err(model_error);
         let (input_ids, attention_mask) = (input("input_ids")?, input("attention_mask")?);
         let token_type_ids = model.find_node("token_type_ids");
@@ -45,7 +48,16 @@ impl SentenceEncoder {
             ["last_hidden_state", "token_embeddings"].into_iter().find_map(|name| model.find_node(name));
         let output = output
             .ok_or_else(|| model_error("it has no output `last_hidden_state` or `token_embeddings`"))?;
-        Ok(Self { tokenizer, max_tokens, model, input_ids, attention_mask, token_type_ids, output })
+        Ok(Self {
+            tokenizer,
+            max_tokens,
+            model,
+            input_ids,
+            attention_mask,
+            token_type_ids,
+            output,
+            _pins: pins,
+        })
     }
 
     /// Tokenizes `texts`, and groups those of similar length, so that little work goes into padding.

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     llm::{
         ModelInfo, PullListener, PullProgress,
-        files::{DownloadProgress, ModelCache, ModelDownload, blocking},
+        files::{DownloadProgress, LockedFile, ModelCache, ModelDownload, blocking},
     },
     policy::NodePolicy,
 };
@@ -27,6 +27,8 @@ pub(super) struct EncoderFiles {
     pub(super) tokenizer: PathBuf,
     pub(super) weights: PathBuf,
     pub(super) max_tokens: usize,
+    /// Protect the files of the cache from eviction.
+    pub(super) pins: [Option<LockedFile>; 2],
 }
 
 /// The file in which sentence-transformers keeps the limit of a model.
@@ -63,7 +65,7 @@ pub(super) fn in_folder(folder: &Path, policy: &NodePolicy) -> Result<EncoderFil
     if !(3..=8192).contains(&max_tokens) {
         return Err(model_error(format!("its `max_seq_length` must be from 3 to 8192, not {max_tokens}")));
     }
-    Ok(EncoderFiles { tokenizer, weights, max_tokens })
+    Ok(EncoderFiles { tokenizer, weights, max_tokens, pins: [None, None] })
 }
 
 /// Returns the files of `repository`, and downloads those that `cache` lacks.
@@ -73,11 +75,13 @@ pub(super) async fn in_cache(
     listener: PullListener<'_>,
 ) -> Result<EncoderFiles> {
     let tokenizer = ensure(cache, repository, TOKENIZER, listener).await?;
+    let tokenizer_pin = LockedFile::pin(&tokenizer);
     // The weights of an unusable model would evict other models for nothing.
     let path = tokenizer.clone();
     blocking(move || BertTokenizer::parse(&read_file(&path, MAX_JSON_BYTES)?).map(drop)).await?;
     let weights = ensure(cache, repository, WEIGHTS, listener).await?;
-    Ok(EncoderFiles { tokenizer, weights, max_tokens: DEFAULT_MAX_TOKENS })
+    let pins = [tokenizer_pin, LockedFile::pin(&weights)];
+    Ok(EncoderFiles { tokenizer, weights, max_tokens: DEFAULT_MAX_TOKENS, pins })
 }
 
 async fn ensure(

@@ -22,7 +22,7 @@ async fn opening_and_reading_create_nothing() {
 }
 
 #[tokio::test]
-async fn eviction_takes_the_least_recently_used_before_the_limit_is_passed() {
+async fn eviction_takes_the_least_recently_used_after_the_download() {
     let fixture = CacheFixture::new(100).await;
     ["a", "b", "c"].into_iter().for_each(|name| add_copy(&fixture, name, 30));
     // As if the clock had been a year ahead.
@@ -33,7 +33,7 @@ async fn eviction_takes_the_least_recently_used_before_the_limit_is_passed() {
     }
     fixture.cache.path("a").unwrap().unwrap();
     fixture.hub.put("d", &[0; 30]);
-    fixture.cache.download(&request("d"), |_| assert!(fixture.cache.size().unwrap() <= 90)).await.unwrap();
+    fixture.cache.download(&request("d"), |_| assert_eq!(fixture.names(), ["a", "b", "c"])).await.unwrap();
     assert_eq!(fixture.names(), ["a", "c", "d"]);
 
     fixture.hub.put("e", &[1; 101]);
@@ -158,4 +158,20 @@ async fn second_name_for_a_file_of_the_cache_counts_as_its_use() {
     assert!(fixture.cache.remove("a").unwrap());
     add_copy(&fixture, "c", 40);
     assert_eq!(fixture.names(), ["alias", "c"]);
+}
+
+#[tokio::test]
+async fn model_in_use_is_replaced_but_never_evicted() {
+    let fixture = CacheFixture::new(100).await;
+    ["a", "b"].into_iter().for_each(|name| add_copy(&fixture, name, 40));
+    // Shares only the folder with the fixture's cache, as another process does.
+    let user = fixture.cache.clone().with_models_in_use(vec!["a".into()]);
+    add_copy(&fixture, "c", 40);
+    assert_eq!(fixture.names(), ["a", "c"]);
+    fixture.hub.put("d", &[0; 70]);
+    assert_eq!(code(fixture.download("d").await), "model_file.full");
+
+    add_copy(&fixture, "a", 70);
+    assert_eq!(code(user.download(&request("d"), |_| ()).await), "model_file.full");
+    assert_eq!(fixture.names(), ["a"]);
 }
