@@ -68,6 +68,8 @@ pub use files::{private_folder, random_hex};
 pub use http_client::client_builder;
 pub use identity::Identity;
 pub use lifecycle::Host;
+#[cfg(feature = "cli")]
+pub(crate) use lifecycle::HostPurpose;
 pub use metrics::Metrics;
 #[cfg(feature = "redis")]
 pub(crate) use metrics::WorkerMetrics;

@@ -70,6 +70,7 @@ pub(super) struct Supervisor {
     tasks: Mutex<Vec<SupervisedTask>>,
     /// Notified when an essential task fails.
     failed: Arc<Notify>,
+    ignores_tasks: bool,
 }
 
 type TaskFactory = Box<dyn Fn(CancellationToken) -> BoxFuture<'static, Result<()>> + Send + Sync>;
@@ -92,7 +93,15 @@ impl Supervisor {
         self.start_boxed(name, policy, Box::new(move |stop| Box::pin(make_future(stop))));
     }
 
+    /// Makes [`Supervisor::start`] do nothing from now on.
+    pub(super) fn ignore_further_tasks(&mut self) {
+        self.ignores_tasks = true;
+    }
+
     fn start_boxed(&mut self, name: &'static str, policy: FailurePolicy, make_future: TaskFactory) {
+        if self.ignores_tasks {
+            return;
+        }
         let stop = CancellationToken::new();
         let token = stop.clone();
         let failed = Arc::clone(&self.failed);

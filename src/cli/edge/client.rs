@@ -4,7 +4,6 @@ use std::{
     io::{self, Write},
     os::unix::net::UnixStream,
     sync::Arc,
-    time::{Duration, Instant},
 };
 
 use axum::http::Request;
@@ -13,7 +12,7 @@ use kailash_core::{Error, ErrorKind, Value, from_value, validate::Issue};
 use reqwest::{Client, Method, StatusCode, header};
 use serde::{Deserialize, de::DeserializeOwned};
 
-use super::settings::DeviceSettings;
+use super::{settings::DeviceSettings, turn::FolderTurn};
 use crate::{
     cli::{
         load,
@@ -22,15 +21,9 @@ use crate::{
         serve,
         term::{TermPainter, err},
     },
-    host::{Host, config::Config},
+    host::{Host, HostPurpose, config::Config},
     http::{OwnerApi, SocketPath},
 };
-
-/// How long a command waits for a process that holds the folder and has no socket, such as another command.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
-const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(25);
-/// The time after which the user learns why the command waits.
-const LOCK_NOTICE_DELAY: Duration = Duration::from_secs(1);
 
 /// The API of the device in one data folder.
 pub(super) struct DeviceClient {
@@ -58,34 +51,31 @@ struct DeviceIssue {
 }
 
 impl DeviceClient {
-    pub(super) async fn open(settings: &DeviceSettings) -> Result<Self, Refusal> {
-        let config = settings.config()?;
-        settings.prepare_folder()?;
-        let (started, mut has_noted) = (Instant::now(), false);
+    pub(super) async fn open(
+        settings: &DeviceSettings,
+        config: Config,
+        purpose: HostPurpose,
+        turn: &mut FolderTurn<'_>,
+    ) -> Result<Self, Refusal> {
         loop {
             if let Some(transport) = connect(settings)? {
                 let client = Self { config, transport };
                 client.check_overrides(settings).await?;
                 return Ok(client);
             }
-            match Host::start_with(for_one_command(config.clone())?, load::registry()).await {
-                Ok(host) => {
-                    let host = Arc::new(host);
-                    let api = OwnerApi::new(Arc::clone(&host));
-                    return Ok(Self { config, transport: DeviceTransport::InProcess { api, host } });
+            if turn.try_take() {
+                match Host::start_for(purpose, for_one_command(config.clone())?, load::registry()).await {
+                    Ok(host) => {
+                        let host = Arc::new(host);
+                        let api = OwnerApi::new(Arc::clone(&host));
+                        return Ok(Self { config, transport: DeviceTransport::InProcess { api, host } });
+                    }
+                    Err(error) if error.code() != "log.locked" => return Err(error.into()),
+                    // A host that takes no turns has the folder, such as one inside another program.
+                    Err(_) => {}
                 }
-                Err(error) if error.code() != "log.locked" => return Err(error.into()),
-                Err(error) if started.elapsed() > LOCK_TIMEOUT => {
-                    let hint =
-                        "wait for the other command, or use `kailash edge start`, which serves many at once";
-                    return Err(error.with_hint(hint).into());
-                }
-                Err(_) => {}
             }
-            if started.elapsed() > LOCK_NOTICE_DELAY && !std::mem::replace(&mut has_noted, true) {
-                drop(writeln!(err(), "waiting for the process that uses {}", settings.data.display()));
-            }
-            tokio::time::sleep(LOCK_POLL_INTERVAL).await;
+            tokio::time::sleep(turn.next_delay()?).await;
         }
     }
 
@@ -184,6 +174,16 @@ pub(super) fn decode<T: DeserializeOwned>(response: &Value) -> Result<T, Refusal
         let hint = "restart the device if it runs another release of Kailash";
         Refusal::from_issue(Issue::error("host.stranger", message).hint(hint))
     })
+}
+
+/// Waits until no command uses the data folder. Does not wait for a running device, whose locks refuse a second one.
+#[expect(clippy::disallowed_methods, reason = "no executor runs yet, and another process sends no event")]
+pub(super) fn wait_for_commands(settings: &DeviceSettings) -> Result<FolderTurn<'_>, Error> {
+    let mut turn = FolderTurn::new(&settings.data)?;
+    while !turn.try_take() && connect(settings)?.is_none() {
+        std::thread::sleep(turn.next_delay()?);
+    }
+    Ok(turn)
 }
 
 /// Returns a transport to the process that listens in the data folder, if one does.

@@ -19,6 +19,7 @@ mod settings;
 mod start;
 mod status;
 mod sync;
+mod turn;
 
 use std::{process::ExitCode, time::Duration};
 
@@ -26,8 +27,11 @@ use anyhow::{Context, Result};
 use futures_util::FutureExt;
 
 pub(super) use self::args::Args;
-use self::{args::EdgeCommand, client::DeviceClient, output::EdgeOutput, settings::DeviceSettings};
+use self::{
+    args::EdgeCommand, client::DeviceClient, output::EdgeOutput, settings::DeviceSettings, turn::FolderTurn,
+};
 use super::{entry::report_error, refusal::Refusal};
+use crate::host::HostPurpose::{self, Access, Run};
 
 /// Runs the command.
 pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
@@ -40,19 +44,23 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
         EdgeCommand::Enrol { url, code } => block_on(sync::enrol(url, code, &settings, output)),
         #[cfg(feature = "http")]
         EdgeCommand::DownloadModel(download) => block_on(download::main(download, &settings, output)),
-        EdgeCommand::Status => with_device(&settings, async |device| status::main(device, output).await),
-        EdgeCommand::List(list) => {
-            with_device(&settings, async |device| list::main(list, device, output).await)
+        EdgeCommand::Status => {
+            with_device(&settings, Access, async |device| status::main(device, output).await)
         }
-        EdgeCommand::Run(run) => with_device(&settings, async |device| run::main(run, device, output).await),
+        EdgeCommand::List(list) => {
+            with_device(&settings, Access, async |device| list::main(list, device, output).await)
+        }
+        EdgeCommand::Run(run) => {
+            with_device(&settings, Run, async |device| run::main(run, device, output).await)
+        }
         EdgeCommand::Sync(sync) => {
-            with_device(&settings, async |device| sync::main(sync, device, output).await)
+            with_device(&settings, Access, async |device| sync::main(sync, device, output).await)
         }
         EdgeCommand::Cache(cache) => {
-            with_device(&settings, async |device| cache::add(cache, device, output).await)
+            with_device(&settings, Access, async |device| cache::add(cache, device, output).await)
         }
         EdgeCommand::ClearCache(clear) => {
-            with_device(&settings, async |device| cache::clear(clear, device, output).await)
+            with_device(&settings, Access, async |device| cache::clear(clear, device, output).await)
         }
     });
     match (result, &args.command) {
@@ -67,10 +75,15 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
 
 fn with_device(
     settings: &DeviceSettings,
+    purpose: HostPurpose,
     command: impl AsyncFnOnce(&DeviceClient) -> Result<ExitCode>,
 ) -> Result<ExitCode> {
+    let config = settings.config().map_err(Refusal::from)?;
+    settings.prepare_folder().map_err(Refusal::from)?;
+    // Outlives the executor, whose tasks keep the logs open.
+    let mut turn = FolderTurn::new(&settings.data).map_err(Refusal::from)?;
     block_on(async {
-        let device = DeviceClient::open(settings).await?;
+        let device = DeviceClient::open(settings, config, purpose, &mut turn).await?;
         let result = command(&device).await;
         device.close().await;
         result

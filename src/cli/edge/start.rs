@@ -4,7 +4,7 @@ use std::{net::SocketAddr, process::ExitCode};
 
 use anyhow::Result;
 
-use super::{args::StartArgs, settings::DeviceSettings};
+use super::{args::StartArgs, client::wait_for_commands, settings::DeviceSettings};
 use crate::{
     cli::{refusal::Refusal, serve},
     host::config::LogFormat,
@@ -24,6 +24,7 @@ pub(super) fn main(
         config.telemetry.log_format = LogFormat::Json;
     }
     settings.prepare_folder().map_err(Refusal::from)?;
+    let _turn = wait_for_commands(settings).map_err(Refusal::from)?;
     serve::run_host(config, verbose).map_err(|mut error| {
         let issues = error.downcast_mut::<Refusal>().into_iter().flat_map(|refusal| &mut refusal.issues);
         for issue in issues.filter(|issue| issue.code == "http.bind") {

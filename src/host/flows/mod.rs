@@ -87,19 +87,13 @@ struct Inner {
 }
 
 impl Flows {
-    /// Loads the flows of a host, and starts those that should run. Blocks.
-    pub(super) fn open(
-        workflows: Workflows,
-        services: Services,
-        config: &Config,
-        unusable: &UnusableFiles,
-    ) -> Self {
+    pub(super) fn new(workflows: Workflows, services: Services, config: &Config) -> Self {
         let (flows, is_shut_down) = (Mutex::default(), tokio::sync::Mutex::default());
         let store = Arc::new(FlowStore::new(&config.host.data));
         let (command, folder) = (config.flows.part.clone().into(), config.host.folder.clone());
         let policy = kailash_nodes::policy::NodePolicy::of(&services);
         let (redis, isolation) = (config.distributed.clone(), IsolationConfig { command, folder, policy });
-        let this = Self(Arc::new(SyncBox::new(Inner {
+        Self(Arc::new(SyncBox::new(Inner {
             workflows,
             services,
             store,
@@ -108,16 +102,19 @@ impl Flows {
             flows,
             is_shut_down,
             placed_stats: std::sync::OnceLock::new(),
-        })));
-        for (name, deployment) in this.0.store.load_all(unusable) {
-            let version = this.version(&name, Some(deployment.version));
-            let started = version.and_then(|version| this.supervise(&name, &deployment, &version));
+        })))
+    }
+
+    /// Loads the flows of a host, and starts those that should run. Blocks.
+    pub(super) fn start_stored(&self, unusable: &UnusableFiles) {
+        for (name, deployment) in self.0.store.load_all(unusable) {
+            let version = self.version(&name, Some(deployment.version));
+            let started = version.and_then(|version| self.supervise(&name, &deployment, &version));
             if let Err(error) = started {
-                unusable.report(&this.0.store.file(&name), "the flow cannot start", error.clone());
-                this.lock().insert(name.clone(), SupervisedFlow::failed(name, deployment, &error));
+                unusable.report(&self.0.store.file(&name), "the flow cannot start", error.clone());
+                self.lock().insert(name.clone(), SupervisedFlow::failed(name, deployment, &error));
             }
         }
-        this
     }
 
     async fn load_deployment(&self, name: &Text) -> Result<Deployment> {

@@ -12,7 +12,7 @@ use kailash_edge::{
 use kailash_nodes::{ops::NodeMetrics, policy::NodePolicy};
 use kailash_runtime::Settings;
 
-use super::{Host, tasks};
+use super::{Host, HostPurpose, tasks};
 use crate::host::{
     Bus, Cluster, Identity, Metrics,
     artifacts::Artifacts,
@@ -43,13 +43,13 @@ use crate::host::{
 impl Host {
     /// Opens and starts each part after those that it depends on.
     pub(super) async fn assemble(
+        purpose: HostPurpose,
         config: Config,
-        identity: Identity,
+        (identity, unusable): (Identity, UnusableFiles),
         mut registry: Registry,
         services: Services,
         cluster: Cluster,
         spans: Spans,
-        unusable: UnusableFiles,
     ) -> Result<Self> {
         let functions = FunctionsSetup::register(&mut registry);
         #[cfg(feature = "wasm")]
@@ -83,6 +83,9 @@ impl Host {
         let mut supervisor = Supervisor::default();
         // Started first, so that it stops last and writes the entries of all other tasks.
         let audit = tasks::start_audit_log(&config, &mut supervisor);
+        if purpose == HostPurpose::Access {
+            supervisor.ignore_further_tasks();
+        }
         metrics.add_security(&audit, identity.tls.clone());
         metrics.add_unusable_files(&unusable);
         #[cfg(feature = "sql")]
@@ -130,7 +133,10 @@ impl Host {
         tasks::spawn_run_tasks(&config, &runs, &cluster, &mut supervisor);
 
         let schedules = CronScheduler::new(&config, &cluster, &runs, &workflows, &metrics)?;
-        let flows = Flows::open(workflows.clone(), flow_services.clone(), &config, &unusable);
+        let flows = Flows::new(workflows.clone(), flow_services.clone(), &config);
+        if purpose == HostPurpose::Serve {
+            flows.start_stored(&unusable);
+        }
         let parts = HostParts {
             config: &config,
             profile,
@@ -186,7 +192,7 @@ impl Host {
             supervisor,
         };
         host.start_monitoring(webhook)?;
-        host.become_ready().await;
+        host.become_ready(purpose).await;
         Ok(host)
     }
 

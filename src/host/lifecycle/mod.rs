@@ -32,6 +32,18 @@ use super::{
 /// How long each background task may take to stop.
 const TASK_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// What a host is started for, which decides what it does by itself.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HostPurpose {
+    /// All that its config and its data folder ask for.
+    Serve,
+    /// The run of one command. Interrupted runs resume, but no schedule or flow starts.
+    #[cfg(feature = "cli")]
+    Run,
+    /// Access to the data folder. Nothing starts, resumes or expires.
+    Access,
+}
+
 /// A running host.
 pub struct Host {
     /// The config.
@@ -92,10 +104,14 @@ pub struct Host {
 
 impl Host {
     /// Starts the rollouts and the schedules, which need all other parts, and reports the host as ready.
-    async fn become_ready(&mut self) {
+    async fn become_ready(&mut self, purpose: HostPurpose) {
         rollouts::subjects::register(self);
-        self.rollouts.spawn(&self.unusable, &mut self.supervisor).await;
-        self.schedules.spawn(&mut self.supervisor);
+        if purpose != HostPurpose::Access {
+            self.rollouts.spawn(&self.unusable, &mut self.supervisor).await;
+        }
+        if purpose == HostPurpose::Serve {
+            self.schedules.spawn(&mut self.supervisor);
+        }
         self.cluster.signal(Signal::Ready);
         tracing::info!(host = %self.identity.id, data = %self.config.host.data.display(), "the host is up");
     }

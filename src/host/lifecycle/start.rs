@@ -4,7 +4,7 @@ use kailash_core::{Registry, Result, Services};
 use kailash_edge::{coordination::Coordination, resources::Allocation, warming::Warming};
 use kailash_nodes::{ServiceOptions, policy::NodePolicy};
 
-use super::Host;
+use super::{Host, HostPurpose};
 use crate::host::{
     Cluster, Identity, config::Config, confinement, formats, keys::Keys, monitor, persistence, prices,
     recovery, trace::Spans, unusable_files::UnusableFiles,
@@ -26,13 +26,18 @@ impl Host {
     /// # Errors
     /// As [`Host::with`].
     pub async fn start_with(config: Config, registry: Registry) -> Result<Self> {
+        Self::start_for(HostPurpose::Serve, config, registry).await
+    }
+
+    pub(crate) async fn start_for(purpose: HostPurpose, config: Config, registry: Registry) -> Result<Self> {
         config.validate()?;
         let policy = config.node_policy()?;
         let ((identity, unusable), spans) = (open_data_folder(&config)?, Spans::default());
         let cluster = Cluster::prepare(&config, &identity, spans.clone());
         let services = open_services(&config, policy, &cluster, &unusable).await?;
         // Without the box, the nested futures bring a caller's crate to the compiler's recursion limit.
-        Box::pin(Self::assemble(config, identity, registry, services, cluster, spans, unusable)).await
+        Box::pin(Self::assemble(purpose, config, (identity, unusable), registry, services, cluster, spans))
+            .await
     }
 
     /// Builds a host with the node types of `registry` and their `services`, and resumes interrupted and due runs.
@@ -52,7 +57,9 @@ impl Host {
             Some(provided) => Cluster::with_coordination(provided.clone(), &config)?,
             None => Cluster::prepare(&config, &identity, spans.clone()),
         };
-        Box::pin(Self::assemble(config, identity, registry, services, cluster, spans, unusable)).await
+        let purpose = HostPurpose::Serve;
+        Box::pin(Self::assemble(purpose, config, (identity, unusable), registry, services, cluster, spans))
+            .await
     }
 }
 

@@ -1,11 +1,16 @@
 //! The commands that cache, run and list pipelines.
 
-use std::{net::TcpListener, os::unix::fs::PermissionsExt, process::Stdio};
+use std::{
+    io::{BufRead, BufReader},
+    net::TcpListener,
+    os::unix::fs::PermissionsExt,
+    process::Stdio,
+};
 
 use serde_json::{Value as Json, json};
 
 use super::{EdgeFolder, assert_fails, output_of};
-use crate::cli::support::{CommandOutput, signal};
+use crate::cli::support::{CommandOutput, KillOnDrop, signal};
 
 fn statuses(site: &EdgeFolder) -> Json {
     let listed = site.json(&["list", "-r"]);
@@ -83,6 +88,43 @@ fn concurrent_commands_take_turns_with_the_folder() {
         |_| site.command(&["run", "label", "-j", r#"{"celsius": 4}"#]).stdout(Stdio::null()).spawn().unwrap();
     assert!([(); 3].map(spawn).iter_mut().all(|run| run.wait().unwrap().success()));
     assert_eq!(statuses(&site), json!(["completed", "completed", "completed"]));
+}
+
+#[test]
+fn start_waits_for_a_command_and_reading_resumes_nothing() {
+    let site = EdgeFolder::new();
+    let service = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", service.local_addr().unwrap());
+    let stage =
+        json!({ "id": "open", "component_type": "http_request", "config": { "url": url, "method": "POST" } });
+    site.folder.write("valve.json", json!({ "name": "valve", "stages": [stage] }).to_string());
+    site.json(&["cache", "valve.json"]);
+    let command = KillOnDrop(site.command(&["run", "valve"]).stdout(Stdio::null()).spawn().unwrap());
+    let request = service.accept().unwrap();
+    let mut device = KillOnDrop(site.command(&["start", "-p", "0"]).stderr(Stdio::piped()).spawn().unwrap());
+    let mut lines = BufReader::new(device.0.stderr.take().unwrap()).lines().map(Result::unwrap);
+    assert!(lines.any(|line| line.starts_with("waiting for the process")));
+    drop(request);
+    let url = lines.find_map(|line| Some(line.strip_prefix("kailash serves ")?.to_owned())).unwrap();
+    drop(command);
+
+    let added = site.folder.kailash(&[
+        "schedule",
+        "add",
+        "tick",
+        "--workflow",
+        "valve",
+        "--every",
+        "0.5",
+        "--url",
+        &url,
+    ]);
+    assert_eq!(added.code, 0, "{added:?}");
+    let _unanswered = service.accept().unwrap();
+    drop(device);
+    for _ in 0..3 {
+        assert_eq!(statuses(&site), json!(["failed"]), "the interrupted run of the schedule stays open");
+    }
 }
 
 #[test]
