@@ -114,13 +114,13 @@ pub trait ArtifactStore: Send + Sync {
     /// A storage failure.
     fn remove(&self, hash: &ArtifactHash) -> Result<bool>;
 
-    /// Stores `content`, unless it is already stored.
+    /// Stores `content`, unless an intact copy is already stored.
     ///
     /// # Errors
     /// Those of [`ArtifactStore::open_part`].
     fn put(&self, content: &[u8]) -> Result<ArtifactInfo> {
         let (hash, len) = (ArtifactHash::of(content), content.len() as u64);
-        if let Some(info) = self.info(&hash)?.filter(|info| info.len == len) {
+        if let Some(info) = self.info(&hash)?.filter(|info| info.len == len && self.verify(&hash).is_ok()) {
             return Ok(info);
         }
         let mut part = self.open_part(&hash, len)?;
@@ -204,5 +204,5 @@ fn check_stored(hash: &ArtifactHash, actual: &ArtifactHash) -> Result<()> {
     }
     let message = format!("the artifact {hash} is damaged: its content has the hash {actual}");
     Err(Error::new(ErrorKind::Internal, "artifact.damaged", message)
-        .with_hint("remove it and store it again, and check the disk"))
+        .with_hint("store it again, and check the disk"))
 }

@@ -173,7 +173,7 @@ fn damaged_content_is_detected_and_can_be_replaced() {
     fs::write(store.files.content_path(&hash), b"0123456780").unwrap();
     assert_eq!(code(store.verify(&hash)), "artifact.damaged");
     assert_eq!(code(store.get(&hash)), "artifact.damaged");
-    begin(&store, CONTENT, 10).unwrap().finish().unwrap();
+    store.put(CONTENT).unwrap();
     store.verify(&hash).unwrap();
 }
 

@@ -170,8 +170,14 @@ impl Replica {
     /// # Errors
     /// As [`Replica::get`].
     pub fn list(&self, prefix: &str, after: &str, limit: usize) -> Result<Vec<Entry>> {
+        self.entries(prefix, after, limit).into_iter().map(|(_, entry)| entry).collect()
+    }
+
+    /// Like [`Replica::list`], with a result for each key, so that an unreadable entry hides no other.
+    #[must_use]
+    pub fn entries(&self, prefix: &str, after: &str, limit: usize) -> Vec<(Text, Result<Entry>)> {
         self.table.with_sorted_keys(prefix, after, |keys| {
-            keys.filter_map(|key| self.get(key).transpose()).take(limit).collect()
+            keys.filter_map(|key| Some((key.clone(), self.get(key).transpose()?))).take(limit).collect()
         })
     }
 

@@ -1,10 +1,13 @@
 //! Requests to a host's `/data` routes, and the output that all subcommands share.
 
-use std::{io::Write, process::ExitCode};
+use std::{collections::BTreeMap, io::Write, process::ExitCode};
 
 use anyhow::Result;
 use kailash_core::{Text, Value, from_value};
-use kailash_edge::data::{KeyRange, check_name};
+use kailash_edge::{
+    data::{KeyRange, check_name},
+    orchestration::Failure,
+};
 use reqwest::Method;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -36,6 +39,8 @@ struct PageResponse<T> {
     #[serde(alias = "entries", alias = "conflicts")]
     items: Vec<T>,
     next: Option<String>,
+    #[serde(default)]
+    unreadable: BTreeMap<String, Failure>,
 }
 
 impl DataClient {
@@ -92,7 +97,7 @@ impl DataClient {
         self.all_pages_at(&format!("{}/{list}", collection_path(collection)?), prefix).await
     }
 
-    /// Fetches all pages of the entries or conflicts at `path`.
+    /// Fetches all pages of the entries or conflicts at `path`, and warns of each unreadable one.
     pub(in crate::cli) async fn all_pages_at<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -104,6 +109,10 @@ impl DataClient {
                 [("prefix", prefix.to_owned()), ("after", after), ("limit", KeyRange::MAX_LIMIT.to_string())];
             let page: PageResponse<T> = self.host.get_json(path, &query).await?;
             items.extend(page.items);
+            for (key, failure) in page.unreadable {
+                // A closed stderr must not end the listing.
+                drop(warn(&format!("cannot read `{key}`: {}", failure.message)));
+            }
             next = page.next;
         }
         Ok(items)

@@ -71,7 +71,7 @@ impl Artifacts {
     }
 
     /// Checks `signature`, then starts or resumes the upload of the artifact `hash` of `len` bytes. If the host has the
-    /// artifact, only the signature is stored.
+    /// artifact intact, only the signature is stored.
     ///
     /// # Errors
     /// Those of [`SignaturePolicy::check`] and [`ArtifactStore::open_part`].
@@ -83,7 +83,11 @@ impl Artifacts {
     ) -> Result<UploadStart> {
         self.policy.check(hash, len, signature)?;
         let store = self.store()?;
-        if let Some(mut info) = store.info(hash)?.filter(|info| info.len == len) {
+        if let Some(mut info) = store.info(hash)?.filter(|info| info.len == len)
+            // A repair that arrives in ranges hashes the damaged copy only once.
+            && store.parts()?.iter().all(|part| part.hash != *hash || part.len != len)
+            && store.verify(hash).is_ok()
+        {
             if let Some(signature) = signature.filter(|new| info.signature.as_ref() != Some(*new)) {
                 store.set_signature(hash, signature)?;
                 info.signature = Some(signature.clone());

@@ -7,7 +7,7 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
-use kailash_core::{Error, Map, Text, Value, value};
+use kailash_core::{Error, Map, Text, Value, to_value, value};
 use kailash_edge::{
     data::{DataPage, ReadOutcome},
     sync::{Conflict, ConflictVersion, Entry},
@@ -55,9 +55,15 @@ pub(in crate::http) async fn list(
     params: Result<Query<ListEntriesQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let (range, options) = parse_query(params)?.into_parts()?;
-    let DataPage { items, next, .. } = app.0.host.data.list(&name, &range, &options).await?;
+    let DataPage { items, next, unreadable, .. } = app.0.host.data.list(&name, &range, &options).await?;
     let entries: Value = items.into_iter().map(|entry| Value::from(entry_map(entry))).collect();
-    values_response(&value!({ "entries": entries, "next": next }))
+    let mut body = Map::new();
+    body.insert("entries", entries);
+    body.insert("next", next);
+    if !unreadable.is_empty() {
+        body.insert("unreadable", to_value(&unreadable)?);
+    }
+    values_response(&body.into())
 }
 
 /// `GET /data/{collection}/conflicts`

@@ -149,7 +149,14 @@ pub(super) fn entry_schemas() -> Json {
     json!({
         "DataEntries": object("A page of entries.", &json!({
             "entries": list_of("The entries.", &object("", &entry, &[])), "next": next,
-        }), &[]),
+            "unreadable": {
+                "type": "object", "description": "The keys of this page whose entries cannot be read, if there are any.",
+                "additionalProperties": object("The reason.", &json!({
+                    "kind": text("The kind of the error."), "code": text("Its code."), "message": text("Its message."),
+                    "hint": nullable(text("The way out.")),
+                }), &[]),
+            },
+        }), &["unreadable"]),
         "ReadDataEntry": object("An entry with its conflict.", &read, &[]),
         "DataChange": one_of("A change of a part of an entry.", &json!({}), &[], &partial_changes),
         "DataWrites": {

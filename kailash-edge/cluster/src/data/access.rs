@@ -7,6 +7,8 @@ use kailash_sync::{Conflict, Entry, Round};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::orchestration::Failure;
+
 /// What a read or a write guarantees.
 ///
 /// A host that became a replica without a majority is unknown to the others until it is back. Until then, their
@@ -109,6 +111,9 @@ pub struct DataPage<T> {
     pub items: Vec<T>,
     /// The `after` of the next page, if there may be one.
     pub next: Option<Text>,
+    /// The keys of this page whose items cannot be read, each with the reason.
+    #[serde(default)]
+    pub unreadable: BTreeMap<Text, Failure>,
 }
 
 /// The other replicas of a collection, by whether they have a write.

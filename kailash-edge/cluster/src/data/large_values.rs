@@ -1,9 +1,11 @@
 //! Large values: the content is an artifact in the replica's folder, and the entry holds a reference to it.
 //!
-//! A replica fetches the content before it merges a reference, so it never has an entry that it cannot read.
+//! A replica fetches the content before it merges a reference. If the peer has no intact copy, it merges the
+//! reference all the same, so that later entries arrive, and asks its peers again later.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt::Display,
     io::Read,
     path::PathBuf,
     sync::Arc,
@@ -11,6 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use kailash_core::{
     Error, ErrorKind, Result, Text, Value,
     artifact::{ArtifactHash, ArtifactLimits, ArtifactStore, FolderArtifactStore},
@@ -19,9 +22,12 @@ use kailash_core::{
 };
 use kailash_sync::{Store, as_reference, reference};
 use tempfile::TempDir;
-use tokio::sync::{Mutex, OnceCell, OwnedRwLockReadGuard, RwLock};
+use tokio::{
+    sync::{Mutex, OnceCell, OwnedRwLockReadGuard, RwLock},
+    time::{Instant, timeout_at},
+};
 
-use super::{blocking, lock};
+use super::{blocking, link::PeerLink, lock};
 use crate::coordination::state::Encoded;
 
 /// The size above which a value becomes an artifact.
@@ -113,9 +119,22 @@ impl LargeValues {
         Ok(())
     }
 
-    /// Returns the content of `blob`. The caller has held a guard since it read the reference.
-    pub(super) async fn load(&self, blob: &BlobRef) -> Result<Value> {
-        let (store, hash) = (self.store().await?, blob.hash.parse()?);
+    /// Returns the content of `blob`. Until `deadline`, it fetches lost content over `links`. The caller has held a
+    /// guard since it read the reference.
+    pub(super) async fn load(&self, blob: &BlobRef, links: &[PeerLink], deadline: Instant) -> Result<Value> {
+        match self.load_stored(blob).await {
+            Err(error) if is_lost(&error) => {}
+            value => return value,
+        }
+        if timeout_at(deadline, self.fetch_from_any(blob, links).boxed()).await == Ok(true) {
+            return self.load_stored(blob).await;
+        }
+        Err(damaged(&blob.hash, "no reachable replica has an intact copy"))
+    }
+
+    async fn load_stored(&self, blob: &BlobRef) -> Result<Value> {
+        let store = self.store().await?;
+        let hash = blob.hash.parse()?;
         blocking(move || Encoded(store.get(&hash)?).value()).await
     }
 
@@ -123,34 +142,73 @@ impl LargeValues {
         let store = self.store().await?;
         blocking(move || {
             let mut piece = Vec::new();
-            let read = store.read(&hash, offset)?.take(PIECE_BYTES).read_to_end(&mut piece);
-            read.map(|_| piece.into()).map_err(|error| disk_error(&error, "reading a large value"))
+            let content = store.read(&hash, offset).map_err(|error| damaged(hash, error))?;
+            content.take(PIECE_BYTES).read_to_end(&mut piece).map_err(|error| damaged(hash, error))?;
+            Ok(piece.into())
         })
         .await
     }
 
-    /// Fetches the content of `blob`, from where an earlier attempt stopped. The caller holds a guard.
-    pub(super) async fn fetch<F>(&self, blob: &BlobRef, piece: impl Fn(ArtifactHash, u64) -> F) -> Result<()>
-    where
-        F: Future<Output = Result<Bytes>>,
-    {
-        let (store, hash, len) = (self.store().await?, blob.hash.parse()?, blob.len);
+    /// Fetches the content of `blob`, from where an earlier attempt stopped. Returns `false` if neither this replica
+    /// nor the peer has an intact copy. The caller holds a guard.
+    pub(super) async fn fetch(&self, blob: &BlobRef, link: &PeerLink) -> Result<bool> {
+        let store = self.store().await?;
+        let hash = blob.hash.parse()?;
+        let len = blob.len;
         let _only_writer = self.fetching.lock().await;
-        let open = move || store.info(&hash)?.is_none().then(|| store.open_part(&hash, len)).transpose();
-        let Some(mut part) = blocking(open).await? else { return Ok(()) };
+        let open = move || store.verify(&hash).is_err().then(|| store.open_part(&hash, len)).transpose();
+        let Some(mut part) = blocking(open).await? else { return Ok(true) };
         while part.offset() < len {
-            let bytes = piece(hash, part.offset()).await?;
-            if bytes.is_empty() {
-                return Err(Error::invalid("data.protocol", format!("the large value {hash} ends early")));
-            }
+            let mut bytes = match link.piece(hash, part.offset()).await {
+                Ok(bytes) if !bytes.is_empty() => bytes,
+                Err(error) if !is_lost(&error) => return Err(error),
+                _ => return blocking(move || part.discard().map(|()| false)).await,
+            };
+            // A damaged copy may have grown.
+            bytes.truncate((len - part.offset()) as usize);
             part = blocking(move || part.append(&bytes).map(|()| part)).await?;
         }
-        blocking(move || part.finish().map(drop)).await
+        match blocking(move || part.finish()).await {
+            Err(error) if is_lost(&error) => Ok(false),
+            finished => finished.map(|_| true),
+        }
+    }
+
+    async fn fetch_from_any(&self, blob: &BlobRef, links: &[PeerLink]) -> bool {
+        for link in links {
+            if matches!(self.fetch(blob, link).await, Ok(true)) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Fetches the content that `entries` refer to and this replica lacks.
+    pub(super) async fn fetch_missing(&self, entries: &Store, links: &[PeerLink]) -> Result<()> {
+        if links.is_empty() || !self.is_used() {
+            return Ok(());
+        }
+        let store = self.store().await?;
+        let entries = entries.clone();
+        let missing = blocking(move || {
+            let mut blobs: Vec<_> = entries.replica().references().collect();
+            blobs.retain(|blob| blob.hash.parse().is_ok_and(|hash| !store.content_path(&hash).exists()));
+            Ok(blobs)
+        });
+        let _guard = self.guard().await;
+        for blob in missing.await? {
+            self.fetch_from_any(&blob, links).await;
+        }
+        Ok(())
+    }
+
+    fn is_used(&self) -> bool {
+        self.store.initialized() || self.folder.as_ref().is_some_and(|folder| folder.exists())
     }
 
     /// Deletes the content that no entry of `entries` refers to. Does nothing while any stays in use.
     pub(super) async fn sweep(&self, entries: &Store) -> Result<()> {
-        if !self.store.initialized() && !self.folder.as_ref().is_some_and(|folder| folder.exists()) {
+        if !self.is_used() {
             return Ok(());
         }
         let store = self.store().await?;
@@ -180,4 +238,18 @@ impl LargeValues {
         })
         .await
     }
+}
+
+/// Returns whether `error` means that a copy of some content is missing or wrong.
+fn is_lost(error: &Error) -> bool {
+    matches!(error.code(), "artifact.missing" | "artifact.damaged" | "artifact.checksum")
+}
+
+fn damaged(hash: impl Display, reason: impl Display) -> Error {
+    Error::new(
+        ErrorKind::Internal,
+        "artifact.damaged",
+        format!("the large value {hash} is unreadable: {reason}"),
+    )
+    .with_hint("write the entry again, and check the disk")
 }

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use kailash_core::{Result, Text};
+use kailash_core::{Result, Text, artifact::ArtifactHash};
 use kailash_sync::{Batch, Pull, Round, Transport};
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout_at};
@@ -23,11 +23,12 @@ const BATCH_TIMEOUT: Duration = Duration::from_secs(15);
 /// The longest time for which a peer holds a pull without changes.
 pub(super) const MAX_POLL_TIME: Duration = Duration::from_secs(30);
 
+#[derive(Clone)]
 pub(super) struct PeerLink {
     client: Arc<PeerClient>,
     replica: Arc<LocalReplica>,
     pub(super) collection: Arc<Collection>,
-    peer: Text,
+    pub(super) peer: Text,
 }
 
 impl PeerLink {
@@ -60,6 +61,11 @@ impl PeerLink {
         self.query(DataQuery::CatchUp, deadline.saturating_duration_since(Instant::now())).await
     }
 
+    /// Returns the bytes of a large value that follow `offset`.
+    pub(super) async fn piece(&self, hash: ArtifactHash, offset: u64) -> Result<Bytes> {
+        self.query(DataQuery::Artifact { hash, offset }, BATCH_TIMEOUT).await
+    }
+
     async fn query<T: DeserializeOwned>(&self, query: DataQuery, limit: Duration) -> Result<T> {
         self.client.query(&self.peer, &self.collection, query, limit).await
     }
@@ -87,8 +93,12 @@ impl Transport for LinkTransport<'_> {
                 if self.content.is_none() {
                     self.content = Some(values.guard().await);
                 }
-                let piece = |hash, offset| link.query(DataQuery::Artifact { hash, offset }, BATCH_TIMEOUT);
-                values.fetch(&blob, piece).await?;
+                if !values.fetch(&blob, link).await? {
+                    tracing::warn!(
+                        target: "kailash_edge::data", collection = %link.collection.name, peer = %link.peer, hash = %blob.hash,
+                        "a peer has no intact copy of a large value"
+                    );
+                }
             }
         }
         Ok(batch)

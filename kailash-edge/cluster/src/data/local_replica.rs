@@ -42,7 +42,7 @@ pub(super) struct LocalReplica {
 #[derive(Default)]
 struct Followers {
     collection: Option<Arc<Collection>>,
-    tasks: Vec<AbortOnDropHandle<()>>,
+    tasks: Vec<(PeerLink, AbortOnDropHandle<()>)>,
 }
 
 impl LocalReplica {
@@ -76,9 +76,11 @@ impl LocalReplica {
             loop {
                 tokio::time::sleep(SWEEP_INTERVAL).await;
                 let Some(replica) = weak.upgrade() else { return };
-                if let Some(values) = &replica.large_values
-                    && let Err(error) = values.sweep(&replica.store).await
-                {
+                let Some(values) = &replica.large_values else { return };
+                if let Err(error) = values.fetch_missing(&replica.store, &replica.links()).await {
+                    tracing::warn!(target: "kailash_edge::data", %error, "cannot fetch missing large values");
+                }
+                if let Err(error) = values.sweep(&replica.store).await {
                     tracing::warn!(target: "kailash_edge::data", %error, "cannot delete replaced large values");
                 }
             }
@@ -100,9 +102,21 @@ impl LocalReplica {
         self.rounds.send_modify(|rounds| rounds.retain(|peer, _| peers.contains(peer)));
         let tasks = peers.iter().map(|peer| {
             let link = PeerLink::new(client, self, collection, peer);
-            AbortOnDropHandle::new(tokio::spawn(follow_peer(link)))
+            (link.clone(), AbortOnDropHandle::new(tokio::spawn(follow_peer(link))))
         });
         *followers = Followers { collection: Some(Arc::clone(collection)), tasks: tasks.collect() };
+    }
+
+    /// Returns the links to the peers whose last round has not failed.
+    pub(super) fn links(&self) -> Vec<PeerLink> {
+        let followers = lock(&self.followers);
+        followers
+            .tasks
+            .iter()
+            .map(|(link, _)| link)
+            .filter(|link| !self.has_failed(&link.peer))
+            .cloned()
+            .collect()
     }
 
     pub(super) fn note_round<T>(&self, collection: &str, peer: &Text, round: &Result<T>) {

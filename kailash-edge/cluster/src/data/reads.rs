@@ -1,6 +1,10 @@
 //! Reads: from this host's replica once it meets the guarantee, or else from the first other replica that answers.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::future::{FutureExt, join_all, select_ok, try_join_all};
 use kailash_core::{Error, ErrorKind, Result, Text};
@@ -58,28 +62,37 @@ impl ReplicaAccess<'_> {
                     guard = Some(values.guard().await);
                     continue;
                 }
-                entry.value = values.load(&blob).await?;
+                entry.value = values.load(&blob, &self.replica.links(), deadline(options.timeout)).await?;
             }
             return Ok(ReadOutcome { entry, conflict, replica: self.site.id().clone(), token });
         }
     }
 
     pub(super) async fn list(self, range: &KeyRange, options: &AccessOptions) -> Result<DataPage<Entry>> {
-        let list = |replica: &Replica| replica.list(&range.prefix, &range.after, range.page_size());
-        let keys = |replica: &Replica| list(replica).into_iter().flatten().map(|entry| entry.key).collect();
+        let list = |replica: &Replica| replica.entries(&range.prefix, &range.after, range.page_size());
+        let keys = |replica: &Replica| list(replica).into_iter().map(|(key, _)| key).collect();
         let values = self.replica.large_values.as_ref();
         let _guard = match values {
             Some(values) => Some(values.guard().await),
             None => None,
         };
-        let entries = self.consistently(options, keys, list).await?.0;
+        let entries = self.consistently(options, keys, |replica| Ok(list(replica))).await?.0;
         let blob = |entry: &Entry| values.zip(as_reference(&entry.value));
         let bytes = |entry: &Entry| blob(entry).map_or_else(|| size(&entry.value), |(_, blob)| blob.len);
-        let mut page = DataPage::of(entries, range, |entry| &entry.key, bytes);
-        for entry in &mut page.items {
-            if let Some((values, blob)) = blob(entry) {
-                entry.value = values.load(&blob).await?;
+        let found =
+            DataPage::of(entries, range, |(key, _)| key, |(_, entry)| entry.as_ref().map_or(0, bytes));
+        let mut page = DataPage::empty(found.next);
+        let deadline = deadline(options.timeout);
+        for (key, mut entry) in found.items {
+            if let Ok(stored) = &mut entry
+                && let Some((values, blob)) = blob(stored)
+            {
+                match values.load(&blob, &self.replica.links(), deadline).await {
+                    Ok(value) => stored.value = value,
+                    Err(error) => entry = Err(error),
+                }
             }
+            page.push(key, entry);
         }
         Ok(page)
     }
@@ -213,6 +226,17 @@ impl KeyRange {
 }
 
 impl<T> DataPage<T> {
+    pub(super) fn empty(next: Option<Text>) -> Self {
+        Self { items: Vec::new(), next, unreadable: BTreeMap::new() }
+    }
+
+    pub(super) fn push(&mut self, key: Text, item: Result<T>) {
+        match item {
+            Ok(item) => self.items.push(item),
+            Err(error) => drop(self.unreadable.insert(key, (&error).into())),
+        }
+    }
+
     /// Makes a page of the first `items` of `range` that fit its size.
     pub(super) fn of(
         mut items: Vec<T>,
@@ -227,6 +251,7 @@ impl<T> DataPage<T> {
         };
         items.truncate(items.iter().position(is_last).map_or(found, |last| last + 1));
         let has_more = items.len() < found || found == range.page_size();
-        Self { next: items.last().filter(|_| has_more).map(|last| key(last).clone()), items }
+        let next = items.last().filter(|_| has_more).map(|last| key(last).clone());
+        Self { items, ..Self::empty(next) }
     }
 }

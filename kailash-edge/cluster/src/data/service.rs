@@ -248,7 +248,7 @@ impl DataService {
         let (site, options) = (self.site(), AccessOptions::default());
         let local = readable(&site, name, &options).await?;
         if local.collection.spec.strong {
-            return Ok(DataPage { items: Vec::new(), next: None });
+            return Ok(DataPage::empty(None));
         }
         if !local.has_replica()
             && let Some(page) = site

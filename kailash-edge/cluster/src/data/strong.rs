@@ -123,9 +123,14 @@ impl StrongCollection<'_> {
         let stored = self.cluster.list(&prefix, &after, range.page_size(), consistency(options)).await?.value;
         let stored: Vec<_> =
             stored.iter().map(|(key, stored)| (Text::from(&key[self.prefix.len()..]), stored)).collect();
-        let page = DataPage::of(stored, range, |(key, _)| key, |(_, stored)| stored.value.len() as u64);
-        let items = page.items.iter().filter_map(|(key, stored)| decode(key, stored).transpose());
-        Ok(DataPage { items: items.collect::<Result<_>>()?, next: page.next })
+        let found = DataPage::of(stored, range, |(key, _)| key, |(_, stored)| stored.value.len() as u64);
+        let mut page = DataPage::empty(found.next);
+        for (key, stored) in found.items {
+            if let Some(entry) = decode(&key, stored).transpose() {
+                page.push(key, entry);
+            }
+        }
+        Ok(page)
     }
 
     /// Commits the writes one by one. After the cluster has failed one, the others are not tried.

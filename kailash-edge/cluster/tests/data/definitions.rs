@@ -1,6 +1,9 @@
 //! Collections that are created, removed and created again while hosts are apart.
 
-use kailash_cluster::{data::AccessOptions, sync::Change};
+use kailash_cluster::{
+    data::{AccessOptions, KeyRange},
+    sync::Change,
+};
 use kailash_core::value;
 
 use crate::data::hosts::{NAME, TIMEOUT, TestHost, spec, three_hosts, until};
@@ -89,18 +92,22 @@ async fn entries_of_a_host_without_a_cluster_survive_its_joining_one() {
 }
 
 #[tokio::test]
-async fn expression_merges_concurrent_values() {
+async fn expression_merges_concurrent_values_and_fails_for_one_entry_alone() {
     let [a, b, _c] = three_hosts().await;
     let product = "values[0] if values | length == 1 else values[0] * values[1]";
     a.define(NAME, spec(&value!({"merge": "function", "function": product}))).await.unwrap();
     b.wait_for_replicas("abc").await;
     b.cut_data();
+    a.put("axle", "n/a").await;
+    b.put("axle", "none").await;
     a.put("bolt", 6).await;
     b.put("bolt", 7).await;
     assert_eq!(b.get("bolt").await, Some(value!(7)));
     b.reconnect();
     a.wait_for_value("bolt", 42).await;
     b.wait_for_value("bolt", 42).await;
+    let page = a.list(NAME, &KeyRange::default(), &AccessOptions::default()).await.unwrap();
+    assert!(page.items.len() == 1 && page.unreadable.contains_key("axle"), "{page:?}");
 }
 
 #[tokio::test]

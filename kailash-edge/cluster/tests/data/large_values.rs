@@ -1,6 +1,6 @@
 //! Values that are stored as artifacts.
 
-use std::time::Duration;
+use std::{fs, time::Duration};
 
 use kailash_cluster::{
     data::{AccessOptions, KeyRange},
@@ -8,7 +8,7 @@ use kailash_cluster::{
 };
 use kailash_core::{Value, value};
 
-use crate::data::hosts::{NAME, TestHost, files, spec, three_hosts, until};
+use crate::data::hosts::{NAME, TIMEOUT, TestHost, files, spec, three_hosts, until};
 
 /// Returns a value that travels in four pieces.
 fn large(letter: &str) -> Value {
@@ -39,6 +39,40 @@ async fn interrupted_transfer_resumes_and_shows_no_entry_before_its_content() {
     let lookalike = value!({"$artifact": {"hash": ("0".repeat(64)), "len": 1, "media": "text/plain"}});
     a.put("lookalike", lookalike.clone()).await;
     c.wait_for_value("lookalike", lookalike).await;
+}
+
+#[tokio::test]
+async fn damaged_content_blocks_no_other_entry_and_is_repaired() {
+    let [a, b, _c] = three_hosts().await;
+    a.define(NAME, spec(&value!({"place": {"zones": ["eu"]}}))).await.unwrap();
+    b.wait_for_replicas("ab").await;
+    let damages: [fn(&mut Vec<u8>); 2] = [|bytes| bytes[100] ^= 1, |bytes| bytes.truncate(100)];
+    let damage_all = || {
+        for (file, damage) in files(&a.replica_folder().join("values/content")).iter().zip(damages) {
+            let mut bytes = fs::read(file).unwrap();
+            damage(&mut bytes);
+            fs::write(file, bytes).unwrap();
+        }
+    };
+    b.cut_data();
+    for key in ["x", "y"] {
+        a.put(key, large(key)).await;
+    }
+    a.put("z", 1).await;
+    damage_all();
+    b.reconnect();
+    b.wait_for_value("z", 1).await;
+    let page = b.list(NAME, &KeyRange::default(), &AccessOptions::default()).await.unwrap();
+    assert_eq!((page.items.len(), page.unreadable.len()), (1, 2));
+
+    for key in ["x", "y"] {
+        a.put(key, large(key)).await;
+    }
+    assert!(a.sync(NAME, TIMEOUT).await.unwrap().peers["b"].is_ok());
+    damage_all();
+    for key in ["x", "y"] {
+        assert!(a.get(key).await == Some(large(key)), "`{key}` returns from the peer");
+    }
 }
 
 #[tokio::test]

@@ -94,15 +94,21 @@ struct MergedPages<T> {
     items: BTreeMap<Text, Vec<(Text, T)>>,
     /// The earliest end of a page that is not the last. Later keys may lack items.
     end: Option<Text>,
+    /// The keys whose items cannot be read, each with its warning.
+    unreadable: Vec<(Text, String)>,
 }
 
 impl<T> MergedPages<T> {
     fn new() -> Self {
-        Self { items: BTreeMap::new(), end: None }
+        Self { items: BTreeMap::new(), end: None, unreadable: Vec::new() }
     }
 
     fn add(&mut self, collection: &Text, page: DataPage<T>, key: fn(&T) -> &Text) {
         self.end = self.end.take().into_iter().chain(page.next).min();
+        for (key, failure) in page.unreadable {
+            let warning = format!("cannot read `{key}` in `{collection}`: {}", failure.message);
+            self.unreadable.push((key, warning));
+        }
         for item in page.items {
             self.items.entry(key(&item).clone()).or_default().push((collection.clone(), item));
         }
@@ -116,17 +122,18 @@ impl<T> MergedPages<T> {
         scope: &SearchScope,
         describe: impl Fn(&[(Text, T)]) -> Vec<Value>,
     ) -> OperationOutputs {
-        let Self { mut items, mut end } = self;
+        let Self { mut items, mut end, mut unreadable } = self;
         items.retain(|key, _| end.as_ref().is_none_or(|end| key <= end));
         if items.len() > range.limit {
             end = items.keys().nth(range.limit - 1).cloned();
         }
         let values: Vec<_> = items.values().take(range.limit).flat_map(|items| describe(items)).collect();
         let mut outputs = vec![("count", values.len().into()), (name, values.into())];
+        unreadable.retain(|(key, _)| end.as_ref().is_none_or(|end| key <= end));
         outputs.extend(end.map(|end| ("next", end.into())));
-        if let Some(error) = &scope.closed {
-            outputs.extend(warning(&[format!("a collection is left out: {error}")]));
-        }
+        let mut warnings: Vec<_> = unreadable.into_iter().map(|(_, warning)| warning).collect();
+        warnings.extend(scope.closed.as_ref().map(|error| format!("a collection is left out: {error}")));
+        outputs.extend(warning(&warnings));
         outputs
     }
 }
