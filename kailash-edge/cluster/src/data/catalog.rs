@@ -1,9 +1,15 @@
 //! The folder of the collections: the catalog, with which a host starts offline, and a folder for each replica.
+//!
+//! ```text
+//! catalog.json                  all collections that the host knows
+//! cluster                       the id of the cluster that gave them their generations
+//! replicas/NAME/catalog.json    a copy of one collection, so that its entries never lose their generation and rules
+//! ```
 
 use std::{
     fs::{self, DirBuilder, File},
     io::{self, Write},
-    os::unix::fs::DirBuilderExt,
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::{Path, PathBuf},
 };
 
@@ -16,6 +22,8 @@ const FORMAT: FormatVersion = FormatVersion::new(1, 0);
 
 const FILE: &str = "catalog.json";
 
+const CLUSTER_FILE: &str = "cluster";
+
 #[derive(Serialize, Deserialize)]
 struct CatalogFile<T> {
     format: FormatVersion,
@@ -27,43 +35,51 @@ struct CatalogFile<T> {
 pub(super) struct CatalogFolder(pub(super) PathBuf);
 
 impl CatalogFolder {
-    /// Reads the catalog. A damaged one is renamed: the cluster has the definitions too, and the replicas stay.
+    /// Reads the catalog, and adds the collections of the replicas that it lacks.
     pub(super) fn load(&self) -> Result<Vec<Collection>> {
-        let path = self.0.join(FILE);
-        let bytes = match fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            read => read.map_err(|error| Error::io(&path, error))?,
-        };
-        let parse = || {
-            let file: CatalogFile<Value> = from_value(&Value::from_json(&String::from_utf8_lossy(&bytes))?)?;
-            FORMAT.check(file.format)?;
-            let collections: Vec<Collection> = from_value(&file.collections)?;
-            collections.iter().try_for_each(|collection| check_name(&collection.name)).map(|()| collections)
-        };
-        match parse() {
-            Err(error) if error.code() == "format.newer" => Err(error.at(path.display().to_string())),
-            Err(error) => {
-                tracing::error!(
-                    target: "kailash_edge::data", file = %path.display(), %error,
-                    "the catalog is damaged; a collection returns with its entries when it is defined again"
-                );
-                fs::rename(&path, path.with_extension("damaged")).map_err(|error| Error::io(&path, error))?;
-                Ok(Vec::new())
+        let mut collections = read_catalog(&self.0.join(FILE))?;
+        for replica in fs::read_dir(self.0.join("replicas")).into_iter().flatten().flatten() {
+            let is_its_own = |collection: &Collection| replica.file_name() == collection.name.as_str();
+            let copy = replica.path().join(FILE);
+            if !collections.iter().any(is_its_own) && copy.exists() {
+                collections.extend(read_catalog(&copy)?.into_iter().find(is_its_own));
             }
-            collections => collections,
         }
+        Ok(collections)
     }
 
     pub(super) fn save(&self, collections: &[Collection]) -> Result<()> {
-        let text = to_value(&CatalogFile { format: FORMAT, collections })?.to_json()?;
+        self.write(&self.0.join(FILE), &encode(collections)?)
+    }
+
+    /// Stores `collection` with its replica, unless it is there.
+    pub(super) fn save_copy(&self, collection: &Collection) -> Result<()> {
+        let path = self.replica(&collection.name).join(FILE);
+        let text = encode(std::slice::from_ref(collection))?;
+        if fs::read(&path).is_ok_and(|stored| stored == text.as_bytes()) {
+            return Ok(());
+        }
+        self.write(&path, &text)
+    }
+
+    /// Returns the id of the cluster that the collections belong to, if one is stored.
+    pub(super) fn cluster(&self) -> Result<Option<String>> {
+        read(&self.0.join(CLUSTER_FILE))
+    }
+
+    pub(super) fn save_cluster(&self, id: &str) -> Result<()> {
+        self.write(&self.0.join(CLUSTER_FILE), id)
+    }
+
+    fn write(&self, path: &Path, text: &str) -> Result<()> {
         let write = || {
             DirBuilder::new().recursive(true).mode(0o700).create(self.0.join("replicas"))?;
-            let new = self.0.join("catalog.new");
-            let mut file = File::create(&new)?;
+            let new = path.with_extension("new");
+            let mut file = File::options().create(true).write(true).truncate(true).mode(0o600).open(&new)?;
             file.write_all(text.as_bytes())?;
             file.sync_all()?;
-            fs::rename(new, self.0.join(FILE))?;
-            self.0.ancestors().take(2).try_for_each(sync_folder)
+            fs::rename(new, path)?;
+            path.ancestors().skip(1).take(2).try_for_each(sync_folder)
         };
         write().map_err(|error| disk_error(&error, "writing the catalog of collections"))
     }
@@ -96,6 +112,41 @@ impl CatalogFolder {
             empty_trash()
         };
         remove().map_err(|error| disk_error(&error, &format!("deleting the replica of `{name}`")))
+    }
+}
+
+fn encode(collections: &[Collection]) -> Result<String> {
+    to_value(&CatalogFile { format: FORMAT, collections })?.to_json()
+}
+
+fn read(path: &Path) -> Result<Option<String>> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(Error::io(path, error)),
+    }
+}
+
+/// Reads a catalog. A damaged one is renamed, because the replicas and the cluster have the definitions too.
+fn read_catalog(path: &Path) -> Result<Vec<Collection>> {
+    let Some(text) = read(path)? else { return Ok(Vec::new()) };
+    let parse = || {
+        let file: CatalogFile<Value> = from_value(&Value::from_json(&text)?)?;
+        FORMAT.check(file.format)?;
+        let collections: Vec<Collection> = from_value(&file.collections)?;
+        collections.iter().try_for_each(|collection| check_name(&collection.name)).map(|()| collections)
+    };
+    match parse() {
+        Err(error) if error.code() == "format.newer" => Err(error.at(path.display().to_string())),
+        Err(error) => {
+            tracing::error!(
+                target: "kailash_edge::data", file = %path.display(), %error,
+                "the catalog is damaged; a missing collection returns with its entries when it is defined again"
+            );
+            fs::rename(path, path.with_extension("damaged")).map_err(|error| Error::io(path, error))?;
+            Ok(Vec::new())
+        }
+        collections => collections,
     }
 }
 

@@ -143,9 +143,8 @@ impl Site {
         let created = self.update_record(name, |stored| Ok(local.collection.succeeding(stored)));
         let Some(stored) = self.if_connected(created).await?.flatten() else { return Ok(()) };
         if stored.0.generation < local.collection.generation {
-            // The generation is of an earlier cluster, so the entries join this one's collection as new ones do.
-            let new = Collection::new(name, local.collection.spec.clone(), &local.collection.home);
-            self.install(&lock, new, 0, false).await?;
+            // The generation is of an earlier cluster, whose id the catalog did not have.
+            self.forget_generation(&lock, &local).await?;
         }
         self.adopt_locked(&mut lock, stored).await
     }

@@ -12,6 +12,7 @@ mod access;
 mod catalog;
 mod collection;
 mod definitions;
+mod enrolment;
 mod large_values;
 mod link;
 mod local_replica;

@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use kailash_core::{Error, ErrorKind, MAX_DEPTH, Result, Text, artifact::ArtifactHash};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use tokio::sync::watch;
 
 use super::{AccessOptions, Collection, KeyRange, lock};
 use crate::orchestration::{ClusterView, Failure};
@@ -80,12 +81,19 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
 /// Sends queries over links that it keeps open.
 pub(super) struct PeerClient {
     pub(super) peers: Arc<dyn DataPeers>,
+    /// Whether the generations in the catalog are known to be those of the peers' cluster.
+    pub(super) is_enrolled: watch::Sender<bool>,
     idle: Mutex<BTreeMap<Text, Vec<Box<dyn DataLink>>>>,
 }
 
 impl PeerClient {
     pub(super) fn new(peers: Arc<dyn DataPeers>) -> Self {
-        Self { peers, idle: Mutex::default() }
+        Self { peers, is_enrolled: watch::Sender::new(false), idle: Mutex::default() }
+    }
+
+    pub(super) async fn wait_for_enrolment(&self) {
+        // This cannot fail, because `self` owns the sender.
+        drop(self.is_enrolled.subscribe().wait_for(|is_enrolled| *is_enrolled).await);
     }
 
     pub(super) async fn query<T: DeserializeOwned>(
@@ -108,6 +116,7 @@ impl PeerClient {
     }
 
     async fn call(&self, host: &Text, request: Bytes) -> Result<Bytes> {
+        self.wait_for_enrolment().await;
         let idle = lock(&self.idle).get_mut(host).and_then(Vec::pop);
         if let Some(link) = idle {
             if let Ok(reply) = self.call_on(host, link, request.clone()).await {

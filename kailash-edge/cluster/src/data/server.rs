@@ -80,6 +80,9 @@ impl Site {
     ) -> Result<(Arc<LocalCollection>, Arc<LocalReplica>)> {
         let mut changes = self.changes.subscribe();
         let opened = async {
+            if let Some(client) = &self.client {
+                client.wait_for_enrolment().await;
+            }
             loop {
                 let local = self
                     .get(name)

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt;
 use kailash_core::{
     Error, ErrorKind, Result, Text,
     exec::{Clock, Monotonic, SystemClock, Timestamp},
@@ -123,6 +124,10 @@ impl Site {
         for collection in blocking(move || folder.load()).await? {
             self.activate(Arc::new(collection), 0, None, false).await?;
         }
+        // Locking enrols the catalog, so that replicas sync without a majority. The reconciler reports a failure.
+        if !self.all().is_empty() {
+            drop(self.lock_catalog().await);
+        }
         Ok(())
     }
 
@@ -167,6 +172,7 @@ impl Site {
         if lock.is_closed {
             return Err(Error::new(ErrorKind::Unavailable, "sync.closed", "the host is stopping"));
         }
+        self.enrol(&lock).boxed().await?;
         Ok(lock)
     }
 
@@ -225,7 +231,14 @@ impl Site {
             let peers = if local.access.is_ok() { self.peers(&local.collection) } else { BTreeSet::new() };
             replica.follow(client, &local.collection, &peers);
         }
-        Ok(self.publish(local))
+        let local = self.publish(local);
+        if let (Some(folder), Some(Ok(_))) = (self.folder.clone(), &local.replica) {
+            let collection = Arc::clone(&local.collection);
+            if let Err(error) = self.on_disk(move || folder.save_copy(&collection)).await {
+                tracing::warn!(target: "kailash_edge::data", %error, "cannot store a definition with its replica");
+            }
+        }
+        Ok(local)
     }
 
     /// Deletes this host's replica of a collection, and keeps the definition.

@@ -18,9 +18,7 @@ async fn damaged_catalog_is_kept_and_the_entries_return_with_their_definition() 
     host.put("bolt", 1).await;
     fs::write(host.folder().join("catalog.json"), "{\"format\":").unwrap();
     host.restart().await;
-    assert!(host.collections().is_empty());
     assert!(host.folder().join("catalog.damaged").exists());
-    host.define(NAME, spec(&value!({}))).await.unwrap();
     assert_eq!(host.get("bolt").await, Some(value!(1)));
 }
 

@@ -46,6 +46,9 @@ async fn host_that_was_offline_does_not_bring_removed_entries_back() {
     assert_eq!(a.define(NAME, spec(&value!({}))).await.unwrap().generation, 2);
     a.put("new", 2).await;
 
+    c.stop().await;
+    // The replica knows its generation without the catalog.
+    std::fs::write(c.folder().join("catalog.json"), "{").unwrap();
     c.restart().await;
     assert_eq!(c.get("old").await, Some(value!(1)), "it starts without a majority");
     c.put("offline", 3).await;
@@ -78,6 +81,21 @@ async fn later_generation_of_an_earlier_cluster_joins_the_collection_of_the_new_
     earlier.put("bolt", 1).await;
     assert_eq!(b.define(NAME, spec(&value!({}))).await.unwrap().generation, 1);
     a.take_folder_of(earlier).await;
+    b.wait_for_value("bolt", 1).await;
+}
+
+#[tokio::test]
+async fn collection_of_an_earlier_cluster_keeps_its_zone_and_its_entries() {
+    let ([earlier, _earlier_b, _earlier_c], [mut a, b, c]) = tokio::join!(three_hosts(), three_hosts());
+    earlier.define(NAME, spec(&value!({"place": {"zones": ["eu"]}}))).await.unwrap();
+    earlier.put("bolt", 1).await;
+    c.define(NAME, spec(&value!({}))).await.unwrap();
+    a.take_folder_of(earlier).await;
+    until("the mismatch is reported", async || a.status(NAME).unwrap().problem.is_some()).await;
+    assert_eq!(c.get("bolt").await, None);
+
+    c.remove(NAME).await.unwrap();
+    b.wait_for_replicas("ab").await;
     b.wait_for_value("bolt", 1).await;
 }
 

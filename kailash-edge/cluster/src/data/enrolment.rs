@@ -1,0 +1,54 @@
+//! Ties the catalog to one cluster. Each cluster counts generations from 1, so those of another say nothing here.
+
+use kailash_core::Result;
+
+use super::{
+    Collection,
+    site::{CatalogLock, LocalCollection, Site},
+};
+use crate::coordination::Coordinator;
+
+impl Site {
+    /// Makes the catalog that of this host's cluster, once the host has one. Only then do its replicas exchange entries.
+    pub(super) async fn enrol(&self, lock: &CatalogLock<'_>) -> Result<()> {
+        let Some(client) = self.client.as_ref().filter(|client| !*client.is_enrolled.borrow()) else {
+            return Ok(());
+        };
+        let Some(id) = self.cluster().and_then(Coordinator::cluster) else { return Ok(()) };
+        if let Some(folder) = self.folder.clone() {
+            let id = id.to_string();
+            let reader = folder.clone();
+            match self.on_disk(move || reader.cluster()).await? {
+                Some(stored) if stored == id => {}
+                Some(_) => {
+                    for local in self.all() {
+                        self.forget_generation(lock, &local).await?;
+                    }
+                    self.on_disk(move || folder.save_cluster(&id)).await?;
+                }
+                None => {
+                    // On a full disk the replicas must still sync. The next start tries again.
+                    if let Err(error) = self.on_disk(move || folder.save_cluster(&id)).await {
+                        tracing::warn!(target: "kailash_edge::data", %error, "cannot store the id of the cluster");
+                    }
+                }
+            }
+        }
+        client.is_enrolled.send_replace(true);
+        Ok(())
+    }
+
+    /// Turns a collection of another cluster into one that only this host knows. It joins this cluster as a new one does.
+    pub(super) async fn forget_generation(
+        &self,
+        lock: &CatalogLock<'_>,
+        local: &LocalCollection,
+    ) -> Result<()> {
+        let Collection { name, spec, home, .. } = &*local.collection;
+        let mut collection = Collection::new(name, spec.clone(), home);
+        if local.replica.is_some() {
+            collection.add_replica(self.id().clone());
+        }
+        self.install(lock, collection, 0, false).await.map(drop)
+    }
+}
