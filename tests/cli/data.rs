@@ -102,11 +102,19 @@ async fn define_keeps_the_settings_that_it_does_not_name() {
     assert_eq!(status, 200, "{body}");
     assert_eq!(host.run(&["define", "products", "--json"]).json()["spec"], spec);
 
+    let http = crate::http_client::new();
+    let url = format!("{}/data/products", host.url);
+    let tag = http.get(&url).send().await.unwrap().headers()["etag"].to_str().unwrap().to_owned();
     let changed =
         host.run(&["define", "products", "--replicas", "5", "--zone", "gdpr", "--zone", "pci", "--json"]);
     spec["replication_factor"] = json!(5);
     spec["place"]["zones"] = json!(["gdpr", "pci"]);
     assert_eq!(changed.json()["spec"], spec);
+    assert!(changed.err.contains("no available host satisfies the rules"), "{changed:?}");
+    for (name, value) in [("if-match", tag.as_str()), ("if-none-match", "*")] {
+        let outdated = http.put(&url).header(name, value).json(&json!({ "merge": "map" }));
+        assert_eq!(outdated.send().await.unwrap().status(), 412, "{name}");
+    }
     host.assert_refused(&["define", "products", "--merge", "set"], "data.mismatch");
     host.assert_refused(&["list", "products"], "data.zone");
     let skipped = host.run(&["conflicts"]);

@@ -4,16 +4,33 @@ use std::{collections::BTreeMap, io::Write, process::ExitCode};
 
 use anyhow::Result;
 use kailash_core::{Map, Value, validate::Issue, value};
-use reqwest::Method;
+use reqwest::{
+    Method,
+    header::{ETAG, IF_MATCH, IF_NONE_MATCH},
+};
 use serde::Deserialize;
 
 use super::{
     args::DefineArgs,
-    client::{DataClient, collection_path},
+    client::{DataClient, collection_path, warn},
     status::CollectionResponse,
     text::escaped,
 };
-use crate::cli::{diagnostics::plural, entry::exit_with, refusal::Refusal, term::err};
+use crate::cli::{
+    diagnostics::plural,
+    entry::exit_with,
+    refusal::Refusal,
+    remote::{ClientError, HostClient},
+    term::err,
+};
+
+/// How often `define` reads a definition that other clients keep changing.
+const MAX_ATTEMPTS: usize = 16;
+
+#[derive(Deserialize)]
+struct DefinitionResponse {
+    spec: Map,
+}
 
 /// The response to a sync, or to a request for replicas.
 #[derive(Deserialize)]
@@ -39,14 +56,43 @@ struct TransferFailure {
 
 pub(super) async fn define(client: &DataClient, args: &DefineArgs) -> Result<ExitCode> {
     let path = collection_path(&args.collection)?;
-    let (verb, spec) = match client.host.get_json::<Value>(&path, &[]).await {
-        Ok(status) => ("updated", client.decode(status.get("spec").unwrap_or(&Value::Null))?),
-        Err(error) if error.issue.code == "data.unknown" => ("created", Map::new()),
-        Err(error) => return Err(Refusal::from(error).into()),
+    let mut attempts = 1;
+    let (verb, response) = loop {
+        match try_define(&client.host, &path, args).await {
+            Err(error) if error.issue.code == "data.precondition" && attempts < MAX_ATTEMPTS => attempts += 1,
+            result => break result.map_err(Refusal::from)?,
+        }
     };
-    let response = client.send(Method::PUT, &path, &with_options(spec, args).into()).await?;
     let collection: CollectionResponse = client.decode(&response)?;
+    if let Some(warning) = &collection.warning {
+        warn(warning)?;
+    }
     client.print(&response, [escaped(&format!("{verb} {}", collection.heading()))])
+}
+
+/// Reads the definition, and writes it back changed unless another client was faster. Returns what it did.
+async fn try_define(
+    host: &HostClient,
+    path: &str,
+    args: &DefineArgs,
+) -> Result<(&'static str, Value), ClientError> {
+    let mut put = host.request(Method::PUT, path, "application/json")?;
+    let (verb, spec) = match host.execute(host.request(Method::GET, path, "application/json")?).await {
+        Ok(response) => {
+            if let Some(tag) = response.headers().get(ETAG).and_then(|tag| tag.to_str().ok()) {
+                // A proxy that compresses responses marks their tags as weak.
+                put = put.header(IF_MATCH, tag.trim_start_matches("W/"));
+            }
+            ("updated", host.read_json::<DefinitionResponse>(response).await?.spec)
+        }
+        Err(error) if error.issue.code == "data.unknown" => {
+            put = put.header(IF_NONE_MATCH, "*");
+            ("created", Map::new())
+        }
+        Err(error) => return Err(error),
+    };
+    let response = host.execute(put.json(&Value::from(with_options(spec, args)))).await?;
+    Ok((verb, host.read_json(response).await?))
 }
 
 /// Sets what the command names. The other settings stay, including those that this release does not know.

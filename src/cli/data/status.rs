@@ -31,6 +31,7 @@ pub(super) struct CollectionResponse {
     size: Option<ReplicaSize>,
     peers: BTreeMap<String, PeerResponse>,
     problem: Option<String>,
+    pub(super) warning: Option<String>,
 }
 
 /// Types and strategies stay text, because a later release may add one.
@@ -100,6 +101,7 @@ impl CollectionResponse {
             count => ("conflicts", format!("{count}; see `{}`", commands.conflicts(&self.name))),
         }));
         facts.extend(self.problem.clone().map(|problem| ("problem", problem)));
+        facts.extend(self.warning.clone().map(|warning| ("warning", warning)));
         let facts = aligned(facts.into_iter().map(|(name, text)| [name.to_owned(), text]));
         let details = facts.into_iter().chain(self.peer_table()).map(|line| format!("  {line}"));
         [escaped(&self.heading())].into_iter().chain(details).collect()

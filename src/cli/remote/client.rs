@@ -114,8 +114,7 @@ impl HostClient {
         path: &str,
         query: &[(&str, String)],
     ) -> Result<T, ClientError> {
-        let body = self.read_body(self.get(path, query, "application/json").await?).await?;
-        parse_response(&body).map_err(|error| ClientError::not_a_host(self.url(), &error.to_string()))
+        self.read_json(self.get(path, query, "application/json").await?).await
     }
 
     /// Sends a request without a body and discards the response.
@@ -129,8 +128,7 @@ impl HostClient {
         method: Method,
         path: &str,
     ) -> Result<T, ClientError> {
-        let body = self.read_body(self.send(method, path, &[], "application/json").await?).await?;
-        parse_response(&body).map_err(|error| ClientError::not_a_host(self.url(), &error.to_string()))
+        self.read_json(self.send(method, path, &[], "application/json").await?).await
     }
 
     /// Sends `body` as JSON to `path` and parses the JSON response.
@@ -141,8 +139,7 @@ impl HostClient {
         body: &impl Serialize,
     ) -> Result<T, ClientError> {
         let request = self.request(method, path, "application/json")?.json(body);
-        let body = self.read_body(self.execute(request).await?).await?;
-        parse_response(&body).map_err(|error| ClientError::not_a_host(self.url(), &error.to_string()))
+        self.read_json(self.execute(request).await?).await
     }
 
     async fn get(
@@ -190,6 +187,15 @@ impl HostClient {
         }
         let body = self.read_body(response).await?;
         Err(ClientError::from_response(self.url(), status, &body))
+    }
+
+    /// Reads and parses a JSON response.
+    pub(in crate::cli) async fn read_json<T: DeserializeOwned>(
+        &self,
+        response: Response,
+    ) -> Result<T, ClientError> {
+        let body = self.read_body(response).await?;
+        parse_response(&body).map_err(|error| ClientError::not_a_host(self.url(), &error.to_string()))
     }
 
     /// Reads a response that is not a stream.

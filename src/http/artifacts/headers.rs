@@ -95,7 +95,7 @@ pub(super) fn requested_range(headers: &HeaderMap, hash: &ArtifactHash, len: u64
     }
 }
 
-pub(super) fn entity_tag(hash: &ArtifactHash) -> String {
+pub(in crate::http) fn entity_tag(hash: &ArtifactHash) -> String {
     format!("\"{hash}\"")
 }
 
@@ -120,7 +120,10 @@ pub(super) fn is_not_modified(headers: &HeaderMap, stored: Option<&ArtifactHash>
 }
 
 /// Evaluates the preconditions of a change.
-pub(super) fn check_preconditions(headers: &HeaderMap, stored: Option<&ArtifactHash>) -> Result<(), Problem> {
+pub(in crate::http) fn check_preconditions(
+    headers: &HeaderMap,
+    stored: Option<&ArtifactHash>,
+) -> Result<(), Problem> {
     if is_not_modified(headers, stored)? { Err(precondition_failed("If-None-Match")) } else { Ok(()) }
 }
 

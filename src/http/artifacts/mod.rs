@@ -4,7 +4,7 @@
 //! `http.body_timeout_s`, if its key is revoked, or if the host stops. The client can then resume it.
 
 mod download;
-mod headers;
+pub(super) mod headers;
 mod upload;
 
 use axum::{

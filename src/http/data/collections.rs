@@ -2,10 +2,10 @@
 
 use axum::{
     extract::{Query, State, rejection::QueryRejection},
-    http::StatusCode,
-    response::Response,
+    http::{HeaderMap, StatusCode, header},
+    response::{IntoResponse, Response},
 };
-use kailash_core::{Error, Map, Result, Text};
+use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, artifact::ArtifactHash, to_value};
 use kailash_edge::data::{CollectionSpec, CollectionStatus, DataService};
 use kailash_runtime::task;
 use serde::{Deserialize, Serialize};
@@ -14,6 +14,7 @@ use serde_json::{Map as JsonMap, Value as Json, json};
 use super::query::TransferQuery;
 use crate::host::keys::Scope;
 use crate::http::{
+    artifacts::headers::{check_preconditions, entity_tag},
     body::RequestBody,
     caller::{Authorized, ExecuteAccess, ManageAccess, ReadAccess},
     path::PathParams,
@@ -77,7 +78,8 @@ pub(in crate::http) async fn get(
     data.latest(&name).await?;
     let status = status(data, &name).await?;
     if !params.digest {
-        return json_response(StatusCode::OK, &status);
+        let etag = [(header::ETAG, entity_tag(&hash_of(&status.collection.spec)?))];
+        return Ok((etag, json_response(StatusCode::OK, &status)?).into_response());
     }
     // Hashing holds up the replica.
     caller.require(Scope::Manage)?;
@@ -87,6 +89,10 @@ pub(in crate::http) async fn get(
         None => None,
     };
     json_response(StatusCode::OK, &DigestResponse { status, digest })
+}
+
+fn hash_of(spec: &CollectionSpec) -> Result<ArtifactHash> {
+    Ok(ArtifactHash::of(to_value(spec)?.to_json()?.as_bytes()))
 }
 
 async fn digest(data: &DataService, name: &str) -> Result<String> {
@@ -114,6 +120,7 @@ pub(in crate::http) async fn define(
     _: ManageAccess,
     State(app): State<App>,
     PathParams(name): PathParams<String>,
+    headers: HeaderMap,
     content: RequestBody,
 ) -> Result<Response, Problem> {
     let spec: CollectionSpec = content.json()?;
@@ -122,7 +129,18 @@ pub(in crate::http) async fn define(
         return Err(Error::invalid("http.json", "the rules must be a JSON object").at("place").into());
     }
     let data = &app.0.host.data;
-    data.define(&name, spec).await?;
+    let check = |current: Option<&CollectionSpec>| {
+        check_preconditions(&headers, current.map(hash_of).transpose()?.as_ref()).map_err(|_| {
+            let message = format!("the definition of `{name}` has changed since it was read");
+            Error::new(ErrorKind::Conflict, "data.precondition", message)
+                .with_retry(Retry::Never)
+                .with_hint("read it again, and repeat the change")
+        })
+    };
+    data.define_if(&name, spec, check).await.map_err(|error| match error.code() {
+        "data.precondition" => Problem::from(&error).with_status(StatusCode::PRECONDITION_FAILED),
+        _ => Problem::from(&error),
+    })?;
     json_response(StatusCode::OK, &status(data, &name).await?)
 }
 

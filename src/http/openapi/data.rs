@@ -46,13 +46,15 @@ pub(super) fn paths() -> Json {
         "Create a collection, or replace its definition",
     )
     .description(
-        "A field that is left out gets its default. Replacing a definition needs a majority of the cluster.",
+        "A field that is left out gets its default. Replacing a definition needs a majority of the cluster. \
+         To lose no concurrent change, send the `ETag` of `GET` in `If-Match`, or `If-None-Match: *` for a new collection.",
     )
     .parameters([collection()])
     .body(body("CollectionSpec", &json!({ "merge": "counter", "replication_factor": 2 })))
     .response(200, "The collection has this definition.", json_content("Collection"))
     .error_response(404, "The collection was dropped at the same time.")
-    .error_response(409, "The collection exists with another type.");
+    .error_response(409, "The collection exists with another type.")
+.error_response(412, "`If-Match` or `If-None-Match` does not hold.");
     let remove =
         on_collection(Scope::Manage, "dropCollection", "Delete a collection with its entries on all hosts")
             .empty_response(

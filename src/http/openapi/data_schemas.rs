@@ -93,8 +93,9 @@ pub(super) fn collection_schemas() -> Json {
                 "error": nullable(text("Why the last round failed.")),
             }), &[])),
             "problem": nullable(text("Why this host's replica is unusable, or cannot join the cluster's collection.")),
+            "warning": text("Why no host may be able to store the entries."),
             "digest": nullable(text("On request: a hash of this host's replica, or null if it has none. Replicas with equal digests have converged.")),
-        }), &["digest"]),
+        }), &["warning", "digest"]),
         "DataSync": object("The result of a sync.", &json!({
             "peers": by_host("The other replicas.", &json!({ "oneOf": [
                 object("Each of the two hosts has the changes of the other.", &json!({

@@ -215,15 +215,24 @@ impl Site {
         self.require(name)
     }
 
-    pub(super) async fn define(&self, name: &str, spec: &CollectionSpec) -> Result<Arc<LocalCollection>> {
+    pub(super) async fn define(
+        &self,
+        name: &str,
+        spec: &CollectionSpec,
+        check: &(dyn Fn(Option<&CollectionSpec>) -> Result<()> + Sync),
+    ) -> Result<Arc<LocalCollection>> {
         check_name(name)?;
         spec.validate()?;
         self.refresh(name).await?;
+        if self.get(name).is_none() {
+            check(None)?;
+        }
         let local = self.find_or_create(name, spec).await?;
         if local.collection.spec == *spec {
             return Ok(local);
         }
         self.change(&local, |collection| {
+            check(Some(&collection.spec))?;
             collection.spec.check_same_type(name, spec)?;
             collection.spec = spec.clone();
             Ok(())

@@ -147,7 +147,20 @@ impl DataService {
     /// # Errors
     /// An invalid name or definition; code `data.mismatch` for another type.
     pub async fn define(&self, name: &str, spec: CollectionSpec) -> Result<Collection> {
-        Ok(Collection::clone(&self.site().define(name, &spec).boxed().await?.collection))
+        self.define_if(name, spec, |_| Ok(())).await
+    }
+
+    /// Like [`define`](Self::define), but makes a change only if `check` accepts the definition that it replaces.
+    ///
+    /// # Errors
+    /// The error of `check`, and those of [`define`](Self::define).
+    pub async fn define_if(
+        &self,
+        name: &str,
+        spec: CollectionSpec,
+        check: impl Fn(Option<&CollectionSpec>) -> Result<()> + Send + Sync,
+    ) -> Result<Collection> {
+        Ok(Collection::clone(&self.site().define(name, &spec, &check).boxed().await?.collection))
     }
 
     /// Edits the definition that the cluster has now. `edit` is called again if another host was faster.

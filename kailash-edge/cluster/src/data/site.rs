@@ -300,11 +300,15 @@ impl Site {
         });
         let problem =
             local.replica.as_ref().and_then(|replica| replica.as_ref().err()).or(local.mismatch.as_ref());
+        let is_unplaced =
+            local.access.is_err() && local.collection.replicas.iter().all(|host| host == self.id());
         CollectionStatus {
             collection: Collection::clone(&local.collection),
             size: replica.map(|replica| replica.store.replica().size()),
             peers: reports.collect(),
             problem: problem.map(|error| error.to_string().into()),
+            warning: is_unplaced
+                .then(|| "no available host satisfies the rules, so reads and writes fail".into()),
         }
     }
 

@@ -21,6 +21,9 @@ pub struct CollectionStatus {
     pub peers: BTreeMap<Text, PeerReport>,
     /// Why this host's replica is unusable, or cannot join the cluster's collection.
     pub problem: Option<Text>,
+    /// Why no host may be able to store the entries.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<Text>,
 }
 
 /// The link between two replicas.
