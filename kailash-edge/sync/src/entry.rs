@@ -97,9 +97,7 @@ impl View<'_> {
             MergeType::Map => {
                 self.exists(cells).then(|| map_of(cells, |field, cell| self.shown(field, cell))).transpose()
             }
-            MergeType::Counter => {
-                Ok(total(cells).map(|sum| i64::try_from(sum).map_or(Value::Float(sum as f64), Value::Int)))
-            }
+            MergeType::Counter => total(cells).map(counter_value).transpose(),
             MergeType::Set => {
                 let present = cells.iter().filter(|(field, cell)| self.shown(field, cell).is_some());
                 let elements = present.filter_map(|(field, _)| match field {
@@ -152,6 +150,13 @@ fn concurrent(cell: &Cell) -> Result<Vec<Value>> {
     let mut versions: Vec<_> = cell.current().collect();
     versions.sort_by_key(|version| (version.demoted_by.is_none(), version.stamp, version.dot));
     versions.into_iter().filter_map(|version| version.value.as_deref()).map(decode).collect()
+}
+
+fn counter_value(sum: i128) -> Result<Value> {
+    i64::try_from(sum).map(Value::Int).map_err(|_| {
+        Error::invalid("sync.overflow", format!("the counter has the sum {sum}, which exceeds 64 bits"))
+            .with_hint("add an amount that brings it back, or delete the entry")
+    })
 }
 
 /// Returns the value of a counter, or `None` if all additions were deleted.

@@ -153,7 +153,7 @@ impl Replica {
     /// Returns the entry `key`, unless it was deleted or never written.
     ///
     /// # Errors
-    /// The error of the merge function; code `sync.damaged`.
+    /// The error of the merge function; code `sync.overflow` or `sync.damaged`.
     pub fn get(&self, key: &str) -> Result<Option<Entry>> {
         let (view, (version, cells)) = (self.view(), self.table.entry(key));
         let cells: Cells<'_> = cells.collect();

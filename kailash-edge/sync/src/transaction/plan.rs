@@ -125,14 +125,11 @@ impl Transaction<'_> {
 
     fn add(&self, key: &Text, amount: i128) -> Result<Edit> {
         let field = Field::Share(self.replica.session);
-        let sum =
-            i64::try_from(i128::from(Tally::of(self.cell(key, &field)).sum) + amount).map_err(|_| {
-                Error::new(
-                    ErrorKind::Limit,
-                    "sync.value",
-                    format!("the counter `{key}` would exceed 64 bits"),
-                )
-            })?;
+        let share = i128::from(Tally::of(self.cell(key, &field)).sum) + amount;
+        let value = total(&self.cells(key)).unwrap_or(0) + amount;
+        let sum = i64::try_from(value).and(i64::try_from(share)).map_err(|_| {
+            Error::new(ErrorKind::Limit, "sync.value", format!("the counter `{key}` would exceed 64 bits"))
+        })?;
         Ok(Edit { field, value: Some(Tally { counter: self.counter + 1, sum }.encode()), seen: Seen::All })
     }
 

@@ -44,10 +44,13 @@ fn values_have_a_limit_of_size_and_of_depth() {
 fn counter_never_wraps_around() {
     let [mut a, mut b] = sites(MergeType::Counter);
     a.write("k", Change::Add(i64::MAX));
+    a.restart();
     assert_eq!(a.refusal("k", Change::Add(1)), "sync.value");
     b.write("k", Change::Add(i64::MAX));
     a.pull_from(&b);
-    assert_eq!(a.value("k"), Some(Value::Float(2.0 * i64::MAX as f64)));
+    assert_eq!(a.replica.get("k").unwrap_err().code(), "sync.overflow");
+    a.write("k", Change::Add(-i64::MAX));
+    assert_eq!(a.value("k"), Some(Value::Int(i64::MAX)));
 }
 
 #[test]
