@@ -20,6 +20,7 @@ mod placing;
 mod protocol;
 mod reads;
 mod reconciler;
+mod replay;
 mod server;
 mod service;
 mod site;

@@ -36,7 +36,8 @@ impl Site {
         let Some(cluster) = self.cluster() else { return std::future::pending().await };
         let mut reconciler =
             CollectionReconciler { site: self, failing: BTreeSet::new(), reopened_at: Instant::now() };
-        reconcile(&ClusterStore::new(cluster.clone()), &mut reconciler, &self.wakeup).await
+        let store = ClusterStore::new(cluster.clone());
+        tokio::join!(reconcile(&store, &mut reconciler, &self.wakeup), self.replay.complete(cluster)).0
     }
 
     /// Takes the next step for one collection, whose record is in `state` if it has one.

@@ -21,6 +21,7 @@ use super::{
     link::PeerLink,
     local_replica::LocalReplica,
     protocol::{PeerClient, unreachable},
+    replay::LogReplay,
 };
 use crate::{coordination::Coordination, directory::HostProfile};
 
@@ -101,6 +102,7 @@ pub(super) struct Site {
     pub(super) changes: watch::Sender<()>,
     /// Makes the reconciler run.
     pub(super) wakeup: Notify,
+    pub(super) replay: LogReplay,
 }
 
 impl Site {
@@ -115,6 +117,7 @@ impl Site {
             disk: Arc::default(),
             changes,
             wakeup: Notify::new(),
+            replay: LogReplay::new(),
         }
     }
 

@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{
     AccessOptions, Collection, DataConsistency, DataPage, KeyRange, ReadOutcome, Replication, WriteOutcome,
     reads::deadline,
+    replay::LogReplay,
     site::{LocalCollection, Site},
 };
 use crate::coordination::{
@@ -26,6 +27,7 @@ const MAX_VALUE_BYTES: usize = 64 << 10;
 pub(super) struct StrongCollection<'s> {
     cluster: &'s Coordinator,
     host: &'s Text,
+    replay: &'s LogReplay,
     merge: MergeType,
     prefix: String,
 }
@@ -37,6 +39,7 @@ impl Site {
         Ok(StrongCollection {
             cluster: self.host.coordination.coordinator().await?,
             host: self.id(),
+            replay: &self.replay,
             merge: collection.spec.merge,
             // A write that overlaps a removal must not appear in the next collection of this name.
             prefix: format!("{STRONG_PREFIX}{}/{generation}/", collection.name),
@@ -112,13 +115,26 @@ impl StrongCollection<'_> {
         format!("{}{key}", self.prefix).into()
     }
 
+    async fn check_replay(&self, options: &AccessOptions) -> Result<()> {
+        match consistency(options) {
+            Consistency::StaleOk => self.replay.check(self.cluster, deadline(options.timeout)).await,
+            Consistency::Linearizable => Ok(()),
+        }
+    }
+
     pub(super) async fn read(&self, key: &str, options: &AccessOptions) -> Result<ReadOutcome> {
+        let replayed = self.check_replay(options).await;
         let stored = self.cluster.get(&self.map_key(key), consistency(options)).await?.value;
         let entry = stored.map_or(Ok(None), |stored| decode(key, &stored))?;
+        // An old value is a valid eventual read. A missing entry would deny a stored one.
+        if entry.is_none() {
+            replayed?;
+        }
         Ok(ReadOutcome { entry, conflict: None, replica: self.host.clone(), token: Text::default() })
     }
 
     pub(super) async fn list(&self, range: &KeyRange, options: &AccessOptions) -> Result<DataPage<Entry>> {
+        self.check_replay(options).await?;
         let (prefix, after) = (self.map_key(&range.prefix), self.map_key(&range.after));
         let stored = self.cluster.list(&prefix, &after, range.page_size(), consistency(options)).await?.value;
         let stored: Vec<_> =

@@ -30,6 +30,21 @@ async fn concurrent_additions_all_count() {
 }
 
 #[tokio::test]
+async fn host_that_has_not_caught_up_since_its_start_denies_no_entry() {
+    let [a, _b, mut c] = three_hosts().await;
+    c.define(NAME, spec(&value!({"strong": true}))).await.unwrap();
+    c.isolate().await;
+    a.put("bolt", 1).await;
+    c.restart().await;
+    let mut options = AccessOptions::default();
+    options.timeout = Duration::from_millis(50);
+    assert_eq!(c.read(NAME, "bolt", &options).await.unwrap_err().code(), "data.behind");
+    c.reconnect();
+    c.wait_for_quorum(true).await;
+    assert_eq!(c.get("bolt").await, Some(value!(1)));
+}
+
+#[tokio::test]
 async fn pages_skip_deleted_entries_and_limits_refuse_single_writes() {
     let (host, options) = (TestHost::alone().await, AccessOptions::new(DataConsistency::Strong));
     host.define(NAME, spec(&value!({"strong": true}))).await.unwrap();
