@@ -46,6 +46,10 @@ pub trait RunScope: Send + Sync {
     fn is_behind_durable_link(&self, _unit: UnitKey) -> bool {
         false
     }
+    /// See [`Context::repeats_effects`].
+    fn repeats_effects(&self) -> bool {
+        false
+    }
     /// See [`Context::discards`].
     fn discards(&self, _unit: UnitKey, _output: &str) -> bool {
         false
@@ -210,6 +214,13 @@ impl Context {
     #[must_use]
     pub fn is_behind_durable_link(&self) -> bool {
         self.run.is_behind_durable_link(self.unit)
+    }
+
+    /// Returns whether a call is repeated after a crash or a timeout even if it has side effects. A flow does that with
+    /// the last call of each node, under the same [unit](Self::unit).
+    #[must_use]
+    pub fn repeats_effects(&self) -> bool {
+        self.run.repeats_effects()
     }
 
     /// Returns whether values of `output` are discarded. A flow discards them if no link carries them; a run retains

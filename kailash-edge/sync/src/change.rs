@@ -3,7 +3,7 @@
 use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value, exec::Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::{Dot, MergeType};
+use crate::{Dot, IdempotencyKey, MergeType};
 
 /// The maximum length of a key, and of the name of a map's member.
 pub const MAX_KEY_BYTES: usize = 1024;
@@ -121,12 +121,15 @@ pub struct Write {
     pub change: Change,
     /// The precondition.
     pub expect: Expect,
+    /// With a key, a repetition changes nothing on a replica that has the first write.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub idempotency_key: Option<IdempotencyKey>,
 }
 
 impl Write {
     /// Creates a write without a precondition.
     pub fn new(key: impl Into<Text>, change: Change) -> Self {
-        Self { key: key.into(), change, expect: Expect::Any }
+        Self { key: key.into(), change, expect: Expect::Any, idempotency_key: None }
     }
 
     /// Sets the precondition.

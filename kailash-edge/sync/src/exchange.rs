@@ -78,9 +78,18 @@ impl Replica {
             passed = slot.sequence;
         }
         let writers = self.lineage.writers(from.writers as usize).cloned().collect();
+        let mut keyed = self.keyed.clone();
+        keyed.0.retain(|write| !self.is_acknowledged(write.dot, pull));
         let sent_millis = unix_millis(now);
-        let header =
-            BatchHeader { requester: pull.session, from: pull.cursor, to, writers, merged, sent_millis };
+        let header = BatchHeader {
+            requester: pull.session,
+            from: pull.cursor,
+            to,
+            writers,
+            keyed,
+            merged,
+            sent_millis,
+        };
         message::encode(&header, &body)
     }
 
@@ -90,8 +99,11 @@ impl Replica {
     /// # Errors
     /// Code `sync.damaged` if it contradicts itself; kind `Limit`, code `sync.full`.
     pub fn admit(&self, peer: &str, batch: Batch, now: Timestamp) -> Result<Option<Record>> {
-        let Batch { header: BatchHeader { requester, from, to, mut writers, merged, .. }, deltas, body } =
-            batch;
+        let Batch {
+            header: BatchHeader { requester, from, to, mut writers, mut keyed, merged, .. },
+            deltas,
+            body,
+        } = batch;
         if requester != self.session {
             return Ok(None);
         }
@@ -99,6 +111,7 @@ impl Replica {
             self.check_memory(0, 2)?;
         }
         writers.retain(|writer| !self.lineage.contains(writer.session));
+        keyed.0.retain(|write| self.keyed.is_news(write));
         let mut is_known = self.known_sessions(&writers)?;
         let (horizon, mut clock) = (self.settings.horizon(unix_millis(now)), self.clock);
         for delta in &deltas {
@@ -119,7 +132,7 @@ impl Replica {
         let is_further = from == current || to.session == current.session && to.sequence > current.sequence;
         let merged = merged.filter(|merged| !self.has(merged));
         let origin = Origin::Peer { peer: peer.into(), cursor: is_further.then_some(to), merged };
-        Ok(Some(Record { header: self.header(origin, writers, clock), deltas, body: Some(body) }))
+        Ok(Some(Record { header: self.header(origin, writers, keyed, clock), deltas, body: Some(body) }))
     }
 
     /// Returns whether this replica has changed since the cursor of `pull`.

@@ -10,6 +10,7 @@ use crate::{
     MergeType, SessionId, VersionVector,
     cell::Delta,
     codec::{damaged, decode_deltas, seal, unseal},
+    idempotency::LastWrites,
     lineage::Writer,
     value::references,
 };
@@ -77,6 +78,8 @@ pub(crate) struct BatchHeader {
     pub(crate) to: Cursor,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) writers: Vec<Writer>,
+    #[serde(default, skip_serializing_if = "LastWrites::is_empty")]
+    pub(crate) keyed: LastWrites,
     /// All writes that the sender has, if no change follows this batch.
     pub(crate) merged: Option<VersionVector>,
     /// The sender's wall clock.

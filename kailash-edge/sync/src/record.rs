@@ -10,6 +10,7 @@ use crate::{
     Cursor, Dot, Hlc, MergeType, SessionId, VersionVector,
     cell::Delta,
     codec::{decode_deltas, put_delta, seal, unseal},
+    idempotency::LastWrites,
     lineage::Writer,
 };
 
@@ -29,6 +30,8 @@ pub(crate) struct RecordHeader {
     pub(crate) begins: Option<(SessionId, MergeType)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) writers: Vec<Writer>,
+    #[serde(default, skip_serializing_if = "LastWrites::is_empty")]
+    pub(crate) keyed: LastWrites,
     pub(crate) clock: Hlc,
     pub(crate) origin: Origin,
 }
@@ -69,6 +72,7 @@ impl Record {
         !matches!(self.header.origin, Origin::Peer { merged: None, .. })
             || !self.deltas.is_empty()
             || !self.header.writers.is_empty()
+            || !self.header.keyed.is_empty()
     }
 
     /// Returns the bytes to store.

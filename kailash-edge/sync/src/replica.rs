@@ -14,6 +14,7 @@ use crate::{
     cell::Field,
     codec::put_delta,
     entry::{Cells, View, live_share, timestamp},
+    idempotency::LastWrites,
     lineage::{Lineage, Writer},
     record::{Origin, RecordHeader},
     table::Table,
@@ -39,6 +40,7 @@ pub struct Replica {
     pub(crate) merged: VersionVector,
     /// How far the changes of each peer were fetched.
     pub(crate) cursors: BTreeMap<Text, Cursor>,
+    pub(crate) keyed: LastWrites,
 }
 
 /// What a record changed.
@@ -84,6 +86,7 @@ impl Replica {
             last_write: None,
             merged: VersionVector::default(),
             cursors: BTreeMap::new(),
+            keyed: LastWrites::default(),
         };
         for bytes in records {
             let record = Record::decode(bytes)?;
@@ -99,12 +102,13 @@ impl Replica {
     /// Applies the record that this replica has made last.
     pub fn apply(&mut self, record: Record) -> Applied {
         let needs_storage = record.needs_storage();
-        let Record { header: RecordHeader { begins, writers, clock, origin }, deltas, .. } = record;
+        let Record { header: RecordHeader { begins, writers, keyed, clock, origin }, deltas, .. } = record;
         if let Some((session, _)) = begins.filter(|_| needs_storage) {
             self.sessions.drain(..self.sessions.len().saturating_sub(REMEMBERED_SESSIONS));
             self.sessions.push((session, self.sequence));
         }
         self.clock = clock;
+        keyed.0.into_iter().for_each(|write| self.keyed.insert(write));
         for writer in writers {
             self.sequence += u64::from(self.lineage.add(writer));
         }
@@ -262,11 +266,18 @@ impl Replica {
         View { settings: &self.settings, lineage: &self.lineage }
     }
 
-    pub(crate) fn header(&self, origin: Origin, writers: Vec<Writer>, clock: Hlc) -> RecordHeader {
+    pub(crate) fn header(
+        &self,
+        origin: Origin,
+        writers: Vec<Writer>,
+        keyed: LastWrites,
+        clock: Hlc,
+    ) -> RecordHeader {
         let has_begun = self.sessions.last().is_some_and(|(session, _)| *session == self.session);
         RecordHeader {
             begins: (!has_begun).then_some((self.session, self.settings.merge)),
             writers,
+            keyed,
             clock,
             origin,
         }

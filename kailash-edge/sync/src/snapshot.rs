@@ -7,6 +7,7 @@ use crate::{
     Replica,
     cell::Delta,
     codec::{damaged, put_delta, seal},
+    idempotency::LastWrites,
     record::{Origin, RecordHeader, SnapshotHead},
 };
 
@@ -36,10 +37,12 @@ impl Replica {
             merged: self.merged.clone(),
             cursors: self.cursors.clone(),
         };
-        let record = |writers, origin, body: &[u8]| {
-            seal(&RecordHeader { begins: None, writers, clock: self.clock, origin }, body).map(Bytes::from)
+        let record = |writers, keyed, origin, body: &[u8]| {
+            seal(&RecordHeader { begins: None, writers, keyed, clock: self.clock, origin }, body)
+                .map(Bytes::from)
         };
-        let first = record(self.lineage.writers(0).cloned().collect(), Origin::Snapshot(Box::new(head)), &[]);
+        let writers = self.lineage.writers(0).cloned().collect();
+        let first = record(writers, self.keyed.clone(), Origin::Snapshot(Box::new(head)), &[]);
         let (mut slots, mut sequence) = (self.table.changed_after(0), 0);
         let cells = std::iter::from_fn(move || {
             let (after, mut steps, mut body) = (sequence, Vec::new(), Vec::new());
@@ -49,7 +52,8 @@ impl Replica {
                 steps.push(slot.sequence - std::mem::replace(&mut sequence, slot.sequence));
                 put_delta(&mut body, self.table.key_of(slot), &slot.field, &slot.cell);
             }
-            (!steps.is_empty()).then(|| record(Vec::new(), Origin::Cells { after, steps }, &body))
+            (!steps.is_empty())
+                .then(|| record(Vec::new(), LastWrites::default(), Origin::Cells { after, steps }, &body))
         });
         std::iter::once(first).chain(cells)
     }

@@ -148,6 +148,10 @@ impl RunScope for FlowScope {
             && self.plan.links.iter().any(|link| link.to == index && link.link.qos == Qos::Durable)
     }
 
+    fn repeats_effects(&self) -> bool {
+        true
+    }
+
     fn discards(&self, unit: UnitKey, output: &str) -> bool {
         let index = self.node_index(unit);
         let carries = |link: &FlowLink| {

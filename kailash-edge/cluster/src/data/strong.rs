@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use kailash_core::{Error, ErrorKind, Map, Result, Text, Value, exec::Timestamp, from_value};
-use kailash_sync::{Change, Entry, MergeType, Write};
-
+use kailash_sync::{Change, Entry, IdempotencyKey, MergeType, Write};
+use serde::de::IgnoredAny;
 use tokio::time::{Instant, timeout_at};
 
 use super::{
     AccessOptions, Collection, DataConsistency, DataPage, KeyRange, ReadOutcome, Replication, WriteOutcome,
+    protocol,
     reads::deadline,
     replay::LogReplay,
     site::{LocalCollection, Site},
@@ -23,6 +24,9 @@ pub const STRONG_PREFIX: &str = "lifecycle/data/";
 
 /// The maximum size of a strong value. Every member stores it, and it delays the commands behind it.
 const MAX_VALUE_BYTES: usize = 64 << 10;
+
+/// For how many sources an entry knows the last write.
+const MAX_SOURCES: usize = 64;
 
 pub(super) struct StrongCollection<'s> {
     cluster: &'s Coordinator,
@@ -110,6 +114,26 @@ fn decode(key: &str, stored: &MapEntry) -> Result<Option<Entry>> {
     Ok(Some(Entry::new(key.into(), value.clone(), stored.version, timestamp, from_value(host)?)))
 }
 
+/// Returns the idempotency keys of an entry. They follow its value, where a release that does not know them stops reading.
+fn idempotency_keys(stored: &MapEntry) -> Vec<IdempotencyKey> {
+    let mut rest = &stored.value.0[..];
+    let value = rmp_serde::from_read::<_, IgnoredAny>(&mut rest);
+    value.and_then(|_| rmp_serde::from_slice(rest)).unwrap_or_default()
+}
+
+/// Appends `keys` to `value`, with `new` in place of the earlier key of its source.
+fn with_keys(value: Encoded, mut keys: Vec<IdempotencyKey>, new: Option<IdempotencyKey>) -> Result<Encoded> {
+    if let Some(new) = new {
+        keys.retain(|key| !key.has_source_of(new));
+        keys.insert(0, new);
+        keys.truncate(MAX_SOURCES);
+    }
+    if keys.is_empty() {
+        return Ok(value);
+    }
+    Ok(Encoded([value.0, protocol::encode(&keys)?].concat().into()))
+}
+
 impl StrongCollection<'_> {
     fn map_key(&self, key: &str) -> Text {
         format!("{}{key}", self.prefix).into()
@@ -175,10 +199,18 @@ impl StrongCollection<'_> {
     async fn commit(&self, write: &Write, options: &AccessOptions) -> Result<u64> {
         write.check_key()?;
         let (key, deadline) = (self.map_key(&write.key), deadline(options.timeout));
-        let is_blind = matches!(write.change, Change::Put(_)) && write.expect == kailash_sync::Expect::Any;
+        let is_blind = matches!(write.change, Change::Put(_))
+            && write.expect == kailash_sync::Expect::Any
+            && write.idempotency_key.is_none();
         loop {
             let stored =
                 if is_blind { None } else { self.cluster.get(&key, Consistency::Linearizable).await?.value };
+            let keys = stored.as_ref().map(idempotency_keys).unwrap_or_default();
+            if let Some(stored) = &stored
+                && write.idempotency_key.is_some_and(|key| keys.contains(&key))
+            {
+                return Ok(stored.version);
+            }
             let old = stored.as_ref().map_or(Ok(None), |stored| decode(&write.key, stored))?;
             write.expect.check(&write.key, old.is_some())?;
             let expect = match &stored {
@@ -191,6 +223,7 @@ impl StrongCollection<'_> {
                 (None, Some(_)) => Encoded::of(&Value::Null)?,
                 (None, None) => return Ok(0),
             };
+            let value = with_keys(value, keys, write.idempotency_key)?;
             let command = Command::Put { key: key.clone(), value, expect, ttl: None, fence: None };
             match self.cluster.propose(command).await.map(|applied| applied.answer) {
                 Ok(CommandResponse::Written { version, .. }) => return Ok(version),

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use kailash_cluster::{
     coordination::Consistency,
     data::{AccessOptions, DataConsistency, KeyRange, STRONG_PREFIX},
-    sync::{Change, Write},
+    sync::{Change, IdempotencyKey, Write},
 };
 use kailash_core::value;
 
@@ -42,6 +42,19 @@ async fn host_that_has_not_caught_up_since_its_start_denies_no_entry() {
     c.reconnect();
     c.wait_for_quorum(true).await;
     assert_eq!(c.get("bolt").await, Some(value!(1)));
+}
+
+#[tokio::test]
+async fn repeated_addition_counts_once() {
+    let host = TestHost::alone().await;
+    host.define(NAME, spec(&value!({"merge": "counter", "strong": true}))).await.unwrap();
+    let writes = [Some(("a", 1)), Some(("b", 1)), None, Some(("a", 1)), Some(("a", 2))].map(|key| {
+        let mut write = Write::new("bolt", Change::Add(1));
+        write.idempotency_key = key.map(|(source, number)| IdempotencyKey::new(source, number));
+        write
+    });
+    host.write(NAME, writes.into(), &AccessOptions::default()).await.unwrap();
+    assert_eq!(host.get("bolt").await, Some(value!(4)));
 }
 
 #[tokio::test]

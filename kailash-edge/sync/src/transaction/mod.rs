@@ -12,6 +12,7 @@ use crate::{
     Change, Dot, Hlc, Receipt, Record, Replica, Resolution, Write,
     cell::{Cell, Delta, Field, Status, Version},
     entry::{Cells, timestamp},
+    idempotency::{KeyedWrite, LastWrites},
     lineage::Writer,
     record::Origin,
     replica::unix_millis,
@@ -26,6 +27,7 @@ pub struct Transaction<'r> {
     counter: u64,
     staged: IndexMap<Text, StagedEntry>,
     staged_bytes: u64,
+    keyed: LastWrites,
 }
 
 #[derive(Default)]
@@ -48,6 +50,7 @@ impl Replica {
             counter: self.last_write.filter(|dot| dot.session == self.session).map_or(0, |dot| dot.counter),
             staged: IndexMap::new(),
             staged_bytes: 0,
+            keyed: LastWrites::default(),
         }
     }
 }
@@ -65,12 +68,18 @@ impl Transaction<'_> {
             change,
             Change::Delete | Change::Remove(_) | Change::Resolve { with: Resolution::Delete, .. }
         );
-        if !frees_memory {
+        let is_repeated = write
+            .idempotency_key
+            .is_some_and(|key| self.keyed.contains(key) || self.replica.keyed.contains(key));
+        if !frees_memory && !is_repeated {
             self.replica.check_memory(self.staged_bytes, 1)?;
         }
-        let edits = self.plan(write)?;
+        let edits = if is_repeated { Vec::new() } else { self.plan(write)? };
         let dot = self.next_dot();
         self.clock = self.clock.next(self.now_millis);
+        if let Some(key) = write.idempotency_key {
+            self.keyed.insert(KeyedWrite { key, dot, stamp: self.clock });
+        }
         // A write that changes no cell must not change the number, because peers would never learn of it.
         let number = self.number(key).saturating_add(u64::from(!edits.is_empty()));
         for Edit { field, value, seen } in edits {
@@ -125,7 +134,8 @@ impl Transaction<'_> {
         let deltas = self.staged.into_iter().flat_map(|(key, entry)| {
             entry.cells.into_iter().map(move |(field, cell)| Delta { key: key.clone(), field, cell })
         });
-        let header = replica.header(Origin::Local { last }, writer.into_iter().collect(), self.clock);
+        let header =
+            replica.header(Origin::Local { last }, writer.into_iter().collect(), self.keyed, self.clock);
         Some(Record::new(header, deltas.collect()))
     }
 

@@ -36,7 +36,7 @@ fn marker() -> Option<Box<[u8]>> {
 }
 
 impl Transaction<'_> {
-    pub(super) fn plan(&self, Write { key, change, expect }: &Write) -> Result<Vec<Edit>> {
+    pub(super) fn plan(&self, Write { key, change, expect, .. }: &Write) -> Result<Vec<Edit>> {
         let (view, merge) = (self.replica.view(), self.replica.settings.merge);
         if *expect != Expect::Any {
             expect.check(key, view.exists(&self.cells(key)))?;

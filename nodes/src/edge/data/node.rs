@@ -6,7 +6,10 @@ use kailash_core::{
     import::{SdkConfig, SdkNode},
     node::{Body, BuildContext, Context, Effect, Input, NodeType, Output, Setup, Spec},
 };
-use kailash_edge::data::{DataService, check_name};
+use kailash_edge::{
+    data::{DataService, check_name},
+    sync::IdempotencyKey,
+};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -27,8 +30,8 @@ use crate::{
 /// A write creates its collection. Without `collection`, the name follows from the settings, such as `default`,
 /// `default.strong` or `default.gdpr`. The other actions then use the newest entry of the key in any such collection.
 ///
-/// `add` counts each time that it runs. A run never repeats it on its own. A flow repeats an item after a crash, and
-/// after the node's timeout.
+/// A run never repeats an `add` on its own. A flow repeats an item after a crash or a timeout, and the item's
+/// idempotency key makes it count once.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -94,10 +97,10 @@ impl NodeType for EdgeData {
             async move {
                 let inputs = OperationInputs::new(&ports, OutputForm::Own, &CODES, inputs)?;
                 let action = ACTION.parse(&inputs.operation)?;
+                let mut request = DataRequest::parse(service, inputs)?;
                 if action == DataAction::Add {
-                    check_counts_once(is_idempotent, &cx)?;
+                    request.idempotency_key = count_once(is_idempotent, &cx)?;
                 }
-                let request = DataRequest::parse(service, inputs)?;
                 let outputs = request.run(action).await?;
                 unread_failure::outcome(&ports, to_port_outputs(&ports, outputs), &cx)
             }
@@ -105,8 +108,9 @@ impl NodeType for EdgeData {
     }
 }
 
-/// Rejects an `add` that a resume would repeat, or that an earlier attempt may have stored.
-fn check_counts_once(is_idempotent: bool, cx: &Context) -> Result<()> {
+/// Returns the key of an `add` in a flow. In a run, rejects one that a resume would repeat, or that an earlier attempt
+/// may have stored: a collection cannot keep a key for every run.
+fn count_once(is_idempotent: bool, cx: &Context) -> Result<Option<IdempotencyKey>> {
     if is_idempotent {
         let message = "`add` cannot replace the configured action, because a resumed run would repeat it";
         return Err(invalid_input(
@@ -115,13 +119,19 @@ fn check_counts_once(is_idempotent: bool, cx: &Context) -> Result<()> {
             "remove `action` from the config, or set it to `add` there",
         ));
     }
+    if cx.repeats_effects() {
+        // The iteration numbers the items, and the rest of the unit names the node with its link.
+        let mut source = cx.unit();
+        let number = source.path.first_mut().map_or(0, |step| std::mem::take(&mut step.iteration));
+        return Ok(Some(IdempotencyKey::new(&source.idempotency_key(), number.into())));
+    }
     // The node's own errors allow a retry only if nothing was stored. A timeout can end an attempt at any point.
     if cx.attempt() > 1 && cx.deadline().is_some() {
         let message = "`add` is not repeated, because an attempt that timed out may have counted";
         let error = Error::new(ErrorKind::Conflict, "edge_data.in_doubt", message).with_retry(Retry::Never);
         return Err(error.with_hint("read the counter before you add again"));
     }
-    Ok(())
+    Ok(None)
 }
 
 /// The SDK's zone `public` restricts nothing. Here it would be a zone that hosts must declare.

@@ -5,7 +5,7 @@ use std::{fmt::Display, ops::RangeInclusive, time::Duration};
 use kailash_core::{Error, ErrorKind, Result, Retry, Text, Value};
 use kailash_edge::{
     data::{AccessOptions, DataConsistency, DataService},
-    sync::{Change, Write},
+    sync::{Change, IdempotencyKey, Write},
 };
 
 use super::{
@@ -32,6 +32,7 @@ pub(super) struct DataRequest {
     /// The options without a token; see [`Self::options_for`].
     pub(super) options: AccessOptions,
     pub(super) tokens: CausalTokens,
+    pub(super) idempotency_key: Option<IdempotencyKey>,
 }
 
 impl DataRequest {
@@ -42,7 +43,8 @@ impl DataRequest {
         options.timeout = Duration::from_millis(bounded(&inputs, "timeout_ms", 1..=MAX_TIMEOUT_MS)?);
         options.wait_for_replicas = inputs.integer("wait_for_replicas")?;
         let tokens = CausalTokens::parse(inputs.text("token").unwrap_or_default(), collection.as_ref())?;
-        Ok(Self { service, settings: StatedSettings::parse(&inputs)?, inputs, collection, options, tokens })
+        let settings = StatedSettings::parse(&inputs)?;
+        Ok(Self { service, settings, inputs, collection, options, tokens, idempotency_key: None })
     }
 
     /// Runs `action`. A refusal that depends on the cluster or its data is reported in the outputs.

@@ -217,7 +217,9 @@ impl<'r> WriteSession<'r> {
     ) -> Result<OperationOutputs> {
         let (service, options) = (&self.request.service, self.request.options_for(name, consistency));
         let is_strong_addition = spec.strong && matches!(change, Change::Add(_));
-        let outcome = service.write(name, vec![Write::new(self.key, change)], &options).await;
+        let mut write = Write::new(self.key, change);
+        write.idempotency_key = self.request.idempotency_key;
+        let outcome = service.write(name, vec![write], &options).await;
         let mut outcome =
             outcome.map_err(|error| match is_strong_addition && error.code() == "coordinate.no_quorum" {
                 true => in_context("the addition may still count", &error)
