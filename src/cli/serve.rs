@@ -13,7 +13,7 @@ use crate::{
 };
 use anyhow::{Context, Result};
 use futures_util::future::OptionFuture;
-use kailash_core::{path_text, validate::Issue};
+use kailash_core::{Value, path_text, secrets, validate::Issue};
 use kailash_runtime::task;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::task::JoinHandle;
@@ -117,11 +117,7 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
         if !issues.is_empty() {
             return Err(Refusal { name: None, source: None, issues }.into());
         }
-        let mut shown = config.clone();
-        if let Some(key) = shown.edge.as_mut().and_then(|edge| edge.api_key.as_mut()) {
-            *key = key.masked();
-        }
-        let text = toml::to_string(&shown).context("cannot serialize the config")?;
+        let text = masked_toml(config.clone()).context("cannot serialize the config")?;
         super::term::out().write_all(text.as_bytes())?;
         let findings =
             Keys::open(&config.host.data).and_then(|keys| exposure::findings(&config, &keys, tls.as_ref()));
@@ -142,6 +138,20 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     run_host(config, verbose)
+}
+
+/// Formats `config` without its literal secrets.
+fn masked_toml(mut config: Config) -> Result<String> {
+    if let Some(key) = config.edge.as_mut().and_then(|edge| edge.api_key.as_mut()) {
+        *key = key.masked();
+    }
+    let all = config.schedules.values_mut().map(|schedule| &mut schedule.parameters);
+    for parameters in all.filter(|parameters| !secrets::find("parameters", parameters).is_empty()) {
+        let mut json = serde_json::to_value(&*parameters)?;
+        secrets::mask_json(&mut json);
+        *parameters = Value::from(json).into_map().unwrap_or_default();
+    }
+    Ok(secrets::mask_urls(toml::to_string(&config)?))
 }
 
 /// Runs a host with its HTTP API until a stop signal arrives.

@@ -26,8 +26,10 @@ fn run_shows_the_item_and_the_inputs_of_a_failed_node() {
 
 #[test]
 fn events_and_spans_hold_no_given_values() {
+    // The warning about a literal secret would quote its line.
+    let prices = PRICES.replace("token", "note");
     let run =
-        Folder::with("prices.json", PRICES).kailash(&["-vvv", "run", "prices.json", "--json", "--events"]);
+        Folder::with("prices.json", prices).kailash(&["-vvv", "run", "prices.json", "--json", "--events"]);
     assert!(run.err.contains("expression.eval") && !run.err.contains("\"total\""), "{run:?}");
 }
 

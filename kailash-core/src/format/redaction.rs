@@ -3,21 +3,7 @@
 use std::fmt;
 
 use super::issue_collector::{DocumentLocation, IssueCollector};
-use crate::{Map, Value, validate::Issue};
-
-/// Substrings of the config keys that hold secrets.
-const SECRET_NAME_PARTS: [&str; 10] = [
-    "passw",
-    "passphrase",
-    "pwd",
-    "secret",
-    "token",
-    "credential",
-    "auth",
-    "key",
-    "dsn",
-    "connection_string",
-];
+use crate::{Map, Value, secrets::Secrecy, validate::Issue};
 
 /// Reports every secret in `config` that was replaced with a redaction mark.
 pub(super) fn check(config: &Map, at: DocumentLocation<'_>, issues: &mut IssueCollector) {
@@ -45,7 +31,7 @@ impl fmt::Display for ConfigPath<'_> {
 fn walk_map(map: &Map, path: &ConfigPath<'_>, at: DocumentLocation<'_>, issues: &mut IssueCollector) {
     for (name, value) in map {
         match value {
-            Value::Str(text) if is_redaction_mark(text) && is_secret_name(name) => {
+            Value::Str(text) if is_redaction_mark(text) && Secrecy::of(name) >= Secrecy::Possible => {
                 let message = format!("`{name}` holds the redaction mark `{text}`, not a secret");
                 let issue =
                     Issue::error("config.redacted", message).at(ConfigPath::Key(path, name).to_string());
@@ -79,11 +65,6 @@ fn is_redaction_mark(text: &str) -> bool {
     }
 }
 
-fn is_secret_name(name: &str) -> bool {
-    let name = name.to_ascii_lowercase();
-    SECRET_NAME_PARTS.iter().any(|part| name.contains(part))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -96,11 +77,5 @@ mod tests {
         for secret in ["", "**", "hunter2", "*a*", "[]", "redacted-by-me", "***x***"] {
             assert!(!is_redaction_mark(secret), "{secret}");
         }
-    }
-
-    #[test]
-    fn secret_names_are_recognized() {
-        assert!(is_secret_name("API_KEY") && is_secret_name("dbPassword") && is_secret_name("Authorization"));
-        assert!(!is_secret_name("pattern") && !is_secret_name("mask"));
     }
 }

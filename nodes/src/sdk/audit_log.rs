@@ -4,6 +4,7 @@ use kailash_core::{
     Kind, Map, Result, Value,
     import::SdkConfig,
     node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Spec},
+    secrets::is_sensitive_name,
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -18,19 +19,6 @@ pub(super) const KEYS: &[&str] =
 const EVENT_INPUTS: [(&str, usize); 4] =
     [("event_data", 0), ("event_type", 1), ("user_id", 2), ("message", 3)];
 
-/// Name fragments that mark a value as a secret.
-const SECRET_NAME_PARTS: [&str; 10] = [
-    "password",
-    "passwd",
-    "secret",
-    "token",
-    "apikey",
-    "authorization",
-    "credential",
-    "privatekey",
-    "accesskey",
-    "passphrase",
-];
 const REDACTED: &str = "[REDACTED]";
 /// The maximum length of a text in an entry, in characters.
 const MAX_DATA_CHARS: usize = 256;
@@ -210,10 +198,7 @@ fn redact(value: Value) -> Value {
         Value::List(items) => items.iter().cloned().map(redact).collect(),
         Value::Map(fields) => {
             let fields = fields.iter().map(|(name, value)| {
-                let normalized: String = name.chars().filter(char::is_ascii_alphanumeric).collect();
-                let normalized = normalized.to_ascii_lowercase();
-                let is_secret =
-                    SECRET_NAME_PARTS.iter().any(|secret| normalized.contains(secret)) && !value.is_null();
+                let is_secret = is_sensitive_name(name) && !value.is_null();
                 (name.clone(), if is_secret { REDACTED.into() } else { redact(value.clone()) })
             });
             fields.collect::<Map>().into()

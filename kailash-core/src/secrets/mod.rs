@@ -1,84 +1,22 @@
 //! Detection and masking of literal secrets in documents and messages.
 //!
-//! A secret is the password of a URL, a query parameter such as `api_key`, or the value of a header such as
-//! `Authorization`. References (`env:NAME`, `file:PATH`) and template placeholders are not secrets.
+//! A secret is the password of a URL, or a text under a name such as `api_key`, which [`Secrecy::of`] judges.
+//! References (`env:NAME`, `file:PATH`) and template placeholders are not secrets.
+
+mod names;
 
 use std::ops::Range;
 
 use serde_json::Value as Json;
 
+pub use self::names::{Secrecy, is_secret_name, is_sensitive_name};
 use crate::{Map, Value};
 
 /// The text that replaces a secret.
 pub const MASK: &str = "***";
 
-/// Keys whose value is a secret in any map.
-const SECRET_KEYS: [&str; 7] = [
-    "authorization",
-    "proxy-authorization",
-    "cookie",
-    "x-api-key",
-    "auth_token",
-    "auth_password",
-    "password",
-];
-/// Suffixes of the names of secret headers and parameters.
-const SECRET_SUFFIXES: [&str; 10] = [
-    "authorization",
-    "cookie",
-    "api-key",
-    "api_key",
-    "apikey",
-    "subscription-key",
-    "token",
-    "secret",
-    "password",
-    "passwd",
-];
-/// Further suffixes of names whose values diagnostics leave out.
-const SENSITIVE_SUFFIXES: [&str; 15] = [
-    "access_key",
-    "accesskey",
-    "api_keys",
-    "cookies",
-    "credential",
-    "credentials",
-    "passphrase",
-    "password_hash",
-    "passwords",
-    "private_key",
-    "privatekey",
-    "secret_key",
-    "secretkey",
-    "secrets",
-    "signing_key",
-];
-/// Prefixes of the names of pagination tokens, which are not secret.
-const PAGING_PREFIXES: [&str; 3] = ["page", "next", "continuation"];
-/// Suffixes of the names of maps whose keys are headers or parameters.
-const PARAMETER_MAP_SUFFIXES: [&str; 4] = ["headers", "params", "parameters", "default"];
-/// Suffixes of the names of maps whose values name inputs, outputs or types.
-const NAME_MAP_SUFFIXES: [&str; 3] = ["mapping", "inputs", "types"];
-
-/// Returns whether the header or parameter `name` holds a secret.
-#[must_use]
-pub fn is_secret_name(name: &str) -> bool {
-    SECRET_SUFFIXES.iter().any(|suffix| ends_with(name, suffix))
-        && !PAGING_PREFIXES
-            .iter()
-            .any(|start| name.get(..start.len()).is_some_and(|s| s.eq_ignore_ascii_case(start)))
-}
-
-/// Returns whether a value under `name` is left out of diagnostics. This covers more names than [`is_secret_name`],
-/// because a value that is masked needlessly breaks nothing there.
-#[must_use]
-pub fn is_sensitive_name(name: &str) -> bool {
-    let underscored = name.replace('-', "_");
-    is_secret_name(name)
-        || ["auth", "pwd", "pass"].iter().any(|short| name.eq_ignore_ascii_case(short))
-        // `nextcloud_token` starts like a pagination token.
-        || SECRET_SUFFIXES.iter().chain(&SENSITIVE_SUFFIXES).any(|suffix| ends_with(&underscored, suffix))
-}
+/// Suffixes of the names of maps whose values name ports, types, fields or stages.
+const NAME_MAP_SUFFIXES: [&str; 6] = ["mapping", "inputs", "outputs", "types", "rename", "routes"];
 
 pub(crate) fn ends_with(name: &str, suffix: &str) -> bool {
     let start = name.len().checked_sub(suffix.len());
@@ -87,9 +25,7 @@ pub(crate) fn ends_with(name: &str, suffix: &str) -> bool {
 
 /// Returns whether the whole `text` is a secret, given its `key` and the key `parent` of the enclosing map.
 fn is_secret_entry(parent: &str, key: &str, text: &str) -> bool {
-    let has_secret_name = SECRET_KEYS.iter().any(|secret_key| key.eq_ignore_ascii_case(secret_key))
-        || (key == "default" && is_secret_name(parent))
-        || (is_secret_name(key) && PARAMETER_MAP_SUFFIXES.iter().any(|suffix| ends_with(parent, suffix)));
+    let has_secret_name = is_secret_name(if key == "default" { parent } else { key });
     has_secret_name && is_literal(text) && !NAME_MAP_SUFFIXES.iter().any(|suffix| ends_with(parent, suffix))
 }
 
@@ -288,6 +224,8 @@ impl LiteralSecret {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use proptest::prelude::*;
     use serde_json::json;
 
@@ -323,17 +261,24 @@ mod tests {
     fn find_reports_masked_secrets_as_masks() {
         let mut config = json!({
             "headers": {"Accept": "a", "X-Auth-Token": ["t"]}, "password": "env:P",
-            "targets": [{"url": "http://u:p@h"}], "token": "a variable",
+            "targets": [{"url": "http://u:p@h"}], "body": {"client_secret": "s"},
+            "mapping": {"token": "a port"},
         });
         let paths = |config: &Json, is_mask| {
             let config = Value::from_json_slice(config.to_string().as_bytes()).unwrap();
             let found = find("config", config.as_map().unwrap()).into_iter();
-            found.filter(|secret| secret.is_mask == is_mask).map(|secret| secret.path).collect::<Vec<_>>()
+            found
+                .filter(|secret| secret.is_mask == is_mask)
+                .map(|secret| secret.path)
+                .collect::<BTreeSet<_>>()
         };
-        assert_eq!(paths(&config, false), ["headers.X-Auth-Token[0]", "targets[0].url"]);
+        let expected = BTreeSet::from(
+            ["body.client_secret", "headers.X-Auth-Token[0]", "targets[0].url"].map(String::from),
+        );
+        assert_eq!(paths(&config, false), expected);
         mask_json(&mut config);
-        assert_eq!(paths(&config, true), ["headers.X-Auth-Token[0]", "targets[0].url"]);
-        assert_eq!(config["token"], "a variable");
+        assert_eq!(paths(&config, true), expected);
+        assert_eq!(config["mapping"]["token"], "a port");
     }
 
     proptest! {
