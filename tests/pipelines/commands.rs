@@ -68,7 +68,7 @@ fn secret_variable_needs_allow_env() {
     let denied = read("SHOP_API_KEY", &[]);
     assert_fails_at(&denied, "read");
     assert!(!denied.out.contains("hunter2") && denied.err.contains("--allow-env SHOP_API_KEY"), "{denied:?}");
-    assert_eq!(output(&read("SHOP_API_KEY", &["--allow-env", "SHOP_API_KEY"]))["value"], "hunter2");
+    assert_eq!(output(&read("SHOP_API_KEY", &["--allow-env", "SHOP_API_KEY"]))["value"], "***");
 }
 
 /// Returns whether a file at or below `path` contains `bytes`. The running process has locked the journal.

@@ -8,6 +8,7 @@ mod corpus;
 mod hostile;
 mod inheritance;
 mod ordering;
+mod secrets;
 mod service;
 mod stages;
 

@@ -35,13 +35,15 @@ pub(crate) struct ExchangeResponse {
     pub(crate) url: String,
 }
 
-/// Sends `request` once, under the node policy of `client`.
+/// Sends `request` once, under the node policy of `client`. No header or body that `holds_secret` follows a redirect
+/// to another origin.
 ///
 /// # Errors
 /// Kind `Invalid`, codes `http.url`, `http.header` and `http.body`; connection errors; the errors of the policy.
 pub(crate) async fn exchange(
     client: &HttpClient,
     request: ExchangeRequest,
+    holds_secret: &(dyn Fn(&str) -> bool + Sync),
     cx: &Context,
 ) -> Result<ExchangeResponse> {
     let mut url = parse_url(&request.url)?;
@@ -50,8 +52,14 @@ pub(crate) async fn exchange(
         add_params(&mut url, query)?;
     }
     let content = request.json.as_ref().map(encode_json).transpose()?;
-    let prepared =
+    let mut prepared =
         PreparedRequest::new(parse_method(request.method)?, url, header_map(&request.headers)?, content);
+    for value in prepared.headers.values_mut() {
+        let is_secret = holds_secret(&String::from_utf8_lossy(value.as_bytes()));
+        value.set_sensitive(is_secret);
+    }
+    prepared.has_secret_body =
+        prepared.body.as_ref().is_some_and(|body| holds_secret(&String::from_utf8_lossy(body)));
     let sender = RequestSender {
         timeout: request.timeout,
         max_response_bytes: max_response_bytes(),

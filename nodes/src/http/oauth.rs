@@ -193,6 +193,7 @@ async fn fetch_token(
         url: token_url,
         headers,
         body,
+        has_secret_body: true,
         idempotent: true,
         secret: None,
     };

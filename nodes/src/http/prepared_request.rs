@@ -26,6 +26,8 @@ pub(super) struct PreparedRequest {
     pub(super) url: Url,
     pub(super) headers: HeaderMap,
     pub(super) body: Option<Bytes>,
+    /// Whether the body is known to contain a secret, whatever its name.
+    pub(super) has_secret_body: bool,
     /// Whether the request is safe to repeat.
     pub(super) idempotent: bool,
     /// An authentication header that overrides the one from the config.
@@ -81,7 +83,7 @@ impl PreparedRequest {
         });
         // HTTP defines which methods may be repeated (RFC 9110, 9.2.2).
         let idempotent = method.is_idempotent();
-        Self { method, url, headers, body, idempotent, secret: None }
+        Self { method, url, headers, body, has_secret_body: false, idempotent, secret: None }
     }
 
     /// Adds the idempotency key of the unit if the request is not safe to repeat. `idempotent` declares that the server

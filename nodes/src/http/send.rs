@@ -9,7 +9,11 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use kailash_core::{Error, ErrorKind, Result, Retry, node::Context, secrets::is_secret_name};
+use kailash_core::{
+    Error, ErrorKind, Result, Retry, Value,
+    node::Context,
+    secrets::{self, is_secret_name},
+};
 use reqwest::{
     Method, Response, StatusCode, Url,
     header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, LOCATION},
@@ -103,8 +107,7 @@ impl RequestSender {
         cx: &Context,
     ) -> Result<BufferedResponse> {
         let idempotent = request.idempotent;
-        let has_secret_url =
-            kailash_core::secrets::mask_urls(request.url.to_string()) != request.url.as_str();
+        let has_secret_url = secrets::mask_urls(request.url.to_string()) != request.url.as_str();
         let mut redirected = false;
         match self.send_and_follow(client, request, secret, waited, &mut redirected, cx).await {
             Ok(response) => Ok(BufferedResponse { redirected, has_secret_url, ..response }),
@@ -143,7 +146,7 @@ impl RequestSender {
             match hop {
                 HopOutcome::Redirect(status, next) => {
                     *redirected = true;
-                    apply_redirect(&mut request, &mut secret, status, next);
+                    apply_redirect(&mut request, &mut secret, status, next)?;
                 }
                 HopOutcome::Final(response) => {
                     if let Some(gate) = &self.gate {
@@ -228,12 +231,15 @@ pub(crate) fn next_url(response: &Response) -> Option<Result<Url>> {
 }
 
 /// Redirects `request` to `next` (RFC 9110, 15.4). Removes the credentials if the origin changes.
+///
+/// # Errors
+/// Code `http.auth.origin` if they are in the body, without which the request would mean something else.
 fn apply_redirect(
     request: &mut PreparedRequest,
     secret: &mut Option<AuthHeader>,
     status: StatusCode,
     next: Url,
-) {
+) -> Result<()> {
     let becomes_get = match status.as_u16() {
         303 => request.method != Method::HEAD,
         301 | 302 => request.method == Method::POST,
@@ -246,15 +252,28 @@ fn apply_redirect(
         request.headers.remove(CONTENT_LENGTH);
     }
     if next.origin() != request.url.origin() {
+        if request.body.as_ref().is_some_and(|body| request.has_secret_body || has_secret_field(body)) {
+            let message = "the body contains a secret, and a redirect leads to another origin";
+            return Err(Error::new(ErrorKind::Denied, "http.auth.origin", message).at(redacted_url(&next)));
+        }
         *secret = None;
         strip_secret_headers(&mut request.headers);
     }
     request.url = next;
+    Ok(())
+}
+
+/// Returns whether `body` is a JSON object with a field that is named like a secret.
+fn has_secret_field(body: &[u8]) -> bool {
+    let json = Value::from_external_json(body).unwrap_or_default();
+    json.as_map().is_some_and(|fields| !secrets::find("body", fields).is_empty())
 }
 
 /// Removes the headers with credentials before a request goes to another origin.
 pub(super) fn strip_secret_headers(headers: &mut HeaderMap) {
-    let secret_names: Vec<_> = headers.keys().filter(|name| is_secret_name(name.as_str())).cloned().collect();
+    let with_secrets =
+        headers.iter().filter(|(name, value)| value.is_sensitive() || is_secret_name(name.as_str()));
+    let secret_names: Vec<_> = with_secrets.map(|(name, _)| name.clone()).collect();
     for name in secret_names {
         headers.remove(name);
     }

@@ -9,7 +9,7 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{branches, components};
+use super::{branches, components, secrets::StageSecrets};
 
 /// One of FlowMason's two pipeline formats.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -92,6 +92,8 @@ pub(super) struct ComponentCall {
     /// Edge: the resolved `inputs`, or the pipeline's inputs if none resolves. Studio: the variables of the enclosing
     /// loops, if the stage reads them.
     pub(super) inputs: Map,
+    /// The secrets that the settings and inputs may contain.
+    pub(super) secrets: StageSecrets,
 }
 
 type SyncWork = Box<dyn Fn(ComponentCall, &Context) -> Result<Value> + Send + Sync>;

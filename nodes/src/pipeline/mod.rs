@@ -21,6 +21,7 @@ mod environment;
 mod halt;
 mod loop_node;
 mod ports;
+mod secrets;
 mod source;
 mod stage;
 mod stage_runtime;

@@ -16,6 +16,7 @@ use super::{
     deadline::Deadline,
     halt::{Halt, skipped_record},
     ports,
+    secrets::StageSecrets,
     stage_runtime::{StageRuntime, StageSettings},
     template::find_dotted,
 };
@@ -85,7 +86,7 @@ impl NodeType for PipelineStage {
         let mut settings = StageSettings::parse(&self.settings, component.settings, &mut setup.issues)?;
         if self.dialect == PipelineDialect::Edge {
             // Its components resolve the templates themselves, against the inputs of the stage.
-            settings = StageSettings { literal: self.settings.clone(), templates: Vec::new() };
+            settings = StageSettings { literal: self.settings.clone(), ..StageSettings::default() };
         }
         let stage = StageSetup {
             literal: &settings.literal,
@@ -129,7 +130,8 @@ impl NodeType for PipelineStage {
                         if let Some(control) = adapter.runtime.reason_to_skip(&inputs) {
                             return Ok(adapter.skipped(control));
                         }
-                        let result = match adapter.start(&inputs, &cx) {
+                        let secrets = adapter.runtime.secrets(&inputs, &cx);
+                        let result = match adapter.start(&inputs, &secrets, &cx) {
                             Ok((call, Some(deadline))) => {
                                 tokio::time::timeout(deadline.remaining(), work(call, cx))
                                     .await
@@ -138,7 +140,8 @@ impl NodeType for PipelineStage {
                             Ok((call, None)) => work(call, cx).await,
                             Err(error) => Err(error),
                         };
-                        adapter.finish(result)
+                        // A server may repeat what it has received.
+                        adapter.finish(result.map(|record| secrets.mask(record)), &secrets)
                     }
                 })
             }
@@ -173,14 +176,21 @@ impl StageAdapter {
         if let Some(control) = self.runtime.reason_to_skip(inputs) {
             return Ok(self.skipped(control));
         }
-        self.finish(self.start(inputs, cx).and_then(|(call, deadline)| {
+        let secrets = self.runtime.secrets(inputs, cx);
+        let result = self.start(inputs, &secrets, cx).and_then(|(call, deadline)| {
             let record = work(call, cx)?;
             // Budgets bound synchronous work. It cannot be interrupted, so a late result is discarded.
             deadline.filter(|deadline| deadline.has_passed()).map_or(Ok(record), |passed| Err(passed.error()))
-        }))
+        });
+        self.finish(result, &secrets)
     }
 
-    fn start(&self, inputs: &Inputs, cx: &Context) -> Result<(ComponentCall, Option<Deadline>)> {
+    fn start(
+        &self,
+        inputs: &Inputs,
+        secrets: &StageSecrets,
+        cx: &Context,
+    ) -> Result<(ComponentCall, Option<Deadline>)> {
         let enclosing = self.runtime.deadline(inputs);
         if let Some(passed) = enclosing.filter(|deadline| deadline.has_passed()) {
             return Err(passed.error());
@@ -191,6 +201,7 @@ impl StageAdapter {
                 Some(written) => self.resolve_edge_inputs(written, inputs),
                 None => self.runtime.loop_variables(inputs),
             },
+            secrets: secrets.clone(),
         };
         Ok((call, Deadline::earlier(enclosing, self.timeout_ms.map(Deadline::after))))
     }
@@ -215,10 +226,10 @@ impl StageAdapter {
         if resolved.is_empty() { self.runtime.input(inputs).into_map().unwrap_or_default() } else { resolved }
     }
 
-    fn finish(&self, result: Result<Value>) -> Result<Outcome> {
+    fn finish(&self, result: Result<Value>, secrets: &StageSecrets) -> Result<Outcome> {
         let record = match result {
             Ok(record) => record,
-            Err(error) => return Ok(self.skipped(self.runtime.catch(error)?)),
+            Err(error) => return Ok(self.skipped(self.runtime.catch(secrets.mask_error(error))?)),
         };
         if self.decides {
             let mut record = record.into_map().unwrap_or_default();

@@ -1,33 +1,42 @@
 //! What all nodes of a pipeline do around their work: skipping, resolving templates and reporting failures.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use kailash_core::{
     Error, ErrorKind, Map, Result, Text, Value, nearest,
     node::{BuildContext, Context, Inputs},
+    secrets,
     validate::Issue,
 };
+use url::Url;
 
 use super::{
     Environment, INPUT,
     deadline::Deadline,
     halt::{Halt, StageFailure},
     ports::{self, InputFamily, InputLayout},
+    secrets::{EARLIER_VARIABLES, StageSecrets},
     template::{Scope, Template},
 };
 use crate::policy::NodePolicy;
+
+/// The setting with the destination of a request.
+const URL: &str = "url";
 
 /// The settings of a stage, with their templates parsed.
 #[derive(Default)]
 pub(super) struct StageSettings {
     pub(super) literal: Map,
     pub(super) templates: Vec<(Text, Template)>,
+    /// Whether the stage has a URL, and a secret is written in its settings.
+    pub(super) sends_literal_secret: bool,
 }
 
 impl StageSettings {
     /// Parses the settings that `known` lists, and warns about the others.
     pub(super) fn parse(written: &Map, known: &[&str], issues: &mut Vec<Issue>) -> Result<Self> {
-        let mut settings = Self::default();
+        let sends_literal_secret = known.contains(&URL) && !secrets::find("settings", written).is_empty();
+        let mut settings = Self { sends_literal_secret, ..Self::default() };
         for (name, value) in written {
             if !known.contains(&name.as_str()) {
                 let issue =
@@ -54,9 +63,11 @@ pub(super) struct StageRuntime {
     pub(super) layout: InputLayout,
     /// The id of the stage in its pipeline.
     pub(super) stage: Text,
-    node: Text,
+    pub(super) node: Text,
     settings: Arc<StageSettings>,
     context: Map,
+    /// The variables with secrets that this stage or an earlier one reads.
+    secret_variables: BTreeSet<Text>,
     guarded: bool,
     environment: Environment,
     policy: NodePolicy,
@@ -70,12 +81,18 @@ impl StageRuntime {
         context: &Map,
         guarded: bool,
     ) -> Self {
+        let mut context = context.clone();
+        let earlier = context.remove(EARLIER_VARIABLES).unwrap_or_default();
+        let earlier = earlier.as_list().unwrap_or_default().iter().filter_map(Value::as_str).map(Text::from);
+        let own = settings.templates.iter().flat_map(|(_, template)| template.secret_variables());
+        let secret_variables = own.chain(earlier).collect();
         Self {
             layout: InputLayout::new(cx.inputs),
             stage: stage.unwrap_or(cx.node).clone(),
             node: cx.node.clone(),
             settings: Arc::clone(settings),
-            context: context.clone(),
+            context,
+            secret_variables,
             guarded,
             environment: cx.services.get::<Environment>().cloned().unwrap_or_default(),
             policy: NodePolicy::of(cx.services),
@@ -103,7 +120,37 @@ impl StageRuntime {
         for (name, template) in &self.settings.templates {
             settings.insert(name.clone(), template.resolve(&scope)?);
         }
+        self.check_origin(&settings, &scope)?;
         Ok(settings)
+    }
+
+    /// Refuses resolved `settings` that send a secret to an origin that the data of the run has chosen.
+    fn check_origin(&self, settings: &Map, scope: &StageScope<'_>) -> Result<()> {
+        let Some((_, url)) = self.settings.templates.iter().find(|(name, _)| *name == URL) else {
+            return Ok(());
+        };
+        let origin = |url: &Value| Some(Url::parse(url.as_str()?.trim()).ok()?.origin());
+        if settings.get(URL).and_then(origin) == origin(&url.fixed_start(scope)?) {
+            return Ok(());
+        }
+        let secrets = self.secrets(scope.inputs, scope.cx);
+        let reads_secret =
+            self.settings.templates.iter().any(|(_, template)| !template.secret_variables().is_empty());
+        if self.settings.sends_literal_secret
+            || reads_secret
+            || settings.values().any(|value| secrets.occur_in(value))
+        {
+            let message = "the request contains a secret, and its origin depends on the data of the run";
+            return Err(Error::new(ErrorKind::Denied, "http.auth.origin", message)
+                .with_hint("write the scheme, host and port in `url`, or read them from `{{env.NAME}}`"));
+        }
+        Ok(())
+    }
+
+    /// Returns the secrets that a call can meet.
+    pub(super) fn secrets(&self, inputs: &Inputs, cx: &Context) -> StageSecrets {
+        let scope = StageScope { runtime: self, inputs, cx };
+        StageSecrets::new(self.secret_variables.iter().filter_map(|name| scope.env(name).ok()))
     }
 
     /// Returns the inputs of the pipeline.

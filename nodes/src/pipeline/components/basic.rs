@@ -23,7 +23,7 @@ pub(super) const LOGGER: ComponentType = ComponentType {
     settings: &["message", "level", "data", "tags", "emit_to_trace", "passthrough"],
     timeout_ms: None,
     counterpart: None,
-    prepare: |_| inline(|call, cx| log_message(Fields::new(&call.settings), cx)),
+    prepare: |_| inline(log_message),
 };
 
 pub(super) const LOOP: ComponentType = ComponentType {
@@ -54,7 +54,8 @@ fn set_variable(call: &ComponentCall) -> Result<Value> {
     Ok(value!({"name": name, "value": value, "previous_value": previous, "was_set": was_set}))
 }
 
-fn log_message(fields: Fields<'_>, cx: &Context) -> Result<Value> {
+fn log_message(call: &ComponentCall, cx: &Context) -> Result<Value> {
+    let fields = Fields::new(&call.settings);
     let message: Text = fields.required("message")?;
     let level = fields.choice("level", &["info", "debug", "warning", "error"])?;
     let mut details = Map::new();
@@ -62,8 +63,8 @@ fn log_message(fields: Fields<'_>, cx: &Context) -> Result<Value> {
         details.extend(tags.into_iter().map(|(name, tag)| (name, Value::from(tag))));
     }
     details.extend(fields.optional::<Value>("data")?.map(|data| (Text::from("data"), data)));
-    let details = (!details.is_empty()).then(|| Value::from(details).to_json()).transpose()?;
-    write_log(level, &message, details.as_deref(), cx);
+    let details = (!details.is_empty()).then(|| call.secrets.mask(details.into()).to_json()).transpose()?;
+    write_log(level, &call.secrets.mask_text(&message), details.as_deref(), cx);
     // The id is the same when a resumed run repeats the stage.
     let id = blake3::hash(cx.idempotency_key().as_bytes()).to_hex();
     Ok(

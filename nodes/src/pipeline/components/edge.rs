@@ -122,7 +122,7 @@ fn logger(setup: &StageSetup<'_>) -> Result<Arc<dyn Component>> {
     let level = Fields::new(setup.literal).or("level", Text::from("info"))?;
     inline(move |call, cx| {
         let message = message.render(&call.inputs.clone().into())?;
-        write_log(&level, &message, None, cx);
+        write_log(&level, &call.secrets.mask_text(&message), None, cx);
         Ok(value!({"logged": message}))
     })
 }

@@ -4,7 +4,10 @@ use kailash_core::{Map, value};
 
 use super::*;
 use crate::{
-    pipeline::component::{PipelineDialect, StageSetup},
+    pipeline::{
+        component::{PipelineDialect, StageSetup},
+        secrets::StageSecrets,
+    },
     testing::context,
 };
 
@@ -37,7 +40,8 @@ impl StageCase {
     async fn run(&self, name: &str, settings: Value) -> Result<Value> {
         let settings = settings.into_map().unwrap();
         let work = self.prepare(name, &settings)?.work(&self.services)?;
-        let call = ComponentCall { settings, inputs: self.inputs.clone() };
+        let secrets = StageSecrets::new([value!("hunter2")].into_iter());
+        let call = ComponentCall { settings, inputs: self.inputs.clone(), secrets };
         match work {
             ComponentWork::Inline(work) | ComponentWork::Compute(work) => work(call, &context(1)),
             ComponentWork::Future(work) => work(call, context(1)).await,
@@ -158,6 +162,22 @@ mod with_server {
             let error = StageCase::studio().run("http_request", settings).await.unwrap_err();
             assert_eq!(error.code(), "pipeline.setting", "{name}");
         }
+    }
+
+    #[tokio::test]
+    async fn secret_does_not_follow_a_redirect_to_another_origin() {
+        let other = server(ResponseTemplate::new(200)).await;
+        let shop = server(ResponseTemplate::new(307).insert_header("location", other.uri().as_str())).await;
+        let settings = value!({"url": (shop.uri()), "headers": {"X-Shop": "a hunter2", "X-Source": "north"}});
+        StageCase::studio().run("http_request", settings).await.unwrap();
+        for body in [value!({"note": "hunter2"}), value!({"client_secret": "s"})] {
+            let settings = value!({"url": (shop.uri()), "method": "PUT", "body": body});
+            let error = StageCase::studio().run("http_request", settings).await.unwrap_err();
+            assert_eq!(error.code(), "http.auth.origin");
+        }
+        let received = other.received_requests().await.unwrap();
+        assert_eq!(received.len(), 1);
+        assert!(received[0].headers.contains_key("x-source") && !received[0].headers.contains_key("x-shop"));
     }
 
     #[tokio::test]

@@ -7,7 +7,7 @@ use kailash_core::{
 };
 
 use super::ControlNode;
-use crate::pipeline::{components::JsonSchemaCheck, halt::Halt, stage::outputs};
+use crate::pipeline::{END_NODE, components::JsonSchemaCheck, halt::Halt, stage::outputs};
 
 /// A schema of a pipeline, and the consequence of a mismatch.
 pub(super) struct SchemaCheck {
@@ -89,14 +89,19 @@ pub(super) fn end(node: &ControlNode, inputs: &Inputs, cx: &Context) -> Result<O
             node.runtime.upstream(&node.runtime.stage, inputs).unwrap_or_else(|| node.runtime.input(inputs))
         }
     };
+    let secrets = node.runtime.secrets(inputs, cx);
     let control = match &node.schema {
         // Schemas usually describe the `result` of the last stage, not its whole record.
         Some(schema) => control_after(
             node,
-            schema.check("output", [&output].into_iter().chain(output.get("result")), cx),
+            schema
+                .check("output", [&output].into_iter().chain(output.get("result")), cx)
+                .map_err(|error| secrets.mask_error(error)),
         )?,
         None => Value::Null,
     };
+    // The output of a subpipeline stays inside the run.
+    let output = if node.runtime.node == END_NODE { secrets.mask(output) } else { output };
     Ok(outputs([output, control]))
 }
 

@@ -229,7 +229,7 @@ impl ControlNode {
                             Deadline::earlier(self.runtime.deadline(inputs), own).map(Deadline::to_value);
                         return Ok(outputs([state.into(), Value::Null, deadline.into(), data]));
                     }
-                    Err(error) => self.runtime.catch(error)?,
+                    Err(error) => self.runtime.catch(self.runtime.secrets(inputs, cx).mask_error(error))?,
                 }
             }
         };

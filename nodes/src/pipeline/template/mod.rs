@@ -8,7 +8,9 @@ mod reference;
 #[cfg(test)]
 mod tests;
 
-use kailash_core::{Error, ErrorKind, MAX_DEPTH, Map, Result, Retry, Size, Text, Value};
+use kailash_core::{
+    Error, ErrorKind, MAX_DEPTH, Map, Result, Retry, Size, Text, Value, secrets::is_sensitive_name,
+};
 
 pub(crate) use self::{
     edge::{EdgeTemplate, find_dotted},
@@ -66,8 +68,40 @@ impl Template {
     /// Returns the placeholders in the order in which they are written.
     pub(crate) fn references(&self) -> Vec<&Reference> {
         let mut references = Vec::new();
-        self.0.collect(&mut references);
+        self.0.visit("", &mut |_, reference| references.push(reference));
         references
+    }
+
+    /// Returns the variables that are named like a secret, or stand under such a name.
+    pub(crate) fn secret_variables(&self) -> Vec<Text> {
+        let mut names = Vec::new();
+        self.0.visit("", &mut |key, reference| {
+            names.extend(
+                reference
+                    .variable()
+                    .filter(|name| is_sensitive_name(name) || is_sensitive_name(key))
+                    .cloned(),
+            );
+        });
+        names
+    }
+
+    /// Returns the start of a text that no run can change: its literals and variables before any other placeholder.
+    ///
+    /// # Errors
+    /// As [`Template::resolve`].
+    pub(crate) fn fixed_start(&self, scope: &dyn Scope) -> Result<Value> {
+        match &self.0 {
+            TemplatePart::Lone(reference) if reference.variable().is_some() => reference.resolve(scope),
+            TemplatePart::Text(pieces) => {
+                let fixed = pieces.iter().take_while(|piece| match piece {
+                    TextPiece::Literal(_) => true,
+                    TextPiece::Placeholder(reference) => reference.variable().is_some(),
+                });
+                Self(TemplatePart::Text(fixed.cloned().collect())).resolve(scope)
+            }
+            _ => Ok(Value::Null),
+        }
     }
 
     /// Replaces each placeholder. Inside a text, a value is written as Python writes it, and null as nothing.
@@ -123,16 +157,20 @@ impl TemplatePart {
         Some(Self::Text(pieces))
     }
 
-    fn collect<'a>(&'a self, references: &mut Vec<&'a Reference>) {
+    /// Calls `visitor` with each placeholder and the key that it stands under.
+    fn visit<'a>(&'a self, key: &str, visitor: &mut dyn FnMut(&str, &'a Reference)) {
         match self {
             Self::Literal(_) => {}
-            Self::Lone(reference) => references.push(reference),
-            Self::Text(pieces) => references.extend(pieces.iter().filter_map(|piece| match piece {
-                TextPiece::Literal(_) => None,
-                TextPiece::Placeholder(reference) => Some(reference),
-            })),
-            Self::List(parts) => parts.iter().for_each(|part| part.collect(references)),
-            Self::Map(parts) => parts.iter().for_each(|(_, part)| part.collect(references)),
+            Self::Lone(reference) => visitor(key, reference),
+            Self::Text(pieces) => {
+                for piece in pieces {
+                    if let TextPiece::Placeholder(reference) = piece {
+                        visitor(key, reference);
+                    }
+                }
+            }
+            Self::List(parts) => parts.iter().for_each(|part| part.visit(key, visitor)),
+            Self::Map(parts) => parts.iter().for_each(|(key, part)| part.visit(key, visitor)),
         }
     }
 

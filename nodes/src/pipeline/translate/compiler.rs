@@ -5,7 +5,7 @@ use std::{
     rc::Rc,
 };
 
-use kailash_core::{Map, Result, Text, Value, to_value, workflow::Document};
+use kailash_core::{Map, Result, Text, Value, secrets::is_sensitive_name, to_value, workflow::Document};
 
 use super::{
     definition::{Definition, StageDefinition, StageReads, StageRole},
@@ -19,6 +19,7 @@ use crate::pipeline::{
     control::ControlStep,
     ports::{self, InputFamily},
     record,
+    secrets::EARLIER_VARIABLES,
 };
 
 /// The maximum number of warnings that a document carries.
@@ -33,6 +34,8 @@ pub(super) struct Compiler<'s> {
     pub(super) calls: Vec<PipelineRef>,
     warnings: BTreeSet<String>,
     env: BTreeSet<Text>,
+    /// Those of `env` that are named like a secret.
+    secret_variables: BTreeSet<Text>,
 }
 
 impl<'s> Compiler<'s> {
@@ -44,6 +47,7 @@ impl<'s> Compiler<'s> {
             calls: Vec::new(),
             warnings: BTreeSet::new(),
             env: BTreeSet::new(),
+            secret_variables: BTreeSet::new(),
         }
     }
 
@@ -226,7 +230,7 @@ impl<'s> Compiler<'s> {
         if around.guarded {
             config.insert("guarded", true);
         }
-        let node = self.graph.add(&around.node_id(&stage.id), "PipelineStage", config)?;
+        let node = self.add_node(&around.node_id(&stage.id), "PipelineStage", config)?;
         self.connect_stage(stage, around, after, &node)?;
         let mut compiled = self.finished(stage, &node);
         if let StageRole::Branch(targets) = &stage.role {
@@ -256,7 +260,22 @@ impl<'s> Compiler<'s> {
         if guarded {
             config.insert("guarded", true);
         }
-        self.graph.add(id, "PipelineControl", config)
+        self.add_node(id, "PipelineControl", config)
+    }
+
+    /// Adds a node that knows the secret variables of the stages before it.
+    fn add_node(&mut self, id: &str, type_name: &'static str, mut config: Map) -> Result<Text> {
+        if !self.secret_variables.is_empty() {
+            self.graph
+                .charge(self.secret_variables.iter().map(|name| name.len() + size_of::<Value>()).sum())?;
+            let mut context = config.get("context").and_then(Value::as_map).cloned().unwrap_or_default();
+            context.insert(
+                EARLIER_VARIABLES,
+                self.secret_variables.iter().cloned().map(Value::from).collect::<Value>(),
+            );
+            config.insert("context", context);
+        }
+        self.graph.add(id, type_name, config)
     }
 
     /// Connects the node that resolves the settings of `stage` to everything that it needs.
@@ -269,6 +288,7 @@ impl<'s> Compiler<'s> {
     ) -> Result<()> {
         let StageReads { input, context, all_stages, stages, env } = &stage.reads;
         self.env.extend(env.iter().cloned());
+        self.secret_variables.extend(env.iter().filter(|name| is_sensitive_name(name)).cloned());
         self.connect_all(InputFamily::After, after, node)?;
         self.connect_all(InputFamily::Skip, around.deciders(&stage.id), node)?;
         self.connect_all(InputFamily::Loop, around.loops.iter().filter(|_| *context), node)?;
