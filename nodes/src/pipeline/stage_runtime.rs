@@ -16,7 +16,7 @@ use super::{
     halt::{Halt, StageFailure},
     ports::{self, InputFamily, InputLayout},
     secrets::{EARLIER_VARIABLES, StageSecrets},
-    template::{Scope, Template},
+    template::{Grammar, Scope, Template},
 };
 use crate::policy::NodePolicy;
 
@@ -49,9 +49,16 @@ impl StageSettings {
                 continue;
             }
             let template = Template::parse(value).map_err(|error| error.at(format!("settings.{name}")))?;
+            let grammar = Grammar::of(name, known);
+            if matches!(grammar, Grammar::Condition | Grammar::JmesPath) && template.is_all_data() {
+                let message = format!("the data of a run supplies the whole expression `{name}`");
+                let issue =
+                    Issue::warning("pipeline.expression", message).at(format!("config.settings.{name}"));
+                issues.push(issue.hint("write the expression in the pipeline, and insert only values"));
+            }
             match template.as_literal().cloned() {
                 Some(literal) => drop(settings.literal.insert(name.clone(), literal)),
-                None => settings.templates.push((name.clone(), template)),
+                None => settings.templates.push((name.clone(), template.with_grammar(grammar))),
             }
         }
         Ok(settings)

@@ -3,17 +3,21 @@
 //! A template only looks values up. It is parsed once, and what it inserts is never expanded again.
 
 mod edge;
+mod grammar;
 pub(crate) mod python;
 mod reference;
 #[cfg(test)]
 mod tests;
+mod url_part;
 
 use kailash_core::{
     Error, ErrorKind, MAX_DEPTH, Map, Result, Retry, Size, Text, Value, secrets::is_sensitive_name,
 };
 
+use self::grammar::{SourceWriter, plain_text};
 pub(crate) use self::{
     edge::{EdgeTemplate, find_dotted},
+    grammar::Grammar,
     reference::{Reference, Scope},
 };
 
@@ -32,7 +36,7 @@ enum TemplatePart {
     Literal(Value),
     /// A text that is one placeholder. The value keeps its type.
     Lone(Reference),
-    Text(Vec<TextPiece>),
+    Text(Vec<TextPiece>, Grammar),
     List(Vec<TemplatePart>),
     Map(Vec<(Text, TemplatePart)>),
 }
@@ -55,6 +59,19 @@ impl Template {
         let template = Self(TemplatePart::parse(value));
         check_placeholders(template.references().len())?;
         Ok(template)
+    }
+
+    /// Makes a text escape the values that it inserts, by the rules of `grammar`.
+    pub(crate) fn with_grammar(self, grammar: Grammar) -> Self {
+        match self.0 {
+            TemplatePart::Text(pieces, _) => Self(TemplatePart::Text(pieces, grammar)),
+            other => Self(other),
+        }
+    }
+
+    /// Returns whether the data of a run supplies the whole value.
+    pub(crate) fn is_all_data(&self) -> bool {
+        matches!(&self.0, TemplatePart::Lone(reference) if reference.variable().is_none())
     }
 
     /// Returns the value if it has no placeholders.
@@ -93,12 +110,12 @@ impl Template {
     pub(crate) fn fixed_start(&self, scope: &dyn Scope) -> Result<Value> {
         match &self.0 {
             TemplatePart::Lone(reference) if reference.variable().is_some() => reference.resolve(scope),
-            TemplatePart::Text(pieces) => {
+            TemplatePart::Text(pieces, _) => {
                 let fixed = pieces.iter().take_while(|piece| match piece {
                     TextPiece::Literal(_) => true,
                     TextPiece::Placeholder(reference) => reference.variable().is_some(),
                 });
-                Self(TemplatePart::Text(fixed.cloned().collect())).resolve(scope)
+                Self(TemplatePart::Text(fixed.cloned().collect(), Grammar::Plain)).resolve(scope)
             }
             _ => Ok(Value::Null),
         }
@@ -154,7 +171,7 @@ impl TemplatePart {
             rest = after;
         }
         pieces.push(TextPiece::Literal(rest.into()));
-        Some(Self::Text(pieces))
+        Some(Self::Text(pieces, Grammar::Plain))
     }
 
     /// Calls `visitor` with each placeholder and the key that it stands under.
@@ -162,7 +179,7 @@ impl TemplatePart {
         match self {
             Self::Literal(_) => {}
             Self::Lone(reference) => visitor(key, reference),
-            Self::Text(pieces) => {
+            Self::Text(pieces, _) => {
                 for piece in pieces {
                     if let TextPiece::Placeholder(reference) = piece {
                         visitor(key, reference);
@@ -179,17 +196,8 @@ impl TemplatePart {
         match self {
             Self::Literal(value) => Ok(value.clone()),
             Self::Lone(reference) => reference.resolve(scope),
-            Self::Text(pieces) => {
-                let mut text = String::new();
-                for piece in pieces {
-                    match piece {
-                        TextPiece::Literal(literal) => text.push_str(literal),
-                        TextPiece::Placeholder(reference) => match reference.resolve(scope)? {
-                            Value::Null => {}
-                            value => python::write_text(&mut text, &value)?,
-                        },
-                    }
-                }
+            Self::Text(pieces, grammar) => {
+                let text = join(pieces, *grammar, scope)?;
                 *written += text.len() as u64;
                 if *written > MAX_RESOLVED_BYTES { Err(too_large()) } else { Ok(text.into()) }
             }
@@ -201,6 +209,24 @@ impl TemplatePart {
             }
         }
     }
+}
+
+fn join(pieces: &[TextPiece], grammar: Grammar, scope: &dyn Scope) -> Result<String> {
+    let mut writer = SourceWriter::new(grammar);
+    for (index, piece) in pieces.iter().enumerate() {
+        match (piece, pieces.get(index + 1)) {
+            (TextPiece::Literal(literal), _) => writer.push_source(literal)?,
+            // The operator sets the variables, so they may have structure, as a base URL has.
+            (TextPiece::Placeholder(reference), _) if reference.variable().is_some() => {
+                writer.push_source(&plain_text(&reference.resolve(scope)?)?)?;
+            }
+            (TextPiece::Placeholder(reference), Some(TextPiece::Literal(after))) => {
+                writer.push_value(&reference.resolve(scope)?, after)?;
+            }
+            (TextPiece::Placeholder(reference), _) => writer.push_value(&reference.resolve(scope)?, "")?,
+        }
+    }
+    Ok(writer.text)
 }
 
 /// Returns the text before the first placeholder, its content, and the text after it. Takes linear time.
@@ -221,6 +247,14 @@ fn check_placeholders(count: usize) -> Result<()> {
         return Ok(());
     }
     Err(limit(format!("there are {count} placeholders, {MAX_PLACEHOLDERS} are allowed")))
+}
+
+fn unsafe_value(target: &str, reason: &str) -> Error {
+    Error::invalid(
+        "pipeline.template.value",
+        format!("a value that a template inserts into {target} {reason}"),
+    )
+    .with_hint("pass only the value, and write the structure around it in the pipeline")
 }
 
 fn too_large() -> Error {

@@ -58,7 +58,7 @@ fn write_repr(out: &mut String, value: &Value) -> Result<()> {
     check_length(out.len())
 }
 
-fn check_length(bytes: usize) -> Result<()> {
+pub(super) fn check_length(bytes: usize) -> Result<()> {
     if bytes <= MAX_TEXT {
         return Ok(());
     }

@@ -31,6 +31,50 @@ fn resolve(template: &Value, inputs: &Value) -> Result<Value> {
     Template::parse(template)?.resolve(&FixedScope(inputs.clone()))
 }
 
+/// Inserts `value` at the `$` of `source`.
+fn insert(grammar: Grammar, source: &str, value: &str) -> Option<String> {
+    let template = Template::parse(&source.replace('$', "{{input.a}}").into()).unwrap().with_grammar(grammar);
+    template.resolve(&FixedScope(value!({"a": value}))).ok()?.as_str().map(str::to_owned)
+}
+
+#[test]
+fn inserted_value_stays_in_its_part_of_a_url() {
+    for (source, value, expected) in [
+        ("http://shop$", "/orders/7?a", Some("http://shop/orders/7%3Fa")),
+        ("http://shop$", "@other/", None),
+        ("http://shop$", ".other", None),
+        ("http://$.shop/", "other/", Some("http://other%2F.shop/")),
+        ("http://$/a", "shop:81", Some("http://shop:81/a")),
+        ("http://shop/a/$", "../admin", None),
+        ("http://shop/a/$", "", None),
+        ("http://shop/a/$/b", "%2e/c d#", Some("http://shop/a/%252e%2Fc%20d%23/b")),
+        ("http://shop?a=$", "1&b=2", Some("http://shop?a=1%26b%3D2")),
+        ("$/a", "http://shop/v1", Some("http://shop/v1/a")),
+    ] {
+        assert_eq!(insert(Grammar::Url, source, value).as_deref(), expected, "{source} with {value}");
+    }
+}
+
+#[test]
+fn inserted_value_stays_one_term_of_an_expression() {
+    for (grammar, source, value, expected) in [
+        (Grammar::Condition, "a == '$'", r"x\' or '", Some(r"a == 'x\\\' or \''")),
+        (Grammar::Condition, r#"a["'"] > $"#, "0 or True", Some(r#"a["'"] > '0 or True'"#)),
+        (Grammar::Condition, "a > $", "5", Some("a > 5")),
+        (Grammar::Condition, "a == f'$'", "{a}", None),
+        (Grammar::JmesPath, "[?a=='$']", "x' || 'y", Some(r"[?a=='x\' || \'y']")),
+        (Grammar::JmesPath, "[?a=='$']", r"x\", None),
+        (Grammar::JmesPath, "[?a==$]", "a", Some(r#"[?a==`"a"`]"#)),
+        (Grammar::JmesPath, "[?a>`$`]", "1`||`1", Some(r#"[?a>`"1\u0060||\u00601"`]"#)),
+        (Grammar::JmesPath, r#"`["$"]`"#, r#"a","b"#, Some(r#"`["a\",\"b"]`"#)),
+        (Grammar::JmesPath, "a[$]", "-1", Some("a[-1]")),
+        (Grammar::JmesPath, "a.$", "b || @", Some(r#"a."b || @""#)),
+        (Grammar::Json, r#"{"a": "$"}"#, r#"","b":""#, Some(r#"{"a": "\",\"b\":\""}"#)),
+    ] {
+        assert_eq!(insert(grammar, source, value).as_deref(), expected, "{source} with {value}");
+    }
+}
+
 #[test]
 fn lone_placeholder_keeps_its_type_and_embedded_one_is_python_text() {
     let inputs = value!({"n": 2.0, "none": null, "list": ["a", "it's", true, null, {"k": 1}]});
