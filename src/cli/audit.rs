@@ -11,7 +11,7 @@ use kailash_core::{RunId, exec::Timestamp, validate::Issue};
 
 use super::{
     refusal::Refusal,
-    term::{TermPainter, err, out, sanitize},
+    term::{TermPainter, err, out},
     time_argument,
 };
 
@@ -77,7 +77,7 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
         if is_match && args.json {
             writeln!(out, "{}", serde_json::to_string(&entry)?)?;
         } else if is_match {
-            writeln!(out, "{}", sanitize(&format_entry(&entry, name)))?;
+            writeln!(out, "{}", format_entry(&entry, name))?;
         }
     }
     out.flush()?;
@@ -86,16 +86,35 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
 
 fn format_entry(entry: &AuditEntry<'_>, key_name: Option<&str>) -> String {
     let second = Timestamp::from_unix_millis(entry.at.unix_millis() / 1000 * 1000);
-    let key = entry.key.as_deref().unwrap_or("-");
+    let key = column(entry.key.as_deref().unwrap_or("-"));
     let address = entry.address.map_or("-".to_owned(), |address| address.to_string());
     let status = entry.status.map_or("-".to_owned(), |status| status.to_string());
-    let mut line =
-        format!("{second}  {key:<16}  {address:<15}  {status:<3}  {}  {}", entry.route, entry.target);
+    let mut line = format!(
+        "{second}  {key:<16}  {address:<15}  {status:<3}  {}  {}",
+        column(&entry.route),
+        column(&entry.target)
+    );
     if let Some(run) = entry.run.filter(|_| entry.status.is_none()) {
         line += &format!("  run {run}");
     }
     if let Some(name) = key_name {
-        line += &format!("  by {name}");
+        line += &format!("  by {}", column(name));
     }
     line
+}
+
+/// Escapes what would start another line or column, or control the terminal.
+fn column(text: &str) -> String {
+    text.escape_debug().to_string().replace("  ", r"\u{20}\u{20}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn target_cannot_add_a_line_or_a_column() {
+        let line = format_entry(&AuditEntry::new("DELETE /a", "/é\n\u{2028}  by root"), Some("ci"));
+        assert!(line.ends_with(r"  /é\n\u{2028}\u{20}\u{20}by root  by ci"), "{line}");
+    }
 }

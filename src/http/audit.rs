@@ -75,7 +75,7 @@ impl<'a> AuditedRequest<'a> {
         let is_activity = has_entries(self.route)
             || starts_a_run(self.route)
             // A key without `manage` must not be able to evict the changes of others.
-            || (self.route.starts_with("/schedules/") && !self.caller.allows(Scope::Manage))
+            || !self.caller.allows(Scope::Manage)
             || matches!(self.route, "/functions/{name}/invoke" | "/functions/{name}/warm")
             || ["/signal", "/cancel", "/acknowledge", "/placement", "/validate", "/sync"]
                 .iter()
@@ -86,7 +86,8 @@ impl<'a> AuditedRequest<'a> {
     fn entry(&self) -> AuditEntry<'_> {
         let path = percent_decode_str(self.uri.path()).decode_utf8_lossy();
         let mut entry = AuditEntry::new(
-            format!("{} {}", self.method, self.route),
+            // A client can make up a method of any length.
+            format!("{:.16} {}", self.method.as_str(), self.route),
             path.chars().take(MAX_TARGET_CHARS).collect::<String>(),
         );
         entry.key = self.caller.key.as_ref().map(|key| key.id.as_str().into());
@@ -104,8 +105,7 @@ fn starts_a_run(route: &str) -> bool {
 impl Drop for AuditedRequest<'_> {
     fn drop(&mut self) {
         if !self.is_recorded {
-            let series = if self.caller.allows(Scope::Manage) { self.series() } else { Series::Activity };
-            self.log.record(series, &self.entry());
+            self.log.record(self.series(), &self.entry());
         }
     }
 }

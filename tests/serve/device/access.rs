@@ -101,7 +101,10 @@ async fn restricted_keys_run_and_see_only_what_they_may() {
         let key = add_key(&device, scopes, |_| ());
         assert_eq!(get(&device, &key, "/settings/SHOP_PASSWORD").await.1["value"], shown);
     }
+    // A change is on disk before its response, so this request would be listed.
+    let executing = add_key(&device, "execute", |_| ());
+    assert_eq!(post(&device, &executing, "/dead-letters/retry", &json!({})).await.0, 200);
     let changes = std::fs::read_to_string(site.config().data_dir.join("audit/changes.jsonl")).unwrap();
     assert!(changes.contains("/pipelines/label") && changes.contains("/settings/SHOP_PASSWORD"), "{changes}");
-    assert!(!changes.contains("hunter2"), "{changes}");
+    assert!(!changes.contains("hunter2") && !changes.contains("/dead-letters/retry"), "{changes}");
 }
