@@ -122,6 +122,14 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
             let (key, token) =
                 keys.add_restricted(name, scopes, restrictions.into()).map_err(Refusal::from)?;
             record_audit(&args.data, "keys add", &key)?;
+            if !keys.has_host() {
+                writeln!(
+                    err(),
+                    "{}: no host has used `{}` yet; for an existing host, pass its folder with --data",
+                    TermPainter::stderr().yellow("warning"),
+                    sanitize(&args.data.to_string_lossy())
+                )?;
+            }
             if args.json {
                 let mut created = key_json(&key);
                 created["token"] = token.into();

@@ -32,6 +32,19 @@ pub(super) fn remove_if_present(path: &Path) -> std::io::Result<()> {
         .or_else(|error| if error.kind() == std::io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
+/// Makes a data folder that existed before the host accessible only to its owner. That also protects the files that
+/// libraries create with their own modes, as SQLite does. Blocks.
+pub(super) fn restrict_to_owner(data: &Path) -> std::io::Result<()> {
+    use std::os::unix::fs::PermissionsExt;
+    const STICKY: u32 = 0o1000;
+    const GROUP_AND_OTHERS: u32 = 0o077;
+    match std::fs::metadata(data)?.permissions().mode() {
+        mode if mode & GROUP_AND_OTHERS == 0 => Ok(()),
+        mode if mode & STICKY != 0 => Err(std::io::Error::other("it is a shared folder, like /tmp")),
+        mode => std::fs::set_permissions(data, PermissionsExt::from_mode(mode & !GROUP_AND_OTHERS)),
+    }
+}
+
 /// Writes a file atomically, accessible only to its owner. Blocks.
 pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {
     let mut file = AtomicFile::private(path)?;
@@ -66,6 +79,17 @@ mod tests {
     use std::fs;
 
     use super::*;
+
+    #[test]
+    fn data_folder_becomes_private_unless_it_is_shared() {
+        use std::os::unix::fs::PermissionsExt;
+        let data = tempfile::tempdir().unwrap();
+        for (before, after) in [(0o755, 0o700), (0o1777, 0o1777)] {
+            fs::set_permissions(data.path(), PermissionsExt::from_mode(before)).unwrap();
+            assert_eq!(restrict_to_owner(data.path()).is_ok(), after == 0o700);
+            assert_eq!(fs::metadata(data.path()).unwrap().permissions().mode() & 0o7777, after);
+        }
+    }
 
     #[test]
     fn abandoned_files_are_removed_from_all_folders_with_atomic_writes() {

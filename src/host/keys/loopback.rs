@@ -12,9 +12,9 @@ const MARKER: &str = "keys-required";
 const MARKER_TEXT: &[u8] =
     b"Once this folder has an API key, every caller needs one, on a loopback address too.\n";
 
-/// A data folder that was in use has at least one of these. Folders that users create beforehand, such as `workflows`,
+/// A data folder that a host has used has at least one of these. Folders that users create beforehand, such as `workflows`,
 /// do not count.
-const SIGNS_OF_USE: [&str; 4] = ["host-id", "keys.json", "journal/log", "monitor"];
+const SIGNS_OF_USE: [&str; 3] = ["host-id", "journal/log", "monitor"];
 
 /// Creates the data folder if it is missing, and marks it if it is new. Blocks.
 pub(in crate::host) fn prepare_folder(data: &Path) -> Result<()> {
@@ -26,10 +26,15 @@ pub(in crate::host) fn prepare_folder(data: &Path) -> Result<()> {
     write_atomically(&data.join(MARKER), MARKER_TEXT)
 }
 
+/// Returns whether a host has started in the folder. Blocks.
+pub(super) fn was_used_by_host(data: &Path) -> bool {
+    SIGNS_OF_USE.iter().any(|name| data.join(name).exists())
+}
+
 /// Returns whether an earlier release created the folder. Blocks.
 pub(super) fn is_legacy_folder(data: &Path) -> bool {
     // In this order, because another process may be writing the marker and then the first key.
-    SIGNS_OF_USE.iter().any(|name| data.join(name).exists()) && !has_marker(data)
+    (was_used_by_host(data) || data.join("keys.json").exists()) && !has_marker(data)
 }
 
 /// Returns whether the marker exists. A damaged or unreadable marker counts, because the loopback address would be open

@@ -231,6 +231,12 @@ impl Keys {
         Ok(self.refreshed_state()?.revision.is_some())
     }
 
+    /// Returns whether a host has ever started in the data folder. Blocks.
+    #[must_use]
+    pub fn has_host(&self) -> bool {
+        loopback::was_used_by_host(self.folder())
+    }
+
     /// Returns whether release 0.1.0 created the data folder. In that case, callers on a loopback address need no key,
     /// even if keys exist.
     #[must_use]

@@ -1,6 +1,8 @@
 //! The engines of a sandbox, each with its pool of instances and its linkers.
 
 use std::{
+    fs::DirBuilder,
+    os::unix::fs::DirBuilderExt,
     path::Path,
     sync::{Arc, OnceLock},
 };
@@ -98,6 +100,8 @@ impl Pools {
 
 pub(super) fn open_cache(folder: &Path) -> Option<Cache> {
     let open = || -> wasmtime::Result<Cache> {
+        // Compiled code contains the data of its module.
+        DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
         let mut config = CacheConfig::new();
         config.with_directory(std::path::absolute(folder)?);
         Cache::new(config)
