@@ -42,7 +42,7 @@ NOT_CODES = {
         monitor.deep monitor.detailed monitor.every_s monitor.interval_s""",
     "paths in documents": """auth.api_key.* auth.basic.* auth.bearer auth.oauth2.* config.item config.output
         config.steps config.workflow config.workflow_file meta.next nodes.*.config.* pagination.allowed_origins
-        grants.folders.path response.status_code services.url spec.environment targets.*""",
+        grants.* settings.url response.status_code services.url spec.environment targets.*""",
     "events": """cycle.turned disk.full disk.has_room entry.deleted entry.put event.ordered leader.changed lease.freed
         lease.granted member.stopped members.changed node.failed node.finished node.progress node.retrying
         node.skipped node.started node.suspended node.woken peer.back peer.lost proposal.accepted quorum.lost

@@ -25,9 +25,17 @@ enum FieldKind {
     Secret,
     Listen,
     Sandbox,
+    /// The URL of a pipeline's request, which may contain templates.
+    StageUrl,
+    #[cfg(feature = "wasm")]
+    GrantedHost,
+    /// A map with a `path`, and whether it is `writable`.
+    #[cfg(feature = "wasm")]
+    GrantedFolder,
 }
 
-/// Returns the fields of a built-in node type that the policy checks. A path traverses maps and lists.
+/// Returns the fields of a built-in node type that the policy checks. A path traverses maps and lists, and `*`
+/// stands for every key.
 fn fields(type_name: &str) -> &'static [(&'static str, FieldKind)] {
     use FieldKind::{Database, Endpoints, Listen, ProcessFile, Read, Sandbox, Secret, Url, Write};
     match type_name {
@@ -39,7 +47,14 @@ fn fields(type_name: &str) -> &'static [(&'static str, FieldKind)] {
         "JSONLinesLog" => &[("folder", Write)],
         "DirectoryReader" | "FileDiscovery" => &[("directory_path", Read)],
         "FileSearch" => &[("search_paths", Read)],
-        "WebAssembly" => &[("module", Read), ("grants.folders.path", Read)],
+        #[cfg(feature = "wasm")]
+        "WebAssembly" => &[
+            ("module", Read),
+            ("grants.folders", FieldKind::GrantedFolder),
+            ("grants.hosts", FieldKind::GrantedHost),
+            ("environment.*", Secret),
+        ],
+        "PipelineStage" => &[("settings.url", FieldKind::StageUrl)],
         "FaceDetector" => &[("model_path", Read)],
         "PythonCode" | "AsyncPythonCode" | "DataTransformer" => &[("sandbox_mode", Sandbox)],
         "HTTPRequest" | "RateLimitedAPI" | "RESTClient" | "GraphQL" | "WebSocket" | "MJPEGCamera" => &[
@@ -120,10 +135,14 @@ impl NodeGuard for DocumentGuard {
             let top = steps.next().unwrap_or(path);
             let mut values: Vec<&Value> = config.get(top).into_iter().flat_map(items).collect();
             for step in steps {
-                values = values.into_iter().filter_map(|value| value.get(step)).flat_map(items).collect();
+                let entries = values.into_iter().filter_map(Value::as_map).flatten();
+                values = entries
+                    .filter(|(key, _)| step == "*" || key.as_str() == step)
+                    .flat_map(|(_, value)| items(value))
+                    .collect();
             }
-            let texts = values.into_iter().filter_map(Value::as_str);
-            let denials = texts.filter_map(|text| self.check_field(*field, text, config).err());
+            let denials =
+                values.into_iter().filter_map(|value| self.check_field(*field, value, config).err());
             // The type itself reports values that are malformed.
             let denials = denials.filter(|error| error.code().starts_with("policy."));
             issues.extend(denials.map(|error| Issue::from_error(&error).at(format!("config.{top}"))));
@@ -141,11 +160,8 @@ fn items(value: &Value) -> &[Value] {
 }
 
 impl DocumentGuard {
-    #[cfg_attr(
-        not(feature = "sql"),
-        expect(unused_variables, reason = "only databases depend on other fields")
-    )]
-    fn check_field(&self, field: FieldKind, text: &str, config: &Map) -> Result<()> {
+    fn check_field(&self, field: FieldKind, value: &Value, config: &Map) -> Result<()> {
+        let Some(text) = value.get("path").unwrap_or(value).as_str() else { return Ok(()) };
         let policy = &self.files.policy;
         match field {
             FieldKind::Read => self.files.readable(text).map(drop),
@@ -174,6 +190,62 @@ impl DocumentGuard {
             FieldKind::Listen => text.parse().map_or(Ok(()), |address| policy.check_listen(address)),
             FieldKind::Sandbox if text == "restricted" => Ok(()),
             FieldKind::Sandbox => policy.check_trusted_python(),
+            FieldKind::StageUrl => {
+                let component = config.get("component").and_then(Value::as_str);
+                let is_request = matches!(component, Some("http_request" | "http-request"));
+                let has_fixed_host = |url: &Url| url.host_str().is_some_and(|host| !host.contains("{{"));
+                let url = Url::parse(text.trim()).ok().filter(|url| is_request && has_fixed_host(url));
+                url.map_or(Ok(()), |url| policy.check_url(&url))
+            }
+            #[cfg(feature = "wasm")]
+            FieldKind::GrantedHost => policy.check_host_pattern(text),
+            #[cfg(feature = "wasm")]
+            FieldKind::GrantedFolder => policy.check_tree(
+                &self.files.dir.0.join(text),
+                value.get("writable").is_some_and(Value::is_truthy),
+            ),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::value;
+
+    use super::*;
+    use crate::policy::PolicySettings;
+
+    fn is_refused(type_name: &'static str, config: Value) -> bool {
+        let folder = tempfile::tempdir().unwrap();
+        let settings = PolicySettings {
+            read: vec![folder.path().to_owned()],
+            hosts: vec!["shop.example".into()],
+            ..PolicySettings::default()
+        };
+        let policy = NodePolicy::new(&settings, None).unwrap();
+        let guard = DocumentGuard {
+            files: FileAccess { dir: WorkDir(folder.path().to_owned()), policy },
+            types: None,
+        };
+        !guard.check(&Spec::new(type_name, "test", "A node."), &config.into_map().unwrap()).is_empty()
+    }
+
+    #[test]
+    fn fixed_host_of_a_pipeline_must_be_listed() {
+        let refuses = |url: &str| {
+            is_refused("PipelineStage", value!({"component": "http_request", "settings": {"url": url}}))
+        };
+        assert!(refuses("https://other.example/{{input.id}}"));
+        assert!(!refuses("https://shop.example/{{input.id}}") && !refuses("https://{{env.SHOP}}/orders"));
+    }
+
+    #[cfg(feature = "wasm")]
+    #[test]
+    fn grants_and_variables_of_a_module_must_be_listed() {
+        let refuses = |config| is_refused("WebAssembly", config);
+        assert!(!refuses(value!({"grants": {"hosts": ["shop.example"], "folders": [{"path": "."}]}})));
+        assert!(refuses(value!({"grants": {"hosts": ["other.example"]}})));
+        assert!(refuses(value!({"grants": {"folders": [{"path": ".", "writable": true}]}})));
+        assert!(refuses(value!({"environment": {"A": "env:PATH"}})));
     }
 }
