@@ -15,6 +15,7 @@ on_both_databases!(
     second_editor_of_a_version_gets_a_conflict,
     only_a_tested_version_is_published_and_can_be_rolled_back,
     devices_get_what_is_assigned_to_them,
+    test_run_reads_the_settings_of_one_device,
 );
 
 fn draft(greeting: &str, base_version: u32) -> PipelineDraft {
@@ -125,4 +126,21 @@ async fn devices_get_what_is_assigned_to_them(backend: Backend) {
     assert!(north.has_news(&hub).await);
     north.sync(&hub).await.unwrap();
     assert_eq!(north.greeting("greet").unwrap(), "hei");
+}
+
+async fn test_run_reads_the_settings_of_one_device(backend: Backend) {
+    let hub = TestHub::start(backend, &[]).await;
+    for (device, key) in [("a", "settings/OTHER"), ("b", "settings/WORD"), ("c", "settings/WORD")] {
+        SimulatedDevice::add(&hub, device).await;
+        hub.set_entry(device, key, device.into()).await.unwrap();
+    }
+    hub.put_pipeline("greet", draft("{{env.WORD}}", 0)).await.unwrap();
+    for (body, greeting) in [
+        (value!({}), Some("b Ada")),
+        (value!({"device": "c"}), Some("c Ada")),
+        (value!({"device": "a"}), None),
+    ] {
+        let report = hub.test_pipeline("greet", request(&body)).await.unwrap();
+        assert_eq!(report.output.get("value").and_then(kailash::Value::as_str), greeting, "{report:?}");
+    }
 }

@@ -1,12 +1,12 @@
 //! The values that `{{env.NAME}}` reads in a pipeline.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeSet, HashMap},
     fmt,
     sync::{Arc, PoisonError, RwLock},
 };
 
-use kailash_core::{Error, ErrorKind, Map, Result, Text, Value};
+use kailash_core::{Error, ErrorKind, Map, Result, RunId, Text, Value};
 
 use crate::{SecretRef, policy::NodePolicy};
 
@@ -24,6 +24,16 @@ pub struct Environment(Arc<RwLock<EnvironmentState>>);
 struct EnvironmentState {
     allowed: BTreeSet<Text>,
     provided: Map,
+    by_run: HashMap<RunId, Map>,
+}
+
+/// Removes the values of one run when it is dropped.
+struct RunValues(Environment, RunId);
+
+impl Drop for RunValues {
+    fn drop(&mut self) {
+        self.0.0.write().unwrap_or_else(PoisonError::into_inner).by_run.remove(&self.1);
+    }
 }
 
 impl Environment {
@@ -44,6 +54,27 @@ impl Environment {
     /// Replaces the values that come before process variables, such as the settings of a device.
     pub fn provide(&self, values: Map) {
         self.0.write().unwrap_or_else(PoisonError::into_inner).provided = values;
+    }
+
+    /// Gives one run `values` that come before all others, until the returned guard is dropped.
+    #[must_use]
+    pub fn provide_to(&self, run: RunId, values: Map) -> impl Send + use<> {
+        self.0.write().unwrap_or_else(PoisonError::into_inner).by_run.insert(run, values);
+        RunValues(self.clone(), run)
+    }
+
+    /// Returns whether every run can read `name` under `policy`.
+    #[must_use]
+    pub fn has(&self, name: &str, policy: &NodePolicy) -> bool {
+        self.read(name, policy).is_ok()
+    }
+
+    /// Returns the value of `name` in `run`.
+    pub(crate) fn read_in(&self, run: RunId, name: &str, policy: &NodePolicy) -> Result<Value> {
+        let state = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let own = state.by_run.get(&run).and_then(|values| values.get_cloned(name));
+        drop(state);
+        own.map_or_else(|| self.read(name, policy), Ok)
     }
 
     /// Returns the value of `name`. The error for a name that is not allowed does not reveal whether it is set.

@@ -253,6 +253,6 @@ impl Scope for StageScope<'_> {
     }
 
     fn env(&self, name: &str) -> Result<Value> {
-        self.runtime.environment.read(name, &self.runtime.policy)
+        self.runtime.environment.read_in(self.cx.unit().run, name, &self.runtime.policy)
     }
 }

@@ -113,6 +113,9 @@ pub(super) enum HubCommand {
         /// Inputs as a JSON object; `-` reads stdin [default: the pipeline's sample_input]
         #[arg(long, value_name = "JSON")]
         inputs: Option<String>,
+        /// Device whose settings the run reads [default: the first that has them]
+        #[arg(long, value_name = "NAME")]
+        device: Option<String>,
     },
     /// Make a version that has passed a test the one that devices get
     Publish(PipelineVersionArgs),

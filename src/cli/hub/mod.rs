@@ -49,7 +49,9 @@ async fn run(command: &HubCommand, client: &DataClient) -> Result<ExitCode> {
             history::events(client, &device.name, kind.as_deref(), page).await
         }
         HubCommand::Push { file, name, base } => pipelines::push(client, file, name.as_deref(), *base).await,
-        HubCommand::Test { pipeline, inputs } => pipelines::test(client, pipeline, inputs.as_deref()).await,
+        HubCommand::Test { pipeline, inputs, device } => {
+            pipelines::test(client, pipeline, inputs.as_deref(), device.as_deref()).await
+        }
         HubCommand::Publish(pipeline) => pipelines::publish(client, pipeline).await,
         HubCommand::Rollback(pipeline) => pipelines::rollback(client, &pipeline.name).await,
         HubCommand::Assign { pipeline, devices } => pipelines::assign(client, &pipeline.name, devices).await,

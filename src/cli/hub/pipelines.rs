@@ -84,10 +84,16 @@ pub(super) async fn test(
     client: &DataClient,
     PipelineVersionArgs { name, number }: &PipelineVersionArgs,
     inputs: Option<&str>,
+    device: Option<&str>,
 ) -> Result<ExitCode> {
-    let body = value!({ "version": (*number), "inputs": (inputs.map(parse_json).transpose()?) });
+    let inputs = inputs.map(parse_json).transpose()?;
+    // An earlier hub refuses the member `device`, even if it is null.
+    let body = match device {
+        Some(device) => value!({ "version": (*number), "inputs": inputs, "device": device }),
+        None => value!({ "version": (*number), "inputs": inputs }),
+    };
     let response = client.send(Method::POST, &format!("{}/test", path(name)), &body).await?;
-    let TestReport { version, passed, test, output } = client.decode(&response)?;
+    let TestReport { version, passed, test, device, output } = client.decode(&response)?;
     let detail = match test.error {
         Some(error) => {
             let stage = error.stage.map(|stage| format!(" in stage {stage}")).unwrap_or_default();
@@ -96,7 +102,8 @@ pub(super) async fn test(
         None => json_text(&output),
     };
     let (verdict, code) = if passed { ("passed", ExitCode::SUCCESS) } else { ("failed", ExitCode::FAILURE) };
-    let heading = escaped(&format!("version {version} of {name} {verdict}"));
+    let settings = device.map(|device| format!(" with the settings of {device}")).unwrap_or_default();
+    let heading = escaped(&format!("version {version} of {name} {verdict}{settings}"));
     exit_with(client.print(&response, [heading, detail]).map(drop), code)
 }
 

@@ -32,7 +32,8 @@ mod upload;
 
 use std::{fmt, sync::Arc};
 
-use kailash_core::{Error, Result, SyncBox, exec::Timestamp};
+use kailash_core::{Error, Result, Services, SyncBox, exec::Timestamp};
+use kailash_nodes::{pipeline::Environment, policy::NodePolicy};
 use kailash_runtime::task;
 
 pub use self::{
@@ -74,6 +75,8 @@ struct Inner {
     replicas: ReplicaCache,
     workflows: Workflows,
     runs: Runs,
+    environment: Environment,
+    policy: NodePolicy,
     clock: HostClock,
     metrics: HubMetrics,
 }
@@ -91,6 +94,7 @@ impl Hub {
     /// An unusable `devices.database`; code `format.newer` for the database of a later release.
     pub(super) async fn start(
         config: &Config,
+        services: &Services,
         workflows: &Workflows,
         runs: &Runs,
         clock: HostClock,
@@ -109,6 +113,8 @@ impl Hub {
             replicas: ReplicaCache::new(),
             workflows: workflows.clone(),
             runs: runs.clone(),
+            environment: services.get().cloned().unwrap_or_default(),
+            policy: NodePolicy::of(services),
             clock,
             metrics,
         })));

@@ -114,6 +114,7 @@ impl Host {
         #[cfg(feature = "sql")]
         let hub = crate::host::hub::Hub::start(
             &config,
+            &flow_services,
             &workflows,
             &runs,
             clock.clone(),

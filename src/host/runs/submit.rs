@@ -151,9 +151,20 @@ impl Runs {
         request: Request,
         submitter: Submitter,
     ) -> Result<SubmittedRun, SubmitError> {
+        Ok(self.submit_after(request, submitter, drop).await?.0)
+    }
+
+    /// Like [`Runs::submit`], but calls `prepare` with the id of the run before its first node starts.
+    pub(in crate::host) async fn submit_after<T>(
+        &self,
+        request: Request,
+        submitter: Submitter,
+        prepare: impl FnOnce(RunId) -> T,
+    ) -> Result<(SubmittedRun, T), SubmitError> {
         let (submitted, future) = self.start(request, submitter).await?;
+        let prepared = prepare(submitted.run);
         future.into_iter().for_each(RunFuture::spawn);
-        Ok(submitted)
+        Ok((submitted, prepared))
     }
 
     /// Like [`Runs::submit`], but waits until the run ends or is suspended.

@@ -15,7 +15,10 @@ use super::{
     size_problem, with_location,
 };
 use crate::{
-    host::hub::{DraftError, PipelineSummary},
+    host::{
+        hub::{DraftError, PipelineSummary},
+        runs::Submitter,
+    },
     http::{
         body::RequestBody,
         caller::{Authorized, ManageAccess, ReadAccess},
@@ -81,12 +84,15 @@ pub(super) async fn remove(
 
 /// `POST /hub/pipelines/{name}/test`
 pub(super) async fn test(
-    _: ManageAccess,
+    Authorized(caller): ManageAccess,
     HostHub(hub): HostHub,
     PathParams(name): PathParams<String>,
     body: RequestBody,
 ) -> Result<Response, Problem> {
-    let mut report = hub.test_pipeline(&name, optional_json(&body)?).await?;
+    let address = Some(caller.connection.address());
+    let submitter =
+        Submitter { key: caller.key.clone(), address, route: "POST /hub/pipelines/{name}/test".into() };
+    let mut report = hub.test_pipeline_as(&name, optional_json(&body)?, submitter).await?;
     fit_json(&mut report.output);
     json_response(StatusCode::OK, &report)
 }

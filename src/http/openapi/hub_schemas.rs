@@ -203,10 +203,12 @@ pub(super) fn pipeline_schemas() -> Json {
         }), &["document"]),
         "WantedHubTest": request("A test run, by default of the latest version with its `sample_input`.", &json!({
             "version": latest, "inputs": { "type": ["object", "null"] },
+            "device": nullable(text("The device whose settings it reads; by default the first that has them.")),
         }), &[]),
         "HubTestReport": extended("A test run.", &test, &json!({
             "version": version, "passed": flag("Whether the run completed."), "output": any("Its output."),
-        }), &["error"]),
+            "device": text("The device whose settings it had."),
+        }), &["error", "device"]),
         "WantedHubPublication": request("The version to publish; the latest by default.", &json!({ "version": latest }), &[]),
     })
 }

@@ -1,7 +1,7 @@
 //! Lets operators read and write the entries of a device, and settle their conflicts. The device gets the changes at its
 //! next sync.
 
-use kailash_core::{Error, Result, Text, Value};
+use kailash_core::{Error, Map, Result, Text, Value};
 use kailash_edge::sync::{Change, Conflict, Entry, Expect, Resolution, Write};
 
 use super::ReplicaLease;
@@ -61,6 +61,18 @@ impl Hub {
         conflict: Option<Text>,
     ) -> Result<Option<Entry>> {
         self.write_entry(device, Write::new(key, Change::Resolve { with: resolution, conflict })).await
+    }
+
+    /// Returns those of the settings `names` that `device` has.
+    pub(in crate::host::hub) async fn settings_of(&self, device: &str, names: &[Text]) -> Result<Map> {
+        let mut lease = self.lease_by_name(device).await?;
+        let mut settings = Map::new();
+        for name in names {
+            if let Some(entry) = lease.get()?.replica.get(&format!("{SETTINGS_PREFIX}{name}"))? {
+                settings.insert(name.clone(), entry.value);
+            }
+        }
+        Ok(settings)
     }
 
     async fn write_entry(&self, device: &str, write: Write) -> Result<Option<Entry>> {

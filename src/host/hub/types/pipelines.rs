@@ -129,6 +129,9 @@ pub struct TestRequest {
     pub version: Option<u32>,
     /// The inputs. The default is the document's `sample_input`.
     pub inputs: Option<Map>,
+    /// The device whose settings the run reads. The default is the first that has all that the hub lacks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub device: Option<Text>,
 }
 
 /// How a test run has ended.
@@ -157,6 +160,9 @@ pub struct TestReport {
     /// How it ended.
     #[serde(flatten)]
     pub test: PipelineTest,
+    /// The device whose settings the run had.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub device: Option<Text>,
     /// The output; null unless the run completed.
     pub output: Value,
 }
