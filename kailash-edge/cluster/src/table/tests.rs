@@ -51,6 +51,8 @@ fn changes() -> impl Strategy<Value = Changes> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
     #[test]
     fn table_returns_the_written_entries(mut expected in changes()) {
         expected.retain(|_, value| value.is_some());

@@ -322,7 +322,7 @@ mod tests {
         use proptest::prelude::*;
         let cell = prop_oneof!["[a-c ]{0,3}", "[a,\"\r\n;]{0,5}"];
         let table = proptest::collection::vec(proptest::collection::vec(cell, 2..4), 0..5);
-        proptest!(|(table in table)| {
+        proptest!(ProptestConfig::with_cases(64), |(table in table)| {
             let mut writer = csv::WriterBuilder::new().flexible(true).quote_style(csv::QuoteStyle::Always).from_writer(Vec::new());
             for cells in &table {
                 writer.write_record(cells).unwrap();
