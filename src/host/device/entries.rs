@@ -11,7 +11,7 @@ use super::Device;
 use crate::host::{
     config::EdgeSection,
     unusable_files::{UnusableFiles, rename_damaged},
-    uplink::{DEVICE, HUB, SETTINGS_PREFIX, STATE_PREFIX},
+    uplink::{DEVICE, HUB, SETTINGS_PREFIX, STATE_PREFIX, readable_entries},
 };
 
 /// Opens the replica in `folder`. A damaged one starts empty, and gets back from the hub what it had synced. Blocks.
@@ -52,9 +52,9 @@ impl Device {
     /// Returns the entries whose keys start with `prefix`, in order.
     ///
     /// # Errors
-    /// Code `sync.damaged`.
+    /// None: an entry that cannot be read is logged and skipped.
     pub fn list_shared(&self, prefix: &str) -> Result<Vec<Entry>> {
-        self.0.entries.replica().list(prefix, "", usize::MAX)
+        Ok(readable_entries(&self.0.entries.replica(), prefix, "", usize::MAX))
     }
 
     /// Sets or deletes the entry `settings/KEY` or `state/KEY`. The hub gets the change at the next sync.

@@ -7,7 +7,7 @@ use kailash_edge::sync::{Change, Conflict, Entry, Expect, Resolution, Write};
 use super::ReplicaLease;
 use crate::host::{
     hub::{Hub, devices::device_id, names::quoted, page_size},
-    uplink::{SETTINGS_PREFIX, STATE_PREFIX},
+    uplink::{SETTINGS_PREFIX, STATE_PREFIX, readable_entries},
 };
 
 impl Hub {
@@ -17,7 +17,7 @@ impl Hub {
     /// Kind `Missing`, code `hub.device_unknown`; kind `Invalid` for a limit above 10,000.
     pub async fn entries(&self, device: &str, prefix: &str, after: &str, limit: usize) -> Result<Vec<Entry>> {
         let size = page_size(Some(limit))?;
-        self.lease_by_name(device).await?.get()?.replica.list(prefix, after, size)
+        Ok(readable_entries(&self.lease_by_name(device).await?.get()?.replica, prefix, after, size))
     }
 
     /// Writes the entry `settings/NAME` or `state/NAME` of `device`.
