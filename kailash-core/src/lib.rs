@@ -46,7 +46,7 @@ pub use sync_box::SyncBox;
 pub use trace::{ResponseSpan, TraceParent};
 pub use value::{
     ARRAY_TAG, Array, BYTES_TAG, DEFAULT_MAX_VALUE_BYTES, Kind, List, MAX_DEPTH, Map, Numbers, Path, Size,
-    SizeCache, Text, Value, comparison, from_value, memory_of, to_value,
+    SizeCache, Text, Value, comparison, from_value, memory_of, to_ordered_value, to_value,
 };
 pub use version::FormatVersion;
 pub use workflow::{Workflow, WorkflowBuilder};

@@ -17,13 +17,15 @@ use serde::{
     ser::{Error as _, SerializeMap, SerializeStruct},
 };
 
-use super::{Array, MAX_DEPTH, Map, Numbers, Text, Value};
+use super::{Array, MAX_DEPTH, Map, Numbers, Text, Value, to_value};
 use crate::{Error, Result};
 
 /// The key that marks a map of one entry as bytes in base64.
 pub const BYTES_TAG: &str = "$bytes";
 /// The key that marks a map of one entry as a numeric array.
 pub const ARRAY_TAG: &str = "$array";
+/// Starts the name of a last member that binary formats add to [`array_parts`] which are no array.
+const MAP_MARK: &str = "$map";
 
 impl Value {
     /// Parses one JSON text. Rejects a duplicate key, trailing text and nesting beyond [`MAX_DEPTH`].
@@ -69,6 +71,18 @@ impl Value {
     pub fn to_json(&self) -> Result<String> {
         serde_json::to_string(self).map_err(|error| json_error(&error))
     }
+}
+
+/// Like [`to_value`], but keeps the order of the members of maps, up to the depth of JSON.
+///
+/// # Errors
+/// As [`to_value`].
+pub fn to_ordered_value<T: Serialize + ?Sized>(data: &T) -> Result<Value> {
+    fn read_tagged(json: &[u8]) -> serde_json::Result<Value> {
+        let seed = ValueSeed { human_readable: false, duplicates: DuplicateKeys::KeepLast };
+        seed.deserialize(&mut serde_json::Deserializer::from_slice(json))
+    }
+    serde_json::to_vec(data).and_then(|json| read_tagged(&json)).or_else(|_| to_value(data))
 }
 
 /// Converts a JSON document to UTF-8. JSON starts with an ASCII character, so the first two bytes identify UTF-16 even
@@ -129,7 +143,10 @@ impl Serialize for Value {
                 map.end()
             }
             Self::List(items) => serializer.collect_seq(items.iter()),
-            Self::Map(map) => map.serialize(serializer),
+            Self::Map(map) => match array_parts(map).filter(|_| !serializer.is_human_readable()) {
+                Some(parts) => marked(parts).serialize(serializer),
+                None => map.serialize(serializer),
+            },
         }
     }
 }
@@ -326,11 +343,42 @@ pub(super) fn untag(map: Map, reads_base64: bool) -> Value {
             BASE64.decode(text.as_str()).ok().map(Value::bytes)
         }
         Some((key, Value::Map(parts))) if key.as_str() == ARRAY_TAG => {
-            read_array(parts, reads_base64).map(Value::from)
+            let unmarked = array_parts(&map).filter(|_| !reads_base64).and_then(unmarked);
+            unmarked.or_else(|| read_array(parts, reads_base64).map(Value::from))
         }
         _ => None,
     };
     untagged.unwrap_or_else(|| map.into())
+}
+
+/// Returns the inner map if `map` has the outline of an array in a binary format.
+#[inline]
+fn array_parts(map: &Map) -> Option<&Map> {
+    if map.len() != 1 || !map.contains_key(ARRAY_TAG) {
+        return None;
+    }
+    map.get(ARRAY_TAG)?.as_map().filter(|parts| matches!(parts.get("data"), Some(Value::Bytes(_))))
+}
+
+fn marked(parts: &Map) -> Map {
+    let mut mark = MAP_MARK.to_owned();
+    while parts.contains_key(&mark) {
+        mark.push('_');
+    }
+    let mut parts = parts.clone();
+    parts.insert(mark, Value::Null);
+    under_array_tag(parts)
+}
+
+fn unmarked(parts: &Map) -> Option<Value> {
+    let mark = parts.keys().last().filter(|name| name.starts_with(MAP_MARK))?;
+    let mut parts = parts.clone();
+    parts.remove(mark);
+    Some(under_array_tag(parts).into())
+}
+
+fn under_array_tag(parts: Map) -> Map {
+    Map::from_iter([(Text::from(ARRAY_TAG), Value::from(parts))])
 }
 
 fn read_array(parts: &Map, reads_base64: bool) -> Option<Array> {

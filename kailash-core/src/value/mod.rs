@@ -33,7 +33,7 @@ use bytes::Bytes;
 pub(crate) use coerce::{Coercing, deserialize_located};
 pub(crate) use de::Mismatch;
 pub use de::from_value;
-pub use json::{ARRAY_TAG, BYTES_TAG};
+pub use json::{ARRAY_TAG, BYTES_TAG, to_ordered_value};
 pub use kind::Kind;
 pub use map::Map;
 pub use path::Path;
