@@ -46,6 +46,10 @@ pub trait RunScope: Send + Sync {
     fn is_behind_durable_link(&self, _unit: UnitKey) -> bool {
         false
     }
+    /// See [`Context::idempotency_key`].
+    fn idempotency_key(&self, unit: UnitKey) -> String {
+        self.unit_id(unit).idempotency_key()
+    }
     /// See [`Context::repeats_effects`].
     fn repeats_effects(&self) -> bool {
         false
@@ -267,6 +271,6 @@ impl Context {
     /// Returns a key that is the same for every attempt of this unit. Send it to services that deduplicate requests.
     #[must_use]
     pub fn idempotency_key(&self) -> String {
-        self.unit().idempotency_key()
+        self.run.idempotency_key(self.unit)
     }
 }

@@ -84,6 +84,8 @@ pub(super) struct DurableOrigin {
     pub(super) offset: u64,
     /// The flow that owns the ledger. It can differ from this flow if the upstream node is remote.
     pub(super) flow: Option<RunId>,
+    /// The session of the upstream node that wrote the last item of the batch.
+    pub(super) session: Option<RunId>,
 }
 
 /// All incoming links of a node.
@@ -204,8 +206,12 @@ impl Inbox {
                         match polled {
                             LedgerPoll::Items(items) => {
                                 let offset = link.consumed() - items.len() as u64;
-                                let origin =
-                                    Some(DurableOrigin { link: link.number(), offset, flow: link.flow() });
+                                let origin = Some(DurableOrigin {
+                                    link: link.number(),
+                                    offset,
+                                    flow: link.flow(),
+                                    session: link.session(),
+                                });
                                 return Ok(Some(ReceivedBatch { input, items, dropped: 0, origin }));
                             }
                             LedgerPoll::Ended => ended += 1,

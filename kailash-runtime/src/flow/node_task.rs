@@ -323,8 +323,8 @@ impl NodeTask {
             None => (0, self.calls),
         };
         let unit = UnitKey { frame, node: self.flow.node_key(self.slot, link) };
-        if let Some(flow) = origin.and_then(|origin| origin.flow) {
-            self.flow.record_upstream_flow(unit.node, flow);
+        if let Some(origin) = origin {
+            self.flow.record_origin(unit.node, origin);
         }
         self.cx.set_unit(unit, 1, None);
     }

@@ -220,7 +220,7 @@ impl FlowRuntime {
             durable_id,
             is_movable,
             hold: self.folder.as_deref().map(ItemHold::in_folder),
-            upstream_flows: Mutex::default(),
+            origins: Mutex::default(),
             fingerprint,
             names: plan
                 .members

@@ -14,7 +14,7 @@ use kailash_core::{
 };
 use tokio::{runtime::Handle, sync::watch};
 
-use super::item_hold::ItemHold;
+use super::{inbox::DurableOrigin, item_hold::ItemHold};
 use crate::plan::{FlowLink, FlowPlan};
 
 /// How long the state of a node that may be moving stays in memory. The target has started by then.
@@ -35,8 +35,8 @@ pub(super) struct FlowScope {
     pub(super) id: RunId,
     /// The id that persists across processes and restarts, if the flow has durable links.
     pub(super) durable_id: Option<RunId>,
-    /// The other flows whose ledgers feed durable links of this one, by the node number in the call key.
-    pub(super) upstream_flows: Mutex<BTreeMap<u32, RunId>>,
+    /// The origin of the last item from each durable link, by the node number in the call key.
+    pub(super) origins: Mutex<BTreeMap<u32, DurableOrigin>>,
     pub(super) plan: FlowPlan,
     /// The names of all replicas of all nodes.
     pub(super) names: Box<[Text]>,
@@ -67,11 +67,13 @@ impl FlowScope {
         link.saturating_mul(nodes).saturating_add(u32::try_from(slot).unwrap_or(u32::MAX))
     }
 
-    /// Records that calls with `node` in their key receive items from a ledger of `flow`, which defines their offsets.
-    pub(super) fn record_upstream_flow(&self, node: u32, flow: RunId) {
-        if Some(flow) != self.durable_id {
-            self.upstream_flows.lock().unwrap_or_else(PoisonError::into_inner).insert(node, flow);
-        }
+    /// Records where the item of the next call with `node` in its key comes from.
+    pub(super) fn record_origin(&self, node: u32, origin: DurableOrigin) {
+        self.origins.lock().unwrap_or_else(PoisonError::into_inner).insert(node, origin);
+    }
+
+    fn origin(&self, unit: UnitKey) -> Option<DurableOrigin> {
+        self.origins.lock().unwrap_or_else(PoisonError::into_inner).get(&unit.node).copied()
     }
 
     fn name(&self, unit: UnitKey) -> &Text {
@@ -128,10 +130,15 @@ impl RunScope for FlowScope {
     fn unit_id(&self, unit: UnitKey) -> UnitId {
         let nodes = u32::try_from(self.names.len()).unwrap_or(u32::MAX).max(1);
         let (node, item) = (self.name(unit).clone(), unit.node / nodes);
-        let upstream =
-            || self.upstream_flows.lock().unwrap_or_else(PoisonError::into_inner).get(&unit.node).copied();
-        let run = if item > 0 { upstream().or(self.durable_id) } else { None }.unwrap_or(self.id);
+        let run = self.origin(unit).and_then(|origin| origin.flow.or(self.durable_id)).unwrap_or(self.id);
         UnitId { run, path: vec![Step { node, iteration: unit.frame, item }] }
+    }
+
+    /// The session tells apart the items that had one offset before and after a restore.
+    fn idempotency_key(&self, unit: UnitKey) -> String {
+        let mut id = self.unit_id(unit);
+        id.run = self.origin(unit).and_then(|origin| origin.session).unwrap_or(id.run);
+        id.idempotency_key()
     }
 
     fn is_cancelled(&self) -> bool {

@@ -205,6 +205,23 @@ async fn stopped_flow_resumes_from_its_checkpoint() {
     assert_eq!(lines.lines().count(), 400, "no item is repeated without a crash");
 }
 
+#[tokio::test]
+async fn restored_ledger_gives_its_new_items_new_idempotency_keys() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let flow = chain(3, folder.path().join("noted"));
+    let original = start(&flow, &folder.path().join("original"));
+    // A backup from before the first item has only the id of the flow, which is the name of a folder.
+    for entry in fs::read_dir(folder.path().join("original")).expect("a folder").flatten() {
+        if entry.path().is_dir() {
+            fs::create_dir_all(folder.path().join("restored").join(entry.file_name())).expect("a folder");
+        }
+    }
+    original.wait().await.expect("it runs");
+    start(&flow, &folder.path().join("restored")).wait().await.expect("it runs");
+    let lines = fs::read_to_string(folder.path().join("noted")).expect("it was written");
+    assert_eq!(lines.lines().collect::<BTreeSet<_>>().len(), 6);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn durable_link_applies_backpressure_to_the_producer() {
     let folder = tempfile::tempdir().expect("a folder");

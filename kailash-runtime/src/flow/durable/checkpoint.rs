@@ -6,7 +6,7 @@ use std::{
 };
 
 use kailash_core::{
-    Error, ErrorKind, Result, Text, Value,
+    Error, ErrorKind, Result, RunId, Text, Value,
     node::{Item, Outputs, StageState},
 };
 
@@ -36,6 +36,7 @@ fn chunk_key(number: usize) -> Text {
 /// Writes the checkpoints of one node replica to its ledger.
 pub(in crate::flow) struct CheckpointWriter {
     ledger: Arc<Ledger>,
+    session: RunId,
     /// The state after the last successful batch, and the changes to it that are not written yet.
     state: HashMap<Text, Value>,
     changes: Vec<StateEntry>,
@@ -94,6 +95,7 @@ impl CheckpointWriter {
         } = recovered;
         Self {
             ledger,
+            session: RunId::generate(),
             state,
             changes: Vec::new(),
             stage_state,
@@ -218,7 +220,8 @@ impl CheckpointWriter {
             return Ok(());
         }
         let final_outputs = final_outputs.map(|outputs| self.spill(outputs)).transpose()?;
-        let mut encoder = RecordEncoder::new(self.emitted.clone()).in_epoch(self.ledger.epoch());
+        let mut encoder =
+            RecordEncoder::new(self.emitted.clone()).written_in(self.ledger.epoch(), self.session);
         let mut entries = std::mem::take(&mut self.changes);
         let mut first_to_write = self.admitted.len() - std::mem::take(&mut self.unwritten_admitted);
         let is_snapshot = self.state.is_empty() && self.admitted.is_empty()
@@ -277,7 +280,7 @@ impl CheckpointWriter {
 
 #[cfg(test)]
 mod tests {
-    use kailash_core::{RunId, log::Folder};
+    use kailash_core::log::Folder;
     use tokio::sync::Notify;
 
     use super::*;

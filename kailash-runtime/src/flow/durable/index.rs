@@ -7,10 +7,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use kailash_core::{Error, Result, node::Item};
+use kailash_core::{Error, Result, RunId, node::Item};
 use tokio::sync::Notify;
 
-use super::record::{self, EncodedRecord, LedgerOffset};
+use super::record::{self, DecodedRecord, EncodedRecord, LedgerOffset};
 
 /// The size of the batch cache that serves readers.
 pub(super) const MAX_CACHED_BYTES: usize = 4 << 20;
@@ -24,6 +24,7 @@ pub(super) struct LedgerBatch {
     bytes: usize,
     /// `None` for a batch that was cached when it was written: its readers share the disk of its ledger.
     pub(super) checksum: Option<NonZeroU32>,
+    pub(super) session: Option<RunId>,
     pub(super) items: Vec<(usize, Item)>,
 }
 
@@ -67,7 +68,8 @@ impl LedgerBatch {
     pub(super) fn decode_all(first: u64, records: &[Bytes]) -> Result<VecDeque<Arc<Self>>> {
         let batch = |(index, record): (u64, &Bytes)| {
             let checksum = Some(record::checksum(record));
-            Ok(Arc::new(Self { index, bytes: record.len(), checksum, items: record::decode(record)?.items }))
+            let DecodedRecord { header, items } = record::decode(record)?;
+            Ok(Arc::new(Self { index, bytes: record.len(), checksum, session: header.session, items }))
         };
         (first..).zip(records).map(batch).collect()
     }
@@ -167,8 +169,14 @@ impl LedgerIndex {
             Ok(first) => {
                 (state.snapshot_record, state.ended) = (snapshot_record, ended);
                 state.next_record = first + records.len() as u64;
-                for (index, EncodedRecord { bytes, items }) in (first..).zip(records) {
-                    state.cache_batch(LedgerBatch { index, bytes: bytes.len(), checksum: None, items });
+                for (index, EncodedRecord { bytes, session, items }) in (first..).zip(records) {
+                    state.cache_batch(LedgerBatch {
+                        index,
+                        bytes: bytes.len(),
+                        checksum: None,
+                        session,
+                        items,
+                    });
                 }
             }
         }

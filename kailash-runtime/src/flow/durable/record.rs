@@ -123,6 +123,9 @@ pub(super) struct RecordHeader {
     /// The epoch of the owner that wrote the record, in a part that can move.
     #[serde(rename = "p", default, skip_serializing_if = "is_zero")]
     pub(super) epoch: u64,
+    /// The start of the node that wrote the items. A restored ledger uses its offsets again, but in another session.
+    #[serde(rename = "w", default, skip_serializing_if = "Option::is_none")]
+    pub(super) session: Option<RunId>,
 }
 
 fn is_zero(number: &u64) -> bool {
@@ -148,6 +151,7 @@ impl RecordHeader {
 /// An encoded record and its items, each with its output.
 pub(super) struct EncodedRecord {
     pub(super) bytes: Bytes,
+    pub(super) session: Option<RunId>,
     pub(super) items: Vec<(usize, Item)>,
 }
 
@@ -176,9 +180,10 @@ impl RecordEncoder {
         Self { records: Vec::new(), bytes: Vec::with_capacity(256), header, items: Vec::new() }
     }
 
-    /// Marks the records as written in `epoch`.
-    pub(super) fn in_epoch(mut self, epoch: u64) -> Self {
+    /// Marks the records as written in `epoch` and `session`.
+    pub(super) fn written_in(mut self, epoch: u64, session: RunId) -> Self {
         self.header.epoch = epoch;
+        self.header.session = Some(session);
         self
     }
 
@@ -238,7 +243,8 @@ impl RecordEncoder {
             self.header.emitted_before[*output] += 1;
         }
         self.header.entries = 0;
-        self.records.push(EncodedRecord { bytes: std::mem::take(&mut self.bytes).into(), items });
+        let bytes = std::mem::take(&mut self.bytes).into();
+        self.records.push(EncodedRecord { bytes, session: self.header.session, items });
         Ok(())
     }
 

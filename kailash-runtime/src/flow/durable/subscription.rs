@@ -28,6 +28,7 @@ pub(in crate::flow) struct LedgerSubscription {
     /// The number of this link among the durable inputs of the consumer, from 1.
     number: u32,
     offset: LedgerOffset,
+    session: Option<RunId>,
     /// The offset in the last checkpoint.
     checkpointed: LedgerOffset,
     /// The size of the records read since the last checkpoint.
@@ -67,6 +68,7 @@ impl LedgerSubscription {
             capacity,
             number,
             offset,
+            session: None,
             checkpointed,
             bytes_since_checkpoint: 0,
             loaded,
@@ -82,6 +84,11 @@ impl LedgerSubscription {
     /// Returns the flow that owns the ledger.
     pub(in crate::flow) fn flow(&self) -> Option<RunId> {
         self.offset.flow
+    }
+
+    /// Returns the session that wrote the last consumed item, if its record names one.
+    pub(in crate::flow) fn session(&self) -> Option<RunId> {
+        self.session
     }
 
     /// Returns the total number of items consumed from the link.
@@ -115,6 +122,7 @@ impl LedgerSubscription {
                 if *output == self.filter.output {
                     items.extend(self.filter.select(item, self.offset.consumed));
                     self.offset.consumed += 1;
+                    self.session = batch.session;
                 }
             }
             self.offset = LedgerOffset {
