@@ -12,7 +12,7 @@ use std::{
 use futures_channel::oneshot;
 
 use crate::{
-    Error, ErrorKind, Result, UnitId,
+    Error, ErrorKind, Result, RunId, UnitId,
     event::EventKind,
     exec::{Clock, Monotonic, Priority},
 };
@@ -50,9 +50,9 @@ pub trait RunScope: Send + Sync {
     fn idempotency_key(&self, unit: UnitKey) -> String {
         self.unit_id(unit).idempotency_key()
     }
-    /// See [`Context::repeats_effects`].
-    fn repeats_effects(&self) -> bool {
-        false
+    /// See [`Context::flow_start`].
+    fn flow_start(&self) -> Option<RunId> {
+        None
     }
     /// See [`Context::discards`].
     fn discards(&self, _unit: UnitKey, _output: &str) -> bool {
@@ -220,11 +220,11 @@ impl Context {
         self.run.is_behind_durable_link(self.unit)
     }
 
-    /// Returns whether a call is repeated after a crash or a timeout even if it has side effects. A flow does that with
-    /// the last call of each node, under the same [unit](Self::unit).
+    /// Returns the id of this start of the flow, or `None` in a run. After a crash or a timeout, a flow repeats the last
+    /// call of a node even if it has side effects, with the same [idempotency key](Self::idempotency_key).
     #[must_use]
-    pub fn repeats_effects(&self) -> bool {
-        self.run.repeats_effects()
+    pub fn flow_start(&self) -> Option<RunId> {
+        self.run.flow_start()
     }
 
     /// Returns whether values of `output` are discarded. A flow discards them if no link carries them; a run retains

@@ -77,14 +77,15 @@ impl StoreWriter {
         if !applied.conflicts.is_empty() {
             let conflicts = applied.conflicts.len();
             tracing::info!(target: "kailash_edge::sync", peer, conflicts, "concurrent writes are kept as conflicts");
-            let demotions = {
-                let replica = self.replica();
-                let mut transaction = replica.transaction(now);
-                applied.conflicts.iter().for_each(|key| transaction.demote_future_versions(key));
-                transaction.finish()
-            };
-            self.commit(demotions)?;
         }
+        let corrections = {
+            let replica = self.replica();
+            let mut transaction = replica.transaction(now);
+            applied.conflicts.iter().for_each(|key| transaction.demote_future_versions(key));
+            transaction.undo_repetitions();
+            transaction.finish()
+        };
+        self.commit(corrections)?;
         Ok(applied)
     }
 

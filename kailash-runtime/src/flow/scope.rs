@@ -155,8 +155,8 @@ impl RunScope for FlowScope {
             && self.plan.links.iter().any(|link| link.to == index && link.link.qos == Qos::Durable)
     }
 
-    fn repeats_effects(&self) -> bool {
-        true
+    fn flow_start(&self) -> Option<RunId> {
+        Some(self.id)
     }
 
     fn discards(&self, unit: UnitKey, output: &str) -> bool {

@@ -25,8 +25,8 @@ pub const STRONG_PREFIX: &str = "lifecycle/data/";
 /// The maximum size of a strong value. Every member stores it, and it delays the commands behind it.
 const MAX_VALUE_BYTES: usize = 64 << 10;
 
-/// For how many sources an entry knows the last write.
-const MAX_SOURCES: usize = 64;
+/// How many idempotency keys with a source an entry keeps, and how many without one.
+const MAX_KEYS: usize = 64;
 
 pub(super) struct StrongCollection<'s> {
     cluster: &'s Coordinator,
@@ -125,8 +125,10 @@ fn idempotency_keys(stored: &MapEntry) -> Vec<IdempotencyKey> {
 fn with_keys(value: Encoded, mut keys: Vec<IdempotencyKey>, new: Option<IdempotencyKey>) -> Result<Encoded> {
     if let Some(new) = new {
         keys.retain(|key| !key.has_source_of(new));
-        keys.insert(0, new);
-        keys.truncate(MAX_SOURCES);
+        if let Some(position) = new.displaces(keys.iter().copied(), MAX_KEYS) {
+            keys.remove(position);
+        }
+        keys.push(new);
     }
     if keys.is_empty() {
         return Ok(value);
@@ -207,7 +209,7 @@ impl StrongCollection<'_> {
                 if is_blind { None } else { self.cluster.get(&key, Consistency::Linearizable).await?.value };
             let keys = stored.as_ref().map(idempotency_keys).unwrap_or_default();
             if let Some(stored) = &stored
-                && write.idempotency_key.is_some_and(|key| keys.contains(&key))
+                && write.idempotency_key.is_some_and(|key| keys.iter().any(|known| key.repeats(*known)))
             {
                 return Ok(stored.version);
             }

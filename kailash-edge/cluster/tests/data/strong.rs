@@ -48,9 +48,9 @@ async fn host_that_has_not_caught_up_since_its_start_denies_no_entry() {
 async fn repeated_addition_counts_once() {
     let host = TestHost::alone().await;
     host.define(NAME, spec(&value!({"merge": "counter", "strong": true}))).await.unwrap();
-    let writes = [Some(("a", 1)), Some(("b", 1)), None, Some(("a", 1)), Some(("a", 2))].map(|key| {
+    let writes = [Some(("a", "1")), Some(("b", "2")), None, Some(("c", "1")), Some(("c", "3"))].map(|key| {
         let mut write = Write::new("bolt", Change::Add(1));
-        write.idempotency_key = key.map(|(source, number)| IdempotencyKey::new(source, number));
+        write.idempotency_key = key.map(|(source, id)| IdempotencyKey::new(id).with_source(source));
         write
     });
     host.write(NAME, writes.into(), &AccessOptions::default()).await.unwrap();

@@ -9,10 +9,10 @@ use kailash_core::{Result, Text, exec::Timestamp};
 
 use self::plan::{Edit, Seen};
 use crate::{
-    Change, Dot, Hlc, Receipt, Record, Replica, Resolution, Write,
+    Change, Dot, Hlc, IdempotencyKey, Receipt, Record, Replica, Resolution, Write,
     cell::{Cell, Delta, Field, Status, Version},
     entry::{Cells, timestamp},
-    idempotency::{KeyedWrite, LastWrites},
+    idempotency::{KeyedWrite, LastWrites, Undo},
     lineage::Writer,
     record::Origin,
     replica::unix_millis,
@@ -68,17 +68,18 @@ impl Transaction<'_> {
             change,
             Change::Delete | Change::Remove(_) | Change::Resolve { with: Resolution::Delete, .. }
         );
-        let is_repeated = write
-            .idempotency_key
-            .is_some_and(|key| self.keyed.contains(key) || self.replica.keyed.contains(key));
+        let is_repeated =
+            write.idempotency_key.is_some_and(|key| self.known_keys().any(|known| key.repeats(known)));
         if !frees_memory && !is_repeated {
             self.replica.check_memory(self.staged_bytes, 1)?;
         }
         let edits = if is_repeated { Vec::new() } else { self.plan(write)? };
         let dot = self.next_dot();
         self.clock = self.clock.next(self.now_millis);
-        if let Some(key) = write.idempotency_key {
-            self.keyed.insert(KeyedWrite { key, dot, stamp: self.clock });
+        if let Some(key) = write.idempotency_key.filter(|_| !is_repeated) {
+            let is_first = !self.known_keys().any(|known| key.has_source_of(known));
+            let undo = Undo::of(write).filter(|_| is_first);
+            self.keyed.insert(KeyedWrite { key, dot, stamp: self.clock, undo });
         }
         // A write that changes no cell must not change the number, because peers would never learn of it.
         let number = self.number(key).saturating_add(u64::from(!edits.is_empty()));
@@ -112,6 +113,19 @@ impl Transaction<'_> {
         }
     }
 
+    /// Takes back the additions of this host that another replica had counted under the same idempotency key. Call it
+    /// after each batch.
+    pub fn undo_repetitions(&mut self) {
+        for mut write in self.replica.corrections() {
+            if !self.replica.view().exists(&self.cells(&write.key)) {
+                // A deletion has removed both additions, so only the key is stored.
+                write.change = Change::Delete;
+            }
+            // A refused one is due again after the next batch.
+            drop(self.write(&write));
+        }
+    }
+
     /// Returns the size of the staged values.
     #[must_use]
     pub fn bytes(&self) -> u64 {
@@ -137,6 +151,10 @@ impl Transaction<'_> {
         let header =
             replica.header(Origin::Local { last }, writer.into_iter().collect(), self.keyed, self.clock);
         Some(Record::new(header, deltas.collect()))
+    }
+
+    fn known_keys(&self) -> impl Iterator<Item = IdempotencyKey> {
+        self.keyed.keys().chain(self.replica.keyed.keys())
     }
 
     fn next_dot(&mut self) -> Dot {

@@ -174,6 +174,10 @@ impl Site {
     pub(crate) fn receive(&mut self, peer: &str, batch: Batch) {
         let applied = self.commit(self.replica.admit(peer, batch, self.now()).unwrap());
         self.commit(self.demotions(&applied));
+        let mut transaction = self.replica.transaction(self.now());
+        transaction.undo_repetitions();
+        let corrections = transaction.finish();
+        self.commit(corrections);
     }
 
     /// Merges the next `cells` deltas of `peer`, one in each batch.

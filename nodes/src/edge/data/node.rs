@@ -119,11 +119,10 @@ fn count_once(is_idempotent: bool, cx: &Context) -> Result<Option<IdempotencyKey
             "remove `action` from the config, or set it to `add` there",
         ));
     }
-    if cx.repeats_effects() {
-        // The iteration numbers the items, and the rest of the unit names the node with its link.
-        let mut source = cx.unit();
-        let number = source.path.first_mut().map_or(0, |step| std::mem::take(&mut step.iteration));
-        return Ok(Some(IdempotencyKey::new(&source.idempotency_key(), number.into())));
+    if let Some(start) = cx.flow_start() {
+        // The number stands for one replica of the node and one of its links.
+        let source = format!("{start} {}", cx.key().node);
+        return Ok(Some(IdempotencyKey::new(&cx.idempotency_key()).with_source(&source)));
     }
     // The node's own errors allow a retry only if nothing was stored. A timeout can end an attempt at any point.
     if cx.attempt() > 1 && cx.deadline().is_some() {
