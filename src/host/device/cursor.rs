@@ -1,13 +1,14 @@
 //! The file that remembers how far the result log was delivered.
 //!
-//! Delivery does not depend on it: an old or lost cursor only makes the device send records that the hub already has. It
-//! is therefore saved rarely, which spares the flash. Only the count of dropped results is saved at each change.
+//! Delivery does not depend on it: an old or lost cursor only makes the device send records that the hub already has.
+//! The count of dropped results does, so the cursor is saved at each drop and around each upload of results.
 
 use std::{io, path::Path};
 
 use kailash_core::{Error, FormatVersion, Result, exec::Timestamp};
 use serde::{Deserialize, Serialize};
 
+use super::transit::BatchInTransit;
 use crate::host::{
     unusable_files::{UnusableFiles, open_regular},
     uplink::LogPosition,
@@ -24,6 +25,11 @@ pub(super) struct DeliveryCursor {
     format: FormatVersion,
     /// The hub has the records before this position, or they are dead letters.
     pub(super) delivered: LogPosition,
+    /// The end of the last batch that has arrived. After a lost reply, it is ahead of `delivered`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) received: Option<LogPosition>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) in_transit: Option<BatchInTransit>,
     pub(super) dropped_results: u64,
     /// The end of the segment that was dropped last, and its share of `dropped_results`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -42,6 +48,8 @@ impl DeliveryCursor {
         let empty = Self {
             format: FORMAT,
             delivered: LogPosition::default(),
+            received: None,
+            in_transit: None,
             dropped_results: 0,
             last_drop: None,
             synced_at: None,

@@ -27,6 +27,7 @@ mod retention;
 mod salvage;
 mod status;
 mod sync;
+mod transit;
 mod upload;
 
 #[cfg(test)]

@@ -67,7 +67,7 @@ pub(super) struct ResultLog {
     pub(super) saved_cursor: Mutex<DeliveryCursor>,
     pub(super) cursor_folder: PathBuf,
     /// Serializes deletions, so that dropped results are counted once.
-    deleting: tokio::sync::Mutex<()>,
+    pub(super) deleting: tokio::sync::Mutex<()>,
     pub(super) id_ranges: IdRanges,
     /// Notified while the outbox has a backlog, or holds space on a full disk.
     pub(super) backlog: Notify,
@@ -179,7 +179,7 @@ impl ResultLog {
             if second > delivered && self.policy == OutboxPolicy::RejectRuns {
                 break;
             }
-            let dropped = self.results_from(delivered).saturating_sub(self.results_from(second));
+            let dropped = self.results_between(self.first_unconfirmed()?, second);
             if dropped > 0 {
                 self.drop_segment(second, dropped).await?;
             } else {
@@ -317,9 +317,16 @@ impl ResultLog {
 
     /// Returns the number of stored results from the record `index` on.
     pub(super) fn results_from(&self, index: u64) -> u64 {
-        let (Ok(Some(from)), Ok(Some(last))) = (self.read(index.max(self.first())), self.last()) else {
+        self.results_between(index, self.next())
+    }
+
+    /// Returns the number of stored results among the records `start..end`.
+    pub(super) fn results_between(&self, start: u64, end: u64) -> u64 {
+        if start >= end {
             return 0;
-        };
+        }
+        let Ok(Some(from)) = self.read(start.max(self.first())) else { return 0 };
+        let Ok(Some(last)) = self.read(end - 1) else { return 0 };
         last.results.saturating_sub(from.results) + u64::from(from.kind == RecordKind::Result)
     }
 

@@ -20,7 +20,7 @@ use crate::host::clock::RetentionCutoff;
 /// How often the log is checked for a full or failed disk.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often results expire, and the least time between two writes of the cursor.
+/// How often results expire, and a changed cursor is saved.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) const DAY: Duration = Duration::from_secs(24 * 60 * 60);

@@ -66,6 +66,9 @@ impl Device {
             let max_bytes = if was_in_step || checked.is_some() { state.batch_bytes } else { 0 };
             let (upload, message) =
                 self.blocking(move |device| device.next_upload(max_bytes, checked)).await?;
+            if !upload.records.is_empty() {
+                self.0.log.save_cursor().await;
+            }
             let (started, sent_bytes) = (Instant::now(), upload.records.bytes() + upload.samples.bytes());
             let reply = match client.exchange::<UploadReply>(uplink::UPLOAD_PATH, key, message).await {
                 Ok(reply) => reply,
@@ -81,6 +84,7 @@ impl Device {
                         let rejected = vec![RejectedRecord { index: 0, reason: error.message().to_owned() }];
                         // The hub stays where it is.
                         checked = checked.or(Some(upload.from));
+                        self.0.log.end_transit(upload.end()).await;
                         self.advance(upload, rejected, report).await?;
                     } else if sent_bytes <= BATCH_BYTES_RANGE.0 {
                         return Err(error);
@@ -89,6 +93,7 @@ impl Device {
                 }
             };
             self.0.events.forget_samples(&upload.samples);
+            self.0.log.end_transit(reply.position).await;
             if !reply.is_accepted {
                 repositions += 1;
                 if repositions > MAX_REPOSITIONS {
@@ -104,6 +109,7 @@ impl Device {
             self.advance(upload, reply.rejected, report).await?;
             (state.is_in_step, checked) = (true, None);
             if self.0.log.delivered() >= end && max_bytes > 0 || self.has_nothing_to_send() {
+                self.0.log.save_cursor().await;
                 return Ok(reply.revision);
             }
         }
@@ -116,6 +122,7 @@ impl Device {
     /// Reads a batch of about `max_bytes` at the cursor, and encodes it. Blocks.
     fn next_upload(&self, max_bytes: usize, checked: Option<LogPosition>) -> Result<(Upload, Bytes)> {
         let log = &self.0.log;
+        let deleting = log.deleting.blocking_lock();
         let from = log.position(log.delivered())?;
         let mut records = RecordBatch::default();
         while max_bytes > 0
@@ -128,6 +135,8 @@ impl Device {
         let samples = self.0.events.oldest_samples(max_bytes.saturating_sub(records.bytes()));
         let report = self.report(from.next + records.len() as u64);
         let upload = Upload { from, checked, records, samples, report };
+        log.begin_transit(&upload)?;
+        drop(deleting);
         let message = uplink::encode(&upload)?;
         Ok((upload, message))
     }
@@ -192,9 +201,10 @@ impl Device {
                 common += 1;
             }
             if common < cursor {
-                let results = log.results_from(common).saturating_sub(log.results_from(cursor));
+                let results = log.results_between(common, cursor);
                 tracing::info!(results, "the hub may lack delivered results, and gets them again");
                 log.set_delivered(common)?;
+                log.update_cursor(|cursor| cursor.received = None);
             }
             Ok(())
         })

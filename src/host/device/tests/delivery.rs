@@ -41,6 +41,7 @@ struct ScriptedHub {
     /// The probability of each fault at each request.
     fault_rate: f64,
     is_strict: bool,
+    loses_replies: bool,
     /// The alerts, log lines and samples that have arrived.
     events: Vec<RecordContent>,
     /// The numbers of lost requests, lost replies and restores.
@@ -67,7 +68,7 @@ impl ScriptedHub {
         }
         let mut reply =
             UploadReply { is_accepted: upload.continues(self.database.position), ..UploadReply::default() };
-        if reply.is_accepted {
+        if reply.is_accepted && !upload.records.is_empty() {
             for (record, index) in upload.records.iter().zip(0..) {
                 if self.is_strict && record.windows(UNWANTED.len()).any(|text| text == UNWANTED.as_bytes()) {
                     reply.rejected.push(RejectedRecord { index, reason: "not this one".into() });
@@ -81,7 +82,7 @@ impl ScriptedHub {
         let contents = records.map(|record| DeviceRecord::decode(record).unwrap().content);
         self.events.extend(contents.filter(|content| content.kind() != RecordKind::Result));
         reply.position = self.database.position;
-        if self.has_fault(1) { Err(StatusCode::GATEWAY_TIMEOUT) } else { Ok(reply) }
+        if self.has_fault(1) || self.loses_replies { Err(StatusCode::GATEWAY_TIMEOUT) } else { Ok(reply) }
     }
 }
 
@@ -102,6 +103,7 @@ async fn serve(seed: u64) -> (SharedHub, String) {
         random: StdRng::seed_from_u64(seed),
         fault_rate: 0.15,
         is_strict: true,
+        loses_replies: false,
         events: Vec::new(),
         faults: [0; 3],
     }));
@@ -155,6 +157,41 @@ async fn each_result_reaches_the_hub_or_the_dead_letters_whatever_fails() {
         device.sync().await.unwrap();
         assert_eq!(hub.lock().unwrap().database.ids, &wanted | &unwanted, "seed {seed}");
         assert_eq!(all_ids(device).await.len(), wanted.len() + unwanted.len(), "seed {seed}");
+    }
+}
+
+#[tokio::test]
+async fn dropped_results_exclude_those_that_the_hub_got_before_a_crash() {
+    for loses_replies in [false, true] {
+        let (hub, url) = serve(0).await;
+        hub.lock().unwrap().fault_rate = 0.0;
+        hub.lock().unwrap().is_strict = false;
+        let data = tempfile::tempdir().unwrap();
+        let settings = [url.as_str(), "edge.api_key=k", "edge.outbox_mb=1"];
+        let running = start(data.path(), &settings).await;
+        cache_echo(&running.1).await;
+        running.1.sync().await.unwrap();
+        echo(&running.1, "arrives").await;
+        hub.lock().unwrap().loses_replies = loses_replies;
+        assert_eq!(running.1.sync().await.is_err(), loses_replies);
+        // A stop saves the cursor, and a crash does not.
+        let file = data.path().join("device/cursor.json");
+        let cursor = std::fs::read(&file).unwrap();
+        stop(running).await;
+        std::fs::write(&file, cursor).unwrap();
+
+        let (_host, device) = start(data.path(), &settings).await;
+        let mut runs = BTreeSet::new();
+        for _ in 0..8 {
+            runs.insert(echo(&device, &"x".repeat(200_000)).await);
+        }
+        let offline = device.status().dropped_results;
+        hub.lock().unwrap().loses_replies = false;
+        device.sync().await.unwrap();
+        let lost = runs.difference(&hub.lock().unwrap().database.ids).count() as u64;
+        assert!(lost > 0);
+        assert_eq!(offline, lost + u64::from(loses_replies));
+        assert_eq!(device.status().dropped_results, lost);
     }
 }
 
