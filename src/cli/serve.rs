@@ -243,6 +243,10 @@ async fn serve(mut config: Config, telemetry: &TelemetryGuard) -> Result<ExitCod
         let served = serving.await.and(OptionFuture::from(commands).await.unwrap_or(Ok(())));
         // Stop explicitly, because a stuck response may still hold a reference to the host.
         host.stop().await;
+        #[cfg(feature = "http")]
+        if host.device.is_some() {
+            host.unload_language_models().await;
+        }
         served
     };
     tokio::select! {

@@ -16,10 +16,6 @@ use crate::host::{
     device::{CachedPipeline, Device, ExecuteOptions, PipelineRun, SyncReport},
 };
 
-/// How long a stop waits for the model server.
-#[cfg(feature = "http")]
-const UNLOAD_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
-
 /// A device inside your program: it runs pipelines without a network, stores each result, and forwards it to a hub.
 ///
 /// It opens no port; [`Listener`](crate::http::Listener) serves its [host](Self::host). Its [`Device`] has the stored
@@ -90,11 +86,7 @@ impl EdgeRuntime {
         self.listeners.wait().await;
         self.host.stop().await;
         #[cfg(feature = "http")]
-        match tokio::time::timeout(UNLOAD_TIMEOUT, self.host.language_models.unload()).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "cannot unload the language models"),
-            Err(_) => tracing::warn!("unloading the language models timed out"),
-        }
+        self.host.unload_language_models().await;
     }
 
     /// Returns the host.

@@ -1,12 +1,17 @@
 //! Connects the language models of the nodes to the config and the metrics of a host.
 
+use std::time::Duration;
+
 use kailash_core::{Result, Services};
 use kailash_nodes::llm::LanguageModels;
 
 use super::{
-    Metrics,
+    Host, Metrics,
     config::{Config, LlmSection},
 };
+
+/// How long a stop waits for the model server.
+const UNLOAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Applies `[llm]` to the service in `services`, and exports its token counts. Contacts no server.
 pub(super) fn open(config: &Config, services: &Services, metrics: &Metrics) -> Result<LanguageModels> {
@@ -17,4 +22,15 @@ pub(super) fn open(config: &Config, services: &Services, metrics: &Metrics) -> R
     }
     metrics.add_language_models(&models);
     Ok(models)
+}
+
+impl Host {
+    /// Frees the memory of the models that runs have used, when a device stops.
+    pub(crate) async fn unload_language_models(&self) {
+        match tokio::time::timeout(UNLOAD_TIMEOUT, self.language_models.unload()).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::warn!(%error, "cannot unload the language models"),
+            Err(_) => tracing::warn!("unloading the language models timed out"),
+        }
+    }
 }

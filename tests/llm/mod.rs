@@ -13,4 +13,4 @@ mod nodes;
 mod ollama;
 mod openai;
 mod resume;
-mod scripted;
+pub(crate) mod scripted;

@@ -1,4 +1,4 @@
-//! `kailash edge download-model`, against a server that serves one file under every path.
+//! The models of a device: downloads from a server that serves one file under every path, and the unload at a stop.
 
 use std::{
     io::{BufRead, BufReader, Write},
@@ -7,7 +7,11 @@ use std::{
 
 use serde_json::json;
 
-use super::{EdgeFolder, assert_fails};
+use super::{EdgeFolder, assert_fails, spawn_server};
+use crate::{
+    cli::support::signal,
+    llm::scripted::{MODEL, ScriptedServer},
+};
 
 const CONTENT: &str = "abc";
 /// The SHA-256 checksum of [`CONTENT`], the first example of FIPS 180.
@@ -45,4 +49,21 @@ fn model_is_verified_listed_and_cleared() {
     assert_eq!(described, json!(["tiny", "Q4_0", "llama", 3e-9]));
     assert_eq!(site.json(&["clear-cache"]), json!({ "pipelines": 0, "models": 1 }));
     assert_eq!(site.json(&["status"])["cached_models"], 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stopped_device_unloads_its_model() {
+    let ollama = ScriptedServer::ollama().await;
+    let site = EdgeFolder::new();
+    let stage =
+        json!({ "id": "ask", "component_type": "generator", "inputs": {}, "config": { "prompt": "hi" } });
+    site.folder.write("ask.json", json!({ "name": "ask", "stages": [stage] }).to_string());
+    let mut start = site.command(&["start", "-p", "0"]);
+    start.env("FLOWMASON_LLM_BASE_URL", &ollama.url).env("FLOWMASON_LLM_MODEL", MODEL);
+    let (mut device, _) = spawn_server(&mut start);
+    site.json(&["cache", "ask.json"]);
+    site.json(&["run", "ask"]);
+    signal(&device.0, "-TERM");
+    assert!(device.0.wait().unwrap().success());
+    assert_eq!(ollama.requests().last().unwrap().body["keep_alive"], 0);
 }
