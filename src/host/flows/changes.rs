@@ -116,15 +116,18 @@ impl Flows {
     /// Stops a flow and deletes it, with all items in its durable links.
     ///
     /// # Errors
-    /// As [`Flows::stop`]; code `workflow.rolled_out` for the flow of a rollout.
+    /// As [`Flows::stop`]; code `workflow.rolled_out` for a flow that a rollout assigns to this host.
     pub async fn remove(&self, name: &str) -> Result<()> {
         self.change(name, move |this, name| async move {
-            if this.0.workflows.owner(&name).is_some_and(|kind| kind == "flow") {
+            let is_unassigned = this.load_deployment(&name).await.is_ok_and(|stored| stored.is_unassigned());
+            if !is_unassigned && this.0.workflows.owner(&name).is_some_and(|kind| kind == "flow") {
                 this.0.workflows.check_owner(&name, None)?;
             }
             this.find(&name)?.stop(STOP_TIMEOUT).await;
             this.lock().remove(&name);
-            this.blocking(move |store| store.remove(&name)).await
+            let removed = name.clone();
+            this.blocking(move |store| store.remove(&removed)).await?;
+            if is_unassigned { this.0.workflows.release_rollout(&name, "flow").await } else { Ok(()) }
         })
         .await
     }

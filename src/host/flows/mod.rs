@@ -42,7 +42,7 @@ pub use self::{
 };
 pub(super) use self::{
     prepare::invalid_flow,
-    rollout::FlowCounts,
+    rollout::{FlowCounts, SavedState},
     sampler::FlowSampler,
     stats::{FlowStats, MAX_NODES, WeakFlows, accumulate},
 };

@@ -11,6 +11,13 @@ use super::{
 };
 use crate::host::workflows::Version;
 
+/// What happens to the saved state of a flow, and to the items in its durable links, when a rollout releases it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::host) enum SavedState {
+    Keep,
+    Delete,
+}
+
 /// The work of a flow since it was deployed or restarted by request. A reload does not reset it.
 #[derive(Clone, Debug, Default)]
 pub(in crate::host) struct FlowCounts {
@@ -74,7 +81,10 @@ impl Flows {
         self.change(&name, move |this, name| async move {
             let current = this.current_deployment(&name).await?;
             let mut counts = None;
-            if current.as_ref().is_none_or(|current| current.version != version.number) {
+            if current
+                .as_ref()
+                .is_none_or(|current| current.version != version.number || current.is_unassigned())
+            {
                 counts =
                     Some(this.switch(&name, successor(current, version.number, parameters), version).await?);
             }
@@ -90,23 +100,28 @@ impl Flows {
         .await
     }
 
-    /// Restores the deployment that a rollout replaced, or deletes the flow if there was none.
-    pub(in crate::host) async fn release_rollout(&self, name: &str) -> Result<()> {
+    /// Restores the deployment that a rollout replaced, or deletes the flow if there was none. Returns false if the flow
+    /// only stops, to keep its state.
+    pub(in crate::host) async fn release_rollout(&self, name: &str, state: SavedState) -> Result<bool> {
         self.change(name, move |this, name| async move {
-            let Some(origin) = this.current_deployment(&name).await?.and_then(|current| current.rollout)
-            else {
-                return Ok(());
-            };
+            let Some(mut current) = this.current_deployment(&name).await? else { return Ok(true) };
+            let Some(origin) = current.rollout.take() else { return Ok(true) };
             // The replaced flow may have outlived its workflow.
             let replaced = origin
                 .replaced
                 .and_then(|replaced| Some((this.version(&name, Some(replaced.version)).ok()?, *replaced)));
+            let stored = name.clone();
             if let Some((version, replaced)) = replaced {
-                return this.switch(&name, replaced, version).await.map(drop);
+                return this.switch(&name, replaced, version).await.map(|_| true);
             }
             this.find(&name)?.stop(STOP_TIMEOUT).await;
+            if state == SavedState::Keep && this.blocking(move |store| store.has_ledgers(&stored)).await? {
+                current.desired = DesiredState::Stopped;
+                current.rollout = Some(RolloutOrigin { replaced: None, is_unassigned: true });
+                return this.save_deployment(&name, &current).await.map(|()| false);
+            }
             this.lock().remove(&name);
-            this.blocking(move |store| store.remove(&name)).await
+            this.blocking(move |store| store.remove(&name)).await.map(|()| true)
         })
         .await
     }
@@ -159,10 +174,11 @@ impl Flows {
 /// Returns the deployment with which a rollout replaces `current`. Its nodes stay isolated as they were.
 fn successor(current: Option<Deployment>, version: u32, parameters: Map) -> Deployment {
     let isolate = current.as_ref().and_then(|current| current.isolate);
-    let origin = match current {
-        Some(Deployment { rollout: Some(origin), .. }) => origin,
-        outside => RolloutOrigin { replaced: outside.map(Box::new) },
+    let replaced = match current {
+        Some(Deployment { rollout: Some(origin), .. }) => origin.replaced,
+        outside => outside.map(Box::new),
     };
+    let origin = RolloutOrigin { replaced, is_unassigned: false };
     let (remote, desired) = (RemoteNodes::default(), DesiredState::Running);
     Deployment { version, parameters, remote, isolate, desired, rollout: Some(origin) }
 }

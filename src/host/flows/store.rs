@@ -56,9 +56,16 @@ pub(super) struct Deployment {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct RolloutOrigin {
     pub(super) replaced: Option<Box<Deployment>>,
+    /// Whether the host has left the rollout, and has the flow only for its saved state.
+    #[serde(default)]
+    pub(super) is_unassigned: bool,
 }
 
 impl Deployment {
+    pub(super) fn is_unassigned(&self) -> bool {
+        self.rollout.as_ref().is_some_and(|origin| origin.is_unassigned)
+    }
+
     /// Returns whether both deployments run the same local nodes with the same version and parameters.
     pub(super) fn is_equivalent(&self, other: &Self) -> bool {
         (self.version, &self.parameters) == (other.version, &other.parameters)
@@ -139,8 +146,18 @@ impl FlowStore {
         if is_multi_host { Ok(()) } else { self.remove_links(name) }
     }
 
-    /// Deletes the durable links of an ended flow.
-    fn remove_links(&self, name: &str) -> Result<()> {
+    /// Returns whether a flow has ledgers, which hold its saved state and the items in its durable links.
+    pub(super) fn has_ledgers(&self, name: &str) -> Result<bool> {
+        let links = self.links(name);
+        match fs::read_dir(&links) {
+            Ok(mut entries) => Ok(entries.any(|entry| !entry.is_ok_and(|entry| entry.path().is_file()))),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            Err(error) => Err(Error::io(&links, error)),
+        }
+    }
+
+    /// Deletes the durable links of a flow that does not run.
+    pub(super) fn remove_links(&self, name: &str) -> Result<()> {
         let links = self.links(name);
         match fs::remove_dir_all(&links) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::io(&links, error)),

@@ -84,7 +84,7 @@ impl RolloutService {
                 if record.rollout.state() == RolloutState::Completed
                     && !stored.value.rollout.state().has_ended()
                 {
-                    // In the same write, because a host without an assignment deletes the state of its flow.
+                    // In the same write, because a host without an assignment stops serving.
                     let hosts = hosts_at_completion(&record.rollout, &self.fleet_hosts(&view));
                     record.rollout.reassign(hosts, now);
                 }

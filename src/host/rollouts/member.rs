@@ -64,6 +64,9 @@ impl MemberState {
 enum MemberGoal {
     /// Follow this assignment of the rollout with this id.
     Follow(u64, HostAssignment),
+    /// Serve nothing, but keep the saved state.
+    Leave,
+    /// Serve nothing, and delete the saved state.
     Remove,
     /// Serve what the host served last, because the record is unreadable or the view may be outdated.
     Hold,
@@ -80,9 +83,14 @@ impl RolloutService {
             Some((id, assignment)) if assignment != HostAssignment::default() => {
                 MemberGoal::Follow(id, assignment)
             }
-            _ if !view.unreadable.contains_key(key) => MemberGoal::Remove,
-            _ => MemberGoal::Hold,
+            _ if view.unreadable.contains_key(key) => MemberGoal::Hold,
+            None if view.removed.contains(key) => MemberGoal::Remove,
+            _ => MemberGoal::Leave,
         }
+    }
+
+    pub(super) fn has_state(&self, key: &SubjectKey) -> bool {
+        self.subject(&key.kind).is_some_and(|subject| subject.has_state(&key.name))
     }
 
     /// Returns whether this is a single host, and `rollout` names it by an id that it no longer has.
@@ -123,7 +131,11 @@ impl RolloutService {
             let known: Vec<_> = lock(&self.members).keys().cloned().collect();
             let assigned =
                 view.rollouts.keys().filter(|key| matches!(self.goal(&view, key), MemberGoal::Follow(..)));
-            for key in assigned.cloned().chain(known) {
+            let removed = view
+                .removed
+                .iter()
+                .filter(|key| self.goal(&view, key) == MemberGoal::Remove && self.has_state(key));
+            for key in assigned.chain(removed).cloned().chain(known) {
                 if running.insert(key.clone()) {
                     workers.spawn(Arc::clone(&self).run_member(key).boxed());
                 }
@@ -137,7 +149,7 @@ impl RolloutService {
         }
     }
 
-    /// Follows the records of `key` until this host has nothing left of it.
+    /// Follows the records of `key` until this host no longer serves it.
     async fn run_member(self: Arc<Self>, key: SubjectKey) -> SubjectKey {
         let mut backoff = RestartBackoff::new();
         loop {
@@ -147,7 +159,7 @@ impl RolloutService {
                 (MemberGoal::Follow(_, assignment), Some(record)) => {
                     self.follow(&key, &record.value.rollout, assignment).await.err()
                 }
-                (MemberGoal::Remove, _) => match self.serve(&key, None, goal).await {
+                (MemberGoal::Leave | MemberGoal::Remove, _) => match self.leave(&key, goal).await {
                     Ok(()) => {
                         lock(&self.members).remove(&key);
                         return key;
@@ -173,6 +185,13 @@ impl RolloutService {
                 () = sleep(delay.unwrap_or_default()), if delay.is_some() => backoff.record_start(),
             }
         }
+    }
+
+    async fn leave(&self, key: &SubjectKey, goal: MemberGoal) -> Result<()> {
+        if let Some(subject) = self.subject(&key.kind).filter(|_| goal == MemberGoal::Remove) {
+            subject.delete_state(&key.name).await?;
+        }
+        self.serve(key, None, goal).await
     }
 
     /// Serves the version from before the restart, unless the host serves one already.

@@ -21,6 +21,10 @@ use super::SubjectVersion;
 pub(super) const ROLLOUT: &str = "rollout";
 /// Marks the host of its name as draining.
 pub(super) const DRAIN: &str = "rollout-drain";
+/// Marks that a user has removed the rollout of a flow. A missing record is no reason to delete the flow's state: a
+/// cluster that was founded again lacks it too. It lists the members at that time, because a later one brings its
+/// state from another cluster.
+pub(super) const REMOVED: &str = "rollout-removed";
 /// The [`SubjectVersion`] that this host serves, so that it restarts without a quorum and notices a removal during its
 /// downtime. Only the local store has these.
 pub(super) const INSTALLED: &str = "rollout-installed";
@@ -85,17 +89,29 @@ pub(super) struct RolloutView {
     pub(super) unreadable: BTreeMap<SubjectKey, u64>,
     /// The revisions of the marks, by host.
     pub(super) draining: BTreeMap<Text, u64>,
+    /// The subjects with the mark [`REMOVED`] for this host. It has no effect while a later rollout exists.
+    pub(super) removed: BTreeSet<SubjectKey>,
     /// Whether the host has caught up with its cluster since its start. Until then, it serves what it served last.
     pub(super) is_current: bool,
 }
 
 impl RolloutView {
-    /// Decodes `state`. Records that are the same as in `last`, the previous state with its view, are reused.
-    pub(super) fn decode(state: &DesiredState, last: (&DesiredState, &Self), is_current: bool) -> Self {
+    /// Decodes `state` for `member`, or for a single host. Records that are the same as in `last`, the previous state
+    /// with its view, are reused.
+    pub(super) fn decode(
+        state: &DesiredState,
+        last: (&DesiredState, &Self),
+        is_current: bool,
+        member: Option<u64>,
+    ) -> Self {
         let mut view = Self { is_current, ..Self::default() };
         for (record_key, record) in state {
             if record_key.kind == DRAIN {
                 view.draining.insert(record_key.name.clone(), record.revision);
+            } else if record_key.kind == REMOVED {
+                let members: Vec<u64> = from_value(&record.value.parameters).unwrap_or_default();
+                let applies = member.is_none_or(|member| members.contains(&member));
+                view.removed.extend(SubjectKey::of(record_key).filter(|_| applies));
             }
             let Some(key) = (record_key.kind == ROLLOUT).then(|| SubjectKey::of(record_key)).flatten() else {
                 continue;
@@ -128,7 +144,7 @@ impl RolloutView {
 
 #[cfg(test)]
 mod tests {
-    use kailash_core::Value;
+    use kailash_core::{Value, value};
     use kailash_edge::{desired::RolloutOptions, orchestration::ClusterView};
 
     use super::*;
@@ -145,13 +161,21 @@ mod tests {
             record.encode(&key).unwrap(),
             DesiredRecord::new(later.record_key(ROLLOUT), Value::Null),
             DesiredRecord::new(RecordKey::new(DRAIN, "a"), Value::Null),
+            DesiredRecord::new(key.record_key(REMOVED), value!([1, (u64::MAX)])),
+            DesiredRecord::new(later.record_key(REMOVED), value!([1])),
         ];
         let state: DesiredState =
             records.into_iter().map(|record| (record.key.clone(), Revised::new(1, record))).collect();
 
-        let view = RolloutView::decode(&state, (&DesiredState::new(), &RolloutView::default()), true);
+        let view = RolloutView::decode(
+            &state,
+            (&DesiredState::new(), &RolloutView::default()),
+            true,
+            Some(u64::MAX),
+        );
         assert_eq!(*view.rollouts[&key].value, record);
         assert!(view.unreadable.contains_key(&later) && view.draining.contains_key("a"));
+        assert_eq!(view.removed, BTreeSet::from([key]), "a removal spares a member that joined after it");
 
         let mut placement = ClusterView::default();
         placement.update(&state, &DesiredState::new());

@@ -11,7 +11,7 @@ use super::{
     FleetMember, RolloutStatus, Rollouts, SubjectVersion,
     fleet::unknown_host,
     lock,
-    records::{ROLLOUT, RolloutRecord, RolloutView, SelectedVersion, SubjectKey},
+    records::{RolloutRecord, RolloutView, SelectedVersion, SubjectKey},
 };
 
 /// A record has at most 1 MiB, and holds two versions.
@@ -138,25 +138,28 @@ impl Rollouts {
     }
 
     /// Deletes the rollout in any state, which makes every host stop serving the subject. A host that is offline does
-    /// so when it returns.
+    /// so when it returns. The hosts delete the state of a flow, also one that has outlived its rollout.
     ///
     /// # Errors
     /// Code `rollout.not_found`; no quorum.
     pub async fn remove(&self, kind: &str, name: &str) -> Result<()> {
-        let (store, key) = (&self.0.store, SubjectKey::new(kind, name));
+        let store = &self.0.store;
+        let key = SubjectKey::new(kind, name);
         loop {
             let view = store.fresh_view().await?;
             let revision = view.rollouts.get(&key).map(|record| record.revision);
-            let revision =
-                revision.or_else(|| view.unreadable.get(&key).copied()).ok_or_else(|| not_found(&key))?;
-            match store.records().await?.delete(&key.record_key(ROLLOUT), revision).await {
+            let revision = revision.or_else(|| view.unreadable.get(&key).copied());
+            if revision.is_none() && !self.0.has_state(&key) {
+                return Err(not_found(&key));
+            }
+            match store.remove(&key, revision).await {
                 Ok(()) => break,
                 Err(error) if is_stale_write(&error) => {}
                 Err(error) => return Err(error),
             }
         }
         // So that the caller's next request to this host no longer finds the subject.
-        self.0.wait_for_members(|members| !members.contains_key(&key)).await;
+        self.0.wait_for_members(|members| !members.contains_key(&key) && !self.0.has_state(&key)).await;
         Ok(())
     }
 

@@ -22,8 +22,8 @@ use tokio::{
 };
 
 use super::{
-    SubjectVersion,
-    records::{ADOPTED, DRAIN, INSTALLED, ROLLOUT, RolloutRecord, RolloutView, SubjectKey},
+    DocumentKind, SubjectVersion,
+    records::{ADOPTED, DRAIN, INSTALLED, REMOVED, ROLLOUT, RolloutRecord, RolloutView, SubjectKey},
     task_failed,
 };
 use crate::host::{clock::HostClock, folder_lock::when_unlocked};
@@ -178,7 +178,8 @@ impl RolloutStore {
     }
 
     fn publish(&self, state: &DesiredState, previous: &DesiredState, is_current: bool) {
-        let view = Arc::new(RolloutView::decode(state, (previous, &self.view()), is_current));
+        let member = self.coordinator.as_ref().map(Coordinator::member);
+        let view = Arc::new(RolloutView::decode(state, (previous, &self.view()), is_current, member));
         self.views.send_if_modified(|current| *std::mem::replace(current, Arc::clone(&view)) != *view);
     }
 
@@ -281,6 +282,20 @@ impl RolloutStore {
             tracing::info!(rollout = %key, %version, state = %rollout.state(), reason, "a rollout has a new state");
         }
         Ok(())
+    }
+
+    /// Marks a flow as removed, and deletes the `revision` of the rollout, if there is one.
+    pub(super) async fn remove(&self, key: &SubjectKey, revision: Option<u64>) -> Result<()> {
+        let records = self.records().await?;
+        if key.kind == DocumentKind::Flow.as_str() {
+            let members = self.coordinator.iter().flat_map(|coordinator| coordinator.status().members);
+            let members: Value = members.map(|member| Value::from(member.id)).collect();
+            let mark = DesiredRecord::new(key.record_key(REMOVED), members);
+            let earlier = records.load().await?.0.get(&mark.key).map(|earlier| earlier.revision);
+            records.put(&mark, earlier).await?;
+        }
+        let Some(revision) = revision else { return Ok(()) };
+        records.delete(&key.record_key(ROLLOUT), revision).await
     }
 
     /// Records on this host's disk which version of `key` it serves.

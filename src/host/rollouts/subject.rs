@@ -38,8 +38,19 @@ pub(crate) trait RolloutSubject: Send + Sync {
 
     /// Switches atomically to `version`, which was the last one staged, and drops the others. Idempotent.
     ///
-    /// `None` removes what rollouts have staged or served under `name`, also before a restart, and nothing else.
+    /// `None` removes what rollouts have staged or served under `name`, also before a restart, and nothing else. A
+    /// subject with saved state only stops.
     async fn serve(&self, name: &str, version: Option<&SubjectVersion>) -> Result<()>;
+
+    /// Returns whether this host may have saved state of a rollout of `name`. Only flows have some.
+    fn has_state(&self, _name: &str) -> bool {
+        false
+    }
+
+    /// Stops serving `name`, and deletes that state.
+    async fn delete_state(&self, _name: &str) -> Result<()> {
+        Ok(())
+    }
 
     /// Returns the calls since the last switch to another version.
     fn observed(&self, name: &str) -> CallSample;

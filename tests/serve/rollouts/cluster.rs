@@ -3,7 +3,7 @@
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
-use super::{HostApi, computing, reason, serving, ticking};
+use super::{HostApi, computing, has_emitted, reason, serving, ticking, ticking_durably};
 use crate::serve::cluster::start_three;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -22,6 +22,7 @@ async fn rollouts_to_three_hosts_end_in_one_version() {
         Box::pin(failing_canary_is_taken_back(&hosts)),
         Box::pin(paused_rollout_resumes_and_is_undone(&hosts)),
         Box::pin(flow_is_reloaded_and_a_failing_one_taken_back(&hosts)),
+        Box::pin(flow_keeps_its_state_until_it_is_removed(&hosts)),
         Box::pin(flow_name_is_either_placed_or_local(&hosts)),
         Box::pin(pipeline_is_translated_on_each_host(&hosts)),
     );
@@ -130,6 +131,27 @@ async fn flow_is_reloaded_and_a_failing_one_taken_back(hosts: &[HostApi]) {
     first.call(Method::DELETE, "/rollouts/flow/ticks").await;
     for host in hosts {
         host.poll("/flows/ticks", |flow| flow["code"] == "flow.unknown", async || {}).await;
+    }
+}
+
+async fn flow_keeps_its_state_until_it_is_removed(hosts: &[HostApi]) {
+    let path = "/flows/kept";
+    for (index, left) in [(0, None), (1, Some(0)), (2, Some(1)), (0, Some(2))] {
+        let options = json!({"observe_s": 0, "max_latency_ratio": 1e6});
+        let rest = json!({"selector": {"hosts": [format!("edge-{}", index + 1)]}, "options": options});
+        hosts[0].start("flow/kept", "1", ticking_durably("item"), rest).await;
+        hosts[0].expect_end("flow/kept", "completed", &[]).await;
+        hosts[index].poll(path, |flow| flow["status"] == "running" && has_emitted(flow), async || {}).await;
+        if let Some(left) = left.map(|left: usize| &hosts[left]) {
+            left.poll(path, |flow| flow["status"] == "stopped", async || {}).await;
+        }
+    }
+    hosts[1].call(Method::DELETE, path).await;
+    assert_eq!(hosts[2].call(Method::GET, path).await["status"], "stopped");
+    hosts[0].call(Method::DELETE, "/rollouts/flow/kept").await;
+    for host in hosts {
+        host.poll("/workflows/kept", |body| body["code"] == "workflow.unknown", async || {}).await;
+        assert_eq!(host.send(Method::GET, path, &Json::Null).await.1["code"], "flow.unknown");
     }
 }
 

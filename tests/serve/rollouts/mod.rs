@@ -91,6 +91,19 @@ fn ticking(expression: &str) -> Json {
     flow
 }
 
+/// As [`ticking`], with a durable link.
+fn ticking_durably(expression: &str) -> Json {
+    let mut flow = ticking(expression);
+    flow["connections"][0]["stream"] = "durable".into();
+    flow
+}
+
+/// Returns whether the node `n` of a flow has emitted an item.
+fn has_emitted(flow: &Json) -> bool {
+    let mut nodes = flow["nodes"].as_array().into_iter().flatten();
+    nodes.any(|node| node["node"] == "n" && node["given"] != 0)
+}
+
 /// Returns the hosts that serve `version` according to the status of a rollout.
 fn serving<'s>(status: &'s Json, version: &str) -> Vec<&'s str> {
     let hosts = status["hosts"].as_array().into_iter().flatten();

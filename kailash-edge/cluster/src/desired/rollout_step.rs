@@ -198,7 +198,7 @@ impl<V> FleetRollout<V> {
                 self.reopen();
                 return Err(self.gate_failure(problem));
             }
-            // A rollback would delete the only version, and the state of a flow with it.
+            // A rollback would stop the only version.
             Err(problem) => self.reason = Some(format!("{problem}; there is no version to return to").into()),
         }
         self.unproven = None;

@@ -10,9 +10,9 @@ use async_trait::async_trait;
 use kailash_core::{Error, Map, Result, Text, Value};
 use kailash_edge::desired::CallSample;
 
-use super::document::DocumentVersions;
+use super::document::{DocumentKind, DocumentVersions};
 use crate::host::{
-    flows::{FlowCounts, Flows},
+    flows::{FlowCounts, Flows, SavedState},
     rollouts::{RolloutSubject, SubjectVersion},
 };
 
@@ -70,6 +70,14 @@ impl FlowSubject {
         Self { versions, flows, samplers: Mutex::default() }
     }
 
+    async fn release(&self, name: &str, state: SavedState) -> Result<()> {
+        // The flow first: after a crash in between, it would refer to a deleted version.
+        let is_released = self.flows.release_rollout(name, state).await?;
+        self.flows.hold_failed_items(name, false).await?;
+        self.samplers().remove(name);
+        if is_released { self.versions.release(name).await } else { Ok(()) }
+    }
+
     fn samplers(&self) -> MutexGuard<'_, HashMap<Text, VersionSampler>> {
         self.samplers.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -83,13 +91,7 @@ impl RolloutSubject for FlowSubject {
     }
 
     async fn serve(&self, name: &str, version: Option<&SubjectVersion>) -> Result<()> {
-        let Some(version) = version else {
-            // The flow first: after a crash in between, it would refer to a deleted version.
-            self.flows.release_rollout(name).await?;
-            self.flows.hold_failed_items(name, false).await?;
-            self.samplers().remove(name);
-            return self.versions.release(name).await;
-        };
+        let Some(version) = version else { return self.release(name, SavedState::Keep).await };
         let registered = self.versions.serve(name, version).await?;
         let served = self.flows.serve_rollout(registered, parameters(version)).await;
         if served.is_err() {
@@ -100,6 +102,14 @@ impl RolloutSubject for FlowSubject {
             self.samplers().insert(name.into(), VersionSampler { at_switch, ..VersionSampler::default() });
         }
         Ok(())
+    }
+
+    fn has_state(&self, name: &str) -> bool {
+        self.versions.workflows.owner(name).is_some_and(|kind| kind == DocumentKind::Flow.as_str())
+    }
+
+    async fn delete_state(&self, name: &str) -> Result<()> {
+        self.release(name, SavedState::Delete).await
     }
 
     fn observed(&self, name: &str) -> CallSample {
