@@ -34,6 +34,18 @@ impl Flows {
         Ok((launcher, peers))
     }
 
+    /// Returns whether the ledgers of flow `name` belong to other durable links than those of `version`.
+    pub(super) fn has_other_links(
+        &self,
+        name: &str,
+        version: &Version,
+        deployment: &Deployment,
+    ) -> Result<bool> {
+        let (launcher, _) = self.build_launcher(name, version, deployment)?;
+        let checked = launcher.check(&version.workflow, &params_of(version, deployment)?);
+        Ok(checked.is_err_and(|issues| issues.errors().any(|issue| issue.code == "flow.changed")))
+    }
+
     /// Puts a flow under supervision.
     pub(super) fn supervise(
         &self,

@@ -9,7 +9,7 @@ use super::{
     store::{Deployment, DesiredState, RolloutOrigin},
     supervisor::SupervisedFlow,
 };
-use crate::host::workflows::Version;
+use crate::host::{files::private_folder, workflows::Version};
 
 /// What happens to the saved state of a flow, and to the items in its durable links, when a rollout releases it.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,7 +67,11 @@ impl Flows {
         self.check_capacity(name)?;
         let registered = Timestamp::from_unix_millis(0);
         let version = Version { number: 0, workflow: workflow.clone(), registered };
-        self.validate(name, &version, &successor(current, 0, parameters)).map(drop)
+        let deployment = successor(current, 0, parameters);
+        if self.has_other_links(name, &version, &deployment)? {
+            return Err(other_links());
+        }
+        self.validate(name, &version, &deployment).map(drop)
     }
 
     /// Switches a flow to `version`, by a reload if its links allow one. Returns the counts at the switch, or `None` if
@@ -112,6 +116,13 @@ impl Flows {
                 .and_then(|replaced| Some((this.version(&name, Some(replaced.version)).ok()?, *replaced)));
             let stored = name.clone();
             if let Some((version, replaced)) = replaced {
+                if this.has_other_links(&name, &version, &replaced)? {
+                    if state == SavedState::Keep {
+                        return Err(other_links());
+                    }
+                    this.find(&name)?.stop(STOP_TIMEOUT).await;
+                    this.blocking(move |store| store.remove_links(&stored)).await?;
+                }
                 return this.switch(&name, replaced, version).await.map(|_| true);
             }
             this.find(&name)?.stop(STOP_TIMEOUT).await;
@@ -133,8 +144,16 @@ impl Flows {
 
     /// Sets the [`ItemHold`] of flow `name`.
     pub(in crate::host) async fn hold_failed_items(&self, name: &str, holds: bool) -> Result<()> {
-        let hold = ItemHold::in_folder(&self.0.store.links(name));
-        self.blocking(move |_| hold.set(holds)).await
+        let links = self.0.store.links(name);
+        // The next version may be the first with durable links.
+        let needs_folder = holds && self.lock().contains_key(name);
+        self.blocking(move |_| {
+            if needs_folder {
+                private_folder(&links)?;
+            }
+            ItemHold::in_folder(&links).set(holds)
+        })
+        .await
     }
 
     /// Returns the error of an item that a node of flow `name` holds.
@@ -169,6 +188,13 @@ impl Flows {
         let exists = self.lock().contains_key(name);
         if exists { self.load_deployment(name).await.map(Some) } else { Ok(None) }
     }
+}
+
+fn other_links() -> Error {
+    let error = Error::invalid("flow.unfit", "the flow has other durable links, which may hold items");
+    invalid_flow(
+        &error.with_hint("roll out a version with these links, or remove the rollout to delete them"),
+    )
 }
 
 /// Returns the deployment with which a rollout replaces `current`. Its nodes stay isolated as they were.

@@ -13,6 +13,7 @@ use super::{
     FleetMember, RolloutService,
     fleet::{hosts_at_completion, hosts_to_follow},
     records::{RolloutRecord, RolloutView, SubjectKey},
+    status::return_failure,
 };
 
 /// The delay before hosts are asked again. It doubles while the records stay the same.
@@ -78,9 +79,11 @@ impl RolloutService {
         let mut changes = Vec::new();
         for (key, reports) in active.iter().zip(reports) {
             let Some(stored) = view.rollouts.get(key) else { continue };
-            let reports = reports.into_iter().map(|(host, report)| (host, report.progress)).collect();
             let mut record = RolloutRecord::clone(&stored.value);
-            if record.rollout.step(&reports, now) {
+            let has_failed = return_failure(&record.rollout, &reports)
+                .is_some_and(|(host, problem)| record.rollout.fail_rollback(host, problem, now));
+            let reports = reports.into_iter().map(|(host, report)| (host, report.progress)).collect();
+            if has_failed || record.rollout.step(&reports, now) {
                 if record.rollout.state() == RolloutState::Completed
                     && !stored.value.rollout.state().has_ended()
                 {

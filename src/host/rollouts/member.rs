@@ -47,6 +47,8 @@ pub(super) struct MemberState {
     error: Option<Text>,
     /// The id of the rollout whose candidate has failed with an error that allows no retry.
     failed_rollout: Option<u64>,
+    /// Why the host cannot return to what it served before the rollout, if a retry will not help.
+    return_failure: Option<Text>,
 }
 
 impl MemberState {
@@ -191,7 +193,19 @@ impl RolloutService {
         if let Some(subject) = self.subject(&key.kind).filter(|_| goal == MemberGoal::Remove) {
             subject.delete_state(&key.name).await?;
         }
-        self.serve(key, None, goal).await
+        let served = self.serve(key, None, goal).await;
+        self.record_return(key, served.as_ref().err(), goal).await;
+        served
+    }
+
+    /// Records the `error` of a return to what the host served before the rollout.
+    async fn record_return(&self, key: &SubjectKey, error: Option<&Error>, goal: MemberGoal) {
+        let failure = error.filter(|error| error.retry() == Retry::Never).map(describe);
+        if failure.is_some() {
+            // The host keeps its version, also after a restart. `error` is the one to report.
+            drop(self.serve_recorded(key, goal).await);
+        }
+        self.member(key, |member| member.return_failure = failure);
     }
 
     /// Serves the version from before the restart, unless the host serves one already.
@@ -212,12 +226,14 @@ impl RolloutService {
         let wanted =
             assignment.serving.and_then(|role| rollout.version(role)).map(|version| &version.subject);
         let served = self.serve_holding(key, wanted, goal, assignment.holds_failed_items).await;
+        let is_candidate = assignment.serving == Some(VersionRole::Candidate);
+        self.record_return(key, served.as_ref().err().filter(|_| !is_candidate), goal).await;
         // Also if the previous version cannot be served, since the candidate may be its repair.
         let staged = match assignment.stages_candidate {
             true => self.stage(key, &rollout.candidate().subject, goal).await.map(drop),
             false => Ok(()),
         };
-        let of_candidate = if assignment.serving == Some(VersionRole::Candidate) { &served } else { &staged };
+        let of_candidate = if is_candidate { &served } else { &staged };
         let has_failed = of_candidate.as_ref().is_err_and(|error| error.retry() == Retry::Never);
         self.member(key, |member| member.failed_rollout = has_failed.then(|| rollout.id()));
         staged.and(served)
@@ -280,7 +296,12 @@ impl RolloutService {
                 self.mark_installed(key, Some(version)).await;
             }
         }
-        subject.serve(&key.name, version).await?;
+        let served = subject.serve(&key.name, version).await;
+        if served.is_err() && version.is_some() {
+            // A flow has stopped its old version before the new one fails to start.
+            self.member(key, |member| member.serving = None);
+        }
+        served?;
         self.member(key, |member| {
             let staged = member.staged.take().filter(|_| version.is_some());
             if member.served() != version {
@@ -339,6 +360,7 @@ impl RolloutService {
             serving: state.served().map(|served| served.version.clone()),
             staged: state.staged.as_ref().map(|staged| staged.version.clone()),
             error: state.error.clone(),
+            return_failure: state.return_failure.clone(),
         }
     }
 }

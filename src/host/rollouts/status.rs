@@ -110,10 +110,21 @@ pub(super) struct MemberReport {
     pub(super) serving: Option<Text>,
     pub(super) staged: Option<Text>,
     pub(super) error: Option<Text>,
+    /// Why it cannot return to what it served before the rollout, if a retry will not help.
+    pub(super) return_failure: Option<Text>,
 }
 
 /// The reports for one rollout, by host.
 pub(super) type MemberReports = BTreeMap<Text, MemberReport>;
+
+/// Returns a host on which a rollback of `rollout` cannot be applied, and why.
+pub(super) fn return_failure<'r>(
+    rollout: &FleetRollout<SelectedVersion>,
+    reports: &'r MemberReports,
+) -> Option<(&'r Text, &'r Text)> {
+    let mut current = reports.iter().filter(|(_, report)| report.progress.rollout == rollout.id());
+    current.find_map(|(host, report)| Some((host, report.return_failure.as_ref()?)))
+}
 
 impl RolloutService {
     /// Answers the request of a host, which may be this one.
@@ -190,8 +201,13 @@ impl RolloutStatus {
             });
             let silent =
                 || MemberReport { error: Some("the host does not report".into()), ..MemberReport::default() };
-            let MemberReport { progress: HostReport { sample, serving: role, .. }, serving, staged, error } =
-                report.cloned().unwrap_or_else(silent);
+            let MemberReport {
+                progress: HostReport { sample, serving: role, .. },
+                serving,
+                staged,
+                error,
+                ..
+            } = report.cloned().unwrap_or_else(silent);
             let is_involved =
                 assignment.serving.is_some() || assignment.stages_candidate || serving.is_some();
             let (calls, errors, running) = (sample.calls, sample.errors, sample.running);
@@ -210,10 +226,15 @@ impl RolloutStatus {
             })
         };
         let SelectedVersion { subject, selector } = rollout.candidate();
+        let state = match rollout.state() {
+            // A rollback does not wait for a host that is away.
+            RolloutState::RolledBack if return_failure(rollout, reports).is_some() => RolloutState::Failed,
+            state => state,
+        };
         Self {
             kind: key.kind.clone(),
             name: key.name.clone(),
-            state: rollout.state(),
+            state,
             unproven: rollout.is_unproven(),
             strategy: rollout.options().strategy(),
             version: subject.version.clone(),

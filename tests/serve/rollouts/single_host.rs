@@ -4,7 +4,7 @@ use kailash::host::keys::Restrictions;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 
-use super::{HostApi, computing, reason, ticking};
+use super::{HostApi, computing, has_emitted, reason, ticking, ticking_durably};
 use crate::serve::support::{TestServer, read_response};
 
 fn code((status, body): &(StatusCode, Json)) -> (u16, &str) {
@@ -245,4 +245,21 @@ async fn flow_that_is_taken_back_loses_no_item_of_a_durable_link() {
     let has_checked = |node: &Json| node["node"] == "check" && node["given"].as_u64() > Some(20);
     api.poll("/flows/ticks", |flow| flow["nodes"].as_array().unwrap().iter().any(has_checked), async || {})
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn flow_that_cannot_return_fails_its_rollback_and_keeps_its_items_for_a_repair() {
+    let server = TestServer::new().await;
+    let api = HostApi::new(server.url(""));
+    api.start("flow/ticks", "1", ticking("item"), json!({})).await;
+    api.expect_end("flow/ticks", "completed", &[]).await;
+    api.start("flow/ticks", "2", ticking_durably("item.tick // 0"), json!({"options": {"observe_s": 60}}))
+        .await;
+    let status = api.expect_end("flow/ticks", "failed", &[]).await;
+    assert!(reason(&status).contains("other durable links"), "{status}");
+    assert_eq!(status["hosts"][0]["serving"], "2");
+
+    let passes_first = ticking_durably("1 // (1 if item.tick == 1 else 0)");
+    api.start("flow/ticks", "3", passes_first, json!({"options": {"max_error_increase": 1}})).await;
+    api.poll("/flows/ticks", has_emitted, async || {}).await;
 }

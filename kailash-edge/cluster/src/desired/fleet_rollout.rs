@@ -5,7 +5,7 @@
 //!    │                                   │  ^ resume                                        │
 //!    │ a failure, a deadline, or undo    │  └─ paused, failed                               │ undo, or its first calls fail
 //!    └───────────────────────────────────┴──> rolling_back <────────────────────────────────┘
-//!                                                  └──> rolled_back
+//!                                                  └──> rolled_back, or failed if a host cannot return
 //! ```
 //! The record is the whole state and reads no clock, so any process can continue a rollout from its last write.
 

@@ -22,7 +22,7 @@ pub enum RolloutState {
     Completed,
     /// The hosts serve the previous version, or nothing if there was none.
     RolledBack,
-    /// The rollout has failed, and `rollback_on_error` is off. Each host keeps the version that it has.
+    /// The rollout has failed, and `rollback_on_error` is off or a host cannot return to the previous version.
     Failed,
 }
 

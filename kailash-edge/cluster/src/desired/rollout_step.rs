@@ -23,6 +23,9 @@ const MAX_STEP_ATTEMPTS: u32 = 3;
 /// The number of hosts that a reason names.
 const MAX_NAMED_HOSTS: usize = 5;
 
+/// Separates the cause of a rollback from that of its failure.
+const ROLLBACK_FAILURE: &str = "; the rollback has failed on host";
+
 type CurrentReports<'r> = BTreeMap<&'r Text, &'r HostReport>;
 
 /// Why a rollout cannot continue.
@@ -243,11 +246,15 @@ impl<V> FleetRollout<V> {
             let has_changed = self.switched.contains_key(*host)
                 || self.switched.len() == self.targets.len() && self.stable_hosts().contains(*host);
             has_changed && !serves(reports, host, self.assignment(host).serving)
+                || serves(reports, host, Some(VersionRole::Candidate))
         };
         let behind: Vec<Text> = self.hosts().into_iter().filter(is_behind).cloned().collect();
         let is_awaited = |host: &Text| waited < SILENCE_TIMEOUT || reports.contains_key(host);
         if waited < self.options.deadline() && behind.iter().any(is_awaited) {
             return false;
+        }
+        if let Some(host) = behind.iter().find(|host| reports.contains_key(*host)) {
+            return self.fail_rollback(host, "the deadline has passed", now);
         }
         if !behind.is_empty() {
             let reason = self.reason.take().unwrap_or_default();
@@ -256,6 +263,21 @@ impl<V> FleetRollout<V> {
         }
         self.switched.clear();
         self.enter(RolloutPhase::RolledBack, now);
+        true
+    }
+
+    /// Ends a rollback as failed, because `host` cannot serve the previous version. All hosts stay assigned to that
+    /// version. Returns whether a rollback was in progress.
+    pub fn fail_rollback(&mut self, host: &str, problem: &str, now: Timestamp) -> bool {
+        if self.phase != RolloutPhase::RollingBack {
+            return false;
+        }
+        let reason = self.reason.take().unwrap_or_default();
+        // Each further undo may fail again.
+        let cause = reason.split(ROLLBACK_FAILURE).next().unwrap_or_default();
+        self.reason = Some(format!("{cause}{ROLLBACK_FAILURE} `{host}`: {problem}").into());
+        self.switched.clear();
+        self.enter(RolloutPhase::Halted, now);
         true
     }
 

@@ -252,6 +252,19 @@ fn failure_without_rollback_keeps_the_hosts_until_an_undo() {
 }
 
 #[test]
+fn rollback_fails_while_a_host_reports_the_candidate() {
+    let mut fleet = canary(Build::Good);
+    fleet.finish();
+    let reports = fleet.run_hosts();
+    for _ in 0..2 {
+        fleet.rollout.undo(fleet.now);
+        fleet.rollout.step(&reports, fleet.now.after(TICK * 10));
+        assert_eq!(fleet.rollout.state(), RolloutState::Failed);
+        assert_eq!(fleet.reason().matches("the rollback has failed").count(), 1, "{}", fleet.reason());
+    }
+}
+
+#[test]
 fn replaced_host_serves_until_its_successor_does() {
     let mut fleet = SimulatedFleet::new(1, None, Build::Good, RolloutOptions::default());
     fleet.finish();
