@@ -80,6 +80,9 @@ impl RolloutService {
         for (key, reports) in active.iter().zip(reports) {
             let Some(stored) = view.rollouts.get(key) else { continue };
             let mut record = RolloutRecord::clone(&stored.value);
+            if reports.values().any(|report| report.serves_own_version) {
+                record.rollout.record_own_version();
+            }
             let has_failed = return_failure(&record.rollout, &reports)
                 .is_some_and(|(host, problem)| record.rollout.fail_rollback(host, problem, now));
             let reports = reports.into_iter().map(|(host, report)| (host, report.progress)).collect();

@@ -338,6 +338,8 @@ impl RolloutService {
         let assignment = rollout.assignment(&self.profile.id);
         let subject = self.subject(&key.kind);
         let sample = subject.as_ref().map(|subject| subject.observed(&key.name)).unwrap_or_default();
+        let serves_own_version =
+            subject.as_ref().is_some_and(|subject| subject.serves_own_version(&key.name));
         let held = subject
             .filter(|_| assignment.holds_failed_items && is_served(&VersionRole::Candidate))
             .and_then(|subject| subject.held_failure(&key.name));
@@ -361,6 +363,7 @@ impl RolloutService {
             staged: state.staged.as_ref().map(|staged| staged.version.clone()),
             error: state.error.clone(),
             return_failure: state.return_failure.clone(),
+            serves_own_version,
         }
     }
 }

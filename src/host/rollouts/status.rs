@@ -112,6 +112,8 @@ pub(super) struct MemberReport {
     pub(super) error: Option<Text>,
     /// Why it cannot return to what it served before the rollout, if a retry will not help.
     pub(super) return_failure: Option<Text>,
+    /// Whether it serves something under the name that no rollout has brought.
+    pub(super) serves_own_version: bool,
 }
 
 /// The reports for one rollout, by host.

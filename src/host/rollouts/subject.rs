@@ -52,6 +52,11 @@ pub(crate) trait RolloutSubject: Send + Sync {
         Ok(())
     }
 
+    /// Returns whether this host serves something under `name` that no rollout has brought.
+    fn serves_own_version(&self, _name: &str) -> bool {
+        false
+    }
+
     /// Returns the calls since the last switch to another version.
     fn observed(&self, name: &str) -> CallSample;
 

@@ -219,6 +219,13 @@ async fn unproven_version_is_taken_back_for_errors_but_not_for_rejected_inputs()
     assert_eq!(api.expect_end("workflow/price", "completed", &[]).await["unproven"], true);
     api.poll(path, |status| status["state"] == "rolled_back", async || drop(api.execute("price").await))
         .await;
+
+    // The host's own document is a version to return to, although it has had no calls.
+    api.send(Method::PUT, "/workflows/own", &computing("1")).await;
+    api.start("workflow/own", "2", computing("1 // 0"), json!({})).await;
+    api.expect_end("workflow/own", "completed", &[]).await;
+    let call = async || drop(api.execute("own").await);
+    api.poll("/rollouts/workflow/own", |status| status["state"] == "rolled_back", call).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

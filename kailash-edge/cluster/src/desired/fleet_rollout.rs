@@ -86,6 +86,9 @@ pub struct FleetRollout<V> {
     pub(super) failed_hosts: Vec<Text>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) unproven: Option<PendingVerdict>,
+    /// Whether a host had a version of its own before the first rollout.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    replaces_own_version: bool,
 }
 
 impl<V> FleetRollout<V> {
@@ -120,6 +123,7 @@ impl<V> FleetRollout<V> {
             reason: None,
             failed_hosts: Vec::new(),
             unproven: None,
+            replaces_own_version: false,
         })
     }
 
@@ -127,6 +131,11 @@ impl<V> FleetRollout<V> {
     #[must_use]
     pub fn with_previous(self, previous: V, hosts: Vec<Text>) -> Self {
         Self { previous: Some(previous), previous_hosts: hosts, ..self }
+    }
+
+    /// Records that a host serves a version of its own, to which a rollback returns even if it has had no calls.
+    pub fn record_own_version(&mut self) {
+        self.replaces_own_version = true;
     }
 
     /// Starts the rollout that follows this one. Its previous version is the [stable](Self::stable) one.
@@ -334,7 +343,7 @@ impl<V> FleetRollout<V> {
 
     /// Returns whether a rollback leaves a version: that of an earlier rollout, or the hosts' own with the calls `baseline`.
     pub(super) fn has_fallback(&self, baseline: CallSample) -> bool {
-        self.previous.is_some() || baseline.calls > 0
+        self.previous.is_some() || self.replaces_own_version || baseline.calls > 0
     }
 
     pub(super) fn enter(&mut self, phase: RolloutPhase, now: Timestamp) {

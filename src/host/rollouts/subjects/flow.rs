@@ -112,6 +112,10 @@ impl RolloutSubject for FlowSubject {
         self.release(name, SavedState::Delete).await
     }
 
+    fn serves_own_version(&self, name: &str) -> bool {
+        self.flows.get(name).is_ok() && self.versions.workflows.owner(name).is_none()
+    }
+
     fn observed(&self, name: &str) -> CallSample {
         let counts = self.flows.counts(name);
         match self.samplers().get_mut(name) {

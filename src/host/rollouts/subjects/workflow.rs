@@ -48,6 +48,10 @@ impl RolloutSubject for WorkflowSubject {
         }
     }
 
+    fn serves_own_version(&self, name: &str) -> bool {
+        self.versions.workflows.newest(name).is_ok() && self.versions.workflows.owner(name).is_none()
+    }
+
     fn observed(&self, name: &str) -> CallSample {
         let Some((version, stats)) = self.versions.workflows.observed(name) else {
             return CallSample::default();
