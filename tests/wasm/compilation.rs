@@ -72,6 +72,14 @@ async fn module_beyond_the_memory_limit_is_refused_and_not_compiled_again() {
     host.process.kill().await;
     host.start();
     host.assert_refuses("rollout start workflow large.json --wait", "100 MiB of memory");
+    let nodes = json!({
+        "clock": {"type": "Timer", "config": {"every": 1}},
+        "call": {"type": "WebAssembly", "config": {"wat": host.folder.read("large.wat")}},
+    });
+    let links = json!([{"from": "clock.ticks", "to": "call.data", "stream": "durable"}]);
+    let flow = json!({"format": "1.0", "name": "flow", "nodes": nodes, "connections": links});
+    host.folder.write("flow.json", flow.to_string());
+    host.assert_refuses("rollout start flow flow.json --wait", "100 MiB of memory");
     assert_eq!(host.folder.read("pids").lines().count(), 1);
 
     host.folder.write("bad.wat", "(module (func i32.add))");

@@ -40,6 +40,7 @@ mod stage_loop;
 pub mod standby;
 mod stats;
 mod thread_placement;
+mod warmup;
 mod wiring;
 
 pub use completion::FlowCompletion;

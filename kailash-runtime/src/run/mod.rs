@@ -52,4 +52,4 @@ pub(crate) use stream_warnings::log_deferred_warning;
 pub(crate) use timeout_pool::TimeoutPool;
 pub use timer_clock::{ClockReading, SteadyTime, TimerClock};
 pub use warmup::WarmupReport;
-pub(crate) use warmup::warm;
+pub(crate) use warmup::{WarmupScope, run_warmups, warm};

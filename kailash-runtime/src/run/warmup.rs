@@ -46,7 +46,7 @@ pub(crate) async fn warm(engine: &Arc<Engine>, workflow: &Workflow) -> Result<Ve
 }
 
 /// Runs each distinct warmup in `warmups` within [`WARMUP_TIMEOUT`].
-async fn run_warmups(warmups: &[Arc<Warmup>], scope: WarmupScope) -> Vec<WarmupReport> {
+pub(crate) async fn run_warmups(warmups: &[Arc<Warmup>], scope: WarmupScope) -> Vec<WarmupReport> {
     let (until, deadline) = (Instant::now() + WARMUP_TIMEOUT, scope.clock.monotonic().after(WARMUP_TIMEOUT));
     let scope: Arc<dyn RunScope> = Arc::new(scope);
     let context = |warmup: &Warmup| {
@@ -75,9 +75,9 @@ async fn run_warmup(warmup: Arc<Warmup>, cx: Context, until: Instant) -> WarmupR
 }
 
 /// The scope of bodies during a warmup, when no run exists yet.
-struct WarmupScope {
-    clock: Arc<dyn Clock>,
-    tokio: Handle,
+pub(crate) struct WarmupScope {
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) tokio: Handle,
 }
 
 impl RunScope for WarmupScope {

@@ -46,6 +46,18 @@ impl Flows {
         Ok(checked.is_err_and(|issues| issues.errors().any(|issue| issue.code == "flow.changed")))
     }
 
+    /// Compiles the WebAssembly modules of a flow, and fails if the compiler refuses one. Its node would wait for it
+    /// without a failed item.
+    pub(super) async fn compile_modules(&self, version: &Version, deployment: &Deployment) -> Result<()> {
+        let params = params_of(version, deployment)?;
+        let reports =
+            FlowRuntime::new(self.0.services.clone()).precompile(&version.workflow, &params).await?;
+        let mut failures = reports.into_iter().filter_map(|report| report.outcome.err());
+        let is_refusal =
+            |error: &Error| matches!(error.code(), "function.compile_limit" | "function.invalid_module");
+        failures.find(is_refusal).map_or(Ok(()), Err)
+    }
+
     /// Puts a flow under supervision.
     pub(super) fn supervise(
         &self,

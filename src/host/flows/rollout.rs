@@ -71,7 +71,8 @@ impl Flows {
         if self.has_other_links(name, &version, &deployment)? {
             return Err(other_links());
         }
-        self.validate(name, &version, &deployment).map(drop)
+        self.validate(name, &version, &deployment)?;
+        self.compile_modules(&version, &deployment).await
     }
 
     /// Switches a flow to `version`, by a reload if its links allow one. Returns the counts at the switch, or `None` if

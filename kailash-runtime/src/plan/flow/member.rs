@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use kailash_core::{
     Kind, Map, Path, Result, Text, Value, Workflow,
     exec::{FlowOptions, NodeOptions},
-    node::{Body, Effect, Inputs, StreamAdapter, Streaming, Whole},
+    node::{Body, Effect, Inputs, StreamAdapter, Streaming, Warmup, Whole},
     workflow::{Edge, Qos},
 };
 
@@ -20,6 +20,7 @@ pub(crate) struct FlowMember {
     config: Map,
     /// How the node processes items; `None` if it runs in another process.
     pub(crate) form: Option<StreamForm>,
+    pub(crate) warmup: Option<Arc<Warmup>>,
     /// The values of the inputs that have no link.
     pub(crate) inputs: Inputs,
     pub(crate) options: NodeOptions,
@@ -98,6 +99,7 @@ pub(super) fn plan_member(
     }
     let blocks = body.as_ref().is_some_and(|body| body.blocks);
     let suspends = body.as_ref().is_some_and(|body| body.suspends);
+    let warmup = body.as_ref().and_then(|body| body.ready.clone());
     let form = body.map(|body| stream_form(workflow, (index, cycles), body)).transpose()?;
     let (ports, flow) = (linked_inputs(workflow, index), node.options.flow.clone().unwrap_or_default());
     Ok(FlowMember {
@@ -110,6 +112,7 @@ pub(super) fn plan_member(
         config: workflow.document().nodes[index].config.clone(),
         has_thread: blocks || matches!(form, Some(StreamForm::Adapted { body: Whole::Compute(_), .. })),
         form,
+        warmup,
         inputs,
         options: node.options.clone(),
         flow,
