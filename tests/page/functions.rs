@@ -59,6 +59,7 @@ fn canary_and_rollback_are_drawn_host_by_host() {
     assert_readable(&mut browser, "functions");
     browser.click("nav a[href='#/rollouts']");
     browser.wait_for_text("1 call ·");
+    browser.wait_for_text("completed (unproven)");
     browser.click("nav a[href='#/functions']");
 
     kailash(host, FAHRENHEIT, "fn deploy convert.py --version 2.0 --strategy canary --observe 100 --no-wait");

@@ -7,7 +7,9 @@ const STYLES = { completed: "good", pending: "busy", in_progress: "busy", paused
 const ROLES = ["new", "old", "idle"];
 
 export const words = (name) => name.replaceAll("_", " ");
-export const stateOf = ({ state }) => h(`span.badge.${STYLES[state] ?? "none"}`, words(state));
+export const stateOf = ({ state, unproven }) => (unproven
+  ? h("span.badge.wait", `${words(state)} (unproven)`)
+  : h(`span.badge.${STYLES[state] ?? "none"}`, words(state)));
 
 export function rolloutSheet(rollout, heading) {
   const { kind, name, strategy, version, previous, reason, hosts } = rollout;
