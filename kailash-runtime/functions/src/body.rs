@@ -1,8 +1,11 @@
 //! The contract between a runtime and the code of a function.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, AtomicU64, Ordering},
+use std::{
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    time::Duration,
 };
 
 use async_trait::async_trait;
@@ -39,6 +42,7 @@ pub struct CallContext<'a> {
     pub(crate) spec: &'a Arc<FunctionSpec>,
     log: &'a FunctionLog,
     reserved_bytes: AtomicU64,
+    pub(crate) startup: OnceLock<Duration>,
     pub(crate) cancelled: Option<&'a AtomicBool>,
 }
 
@@ -46,7 +50,7 @@ impl<'a> CallContext<'a> {
     /// Creates the context of one call.
     #[must_use]
     pub fn new(spec: &'a Arc<FunctionSpec>, log: &'a FunctionLog) -> Self {
-        Self { spec, log, reserved_bytes: AtomicU64::new(0), cancelled: None }
+        Self { spec, log, reserved_bytes: AtomicU64::new(0), startup: OnceLock::new(), cancelled: None }
     }
 
     /// Returns the function's definition.
@@ -59,6 +63,11 @@ impl<'a> CallContext<'a> {
     #[must_use]
     pub fn env(&self, name: &str) -> Option<&str> {
         self.spec.environment.get(name).map(|value| value.as_str())
+    }
+
+    /// Records how long the call waited for a process to start. The latency in the statistics leaves that time out.
+    pub fn record_startup(&self, duration: Duration) {
+        self.startup.get_or_init(|| duration);
     }
 
     /// Appends `text` to the function's log.

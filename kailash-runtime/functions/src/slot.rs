@@ -180,8 +180,9 @@ impl DeployedFunction {
             Err(error) => Err(errors::of_body(id, error)),
             Ok(output) => Ok(Invocation { output, duration, is_cold }),
         };
+        let startup = context.startup.get().copied().unwrap_or_default();
         let mut stats = lock(&self.stats);
-        stats.record(duration, result.is_ok());
+        stats.record(duration.saturating_sub(startup), result.is_ok());
         stats.cold_starts += u64::from(is_cold);
         drop(stats);
         match &result {

@@ -1,6 +1,6 @@
 //! Function bodies in Python, which run in confined worker processes.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use kailash_core::{Error, ErrorKind, Result, Value};
@@ -51,7 +51,8 @@ impl PythonFunction {
         }
     }
 
-    async fn run(&self, arguments: Option<&Value>) -> Result<Reply, PythonError> {
+    /// Returns the reply, and how long its process took to start.
+    async fn run(&self, arguments: Option<&Value>) -> Result<(Reply, Duration), PythonError> {
         let mut inputs = json!({ "source": self.source, "environment": self.spec.environment });
         if let Some(arguments) = arguments {
             let not_json = |error: serde_json::Error| PythonError::NotJson { message: error.to_string() };
@@ -60,7 +61,7 @@ impl PythonFunction {
         let (code, inputs) = (Arc::clone(&self.driver), inputs.to_string().into_bytes());
         let timeout = Some(self.spec.limits().timeout);
         let call = Call { code, mode: Mode::Exec, inputs, sandbox: Sandbox::Restricted, timeout };
-        let mut reply = self.pool.call(call).await;
+        let mut reply = self.pool.call_timed(call).await;
         // The first frame is the driver's, whose line would mislead.
         if let Err(PythonError::Raised { line, traceback, .. }) = &mut reply
             && traceback.matches("\n  File ").count() == 1
@@ -85,7 +86,8 @@ impl PythonFunction {
 #[async_trait]
 impl FunctionBody for PythonFunction {
     async fn call(&self, input: Value, call: &CallContext<'_>) -> Result<Value> {
-        let reply = self.run(Some(&input)).await.map_err(|error| self.error(error))?;
+        let (reply, startup) = self.run(Some(&input)).await.map_err(|error| self.error(error))?;
+        call.record_startup(startup);
         call.log(&reply.printed);
         reply.to_value()
     }

@@ -78,7 +78,11 @@ async fn python_function_has_its_limits_and_environment_also_after_a_restart() {
 
     host.stop_host().await;
     let host = ClusterMember::start(&data, "one", &[]).await;
-    assert_eq!(invoke(&host, "probe", json!(["read"])).await["output"], environment);
+    let first = invoke(&host, "probe", json!(["read"])).await;
+    assert_eq!(first["output"], environment);
+    let listed = send(&host, Method::GET, "/functions/probe", Json::Null).await.1;
+    let startup_ms = first["duration_ms"].as_f64().unwrap() - listed["avg_latency_ms"].as_f64().unwrap();
+    assert!(startup_ms > 1.0, "the latency includes the start of the process: {listed}");
     let (status, run) =
         send(&host, Method::POST, "/functions/probe/invoke?mode=async", json!(["read"])).await;
     assert_eq!(status, 202, "{run}");

@@ -68,20 +68,31 @@ impl PythonPool {
     ///
     /// A [`PythonError`] if the code fails, its value is unsupported or the worker fails.
     pub async fn call(&self, call: Call) -> Result<Reply, PythonError> {
+        self.call_timed(call).await.map(|(reply, _)| reply)
+    }
+
+    /// As [`call`](Self::call). Also returns how long the call waited for its worker to start.
+    ///
+    /// # Errors
+    ///
+    /// As [`call`](Self::call).
+    pub async fn call_timed(&self, call: Call) -> Result<(Reply, Duration), PythonError> {
         let _slot = self.inner.slots.acquire().await.map_err(|_| PythonError::Closed)?;
         let _busy = BusyGuard::new(&self.inner);
         let settings = &self.inner.settings;
         loop {
+            let requested = Instant::now();
             let worker = match self.inner.checkout(call.sandbox) {
                 Some(worker) => worker,
                 None => self.start(call.sandbox).await?,
             };
+            let startup = requested.elapsed();
             match worker.call(&call, settings).await {
                 Ok(CallOutcome { worker, result }) => {
                     if let Some(rejected) = worker.and_then(|worker| self.inner.checkin(worker)) {
                         rejected.kill().await;
                     }
-                    return result;
+                    return result.map(|reply| (reply, startup));
                 }
                 Err(StaleWorker) => tracing::debug!("idle python worker had died; retrying with another"),
             }
