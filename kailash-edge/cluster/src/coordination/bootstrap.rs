@@ -73,12 +73,12 @@ impl Coordinator {
         }
     }
 
-    /// Fails if this host has founded a second cluster instead of joining the existing one.
+    /// Fails if this host has founded a second cluster instead of joining the existing one, or is retired.
     ///
     /// # Errors
-    /// Kind `Unavailable`, code `coordinate.second_cluster`.
+    /// Kind `Unavailable`, code `coordinate.second_cluster`; code `coordinate.retired`.
     pub(super) fn check_not_second_cluster(&self) -> Result<()> {
-        self.0.invitations.conflict.get().cloned().map_or(Ok(()), Err)
+        self.0.invitations.conflict.get().or(self.0.peers.retirement()).cloned().map_or(Ok(()), Err)
     }
 }
 

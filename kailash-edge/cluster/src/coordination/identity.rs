@@ -69,9 +69,10 @@ impl IdentityFile {
         self.set(MemberIdentity { cluster: Some(cluster), founder: false, ..self.identity })
     }
 
-    /// Gives this member another id in the same cluster.
-    pub(super) fn set_member(&mut self, member: MemberId) -> Result<()> {
-        self.set(MemberIdentity { member, founder: false, ..self.identity })
+    /// Makes this the `member` of the cluster that is recovered from its present one.
+    pub(super) fn recover(&mut self, member: MemberId) -> Result<()> {
+        let cluster = self.identity.cluster.map(ClusterId::recovered).transpose()?;
+        self.set(MemberIdentity { member, cluster, founder: false })
     }
 
     fn set(&mut self, identity: MemberIdentity) -> Result<()> {

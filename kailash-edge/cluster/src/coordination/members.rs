@@ -113,9 +113,6 @@ impl Coordinator {
         if self.status().role != Role::Leader {
             return Ok(PeerResponse::Leader(self.leader()));
         }
-        if self.metrics().membership_config.membership().get_node(&id).is_none() {
-            self.check_not_retired(id).await?;
-        }
         for former in self.former_members(id, &member).await {
             if let redirect @ PeerResponse::Leader(_) = self.remove_member(former).await? {
                 return Ok(redirect);

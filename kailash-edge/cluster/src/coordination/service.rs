@@ -57,7 +57,7 @@ impl CoordinatorService {
         }
     }
 
-    /// Runs until `stop` is cancelled, then shuts the member down.
+    /// Runs until `stop` is cancelled or the cluster has continued without this member, then shuts the member down.
     pub async fn run(mut self, stop: CancellationToken) {
         let shared = Arc::clone(&self.coordinator.0);
         let mut progress = shared.machine.progress();
@@ -85,6 +85,10 @@ impl CoordinatorService {
         // Poll often enough to detect a silent peer in time, even with a short timeout.
         let poll_interval = MAX_POLL_INTERVAL.min(shared.settings.peer_timeout() / 2);
         loop {
+            if let Some(error) = shared.peers.retirement() {
+                tracing::error!(target: "kailash_edge::coordinate::service", %error, hint = error.hint(), "this member stops");
+                break;
+            }
             let now = shared.clock.monotonic();
             self.update_addresses();
             self.emit_events(now);

@@ -1,25 +1,23 @@
 //! Makes a stopped member the only one of a cluster that has lost its majority for good.
 //!
 //! The lost members may have committed entries that the survivor lacks, so the two histories must never meet. The
-//! survivor takes a new id, which they do not dial, and the replicated map retires their ids, so that they cannot join.
+//! cluster takes a new id. A lost member that sees it stops, and collections join as those of another cluster do.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
-use kailash_core::{Error, ErrorKind, Result, Retry, Text, log::Disk};
+use kailash_core::{Error, ErrorKind, Result, Text, log::Disk};
 use openraft::{
     EntryPayload, RaftLogReader, StorageHelper,
     storage::{RaftLogStorage, RaftLogStorageExt},
 };
 
 use super::{
-    Compaction, Consistency, Coordinator,
-    host_lifecycle::LIFECYCLE_PREFIX,
+    Compaction,
     identity::{IdentityFile, new_member_id},
-    raft::{EncodedProposal, Entry, LogId, MemberId, Membership, Types, Vote},
-    state::{Command, Encoded, Expect, Proposal, Request},
+    raft::{Entry, LogId, Membership, Types, Vote},
     store::{LogStore, MachineStore, sync_files},
 };
 
@@ -71,50 +69,15 @@ impl SurvivingMember {
         let id = new_member_id()?;
         let member = self.membership.get_node(&self.identity.get().member).cloned().unwrap_or_default();
         let alone = Membership::new(vec![BTreeSet::from([id])], BTreeMap::from([(id, member)]));
-        let mut payloads = Vec::new();
-        for (retired, member) in self.membership.nodes() {
-            let value = Encoded::of(&member.host.as_str().into())?;
-            let command = Command::Put {
-                key: retired_key(*retired),
-                value,
-                expect: Expect::Any,
-                ttl: None,
-                fence: None,
-            };
-            payloads.push(EntryPayload::Normal(EncodedProposal::of(&Proposal {
-                request: Request::ANY,
-                at: 0,
-                command,
-            })?));
-        }
-        payloads.push(EntryPayload::Membership(alone.map_err(|error| Error::internal(error.to_string()))?));
+        let payload = EntryPayload::Membership(alone.map_err(|error| Error::internal(error.to_string()))?);
 
         let previous = self.log.read_vote().await.map_err(storage_error)?;
         let vote = Vote::new(previous.map_or(self.last.leader_id, |vote| vote.leader_id).term + 1, id);
-        let entries = (self.last.index + 1..).zip(payloads);
-        let entries: Vec<Entry> = entries
-            .map(|(index, payload)| Entry { log_id: LogId::new(vote.leader_id, index), payload })
-            .collect();
-        self.identity.set_member(id)?;
+        let entry = Entry { log_id: LogId::new(vote.leader_id, self.last.index + 1), payload };
+        self.identity.recover(id)?;
         self.log.save_vote(&vote).await.map_err(storage_error)?;
-        self.log.blocking_append(entries).await.map_err(storage_error)
+        self.log.blocking_append(vec![entry]).await.map_err(storage_error)
     }
-}
-
-impl Coordinator {
-    /// Refuses a member from before a recovery.
-    pub(super) async fn check_not_retired(&self, id: MemberId) -> Result<()> {
-        if self.get(&retired_key(id), Consistency::Linearizable).await?.value.is_none() {
-            return Ok(());
-        }
-        let message =
-            "the cluster was recovered without this member: stop the host, and delete its folder `cluster/`";
-        Err(Error::new(ErrorKind::Conflict, "coordinate.retired", message).with_retry(Retry::Never))
-    }
-}
-
-fn retired_key(member: MemberId) -> Text {
-    format!("{LIFECYCLE_PREFIX}retired/{member:016x}").into()
 }
 
 fn storage_error(error: impl std::fmt::Display) -> Error {

@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value, expr::Expr, workflow::PlaceRules};
+use kailash_core::{
+    Error, ErrorKind, Map, Result, Retry, RunId, Text, Value, expr::Expr, workflow::PlaceRules,
+};
 use kailash_sync::{ConflictStrategy, MergeFunction, MergeType};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -205,6 +207,12 @@ pub struct Collection {
     /// Whether it was removed. The record stays, so that a host that was offline does not bring the entries back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_removed: bool,
+    /// Identifies it in a recovered cluster too, where generations are reused. An earlier release stores none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) id: Option<RunId>,
+    /// The ids of the removed collections of this name, the latest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) removed_ids: Vec<RunId>,
 }
 
 impl Collection {
@@ -218,6 +226,8 @@ impl Collection {
             leaving,
             generation: 0,
             is_removed: false,
+            id: Some(RunId::generate()),
+            removed_ids: Vec::new(),
         }
     }
 }

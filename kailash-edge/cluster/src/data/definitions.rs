@@ -26,6 +26,9 @@ const CLUSTER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a write of a record is decided again because another host was faster.
 const MAX_ATTEMPTS: usize = 16;
 
+/// How many removed collections of its name a record remembers.
+const MAX_REMOVED_IDS: usize = 32;
+
 /// A collection with the revision of its record.
 pub(super) type StoredCollection = (Collection, u64);
 
@@ -96,6 +99,9 @@ impl Site {
         if collection.is_removed {
             lock.removals.insert(collection.name.clone(), revision);
         }
+        if self.get(&collection.name).is_some_and(|local| local.collection.has_missed_removal(&collection)) {
+            self.uninstall(lock, &collection.name).await?;
+        }
         match self.get(&collection.name) {
             Some(local)
                 if revision < local.revision || collection.generation < local.collection.generation =>
@@ -107,15 +113,14 @@ impl Site {
             Some(_) if collection.is_removed => self.uninstall(lock, &collection.name).await,
             Some(local)
                 if local.collection.generation == 0
-                    && let Err(error) =
-                        collection.spec.check_compatible(&collection.name, &local.collection.spec) =>
+                    && let Err(error) = local.collection.check_joinable(&collection) =>
             {
                 if local.mismatch.is_none() {
                     let message =
                         format!("{} in the cluster, so the entries of this host stay apart", error.message());
                     tracing::error!(target: "kailash_edge::data", "{message}");
                     let mismatch = Error::new(error.kind(), "data.mismatch", message)
-                        .with_hint("copy them to another collection, and drop this one on this host");
+                        .with_hint("define the same rules on another host, or copy the entries and drop the collection on this host");
                     self.set(
                         lock,
                         LocalCollection { mismatch: Some(mismatch), ..LocalCollection::clone(&local) },
@@ -268,8 +273,11 @@ impl Site {
         }
         drop(lock);
         let remove = |collection: &mut Collection| {
-            (collection.is_removed, collection.replicas, collection.leaving) =
-                (true, BTreeSet::new(), BTreeSet::new());
+            collection.is_removed = true;
+            collection.replicas.clear();
+            collection.leaving.clear();
+            let ids = collection.id.iter().chain(&collection.removed_ids);
+            collection.removed_ids = ids.copied().take(MAX_REMOVED_IDS).collect();
             Ok(())
         };
         self.adopt(self.update_record(name, |stored| edited(&local, stored, remove)).await?).await
@@ -319,13 +327,15 @@ impl Site {
 impl Collection {
     /// Returns the record that creates this collection in the place of `stored`, unless that is in use.
     pub(super) fn succeeding(&self, stored: Option<Self>) -> Option<Self> {
-        let last = match stored {
-            Some(stored) if !stored.is_removed => return None,
+        let last = match &stored {
+            Some(stored) if !stored.is_removed || self.has_missed_removal(stored) => return None,
             // This is the collection that was removed, or an earlier one.
             Some(stored) if (1..=stored.generation).contains(&self.generation) => return None,
-            stored => stored.map_or(0, |stored| stored.generation),
+            stored => stored.as_ref().map_or(0, |stored| stored.generation),
         };
-        Some(Self { generation: self.generation.max(last + 1), ..self.clone() })
+        let mut removed_ids = stored.map(|stored| stored.removed_ids).unwrap_or_default();
+        removed_ids.retain(|id| Some(*id) != self.id);
+        Some(Self { generation: self.generation.max(last + 1), removed_ids, ..self.clone() })
     }
 }
 

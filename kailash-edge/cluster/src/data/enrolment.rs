@@ -44,11 +44,30 @@ impl Site {
         lock: &CatalogLock<'_>,
         local: &LocalCollection,
     ) -> Result<()> {
-        let Collection { name, spec, home, .. } = &*local.collection;
-        let mut collection = Collection::new(name, spec.clone(), home);
+        let Collection { name, spec, home, id, .. } = &*local.collection;
+        let mut collection = Collection { id: *id, ..Collection::new(name, spec.clone(), home) };
         if local.replica.is_some() {
             collection.add_replica(self.id().clone());
         }
         self.install(lock, collection, 0, false).await.map(drop)
+    }
+}
+
+impl Collection {
+    /// Returns whether the host of this collection missed its removal, which `record` shows. With other rules it may
+    /// have stayed apart, and the removal was not meant for its entries.
+    pub(super) fn has_missed_removal(&self, record: &Self) -> bool {
+        self.generation == 0
+            && self.id.is_some_and(|id| record.removed_ids.contains(&id))
+            && record.spec.check_compatible(&self.name, &self.spec).is_ok()
+    }
+
+    /// Checks that the entries of this collection, which has no generation, can join that of `record`.
+    pub(super) fn check_joinable(&self, record: &Self) -> Result<()> {
+        // The host may have missed the restriction of the same collection.
+        if self.id.is_some() && self.id == record.id && !self.spec.is_restricted() {
+            return Ok(());
+        }
+        record.spec.check_compatible(&self.name, &self.spec)
     }
 }

@@ -364,7 +364,9 @@ impl DataService {
 /// Returns a collection that this host may read.
 async fn readable(site: &Site, name: &str, options: &AccessOptions) -> Result<Arc<LocalCollection>> {
     let mut local = site.find(name).boxed().await?;
-    if options.consistency != DataConsistency::Eventual {
+    // Strong entries are stored under the generation, which a host must learn again after a recovery.
+    let lacks_generation = local.collection.spec.strong && local.collection.generation == 0;
+    if options.consistency != DataConsistency::Eventual || lacks_generation {
         local = site.confirm_strong(local, options).boxed().await?;
     }
     local.access.clone().map(|()| local)

@@ -306,7 +306,12 @@ impl Site {
         let is_unplaced =
             local.access.is_err() && local.collection.replicas.iter().all(|host| host == self.id());
         CollectionStatus {
-            collection: Collection::clone(&local.collection),
+            // The ids are no part of the API.
+            collection: Collection {
+                id: None,
+                removed_ids: Vec::new(),
+                ..Collection::clone(&local.collection)
+            },
             size: replica.map(|replica| replica.store.replica().size()),
             peers: reports.collect(),
             problem: problem.map(|error| error.to_string().into()),

@@ -100,6 +100,27 @@ async fn collection_of_an_earlier_cluster_keeps_its_zone_and_its_entries() {
 }
 
 #[tokio::test]
+async fn host_from_before_a_recovery_follows_the_restriction_and_the_removal_that_it_missed() {
+    let [a, mut b, mut c] = three_hosts().await;
+    a.define(NAME, spec(&value!({}))).await.unwrap();
+    c.put("old", 1).await;
+    b.wait_for_replicas("abc").await;
+    b.wait_for_value("old", 1).await;
+    c.stop().await;
+    a.define(NAME, spec(&value!({"place": {"zones": ["eu"]}}))).await.unwrap();
+    std::fs::write(c.folder().join("cluster"), "the id before the recovery").unwrap();
+    c.restart().await;
+    b.wait_for_replicas("ab").await;
+    assert!(!c.replica_folder().exists());
+
+    b.stop().await;
+    a.remove(NAME).await.unwrap();
+    std::fs::write(b.folder().join("cluster"), "the id before the recovery").unwrap();
+    b.restart().await;
+    until("the entries are deleted", async || !b.replica_folder().exists()).await;
+}
+
+#[tokio::test]
 async fn entries_of_a_host_without_a_cluster_survive_its_joining_one() {
     let ([mut a, b, _c], alone) = tokio::join!(three_hosts(), TestHost::alone());
     alone.define(NAME, spec(&value!({}))).await.unwrap();

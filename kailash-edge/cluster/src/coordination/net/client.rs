@@ -5,7 +5,7 @@ use std::{
     future::Future,
     io,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, OnceLock, PoisonError},
     time::Duration,
 };
 
@@ -20,7 +20,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::{
     Body, LocalIdentity, MAX_MESSAGE, PeerRequest, PeerResponse, TRACEPARENT, decode_message, encode_message,
     full_body,
-    handshake::{ClusterId, ServerWelcome},
+    handshake::{ClusterId, RETIRED, ServerWelcome},
     invitation::Invitation,
     rpc::WireError,
 };
@@ -64,14 +64,29 @@ struct PeersShared {
     members: Mutex<BTreeMap<MemberId, Peer>>,
     /// The last known address of each member.
     addresses: Mutex<BTreeMap<MemberId, Text>>,
+    retirement: OnceLock<Error>,
 }
 
 impl Peers {
     /// Creates an empty pool.
     #[must_use]
     pub fn new(local: LocalIdentity, dial: Dial) -> Self {
-        let (members, addresses) = (Mutex::default(), Mutex::default());
-        Self(Arc::new(PeersShared { local: Mutex::new(local), dial, members, addresses }))
+        Self(Arc::new(PeersShared {
+            local: Mutex::new(local),
+            dial,
+            members: Mutex::default(),
+            addresses: Mutex::default(),
+            retirement: OnceLock::new(),
+        }))
+    }
+
+    /// Records that the cluster has continued without the local member, which then stops.
+    pub(in crate::coordination) fn retire(&self, reason: &Error) {
+        self.0.retirement.get_or_init(|| reason.clone());
+    }
+
+    pub(in crate::coordination) fn retirement(&self) -> Option<&Error> {
+        self.0.retirement.get()
     }
 
     /// Returns the identity of the local member.
@@ -268,7 +283,7 @@ impl Peer {
         // The task ends with the connection. Requests on the connection report its errors.
         tokio::spawn(async move { drop(driver.await) });
         let local = peers.local();
-        let authenticated = handshake(&mut sender, &local, member, address).await;
+        let authenticated = handshake(&mut sender, peers, member, address).await;
         if let Err(error) = &authenticated
             && member.is_some()
             && matches!(error.code(), "peer.no_cluster" | "peer.cluster" | "peer.other")
@@ -292,13 +307,18 @@ impl Peer {
 /// Authenticates both sides with the cluster token, and checks that the peer is `member`. Returns the peer's cluster.
 async fn handshake(
     sender: &mut http2::SendRequest<Body>,
-    local: &LocalIdentity,
+    peers: &Peers,
     member: Option<MemberId>,
     address: &Text,
 ) -> Result<ClusterId> {
+    let local = peers.local();
     let hello = local.hello()?;
     let welcome: ServerWelcome = exchange(sender, "/hello", &hello, address).await?;
-    let proof = local.proof(&hello, &welcome)?;
+    let proof = local.proof(&hello, &welcome).inspect_err(|error| {
+        if error.code() == RETIRED {
+            peers.retire(error);
+        }
+    })?;
     if let Some(member) = member.filter(|member| *member != welcome.member) {
         let message = format!("the host at {address} is member {}, not {member}", welcome.member);
         return Err(Error::new(ErrorKind::Unavailable, "peer.other", message));

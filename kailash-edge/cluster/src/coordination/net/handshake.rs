@@ -19,10 +19,25 @@ use crate::coordination::raft::{MemberId, random_words};
 /// The version of the peer protocol.
 const FORMAT: FormatVersion = FormatVersion::new(1, 0);
 
-/// The random id of a cluster, generated when it is founded.
+/// The code of the error for a member whose cluster was recovered without it.
+pub(super) const RETIRED: &str = "coordinate.retired";
+
+/// The random id of a cluster, generated when it is founded or recovered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ClusterId(pub u128);
+
+impl ClusterId {
+    /// Generates the id of this cluster after a recovery. It is slightly higher, so the ids alone show the descent.
+    pub(in crate::coordination) fn recovered(self) -> Result<Self> {
+        let [random, _] = random_words()?;
+        Ok(Self(self.0.wrapping_add(1 + u128::from(random >> 16))))
+    }
+
+    fn is_recovered_from(self, former: Self) -> bool {
+        (1..=u128::from(u64::MAX)).contains(&self.0.wrapping_sub(former.0))
+    }
+}
 
 impl std::fmt::Display for ClusterId {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -125,7 +140,8 @@ impl LocalIdentity {
                 Error::new(ErrorKind::Unavailable, "peer.no_cluster", "this host belongs to no cluster yet");
             return Err(error.with_retry(Retry::Now));
         };
-        check_cluster(cluster, hello.cluster)?;
+        // A member from before a recovery gets the welcome, which proves to it that it must stop.
+        check_cluster(cluster, hello.cluster.filter(|former| !cluster.is_recovered_from(*former)))?;
         let nonce = nonce()?;
         let server = (cluster, self.member, nonce);
         let welcome = ServerWelcome {
@@ -143,7 +159,7 @@ impl LocalIdentity {
     ///
     /// # Errors
     /// Kind `Denied`, code `peer.token`, if the server has another token; code `peer.cluster` if it belongs to another
-    /// cluster.
+    /// cluster, and [`RETIRED`] if that was recovered from this one.
     pub(super) fn proof(&self, hello: &ClientHello, welcome: &ServerWelcome) -> Result<ClientProof> {
         FORMAT.check_message(welcome.format)?;
         let server = (welcome.cluster, welcome.member, welcome.nonce);
@@ -151,6 +167,13 @@ impl LocalIdentity {
             return Err(token_error("the peer has a different cluster token"));
         }
         if let Some(cluster) = self.cluster {
+            if welcome.cluster.is_recovered_from(cluster) {
+                let error =
+                    Error::new(ErrorKind::Conflict, RETIRED, "the cluster was recovered without this member");
+                return Err(error
+                    .with_retry(Retry::Never)
+                    .with_hint("stop the host, and delete its folder `cluster/`"));
+            }
             check_cluster(cluster, Some(welcome.cluster))?;
         }
         Ok(ClientProof { mac: self.key.mac("client", hello, server) })
@@ -216,7 +239,10 @@ fn check_cluster(own: ClusterId, other: Option<ClusterId>) -> Result<()> {
         None => Ok(()),
         Some(other) => {
             let message = format!("a peer belongs to cluster {other}, not to {own}");
-            Err(Error::new(ErrorKind::Conflict, "peer.cluster", message).with_retry(Retry::Never))
+            // The seeds of a recovered host name the lost ones, which join it later.
+            let kind =
+                if other.is_recovered_from(own) { ErrorKind::Unavailable } else { ErrorKind::Conflict };
+            Err(Error::new(kind, "peer.cluster", message))
         }
     }
 }

@@ -15,7 +15,7 @@ use super::{
     status::wait_for_status,
 };
 use crate::coordination::{
-    Consistency, SurvivingMember,
+    Consistency, Role, SurvivingMember,
     raft::{RPC_TIMEOUT, Types, Vote},
 };
 
@@ -122,10 +122,10 @@ async fn recovered_cluster_keeps_its_state_and_admits_lost_hosts_only_with_empty
     cluster.hosts[0].start(TOKEN).await;
 
     cluster.hosts[1].start(TOKEN).await;
-    let refused = cluster.coordinator(1).join(&[cluster.hosts[0].address()], true).await.unwrap_err();
-    assert_eq!(refused.code(), "coordinate.retired");
+    wait_for_status(cluster.coordinator(1), |status| status.role == Role::Stopped).await;
+    assert_eq!(cluster.coordinator(1).catch_up().await.unwrap_err().code(), "coordinate.retired");
     cluster.hosts[1].crash().await;
     join_with_empty_disk(&mut cluster, 1).await;
     assert_eq!(get(cluster.coordinator(1), "order", Consistency::Linearizable).await, Some("paid".into()));
-    assert_eq!(cluster.coordinator(1).cluster(), id);
+    assert_ne!(cluster.coordinator(1).cluster(), id, "the generations of collections belong to an id");
 }
