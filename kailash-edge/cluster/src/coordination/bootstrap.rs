@@ -58,6 +58,7 @@ impl Coordinator {
         let invitations = &self.0.invitations;
         let members = self.metrics().membership_config.membership().nodes().count();
         if self.cluster().is_none_or(|own| own == cluster) {
+            self.0.restore.add_contact(&address);
             let mut inviters = invitations.inviters();
             if members == 0 && inviters.len() < MAX_INVITERS {
                 inviters.insert(address);

@@ -22,7 +22,7 @@ use super::{
         AuthenticatedPeer, ClusterId, ClusterKey, Dial, LocalIdentity, Network, PeerHandler, PeerRequest,
         PeerResponse, Peers,
     },
-    raft::{Member, MemberId, Raft, Types, histogram_patch, random_words},
+    raft::{LogId, Member, MemberId, Raft, Types, Vote, histogram_patch, random_words},
     restore::{RestoreProgress, RestoreState},
     service::CoordinatorService,
     state::Request,
@@ -122,7 +122,7 @@ impl Coordinator {
             requests,
         };
         let coordinator = Self(Arc::new(SyncBox::new(shared)), None);
-        if coordinator.metrics().membership_config.voter_ids().eq([coordinator.member()]) {
+        if coordinator.is_only_voter() && !coordinator.waits_for_invitations() {
             // The only voter does not need to wait for an election timeout.
             let elected = coordinator.0.raft.trigger().elect(false).await;
             elected.map_err(|error| stopped_error(&error))?;
@@ -146,6 +146,10 @@ impl Coordinator {
     #[must_use]
     pub(super) fn local_member(&self) -> Member {
         Member { host: self.0.settings.host.clone(), address: self.0.settings.address.clone() }
+    }
+
+    pub(super) fn is_only_voter(&self) -> bool {
+        self.metrics().membership_config.voter_ids().eq([self.member()])
     }
 
     pub(super) fn identity(&self) -> MutexGuard<'_, IdentityFile> {
@@ -225,7 +229,9 @@ impl Drop for RequestGuard<'_> {
 #[async_trait]
 impl PeerHandler for Coordinator {
     fn local(&self) -> LocalIdentity {
-        self.0.peers.local()
+        let local = self.0.peers.local();
+        // Peers send an invitation, with their address, to a host that shows no cluster.
+        LocalIdentity { cluster: local.cluster.filter(|_| !self.waits_for_invitations()), ..local }
     }
 
     fn raft(&self) -> Option<(Raft, MachineStore)> {
@@ -234,6 +240,11 @@ impl PeerHandler for Coordinator {
 
     fn restore_state(&self) -> RestoreState {
         self.0.restore.state()
+    }
+
+    fn check_leader(&self, vote: &Vote) -> Result<()> {
+        self.0.restore.state().check_leader(vote)?;
+        self.check_not_outgrown(LogId::new(vote.leader_id, 0))
     }
 
     fn heard(&self, from: &AuthenticatedPeer) {

@@ -106,6 +106,9 @@ impl Coordinator {
 
     /// Adds a member as a learner, then promotes it if `voter` is set. Runs on the leader.
     pub(super) async fn add_member(&self, id: MemberId, member: Member, voter: bool) -> Result<PeerResponse> {
+        if self.is_outgrown_by(&member.address).await {
+            return Ok(PeerResponse::Leader(None));
+        }
         self.check_not_second_cluster()?;
         // The peer is authenticated, so the address that it reports is trusted.
         self.0.peers.set_address(id, &member.address);

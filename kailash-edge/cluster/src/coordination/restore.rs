@@ -10,11 +10,15 @@ use std::{
 
 use futures_util::future::join_all;
 use kailash_core::{
-    Error, ErrorKind, Result, Text,
+    Error, ErrorKind, Result, Retry, Text,
     log::{Disk, RESTORED_MARK, disk_error},
 };
-use openraft::raft::{VoteRequest, VoteResponse};
-use tokio::time::sleep;
+use openraft::{
+    ServerState,
+    async_runtime::watch::WatchReceiver,
+    raft::{VoteRequest, VoteResponse},
+};
+use tokio::time::{Instant, sleep};
 
 use super::{
     Coordinator, Role, Status,
@@ -107,6 +111,45 @@ struct LogReport {
 }
 
 impl Coordinator {
+    /// Returns whether this member was restored as the only voter. It knows none of the voters that joined later.
+    pub(super) fn waits_for_invitations(&self) -> bool {
+        self.0.restore.state() == RestoreState::Unknown
+            && !self.0.settings.address.is_empty()
+            && self.is_only_voter()
+    }
+
+    /// Retires this member if it leads alone, although another voter has the entry `theirs` from after it became the
+    /// only one. Its folder is then from before the cluster grew, and its log has forked.
+    pub(super) fn check_not_outgrown(&self, theirs: LogId) -> Result<()> {
+        let server = self.0.raft.server_metrics();
+        if WatchReceiver::borrow_watched(&server).state != ServerState::Leader {
+            return Ok(());
+        }
+        let since = *self.metrics().membership_config.log_id();
+        if !self.is_only_voter() || since.is_none_or(|since| theirs <= since) {
+            return Ok(());
+        }
+        let message = "this member has led alone from an old copy, while its cluster had other voters";
+        let error = Error::new(ErrorKind::Conflict, "coordinate.retired", message)
+            .with_retry(Retry::Never)
+            .with_hint("stop the host, and delete its folder `cluster/`");
+        self.0.peers.retire(&error);
+        Err(error)
+    }
+
+    /// Returns whether this member is retired, or must retire because the host that joins from `address` votes already.
+    pub(super) async fn is_outgrown_by(&self, address: &Text) -> bool {
+        if self.is_only_voter()
+            && *address != self.0.settings.address
+            && let Some(LogReport { status, last: Some(last), .. }) = self.log_report(address.clone()).await
+            && status.member != self.member()
+            && status.members.iter().any(|member| member.voter && member.id == status.member)
+        {
+            return self.check_not_outgrown(last).is_err();
+        }
+        self.0.peers.retirement().is_some()
+    }
+
     /// Lets a restored member vote again once it has caught up.
     pub(super) async fn finish_restore(self) {
         let restore = &self.0.restore;
@@ -138,10 +181,12 @@ impl Coordinator {
     /// committed entry that any of their disks still has.
     async fn newest_entry_of_peers(&self) -> Option<LogId> {
         let mut reports: Vec<LogReport> = Vec::new();
+        // As for the first host of a cluster, this covers an election and a lost SYN.
+        let invited_by = Instant::now() + 2 * self.0.settings.peer_timeout();
         loop {
             let own = self.status();
             let statuses = reports.iter().map(|report| &report.status).chain([&own]);
-            let mut has_all_voters = true;
+            let mut has_all_voters = !self.waits_for_invitations() || Instant::now() >= invited_by;
             for member in statuses.flat_map(|status| &status.members) {
                 if member.voter && member.id != own.member {
                     self.0.restore.add_contact(&member.address);
@@ -149,7 +194,9 @@ impl Coordinator {
                 }
             }
             if has_all_voters || reports.iter().any(|report| report.is_confirmed_leader) {
-                return reports.iter().filter_map(|report| report.last).max();
+                // No leader could bring the entries that only a learner has.
+                let voters = reports.iter().filter(|report| report.status.role != Role::Learner);
+                return voters.filter_map(|report| report.last).max();
             }
             sleep(self.0.settings.election.0).await;
             let contacts = lock(&self.0.restore.contacts).clone();

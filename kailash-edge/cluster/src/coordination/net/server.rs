@@ -27,7 +27,7 @@ use super::{
 };
 use crate::coordination::{
     RestoreState, TimeReport, Times,
-    raft::{Raft, Types},
+    raft::{Raft, Types, Vote},
     store::MachineStore,
 };
 
@@ -48,6 +48,14 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Returns how far the local member can trust its log.
     fn restore_state(&self) -> RestoreState {
         RestoreState::Current
+    }
+
+    /// Checks that the local member may take entries from the leader of `vote`.
+    ///
+    /// # Errors
+    /// The reason for which the stream of entries ends.
+    fn check_leader(&self, vote: &Vote) -> Result<()> {
+        self.restore_state().check_leader(vote)
     }
 
     /// Called for each heartbeat and each batch of entries from an authenticated peer.
@@ -175,9 +183,10 @@ async fn route<A: PeerHandler>(
                 restore.check_current()?;
             }
             handler.heard(peer);
+            let member = Arc::clone(handler);
             let entries = frame::messages(body).map(move |message| {
                 let valid = message.and_then(|request| validate::append(&request).map(|()| request));
-                let valid = valid.and_then(|request| restore.check_leader(&request.vote).map(|()| request));
+                let valid = valid.and_then(|request| member.check_leader(&request.vote).map(|()| request));
                 valid.inspect_err(|error| tracing::debug!(target: "kailash_edge::coordinate::net::server", %error, "an append stream has failed"))
             });
             let entries = entries.take_while(|message| std::future::ready(message.is_ok()));

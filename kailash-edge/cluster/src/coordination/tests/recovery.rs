@@ -111,6 +111,36 @@ async fn cluster_of_restored_members_continues_from_the_newest_copy() {
 }
 
 #[tokio::test]
+async fn copy_of_the_only_voter_catches_up_with_the_grown_cluster_or_stops() {
+    let mut cluster = TestCluster::with_voters(1).await;
+    cluster.coordinator(0).propose(put("order", "open")).await.unwrap();
+    let marked = backup(&cluster.hosts[0]);
+    let unmarked = cluster.hosts[0].disk.after_power_loss(0);
+    for index in [1, 2] {
+        cluster.hosts.push(TestHost::new());
+        join_with_empty_disk(&mut cluster, index).await;
+    }
+    cluster.coordinator(0).propose(put("order", "paid")).await.unwrap();
+    cluster.hosts[0].stop().await;
+    cluster.hosts[0].disk = marked;
+    cluster.hosts[0].start(TOKEN).await;
+    wait_for_status(cluster.coordinator(0), |status| status.quorum).await;
+    assert_eq!(get(cluster.coordinator(0), "order", Consistency::Linearizable).await, Some("paid".into()));
+
+    futures_util::future::join_all(cluster.hosts.iter_mut().map(TestHost::crash)).await;
+    cluster.hosts[0].disk = unmarked;
+    cluster.hosts[0].start(TOKEN).await;
+    cluster.coordinator(0).catch_up().await.unwrap();
+    cluster.hosts[1].start(TOKEN).await;
+    let seeds = [cluster.hosts[0].address()];
+    tokio::select! {
+        joined = cluster.coordinator(1).join(&seeds, true) => panic!("the copy still runs: {joined:?}"),
+        _ = wait_for_status(cluster.coordinator(0), |status| status.role == Role::Stopped) => {}
+    }
+    assert_eq!(cluster.coordinator(0).catch_up().await.unwrap_err().code(), "coordinate.retired");
+}
+
+#[tokio::test]
 async fn recovered_cluster_keeps_its_state_and_admits_lost_hosts_only_with_empty_disks() {
     let mut cluster = TestCluster::with_voters(2).await;
     let id = cluster.coordinator(0).cluster();
