@@ -112,7 +112,7 @@ impl FunctionLoader {
     }
 
     /// Returns the code with this hash, if this host has it. Blocks.
-    pub(super) fn read_stored(&self, hash: &ArtifactHash) -> Result<Option<(ArtifactInfo, Bytes)>> {
+    fn read_stored(&self, hash: &ArtifactHash) -> Result<Option<(ArtifactInfo, Bytes)>> {
         let store = self.artifacts.store()?;
         let Some(info) = store.info(hash)? else { return Ok(None) };
         self.check_len(hash, info.len)?;
@@ -151,7 +151,7 @@ impl FunctionLoader {
         Err(Error::invalid("function.invalid_module", message).with_hint("raise `functions.max_module_mb`"))
     }
 
-    fn peers(&self) -> Vec<Text> {
+    pub(super) fn peers(&self) -> Vec<Text> {
         let Some(coordinator) = &self.coordinator else { return Vec::new() };
         let hosts = coordinator.status().members.into_iter().map(|member| member.host);
         hosts.filter(|host| *host != coordinator.host()).collect()

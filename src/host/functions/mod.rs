@@ -6,6 +6,7 @@
 //! dispatch ──> a run with one `Function` node ──> invoke
 //! ```
 
+mod artifact_repair;
 mod deploy;
 mod dispatch;
 mod invoke;
@@ -24,12 +25,12 @@ use tokio::sync::SetOnce;
 #[cfg(feature = "cli")]
 pub(crate) use self::deploy::check_name;
 pub(super) use self::dispatch::WORKFLOW_PREFIX;
+use self::{artifact_repair::ArtifactChecks, loader::FunctionLoader, local::LocalFunctions};
 pub use self::{
     deploy::{FunctionDeployment, FunctionLanguage},
     invoke::FunctionCall,
     listing::{FunctionInfo, FunctionLogLine, FunctionVersionInfo},
 };
-use self::{loader::FunctionLoader, local::LocalFunctions};
 use super::{
     Metrics,
     artifacts::Artifacts,
@@ -55,6 +56,7 @@ struct FunctionService {
     node_type: Result<()>,
     /// Counts forwarded calls, so that the hosts take turns.
     next_host: AtomicUsize,
+    artifact_checks: ArtifactChecks,
 }
 
 /// A weak handle for the node types, which are registered before the functions start.
@@ -115,6 +117,7 @@ impl FunctionsSetup {
             workflows: host.workflows.clone(),
             node_type: self.node_type,
             next_host: AtomicUsize::new(0),
+            artifact_checks: ArtifactChecks::default(),
         }));
         self.link.connect(&functions);
         placement.serve_functions(Arc::<FunctionService>::downgrade(&functions.0));

@@ -1,12 +1,13 @@
 //! The requests that hosts send each other about functions. Variant and field names are on the wire.
 
-use std::{sync::Arc, time::Duration};
+use std::{io::Read, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kailash_core::{
     Error, ErrorKind, Result, Retry, Text, Value,
     artifact::{ArtifactHash, ArtifactInfo, missing_error},
+    log::disk_error,
 };
 use kailash_edge::orchestration::Failure;
 use kailash_runtime::{
@@ -25,8 +26,8 @@ use crate::host::{
 /// How long a message may take to arrive, apart from the work that it asks for.
 pub(super) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The size of the pieces in which code is sent. Each has [`MESSAGE_TIMEOUT`].
-const PIECE_BYTES: usize = 256 << 10;
+/// The size of the pieces in which an artifact is sent. Each has [`MESSAGE_TIMEOUT`].
+const PIECE_BYTES: u64 = 256 << 10;
 
 pub(super) type FunctionStream = Box<dyn LinkTransport>;
 
@@ -41,7 +42,7 @@ pub(super) enum FunctionRequest {
     Describe { name: Option<Text> },
     /// Returns the `LogLine`s.
     Logs { name: Text },
-    /// Returns the `ArtifactInfo`, followed by the content in pieces.
+    /// Returns the `ArtifactInfo`, followed by the unchecked content in pieces. The artifact need not be code.
     Code { hash: ArtifactHash },
 }
 
@@ -60,6 +61,22 @@ pub(super) async fn exchange<T: DeserializeOwned>(
     Ok(reply.map_err(|error| no_reply(host, error.message()))?.0?)
 }
 
+/// Asks `host` for the artifact `hash`. Its pieces follow on the stream.
+pub(super) async fn request_artifact(
+    placement: &Placement,
+    host: &str,
+    hash: ArtifactHash,
+) -> Result<(ArtifactInfo, FunctionStream)> {
+    let mut stream = placement.open_function_stream(host).await?;
+    let info = exchange(&mut stream, host, &FunctionRequest::Code { hash }, MESSAGE_TIMEOUT).await?;
+    Ok((info, stream))
+}
+
+pub(super) async fn next_piece(stream: &mut FunctionStream, host: &str) -> Result<Bytes> {
+    let piece = timeout(MESSAGE_TIMEOUT, read_chunk::<()>(stream)).await;
+    Ok(piece.map_err(|_| no_reply(host, "the transfer stalled"))??.1)
+}
+
 /// Downloads the artifact `hash` from `host`, if `check_len` accepts its size. The caller checks the hash.
 pub(super) async fn download(
     placement: &Placement,
@@ -67,14 +84,11 @@ pub(super) async fn download(
     hash: ArtifactHash,
     check_len: impl Fn(u64) -> Result<()>,
 ) -> Result<(ArtifactInfo, Vec<u8>)> {
-    let mut stream = placement.open_function_stream(host).await?;
-    let info: ArtifactInfo =
-        exchange(&mut stream, host, &FunctionRequest::Code { hash }, MESSAGE_TIMEOUT).await?;
+    let (info, mut stream) = request_artifact(placement, host, hash).await?;
     check_len(info.len)?;
     let mut content = Vec::new();
     while (content.len() as u64) < info.len {
-        let piece = timeout(MESSAGE_TIMEOUT, read_chunk::<()>(&mut stream)).await;
-        content.extend_from_slice(&piece.map_err(|_| no_reply(host, "the transfer stalled"))??.1);
+        content.extend_from_slice(&next_piece(&mut stream, host).await?);
     }
     Ok((info, content))
 }
@@ -104,22 +118,37 @@ impl Functions {
             FunctionRequest::Warm { name } => reply(stream, local.runtime.warm_up(&name).await).await,
             FunctionRequest::Describe { name } => reply(stream, Ok(local.describe(name.as_deref()))).await,
             FunctionRequest::Logs { name } => reply(stream, Ok(local.runtime.logs(&name, 0))).await,
-            FunctionRequest::Code { hash } => match self.read_code(hash).await {
+            FunctionRequest::Code { hash } => match self.open_artifact(hash).await {
                 Ok((info, content)) => {
                     reply(stream, Ok(info)).await?;
-                    for piece in content.chunks(PIECE_BYTES) {
-                        send(stream, &(), vec![content.slice_ref(piece)]).await?;
-                    }
-                    Ok(())
+                    send_pieces(stream, content).await
                 }
                 Err(error) => reply::<()>(stream, Err(error)).await,
             },
         }
     }
 
-    async fn read_code(&self, hash: ArtifactHash) -> Result<(ArtifactInfo, Bytes)> {
-        let loader = self.0.local.loader.clone();
-        on_disk(move || loader.read_stored(&hash)?.ok_or_else(|| missing_error(&hash))).await
+    async fn open_artifact(&self, hash: ArtifactHash) -> Result<(ArtifactInfo, Box<dyn Read + Send>)> {
+        let store = self.0.local.loader.artifacts.store()?;
+        on_disk(move || Ok((store.info(&hash)?.ok_or_else(|| missing_error(&hash))?, store.read(&hash, 0)?)))
+            .await
+    }
+}
+
+async fn send_pieces(stream: &mut FunctionStream, mut content: Box<dyn Read + Send>) -> Result<()> {
+    loop {
+        let read = move || {
+            let mut piece = Vec::new();
+            let mut limited = content.take(PIECE_BYTES);
+            limited.read_to_end(&mut piece).map_err(|error| disk_error(&error, "reading an artifact"))?;
+            Ok((limited.into_inner(), Bytes::from(piece)))
+        };
+        let piece;
+        (content, piece) = on_disk(read).await?;
+        if piece.is_empty() {
+            return Ok(());
+        }
+        send(stream, &(), vec![piece]).await?;
     }
 }
 

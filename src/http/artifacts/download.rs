@@ -37,6 +37,12 @@ const READ_BYTES: u64 = 512 << 10;
 /// How many bytes the client must accept within each `http.body_timeout_s`.
 const FRAME_BYTES: usize = 64 << 10;
 
+/// The size up to which any download checks the artifact. A short range must not make the host read a large file.
+const SMALL_BYTES: u64 = 16 << 20;
+
+/// How long a download waits for the check and the repair of its artifact.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(3);
+
 type FrameSender = mpsc::Sender<Result<Bytes, Infallible>>;
 
 /// `GET /artifacts/{hash}`, and `HEAD`
@@ -48,14 +54,21 @@ pub(in crate::http) async fn get(
     request: HeaderMap,
 ) -> Result<Response, Problem> {
     let hash: ArtifactHash = hash.parse()?;
-    let info = find(&app, hash).await?.ok_or_else(|| missing_error(&hash))?;
+    let mut info = find(&app, hash).await?.ok_or_else(|| missing_error(&hash))?;
     // A cache must ask again, because the key may be revoked or the artifact deleted.
     let caching =
         [(header::ETAG, entity_tag(&hash)), (header::CACHE_CONTROL, "private, no-cache".to_owned())];
     if is_not_modified(&request, Some(&hash))? {
         return Ok((StatusCode::NOT_MODIFIED, caching).into_response());
     }
-    let (is_get, len) = (method == Method::GET, info.len);
+    let is_get = method == Method::GET;
+    let is_whole = requested_range(&request, &hash, info.len).is_none_or(|range| range == (0..info.len));
+    if is_get && (is_whole || info.len <= SMALL_BYTES) {
+        drop(tokio::time::timeout(REPAIR_TIMEOUT, app.0.host.functions.repair_artifact(hash)).await);
+        // The damage may have changed the length.
+        info = find(&app, hash).await?.ok_or_else(|| missing_error(&hash))?;
+    }
+    let len = info.len;
     let range = requested_range(&request, &hash, len).filter(|_| is_get);
     if range.as_ref().is_some_and(Range::is_empty) {
         return Ok(unsatisfiable(len));

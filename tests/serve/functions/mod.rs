@@ -107,7 +107,29 @@ async fn check_quick_start(file: &str, code: &str) {
     assert_eq!(run(0, "rm remote").0, 0);
     let (status, _, message) = run(0, "invoke remote [25]");
     assert!(status == 2 && message.contains("function.not_found"), "{status}: {message}");
+    check_repair_of_artifacts(&hosts, data.path()).await;
     for host in hosts {
         host.stop_host().await;
     }
+}
+
+/// Damages an artifact that is no code on two of three hosts, and downloads it from one of those.
+async fn check_repair_of_artifacts(hosts: &[ClusterMember], data: &Path) {
+    let content = "weights ".repeat(40_000);
+    let hash = ArtifactHash::of(content.as_bytes());
+    let request =
+        |method, host: &ClusterMember| host.client.request(method, format!("{}/artifacts/{hash}", host.http));
+    for host in hosts {
+        assert_eq!(
+            request(Method::GET, host).send().await.unwrap().status(),
+            404,
+            "an artifact does not spread"
+        );
+        request(Method::PUT, host).body(content.clone()).send().await.unwrap().error_for_status().unwrap();
+    }
+    for id in ["edge-1", "edge-2"] {
+        std::fs::write(data.join(format!("{id}/artifacts/content/{hash}")), "damaged").unwrap();
+    }
+    let download = request(Method::GET, &hosts[0]).send().await.unwrap().bytes().await.unwrap();
+    assert_eq!(ArtifactHash::of(&download), hash);
 }
