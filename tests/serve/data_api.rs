@@ -312,3 +312,23 @@ async fn each_route_needs_its_scope_and_the_audit_log_has_no_values() {
     ];
     assert_eq!(logged(Series::Activity), activity);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn addition_with_an_idempotency_key_counts_once() {
+    let server = TestServer::new().await;
+    let batch = json!({ "writes": [{ "key": "n", "add": 100 }, { "key": "n", "add": 100 }] });
+    for (name, strong) in [("plain", false), ("strong", true)] {
+        ok(&server, &format!("PUT /data/{name}"), json!({ "merge": "counter", "strong": strong })).await;
+        let entry = format!("/data/{name}/entries/n");
+        for key in ["first", "second", "first"] {
+            for request in [
+                server.request(Method::PATCH, &entry).json(&json!({ "add": 1 })),
+                server.request(Method::PATCH, &entry).json(&json!({ "add": 10 })),
+                server.request(Method::POST, &format!("/data/{name}/entries")).json(&batch),
+            ] {
+                request.header("idempotency-key", key).send().await.unwrap().error_for_status().unwrap();
+            }
+        }
+        assert_eq!(get(&server, &entry).await["value"], 422);
+    }
+}

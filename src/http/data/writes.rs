@@ -2,13 +2,13 @@
 
 use axum::{
     extract::{Query, State, rejection::QueryRejection},
-    http::StatusCode,
+    http::{HeaderMap, HeaderValue, StatusCode},
     response::Response,
 };
-use kailash_core::{Error, Map, Result, Retry, Text, Value};
+use kailash_core::{Error, Map, Result, Retry, Text, Value, exec::BlobRef};
 use kailash_edge::{
     data::WriteOutcome,
-    sync::{Change, Resolution, Write},
+    sync::{Change, IdempotencyKey, Resolution, Write},
 };
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -22,6 +22,8 @@ use crate::http::{
 /// The collection and the key in a path.
 type EntryPath = PathParams<(String, Text)>;
 type WriteParams = Result<Query<WriteEntryQuery>, QueryRejection>;
+
+const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
 const PARTIAL_CHANGES: [&str; 4] = ["update", "add", "insert", "remove"];
 const CHANGES: [&str; 6] = ["put", "update", "add", "insert", "remove", "delete"];
@@ -43,7 +45,7 @@ pub(in crate::http) async fn put(
     content: RequestBody,
 ) -> Result<Response, Problem> {
     let change = Change::Put(content.any_json()?);
-    write_one(&app, path, params, change).await
+    write_one(&app, path, params, change, None).await
 }
 
 /// `PATCH /data/{collection}/entries/{*key}`
@@ -52,10 +54,11 @@ pub(in crate::http) async fn patch(
     State(app): State<App>,
     path: EntryPath,
     params: WriteParams,
+    headers: HeaderMap,
     content: RequestBody,
 ) -> Result<Response, Problem> {
     let change = parse_change(&content.json()?, &PARTIAL_CHANGES)?;
-    write_one(&app, path, params, change).await
+    write_one(&app, path, params, change, headers.get(IDEMPOTENCY_KEY)).await
 }
 
 /// `DELETE /data/{collection}/entries/{*key}`
@@ -65,7 +68,7 @@ pub(in crate::http) async fn delete(
     path: EntryPath,
     params: WriteParams,
 ) -> Result<Response, Problem> {
-    write_one(&app, path, params, Change::Delete).await
+    write_one(&app, path, params, Change::Delete, None).await
 }
 
 /// `POST /data/{collection}/conflicts/{*key}`
@@ -77,7 +80,7 @@ pub(in crate::http) async fn resolve(
     content: RequestBody,
 ) -> Result<Response, Problem> {
     let change = parse_resolution(content.json()?)?;
-    write_one(&app, path, params, change).await
+    write_one(&app, path, params, change, None).await
 }
 
 /// `POST /data/{collection}/entries`. A malformed write rejects the request, and a refused one only itself.
@@ -86,6 +89,7 @@ pub(in crate::http) async fn write_batch(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
     params: WriteParams,
+    headers: HeaderMap,
     content: RequestBody,
 ) -> Result<Response, Problem> {
     let params = parse_query(params)?;
@@ -95,6 +99,7 @@ pub(in crate::http) async fn write_batch(
     let WriteBatchRequest { writes } = content.json()?;
     let located = |(index, write)| parse_write(write).map_err(|error| error.at(format!("writes[{index}]")));
     let writes = writes.into_iter().enumerate().map(located).collect::<Result<Vec<_>>>()?;
+    let writes = count_once(writes, headers.get(IDEMPOTENCY_KEY))?;
     let keys: Vec<Text> = writes.iter().map(|write| write.key.clone()).collect();
     let WriteOutcome { versions, token, replication, .. } =
         app.0.host.data.write(&name, writes, &params.options()?).await.map_err(write_problem)?;
@@ -111,15 +116,31 @@ async fn write_one(
     PathParams((name, key)): EntryPath,
     params: WriteParams,
     change: Change,
+    idempotency_key: Option<&HeaderValue>,
 ) -> Result<Response, Problem> {
     let params = parse_query(params)?;
-    let (key, options) = (entry_key(key, params.key), params.options()?);
+    let key = entry_key(key, params.key);
+    let options = params.options()?;
+    let writes = count_once(vec![Write::new(&key, change)], idempotency_key)?;
     let WriteOutcome { mut versions, token, replication, .. } =
-        app.0.host.data.write(&name, vec![Write::new(&key, change)], &options).await?;
+        app.0.host.data.write(&name, writes, &options).await?;
     let version =
         versions.pop().ok_or_else(|| Error::internal("a write has no result"))?.map_err(write_problem)?;
     let body = json!({ "key": key, "version": version, "token": token, "replication": replication });
     json_response(StatusCode::OK, &body)
+}
+
+/// Derives a key for each write of a request that adds. The other changes can be repeated without one.
+fn count_once(mut writes: Vec<Write>, header: Option<&HeaderValue>) -> Result<Vec<Write>> {
+    let adds = writes.iter().any(|write| matches!(write.change, Change::Add(_)));
+    let Some(header) = header.filter(|header| adds && !header.is_empty()) else { return Ok(writes) };
+    let request = serde_json::to_vec(&(header.as_bytes(), &writes))
+        .map_err(|error| Error::internal(error.to_string()))?;
+    let request = BlobRef::of(&request, "").hash;
+    for (index, write) in writes.iter_mut().enumerate() {
+        write.idempotency_key = Some(IdempotencyKey::new(&format!("{request} {index}")));
+    }
+    Ok(writes)
 }
 
 /// Reports a limit of size as 413. Its kind alone would give 429, which clients retry.

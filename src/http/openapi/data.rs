@@ -19,6 +19,10 @@ const WRITE_DESCRIPTION: &str = "\
 The host becomes a replica, and responds when the write is on its disk. It needs no other host for that, unless the \
 collection is strong. A host that the rules of the collection exclude responds with 403 and the code `data.zone`.";
 
+const IDEMPOTENCY_DESCRIPTION: &str = "\
+A request with `add` that is repeated with the same key and writes counts once. A collection knows the last 1,024 \
+such writes, and a strong entry its last 64.";
+
 pub(super) fn paths() -> Json {
     let list = OperationBuilder::new(
         Scope::Read,
@@ -78,10 +82,15 @@ pub(super) fn paths() -> Json {
     let put = write_one("putDataEntry", "Set the value of an entry")
         .body(any_value)
         .error_response(413, "The request body or the value is too large.");
+    let idempotency_key = json!({
+        "name": "Idempotency-Key", "in": "header", "description": IDEMPOTENCY_DESCRIPTION, "schema": { "type": "string" },
+    });
     let patch = write_one("changeDataEntry", "Change a part of an entry, which is created if necessary")
+        .parameters([idempotency_key.clone()])
         .body(body("DataChange", &json!({ "add": -3 })))
         .error_response(413, "The request body or the resulting value is too large.");
     let batch = write("writeDataEntries", "Write several entries with one sync of the disk")
+        .parameters([idempotency_key])
         .body(body(
             "DataWrites",
             &json!({ "writes": [{ "key": "bolt", "add": 5 }, { "key": "nut", "delete": true }] }),
