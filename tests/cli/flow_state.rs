@@ -128,13 +128,24 @@ fn a_flow_that_is_killed_after_its_end_is_not_run_again() {
 
 #[test]
 fn log_truncates_output_written_before_its_first_checkpoint() {
-    let folder = folder_with(1, "{ type: Delay, config: { seconds: 3600 } }", ("data", "data"));
+    let document = r#"
+format: "1.0"
+nodes:
+  clock: { type: Timer, config: { every: 0.05 } }
+  delay: { type: Delay, config: { seconds: 3600 } }
+  log: { type: JSONLinesLog, config: { folder: out } }
+connections:
+  - { from: clock.ticks, to: delay.data, stream: durable }
+  - { from: delay.data, to: log.data, stream: durable }
+"#;
+    let folder = Folder::with("flow.yaml", document);
     let mut flow = start(&folder);
     wait_until("the log has a file", || folder.path("out/00000001.jsonl").exists());
     signal(&flow.0, "-TERM");
     assert!(flow.0.wait().unwrap().success());
     // Simulates a kill between this write and its checkpoint.
     folder.write("out/00000001.jsonl", "1\n");
+    folder.write("flow.yaml", document.replace("3600", "0.01"));
     let _flow = start(&folder);
-    wait_until("the line is truncated", || folder.logged("out").is_empty());
+    wait_until("a tick replaces the line", || folder.read("out/00000001.jsonl").starts_with('{'));
 }

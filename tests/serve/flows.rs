@@ -1,8 +1,9 @@
 //! Flows that a host supervises: deploying, monitoring, stopping and restarting them, also across a restart of the
 //! host.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
+use kailash::host::recovery;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 
@@ -207,4 +208,30 @@ async fn oldest_versions_beyond_a_hundred_are_evicted_unless_a_flow_uses_them() 
     assert_eq!(numbers, [1].into_iter().chain(4..=102).collect::<Vec<_>>());
     assert_eq!(server.host.config.host.data.join("workflows/ticking").read_dir().unwrap().count(), 100);
     assert_eq!(server.host.unusable_files(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn flow_continues_from_a_backup_of_its_running_host_and_deletes_no_line() {
+    let [data, backup, restored, log] = [(); 4].map(|()| Arc::new(tempfile::tempdir().unwrap()));
+    let server = TestServer::with_data::<1>(Arc::clone(&data), &[]).await;
+    deploy(&server, &ticking(log.path().to_str().unwrap())).await;
+    wait_for_items(&server, 5).await;
+    recovery::backup(data.path(), backup.path()).await.unwrap();
+    let emitted = wait_for_items(&server, 0).await["nodes"][0]["given"].as_u64().unwrap();
+    wait_for_items(&server, emitted + 5).await;
+    server.post("/flows/ticking/stop", &json!({})).await;
+    let file = log.path().join("00000001.jsonl");
+    let before = std::fs::read_to_string(&file).unwrap();
+
+    recovery::restore(backup.path(), restored.path()).unwrap();
+    let server = TestServer::with_data::<1>(restored, &[]).await;
+    wait_for_items(&server, emitted).await;
+    server.post("/flows/ticking/stop", &json!({})).await;
+    let mut files = std::fs::read_dir(log.path()).unwrap().map(|entry| entry.unwrap().path());
+    let cut = files.find(|path| *path != file).expect("the later lines are set aside");
+    let after = [&file, &cut].map(|path| std::fs::read_to_string(path).unwrap()).concat();
+    assert!(before.lines().all(|line| after.contains(line)));
+    std::fs::remove_file(cut).unwrap();
+    let written = ticks(log.path());
+    assert_eq!(written, (1..=written.len() as u64).collect::<Vec<_>>());
 }

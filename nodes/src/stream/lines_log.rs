@@ -4,21 +4,21 @@
 //! readings/00000001.jsonl  00000002.jsonl  00000003.jsonl <── append, sync
 //! ```
 //! After a durable link, each item is written exactly once. Each checkpoint stores the length of the current file.
-//! After a crash, the node truncates the file to that length before the batch is redelivered. A batch writes to one
-//! file, and only that file is ever truncated. The first file is created and recorded before the first batch, so the
-//! same holds for that batch. If another process has moved, replaced or truncated a file, the node leaves it alone and
-//! creates a new one.
+//! After a crash, the bytes beyond that length are those of the redelivered batch, and are not written again. After a
+//! restore they may be lines that never come again, so any that differ move to `00000003.ID.cut`. A batch writes to one
+//! file. The first file is created and recorded before the first batch, so the same holds for that batch. If another
+//! process has moved, replaced or truncated a file, the node leaves it alone and creates a new one.
 
 use std::{
     fs::{self, File, OpenOptions},
-    io::Write,
-    os::unix::fs::MetadataExt,
+    io::{self, Seek, SeekFrom, Write},
+    os::unix::fs::{FileExt, MetadataExt},
     path::PathBuf,
 };
 
 use async_trait::async_trait;
 use kailash_core::{
-    Error, Kind, Result, Text, Value,
+    Error, Kind, Result, RunId, Text, Value,
     node::{
         Body, BuildContext, Context, Effect, Emit, Input, Inputs, Item, NodeType, Output, Outputs, Setup,
         Spec, Stage, StageState,
@@ -74,8 +74,14 @@ impl NodeType for JsonLinesLog {
         let (dir, settings) = (FileAccess::of(cx), *self);
         Ok(Body::stage(move |mut inputs: Inputs, _: &Context| {
             let name = inputs.text(1)?;
-            let files =
-                RotatingFiles { folder: dir.writable(&name)?, settings, number: 0, length: 0, file: None };
+            let files = RotatingFiles {
+                folder: dir.writable(&name)?,
+                settings,
+                number: 0,
+                length: 0,
+                surplus: 0,
+                file: None,
+            };
             Ok(Box::new(LinesLogStage { files: Some(files), name, state: StageState::default() })
                 as Box<dyn Stage>)
         }))
@@ -100,6 +106,8 @@ struct RotatingFiles {
     /// The number and the length of the last file.
     number: u64,
     length: u64,
+    /// The number of bytes that an earlier start has written beyond `length`.
+    surplus: u64,
     file: Option<File>,
 }
 
@@ -175,7 +183,7 @@ impl Stage for LinesLogStage {
 }
 
 impl RotatingFiles {
-    /// Ensures that a file is open. Reopens the last file and truncates it to `checkpoint`, or else creates a file
+    /// Ensures that a file is open. Reopens the last file at `checkpoint`, or else creates a file
     /// after all existing ones.
     fn open(&mut self, checkpoint: Option<(u64, u64)>, fingerprint: Option<Fingerprint>) -> Result<()> {
         if self.file.is_some() {
@@ -198,7 +206,7 @@ impl RotatingFiles {
         {
             return self.rotate();
         }
-        file.set_len(length).map_err(failed)?;
+        self.surplus = file.metadata().map_err(failed)?.len().saturating_sub(length);
         (self.length, self.file) = (length, Some(file));
         Ok(())
     }
@@ -207,9 +215,9 @@ impl RotatingFiles {
     fn is_unchanged(&self) -> bool {
         let opened = self.file.as_ref().and_then(|file| file.metadata().ok());
         let on_disk = fs::symlink_metadata(self.path(self.number)).ok();
-        opened
-            .zip(on_disk)
-            .is_some_and(|(opened, on_disk)| opened.ino() == on_disk.ino() && opened.len() == self.length)
+        opened.zip(on_disk).is_some_and(|(opened, on_disk)| {
+            opened.ino() == on_disk.ino() && opened.len() == self.length + self.surplus
+        })
     }
 
     fn fingerprint(&self) -> Result<Fingerprint> {
@@ -230,6 +238,7 @@ impl RotatingFiles {
             });
         let file = created.map_err(|error| Error::io(&path, error))?;
         (self.number, self.length, self.file) = (number, 0, Some(file));
+        self.surplus = 0;
         if self.settings.max_files > 0 {
             let oldest = (number + 1).saturating_sub(u64::from(self.settings.max_files));
             for expired in self.numbers()?.into_iter().filter(|existing| *existing < oldest) {
@@ -243,13 +252,40 @@ impl RotatingFiles {
     /// Appends lines and syncs them to disk. Rotates the file if it has reached `max_bytes`.
     fn append(&mut self, lines: &[u8]) -> Result<()> {
         let path = self.path(self.number);
-        let file = self.file.as_mut().ok_or_else(|| Error::internal("no file is open"))?;
-        file.write_all(lines).and_then(|()| file.sync_data()).map_err(|error| Error::io(&path, error))?;
+        let failed = |error| Error::io(&path, error);
+        let mut file = self.file.as_ref().ok_or_else(|| Error::internal("no file is open"))?;
+        let mut present = vec![0; lines.len().min(usize::try_from(self.surplus).unwrap_or(usize::MAX))];
+        file.read_exact_at(&mut present, self.length).map_err(failed)?;
+        if !lines.starts_with(&present) {
+            self.cut_surplus(file).map_err(failed)?;
+            self.surplus = 0;
+            present.clear();
+        }
+        if let Err(error) = file.write_all(&lines[present.len()..]).and_then(|()| file.sync_data()) {
+            // The next attempt must not take these bytes for durable ones.
+            file.set_len(self.length + self.surplus).map_err(failed)?;
+            return Err(failed(error));
+        }
         self.length += lines.len() as u64;
-        if self.length >= self.settings.max_bytes {
+        self.surplus -= present.len() as u64;
+        if self.length >= self.settings.max_bytes && self.surplus == 0 {
             self.rotate()?;
         }
         Ok(())
+    }
+
+    /// Moves the surplus of `file` to a file beside it.
+    fn cut_surplus(&self, mut file: &File) -> io::Result<()> {
+        let path = self.path(self.number).with_extension(format!("{}.cut", RunId::generate()));
+        let mut cut = File::create_new(&path)?;
+        file.seek(SeekFrom::Start(self.length))?;
+        // On a full disk, each attempt would leave a part.
+        io::copy(&mut file, &mut cut)
+            .and_then(|_| cut.sync_all())
+            .inspect_err(|_| drop(fs::remove_file(&path)))?;
+        File::open(&self.folder)?.sync_all()?;
+        tracing::warn!(target: "kailash::data", path = %path.display(), "lines after the last checkpoint were set aside");
+        file.set_len(self.length)
     }
 
     /// Returns the numbers of the existing files.
@@ -257,7 +293,7 @@ impl RotatingFiles {
         let entries = fs::read_dir(&self.folder).map_err(|error| Error::io(&self.folder, error))?;
         let number = |name: std::ffi::OsString| name.to_str()?.strip_suffix(".jsonl")?.parse().ok();
         let numbers = entries.filter_map(|entry| entry.map(|entry| number(entry.file_name())).transpose());
-        numbers.collect::<std::io::Result<_>>().map_err(|error| Error::io(&self.folder, error))
+        numbers.collect::<io::Result<_>>().map_err(|error| Error::io(&self.folder, error))
     }
 
     fn path(&self, number: u64) -> PathBuf {
@@ -293,13 +329,14 @@ mod tests {
     }
 
     #[test]
-    fn data_after_the_last_checkpoint_is_truncated() {
+    fn data_after_the_last_checkpoint_is_not_written_twice() {
         let dir = tempfile::tempdir().unwrap();
         let files = || RotatingFiles {
             folder: dir.path().into(),
             settings: JsonLinesLog { max_bytes: 4, max_files: 0 },
             number: 0,
             length: 0,
+            surplus: 0,
             file: None,
         };
         let mut first = files();
@@ -312,8 +349,9 @@ mod tests {
         let mut second = files();
         second.open(Some(checkpoint), None).unwrap();
         second.append(b"2\n").unwrap();
-        assert_eq!(fs::read_to_string(second.path(1)).unwrap(), "1\n2\n");
-        assert_eq!((second.number, second.numbers().unwrap().len()), (3, 3));
+        second.append(b"3\n4\n").unwrap();
+        assert_eq!(fs::read_to_string(second.path(1)).unwrap(), "1\n2\n3\n4\n");
+        assert_eq!((second.number, fs::read_dir(dir.path()).unwrap().count()), (3, 3));
         // Another process removes the file.
         fs::remove_file(second.path(1)).unwrap();
         let mut third = files();
@@ -322,7 +360,14 @@ mod tests {
     }
 
     fn files_in(folder: PathBuf) -> RotatingFiles {
-        RotatingFiles { folder, settings: JsonLinesLog::default(), number: 0, length: 0, file: None }
+        RotatingFiles {
+            folder,
+            settings: JsonLinesLog::default(),
+            number: 0,
+            length: 0,
+            surplus: 0,
+            file: None,
+        }
     }
 
     #[test]
