@@ -1,5 +1,6 @@
 //! Hosts that stop or die outside of a migration, and a new version of the flow.
 
+use kailash::host::recovery;
 use serde_json::json;
 
 use super::scenario::{FlowScenario, SETTINGS, TICKS_PER_S, host_name, spread_over_hosts, starts};
@@ -40,14 +41,22 @@ async fn rolling_update_keeps_the_counts_and_repeats_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn flow_resumes_after_all_hosts_were_killed_at_once() {
-    let (mut scenario, before) = FlowScenario::on_three_hosts().await;
+async fn flow_resumes_after_all_hosts_were_killed_at_once_and_one_was_restored() {
+    let (mut scenario, parts) = FlowScenario::on_three_hosts().await;
+    let restored = parts["count"].owner();
+    let data = scenario.cluster.hosts[restored].data.clone();
+    let backup = data.with_extension("backup");
+    recovery::backup(&data, &backup).await.unwrap();
+    let before = scenario.settle().await;
     // Paused first, no host sees another one die.
     scenario.cluster.hosts.iter().for_each(|host| host.pause());
     scenario.cluster.kill_all().await;
+    std::fs::remove_dir_all(&data).unwrap();
+    recovery::restore(&backup, &data).unwrap();
     (0..3).for_each(|host| scenario.cluster.start(host));
     let after = scenario.settle().await;
     assert!(after.iter().all(|(name, part)| part.epoch > before[name].epoch), "each part has a new epoch");
+    assert_ne!(after["count"].owner(), restored, "the standby has the newer state");
     assert!(scenario.repeats() <= after["effect"].epoch - before["effect"].epoch);
 }
 
