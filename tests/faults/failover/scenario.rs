@@ -18,9 +18,10 @@ use crate::{
 pub(super) const FLOW: &str = "ticks";
 /// The settings of every host. Parts move only when a test or a fault moves them.
 pub(super) const SETTINGS: [&str; 2] = ["placement.rebalance=false", "placement.report_cpu=false"];
-/// The number of ticks in a second. The hosts must deliver more than this on a busy machine, or the backlog of a fault
-/// never shrinks.
+/// The number of ticks in a second.
 pub(super) const TICKS_PER_S: usize = if cfg!(debug_assertions) { 10 } else { 25 };
+/// The capacity of each link. The timer skips ticks while its link is full, so a slow machine has no growing backlog.
+const LINK_CAPACITY: usize = 8;
 
 /// Limit on every wait. Only a hang exceeds it.
 pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -124,7 +125,8 @@ impl FlowScenario {
             "{{'tick': item.tick, 'at': item.at, 'key': item.tick % {KEYS}, 'version': {version}, 'padding': '-' * {padding}}}"
         );
         let effect = json!({ "url": self.server.url, "method": "POST", "idempotent": true });
-        let link = |from: &str, to: &str| json!({ "from": from, "to": to, "stream": "durable" });
+        let stream = json!({ "qos": "durable", "capacity": LINK_CAPACITY });
+        let link = |from: &str, to: &str| json!({ "from": from, "to": to, "stream": stream });
         json!({
             "format": "1.0",
             "name": FLOW,

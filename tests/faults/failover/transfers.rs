@@ -13,7 +13,9 @@ async fn damaged_chunk_rolls_the_migration_back_and_the_source_keeps_serving() {
     let scenario = FlowScenario::new(TestCluster::with(3, |_| Launcher::default(), &SETTINGS).await, 0).await;
     // With all parts on one host and no standbys, the transfer is the only large stream.
     let place = json!({ "*": { "prefer": [host_name(0)], "standbys": 0 } });
-    scenario.deploy(&scenario.document(1, 100_000), &place).await;
+    let mut document = scenario.document(1, 100_000);
+    document["connections"][2]["stream"]["capacity"] = 200.into();
+    scenario.deploy(&document, &place).await;
     let before = scenario.settle().await;
     assert!(before.values().all(|part| part.owner() == 0));
 
