@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Mutex};
 
 use kailash_core::{
-    Error, Result, Text, Value, Workflow, exec::Timestamp, format::document_of, from_value, to_value,
+    Error, Result, Text, Value, Workflow, exec::Timestamp, format::document_of, from_value, to_ordered_value,
 };
 use kailash_edge::sync::{Change, Entry, Write};
 use kailash_nodes::pipeline::{self, Includes, PipelineSource};
@@ -130,7 +130,7 @@ impl Device {
         if !is_abstract(&shared) {
             self.build(Some(name), &shared, true)?;
         }
-        self.0.entries.write(Write::new(key_of(name), Change::Put(to_value(&shared)?))).await?;
+        self.0.entries.write(Write::new(key_of(name), Change::Put(to_ordered_value(&shared)?))).await?;
         self.apply_entries().await?;
         self.0.pipelines.with(name, Clone::clone).map(|pipeline| self.describe(&pipeline))
     }

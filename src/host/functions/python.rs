@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use kailash_core::{Error, ErrorKind, Result, Value};
+use kailash_core::{Error, ErrorKind, Map, Result, Value};
 use kailash_functions::{CallContext, FunctionBody, FunctionSpec, Grants, errors};
 use kailash_nodes::{
     code::python::{Call, Mode, PythonError, PythonPool, PythonSettings, Reply, Sandbox},
@@ -53,12 +53,15 @@ impl PythonFunction {
 
     /// Returns the reply, and how long its process took to start.
     async fn run(&self, arguments: Option<&Value>) -> Result<(Reply, Duration), PythonError> {
-        let mut inputs = json!({ "source": self.source, "environment": self.spec.environment });
+        let mut inputs = Map::new();
         if let Some(arguments) = arguments {
-            let not_json = |error: serde_json::Error| PythonError::NotJson { message: error.to_string() };
-            inputs["arguments"] = serde_json::to_value(arguments).map_err(not_json)?;
+            inputs.insert("arguments", arguments.clone());
         }
-        let (code, inputs) = (Arc::clone(&self.driver), inputs.to_string().into_bytes());
+        inputs.insert("environment", json!(self.spec.environment));
+        inputs.insert("source", self.source.as_str());
+        let inputs = serde_json::to_vec(&inputs)
+            .map_err(|error| PythonError::NotJson { message: error.to_string() })?;
+        let code = Arc::clone(&self.driver);
         let timeout = Some(self.spec.limits().timeout);
         let call = Call { code, mode: Mode::Exec, inputs, sandbox: Sandbox::Restricted, timeout };
         let mut reply = self.pool.call_timed(call).await;

@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use kailash_core::{Result, Text, exec::Timestamp, from_value, to_value};
+use kailash_core::{Result, Text, exec::Timestamp, from_value, to_ordered_value};
 use kailash_edge::{
     desired::{DesiredRecord, DesiredState, FleetRollout, RecordKey, Revised},
     fleet::{FunctionMove, HostSelector},
@@ -77,7 +77,7 @@ pub(super) struct RolloutRecord {
 impl RolloutRecord {
     pub(super) fn encode(&self, key: &SubjectKey) -> Result<DesiredRecord> {
         let version = self.rollout.candidate().subject.version.clone();
-        Ok(DesiredRecord::new(key.record_key(ROLLOUT), to_value(self)?).with_version(version))
+        Ok(DesiredRecord::new(key.record_key(ROLLOUT), to_ordered_value(self)?).with_version(version))
     }
 }
 

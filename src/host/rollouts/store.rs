@@ -7,7 +7,9 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{Error, ErrorKind, Result, Value, exec::Timestamp, from_value, log::Folder, to_value};
+use kailash_core::{
+    Error, ErrorKind, Result, Value, exec::Timestamp, from_value, log::Folder, to_ordered_value,
+};
 use kailash_edge::{
     coordination::Coordinator,
     desired::{
@@ -304,7 +306,7 @@ impl RolloutStore {
         key: &SubjectKey,
         version: Option<&SubjectVersion>,
     ) -> Result<()> {
-        let content = version.map(to_value).transpose()?;
+        let content = version.map(to_ordered_value).transpose()?;
         self.set_mark(key.record_key(INSTALLED), content).await
     }
 

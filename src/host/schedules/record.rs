@@ -5,7 +5,7 @@ use std::{num::NonZeroU64, time::Duration};
 use kailash_core::{
     Error, Result, RunId, Text, Value,
     exec::{RetryPolicy, Timestamp},
-    from_value, to_value,
+    from_value, to_ordered_value,
 };
 use kailash_edge::desired::{DesiredRecord, RecordKey};
 use serde::{Deserialize, Serialize};
@@ -125,7 +125,7 @@ impl ScheduleRecord {
     }
 
     pub(super) fn encode(&self, name: &str) -> Result<DesiredRecord> {
-        Ok(DesiredRecord::new(RecordKey::new(KIND, name), to_value(self)?))
+        Ok(DesiredRecord::new(RecordKey::new(KIND, name), to_ordered_value(self)?))
     }
 
     /// Returns the id of the key that created the schedule.

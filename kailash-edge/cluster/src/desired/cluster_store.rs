@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use futures_util::FutureExt;
-use kailash_core::{Error, ErrorKind, Result, from_value, to_value};
+use kailash_core::{Error, ErrorKind, Result};
 
 use super::{DesiredRecord, DesiredState, DesiredStore, RecordChange, RecordKey, Revised, stale_write};
 use crate::coordination::{
@@ -104,8 +104,8 @@ impl DesiredStore for ClusterStore {
     }
 
     async fn put(&self, record: &DesiredRecord, expected: Option<u64>) -> Result<u64> {
-        let (key, value) =
-            (kailash_core::Text::from(entry_key(&record.key)), Encoded::of_any_depth(&to_value(record)?)?);
+        let key = kailash_core::Text::from(entry_key(&record.key));
+        let value = Encoded::of_any_depth(&record.to_stored()?)?;
         // No reader could decode such a record.
         if record.key.kind.contains('/') || value.value().is_err() {
             let message = format!("`{}` has a `/` in its kind, or is nested too deeply", record.key);
@@ -136,7 +136,7 @@ fn record_key(entry_key: &str) -> Option<RecordKey> {
 /// Decodes an entry. A record that this release cannot read gets null parameters, because it must not look deleted.
 fn decode(entry_key: &str, revision: u64, value: &Encoded) -> Option<RecordChange> {
     let key = record_key(entry_key)?;
-    match value.value().and_then(|value| from_value::<DesiredRecord>(&value)) {
+    match value.value().and_then(|value| DesiredRecord::from_stored(&value)) {
         Ok(record) if record.key == key => Some((key, Some(Revised::new(revision, record)))),
         _ => {
             tracing::warn!(target: "kailash_edge::desired", entry = entry_key, "cannot read a record of the desired state");

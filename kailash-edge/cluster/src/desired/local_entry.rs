@@ -1,8 +1,8 @@
 //! The format in which the local store writes one change: a version of four bytes, then a MessagePack map.
 
 use bytes::{BufMut, Bytes};
-use kailash_core::{Error, ErrorKind, FormatVersion, Result, from_value, to_value};
-use serde::{Deserialize, Serialize};
+use kailash_core::{Error, ErrorKind, FormatVersion, Result, Value, from_value, to_value, value};
+use serde::Deserialize;
 
 use super::{DesiredRecord, RecordChange, RecordKey, Revised};
 use crate::coordination::state::Encoded;
@@ -11,20 +11,22 @@ const FORMAT: FormatVersion = FormatVersion::new(1, 0);
 const MAX_KEY_BYTES: usize = 500;
 const MAX_ENTRY_BYTES: usize = 1 << 20;
 
-/// The complete new state of a record, so that its earlier entries are not needed.
-#[derive(Serialize, Deserialize)]
+/// The complete new state of a record, so that its earlier entries are not needed. `Put` also has the `record`.
+#[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum StoredChange<R> {
-    Put { revision: u64, record: R },
+enum StoredChange {
+    Put { revision: u64 },
     Delete { key: RecordKey },
 }
 
 pub(super) fn encode((key, record): &RecordChange) -> Result<Bytes> {
     let change = match record {
-        Some(record) => StoredChange::Put { revision: record.revision, record: &*record.value },
-        None => StoredChange::Delete { key: key.clone() },
+        Some(record) => {
+            value!({"put": {"revision": (record.revision), "record": (record.value.to_stored()?)}})
+        }
+        None => value!({"delete": {"key": (to_value(key)?)}}),
     };
-    let body = Encoded::of_any_depth(&to_value(&change)?)?;
+    let body = Encoded::of_any_depth(&change)?;
     let mut bytes = Vec::with_capacity(4 + body.len());
     bytes.put_u16_le(FORMAT.major);
     bytes.put_u16_le(FORMAT.minor);
@@ -79,8 +81,12 @@ pub(super) fn decode(index: u64, bytes: &[u8]) -> Result<RecordChange> {
 
 fn decode_body(body: &[u8]) -> Result<RecordChange> {
     let value = Encoded(Bytes::copy_from_slice(body)).value()?;
-    Ok(match from_value::<StoredChange<DesiredRecord>>(&value)? {
-        StoredChange::Put { revision, record } => (record.key.clone(), Some(Revised::new(revision, record))),
+    Ok(match from_value::<StoredChange>(&value)? {
+        StoredChange::Put { revision } => {
+            let stored = value.get("put").and_then(|put| put.get("record"));
+            let record = DesiredRecord::from_stored(stored.unwrap_or(&Value::Null))?;
+            (record.key.clone(), Some(Revised::new(revision, record)))
+        }
         StoredChange::Delete { key } => (key, None),
     })
 }

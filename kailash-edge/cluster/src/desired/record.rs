@@ -2,8 +2,11 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use kailash_core::{Text, Value, workflow::PlaceRules};
+use kailash_core::{Result, Text, Value, from_value, to_value, workflow::PlaceRules};
 use serde::{Deserialize, Serialize};
+
+/// Marks a stored record whose parameters are verbatim. Without it, they spell bytes and arrays as JSON does.
+const VERBATIM: &str = "verbatim";
 
 /// Identifies a record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -76,6 +79,21 @@ impl DesiredRecord {
     pub fn with_target(mut self, target: DesiredTarget) -> Self {
         self.target = target;
         self
+    }
+
+    pub(super) fn to_stored(&self) -> Result<Value> {
+        let mut stored = to_value(self)?.into_map().unwrap_or_default();
+        stored.insert("parameters", self.parameters.clone());
+        stored.insert(VERBATIM, true);
+        Ok(stored.into())
+    }
+
+    pub(super) fn from_stored(stored: &Value) -> Result<Self> {
+        let mut record: Self = from_value(stored)?;
+        if let Some(parameters) = stored.get(VERBATIM).and(stored.get("parameters")) {
+            record.parameters = parameters.clone();
+        }
+        Ok(record)
     }
 }
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use kailash_core::{
-    Map, Result, RunId, Text, Value, exec::Token, from_value, to_value, workflow::PlaceRules,
+    Map, Result, RunId, Text, Value, exec::Token, from_value, to_ordered_value, workflow::PlaceRules,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -145,7 +145,7 @@ impl ViewChange {
     /// As [`DesiredStore::put`].
     pub async fn write(&self, store: &dyn DesiredStore) -> Result<u64> {
         fn record<T: Serialize>(key: &RecordKey, value: Option<&T>) -> Result<Option<DesiredRecord>> {
-            value.map(|value| Ok(DesiredRecord::new(key.clone(), to_value(value)?))).transpose()
+            value.map(|value| Ok(DesiredRecord::new(key.clone(), to_ordered_value(value)?))).transpose()
         }
         let (key, expected) = match self {
             Self::Host { id, expected, .. } => (RecordKey::new(HOST, id.clone()), *expected),

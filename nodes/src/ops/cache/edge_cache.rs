@@ -69,6 +69,9 @@ struct SavedCacheEntry {
     value: Value,
     /// The remaining time to live when the file was saved.
     ttl_ms: Option<u64>,
+    /// The value in MessagePack, if JSON would turn one of its maps into bytes or an array.
+    #[serde(default, skip_serializing_if = "Value::is_null")]
+    verbatim: Value,
 }
 
 #[derive(Deserialize)]
@@ -153,12 +156,13 @@ impl EdgeCache {
     /// The file cannot be written; code `cache.file` for a value that JSON cannot hold. An existing file is unchanged.
     pub fn persist_to_disk(&self, path: impl AsRef<Path>) -> Result<usize> {
         let path = path.as_ref();
-        let entries: Vec<_> = {
+        let mut entries: Vec<_> = {
             let (entries, now) = self.cache.lock();
             let saved = entries.fresh_entries(now).map(|(key, value, ttl)| SavedCacheEntry {
                 key: key.clone(),
                 value: value.clone(),
                 ttl_ms: ttl.and_then(|ttl| ttl.as_millis().try_into().ok()),
+                verbatim: Value::Null,
             });
             saved.collect()
         };
@@ -170,6 +174,11 @@ impl EdgeCache {
             entries.iter().find(|entry| entry.value.is_deeper(MAX_SAVED_DEPTH))
         {
             return Err(unsavable(format!("the value of `{key}` has more than {MAX_SAVED_DEPTH} levels")));
+        }
+        for entry in entries.iter_mut().filter(|entry| changes_in_json(&entry.value)) {
+            let encoded =
+                rmp_serde::to_vec_named(&entry.value).map_err(|error| unsavable(error.to_string()))?;
+            entry.verbatim = Value::bytes(encoded);
         }
         let content = CacheFile { format: FORMAT, saved_at: self.clock.now(), entries };
         let bytes = serde_json::to_vec(&content).map_err(|error| unsavable(error.to_string()))?;
@@ -189,7 +198,7 @@ impl EdgeCache {
         let (age, namespace) = (self.clock.now().saturating_since(content.saved_at), Text::default());
         let (mut entries, now) = self.cache.lock();
         let mut added = 0;
-        for SavedCacheEntry { key, value, ttl_ms } in content.entries {
+        for SavedCacheEntry { key, value, ttl_ms, .. } in content.entries {
             let ttl = ttl_ms.map(|ttl| Duration::from_millis(ttl).saturating_sub(age));
             if ttl != Some(Duration::ZERO) && !entries.contains(&namespace, &key, now) {
                 added += usize::from(entries.set(&namespace, &key, value, ttl, now));
@@ -212,8 +221,19 @@ impl EdgeCache {
         }
         let damaged = |error: serde_json::Error| unreadable(error.to_string());
         FORMAT.check(serde_json::from_slice::<CacheFileHeader>(&bytes).map_err(damaged)?.format)?;
-        serde_json::from_slice(&bytes).map_err(damaged)
+        let mut content: CacheFile = serde_json::from_slice(&bytes).map_err(damaged)?;
+        for entry in &mut content.entries {
+            let Some(encoded) = entry.verbatim.as_bytes() else { continue };
+            let mut reader = rmp_serde::Deserializer::from_read_ref(&encoded[..]);
+            reader.set_max_depth(2 * MAX_SAVED_DEPTH);
+            entry.value = Value::deserialize(&mut reader).map_err(|error| unreadable(error.to_string()))?;
+        }
+        Ok(content)
     }
+}
+
+fn changes_in_json(value: &Value) -> bool {
+    value.read::<Value>().is_ok_and(|read| read != *value)
 }
 
 impl Default for EdgeCache {

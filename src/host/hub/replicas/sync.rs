@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kailash_core::{Error, ErrorKind, Result, Retry, Text, exec::Timestamp, to_value};
+use kailash_core::{Error, ErrorKind, Result, Retry, Text, exec::Timestamp, to_ordered_value};
 use kailash_edge::sync::{Batch, Change, MAX_VALUE_BYTES, Pull, Write};
 
 use super::{DeviceReplica, changed_meanwhile};
@@ -62,7 +62,7 @@ impl Hub {
             let key = key_of(name);
             if state.delivered.get(name) != Some(&stamp) || !matches!(state.replica.get(&key), Ok(Some(_))) {
                 let content = self.released_content(release).await?.ok_or_else(changed_meanwhile)?;
-                writes.push(Write::new(key, Change::Put(to_value(&content)?)));
+                writes.push(Write::new(key, Change::Put(to_ordered_value(&content)?)));
             }
             delivered.insert(name.clone(), stamp);
         }

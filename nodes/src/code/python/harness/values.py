@@ -57,7 +57,9 @@ def has_number_keys(raw):
     return NUMBER_KEY.search(raw) is not None
 
 
-def revive_keys(pairs):
+def revive_objects(pairs):
+    if len(pairs) == 1 and isinstance(pairs.get("$float"), str) and pairs["$float"] in NON_FINITE:
+        return float(pairs["$float"])
     pairs = revive(pairs)
     if type(pairs) is not dict or not pairs:
         return pairs
@@ -70,8 +72,8 @@ def revive_keys(pairs):
 def decode(raw):
     """The inputs of a call: the names and values of one JSON object."""
     hook = revive if b'"$' in raw else None
-    if OBJECTS in raw[-200:] and has_number_keys(raw):
-        hook = revive_keys
+    if OBJECTS in raw[-200:] and (hook or has_number_keys(raw)):
+        hook = revive_objects
     try:
         inputs = json.loads(raw.decode("utf-8"), object_hook=hook)
     except (ValueError, KeyError, TypeError, RecursionError) as error:
@@ -90,13 +92,11 @@ def revive(pairs):
             return bytes_of(pairs["$bytes"])
         if "$array" in pairs:
             return revive_array(**pairs["$array"])
-        if pairs.get("$float") in NON_FINITE:
-            return float(pairs["$float"])
         if "$frame" in pairs and sorted(pairs["$frame"]) == ["columns", "data", "index"]:
             import pandas
 
             return pandas.DataFrame(**pairs["$frame"])
-    except (KeyError, TypeError, ValueError):
+    except (ImportError, KeyError, TypeError, ValueError):
         pass
     return pairs
 
