@@ -33,6 +33,7 @@ mod runs;
 mod schedules;
 mod support;
 mod tls;
+mod values;
 mod warming;
 mod websocket;
 mod workflows;

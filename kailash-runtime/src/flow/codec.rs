@@ -76,49 +76,8 @@ fn decode_error(error: &rmp_serde::decode::Error) -> Error {
 #[cfg(test)]
 mod tests {
     use kailash_core::{Array, Numbers, Text};
-    use proptest::{collection::vec, prelude::*, sample::select};
 
     use super::*;
-
-    /// Values that often resemble tagged bytes or arrays.
-    fn values() -> impl Strategy<Value = Value> {
-        let leaf = prop_oneof![
-            Just(Value::Null),
-            any::<bool>().prop_map(Value::from),
-            any::<i64>().prop_map(Value::from),
-            any::<u64>().prop_map(Value::from),
-            (-1e300..1e300).prop_map(Value::Float),
-            select(vec!["", "AQI=", "1234", "u8", "?", "\0\u{2028}"]).prop_map(Value::from),
-            vec(any::<u8>(), 0..4).prop_map(Value::bytes),
-            vec(any::<i16>(), 0..4).prop_map(|numbers| Value::from(Array::new(Numbers::I16(numbers.into())))),
-        ];
-        leaf.prop_recursive(4, 24, 3, |inner| {
-            let key = select(vec!["$bytes", "$array", "$artifact", "data", "shape"]).prop_map(Text::from);
-            prop_oneof![
-                1 => vec(inner.clone(), 0..3).prop_map(Value::list),
-                3 => vec((key, inner), 0..3).prop_map(|entries| Value::from(Map::from_iter(entries))),
-            ]
-        })
-    }
-
-    proptest! {
-        /// Journals, workers, collections, the replicated map and devices encode values in the same way.
-        #[test]
-        fn every_value_survives_messagepack(value in values()) {
-            let mut bytes = Vec::new();
-            encode(&mut bytes, &value).unwrap();
-            prop_assert_eq!(&decode::<Value>(&mut &bytes[..]).unwrap(), &value);
-            prop_assert_eq!(&decoder::<Value>(&bytes)().unwrap(), &value);
-        }
-
-        #[test]
-        fn json_of_every_value_survives_each_reader(value in values()) {
-            let json = value.to_json().unwrap();
-            for read in [Value::from_json(&json), Value::from_external_json(json.as_bytes()), value.read()] {
-                prop_assert_eq!(&read.unwrap().to_json().unwrap(), &json);
-            }
-        }
-    }
 
     #[test]
     fn deepest_accepted_value_is_decoded() {

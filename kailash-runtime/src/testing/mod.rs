@@ -34,6 +34,7 @@ mod parameters;
 mod probes;
 mod resumed;
 mod retries;
+mod samples;
 mod scopes;
 mod size;
 mod stream_ends;
@@ -51,6 +52,7 @@ pub use harness::{Harness, TestWorkflow, registry};
 use kailash_core::{Services, node::BoxFuture};
 pub use node::{FLAVOURS, Flavour, TestNode, one, only};
 pub use probes::{Counter, Gate, Gauge};
+pub use samples::{assert_unchanged, json_samples, value_samples};
 
 #[cfg(feature = "redis")]
 pub use crate::distributed::override_format;
@@ -332,6 +334,7 @@ suite! {
         invalid_input_of_a_stream_node_names_that_node,
     }
     resumed {
+        every_value_survives_a_task_and_the_journal,
         memory_of_another_process_is_restored,
         failed_stream_node_is_named_after_a_restart,
         time_limit_ends_a_wait_across_a_restart,

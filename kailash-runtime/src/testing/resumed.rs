@@ -6,7 +6,7 @@ use std::{
 };
 
 use kailash_core::{
-    Error, Result,
+    Error, Result, Value,
     exec::{Clock, FailurePolicy, MemoryBlobStore, MemoryRunLog, SystemClock, Timestamp},
     node::{Body, Context, Inputs, Outcome, Restore, Run, Whole},
     workflow::Params,
@@ -14,9 +14,10 @@ use kailash_core::{
 
 use super::{
     RuntimeFactory,
-    harness::{Harness, failures, unfinished},
+    harness::{Harness, failures, out, unfinished},
     node::{Flavour, TestNode, one},
     probes::Counter,
+    samples::{assert_unchanged, value_samples},
     streams::{count_to, failing_after},
     suspension::{on_go_signal, waiting_node},
 };
@@ -73,6 +74,26 @@ async fn suspend(harness: &Harness, runtime: &Arc<dyn Runtime>) -> (kailash_core
 
 fn go() -> StartOptions {
     StartOptions { signal: Some(("go".into(), 1.into())), ..StartOptions::default() }
+}
+
+pub(super) async fn every_value_survives_a_task_and_the_journal(make: RuntimeFactory) {
+    let (mut harness, journal) = suspending_harness(&make);
+    let samples: Vec<(usize, Value)> = value_samples().into_iter().enumerate().collect();
+    for (index, sample) in &samples {
+        let echo = TestNode::compute(|mut inputs, _| one(inputs.take(0).unwrap_or_default()));
+        harness.node(&format!("sample{index}"), TestNode::constant(sample.clone()));
+        harness.node(&format!("echo{index}"), echo.optional(&["x"]));
+        harness.wire(&format!("sample{index}.out"), &format!("echo{index}.x"));
+    }
+    harness.node("waits", waiting_node(Flavour::Inline, &Counter::default(), on_go_signal));
+    let (run, _) = suspend(&harness, &harness.runtime()).await;
+    let journaled = journal.load(run).await.expect("known");
+    let runtime = harness.runtime();
+    let resumed = runtime.resume_with(&harness.workflow(), journaled, go()).expect("it resumes");
+    let (results, _) = resumed.await.expect("it completes");
+    for (index, sample) in &samples {
+        assert_unchanged("journal", out(&results, &format!("echo{index}")), sample);
+    }
 }
 
 pub(super) async fn memory_of_another_process_is_restored(make: RuntimeFactory) {

@@ -20,7 +20,8 @@ use kailash_core::{
     workflow::{Link, Params, Qos},
 };
 use kailash_runtime::{
-    Flow as RunningFlow, FlowRuntime, LinkTransport, PeerConnector, SocketFolder, testing::TestWorkflow,
+    Flow as RunningFlow, FlowRuntime, LinkTransport, PeerConnector, SocketFolder,
+    testing::{TestNode, TestWorkflow, assert_unchanged, one, value_samples},
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -159,6 +160,30 @@ async fn reliable_link_loses_no_items_when_connections_break() {
     println!("{connections} connections");
     assert!(connections > 10);
     assert_eq!(seen.numbers(), (1..=20_000).collect::<Vec<_>>());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_value_survives_a_remote_link_and_a_ledger() {
+    let samples = Value::list(value_samples());
+    for qos in [Qos::Reliable, Qos::Durable] {
+        let all = value_samples();
+        let seen = ItemLog::default();
+        let mut flow = TestWorkflow::new();
+        flow.node("count", count(all.len() as i64, Duration::ZERO));
+        let pick =
+            TestNode::inline(move |inputs, _| one(all[inputs.int(0)?.unwrap_or(1) as usize - 1].clone()));
+        flow.node("pick", pick.required(&["x"])).node("see", record_items(&seen, Duration::ZERO));
+        flow.builder.connect("count.out", "pick.x").link(qos);
+        // `see` saves no state, so its own link cannot be durable.
+        let pass = TestNode::inline(|mut inputs, _| one(inputs.take(0).unwrap_or_default()));
+        flow.node("pass", pass.optional(&["x"])).stream("pass.out", "see.items");
+        flow.builder.connect("pick.out", "pass.x").link(qos);
+        let folder = tempfile::tempdir().expect("a folder");
+        let parts = ["count", "pick", "pass", "see"].map(|node| start_standalone(&flow, node, folder.path()));
+        futures_util::future::try_join_all(parts.map(RunningFlow::wait)).await.expect("every part runs");
+        let received: Value = seen.items().into_iter().map(|item| item.value).collect();
+        assert_unchanged("link", &received, &samples);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
