@@ -118,6 +118,7 @@ pub(super) fn workflow_findings(workflows: &Workflows) -> Vec<Finding> {
                 "http.auth.cleartext" | "mqtt.cleartext" | "kafka.cleartext" => "workflow.cleartext",
                 "http.auth.unbound" => "workflow.unbound",
                 "code.connected" => "workflow.code",
+                "template.url" | "pipeline.expression" => "workflow.unescaped",
                 _ => continue,
             };
             let node = issue.node.as_ref().map(|node| format!(", node `{node}`")).unwrap_or_default();

@@ -25,7 +25,7 @@ const VARIABLES: &str =
 const OPERATORS: &str = "~ ~ + + * * - / // % ** == != < >= in and or";
 const FILTERS: &str = "abs attr batch bool capitalize chain count default dictsort escape first float format groupby indent \
     int items join last length lines list lower map max min reject rejectattr replace reverse round safe select selectattr \
-    slice sort split string sum title tojson trim unique upper urlencode zip _made _wrote _spread _repeat _chain";
+    slice sort split string sum title tojson trim unique upper urlencode urlpart zip _made _wrote _spread _repeat _chain";
 const TESTS: &str =
     "defined divisibleby endingwith eq even in iterable lower lt sameas sequence startingwith";
 const OPTIONS: &str = "attribute attribute default start reverse indent a";

@@ -26,6 +26,7 @@ mod template;
 mod undefined;
 #[cfg(test)]
 mod undefined_tests;
+mod url;
 #[cfg(test)]
 mod usage_tests;
 mod variables;
@@ -39,7 +40,6 @@ use std::{
 
 use minijinja::{Environment, Expression, UndefinedBehavior, machinery::parse_expr};
 
-pub(crate) use self::undefined::available_names;
 pub use self::{
     absent::{AbsentName, Names, absent_name},
     budget::MemoryCeiling,
@@ -55,6 +55,7 @@ use self::{
     program::LazyProgram,
     undefined::{FailedEvaluation, Symptom},
 };
+pub(crate) use self::{undefined::available_names, url::has_unescaped_value};
 use crate::{Error, ErrorKind, MAX_DEPTH, Map, Result, Text, Value};
 
 #[doc(hidden)]

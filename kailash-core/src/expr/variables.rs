@@ -18,11 +18,11 @@ pub(super) const ITEM_FILTERS: [&str; 6] = ["join", "max", "min", "sort", "sum",
 
 /// The other filters that fail if their operand is undefined.
 #[rustfmt::skip]
-pub(super) const STRICT_FILTERS: [&str; 35] = [
+pub(super) const STRICT_FILTERS: [&str; 36] = [
     "abs", "attr", "batch", "bool", "capitalize", "count", "dictsort", "first", "float", "format", "groupby", "indent",
     "int", "items", "last", "length", "lines", "list", "lower", "map", "reject", "rejectattr", "replace", "round",
     "safe", "select", "selectattr", "slice", "split", "string", "title", "tojson", "trim", "upper",
-    "urlencode",
+    "urlencode", "urlpart",
 ];
 
 /// A name that an expression, a template or a node reads from its inputs.

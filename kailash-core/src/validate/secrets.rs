@@ -1,9 +1,13 @@
-//! Warnings about literal secrets in a document, and about code that arrives over a connection.
+//! Warnings about literal secrets in a document, and about data that becomes code or the structure of a URL.
+
+use std::collections::BTreeSet;
 
 use super::{Issue, validator::Validator};
 use crate::{
+    Value,
+    expr::has_unescaped_value,
     secrets::{self, LiteralSecret, MASK},
-    workflow::{Edge, Node},
+    workflow::{DESTINATION_INPUTS, Edge, Node},
 };
 
 /// Fields that HTTP nodes report themselves, as `http.auth.literal`.
@@ -46,6 +50,26 @@ impl Validator<'_> {
                 let hint = "write it in the config; on a host only keys with the scope `manage` can run this workflow";
                 let issue = Issue::warning("code.connected", message).hint(hint);
                 self.issues.push(issue.in_node(&node.id, &self.document.node_place(edge.to)));
+            }
+        }
+    }
+
+    /// Warns about templates that build the URL of a request from values that they do not escape.
+    pub(super) fn warn_unescaped_urls(&mut self, nodes: &[Option<Node>], edges: &[Edge]) {
+        let feeds_url = |edge: &&Edge| {
+            let input = nodes[edge.to].as_ref().and_then(|node| node.config.ports.inputs.get(edge.input));
+            input.is_some_and(|input| DESTINATION_INPUTS.contains(&input.name.as_str()))
+        };
+        let document = self.document;
+        for index in edges.iter().filter(feeds_url).map(|edge| edge.from).collect::<BTreeSet<_>>() {
+            let Some(node) = &nodes[index] else { continue };
+            let source = document.nodes[index].config.get("template").and_then(Value::as_str);
+            if node.registered.spec().name == "Template" && source.is_some_and(has_unescaped_value) {
+                let message =
+                    "a value can change the host, path or query of the URL that the template builds";
+                let hint = "end each value with `|urlpart`, in the query with `|urlencode`, or with `|safe` if you trust it";
+                let issue = Issue::warning("template.url", message).hint(hint).at("config.template");
+                self.issues.push(issue.in_node(&node.id, &document.node_place(index)));
             }
         }
     }

@@ -69,6 +69,7 @@ pub(crate) fn validate(
     }
     validator.warn_multiple_connections(&nodes, &edges);
     validator.warn_connected_code(&nodes, &edges);
+    validator.warn_unescaped_urls(&nodes, &edges);
     validator.warn_literal_secrets(&nodes);
     let inputs = validator.check_inputs(&mut nodes, &edges);
     let outputs = validator.check_outputs(&nodes, &edges);

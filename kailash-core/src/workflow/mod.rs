@@ -25,6 +25,7 @@ pub use document::{ConnectionDraft, CycleDraft, Dialect, Document, NodeDraft};
 pub use graph::{Cycle, Edge, Node, Workflow};
 pub use inputs::{DeclaredInput, InputDraft, InputType};
 pub use link::{Link, Qos};
+pub(crate) use open_inputs::DESTINATION_INPUTS;
 pub use open_inputs::{Closed, OpenInputs};
 pub use outputs::{DeclaredOutput, OutputDraft};
 pub use params::Params;

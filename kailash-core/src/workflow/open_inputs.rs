@@ -8,7 +8,7 @@ use crate::{Value, node::Scope, secrets};
 /// The parameter of code nodes that maps variable names to values.
 const VARIABLES_PARAMETER: &str = "variables";
 /// The inputs that set the destination of a request.
-const DESTINATION_INPUTS: [&str; 2] = ["url", "base_url"];
+pub(crate) const DESTINATION_INPUTS: [&str; 2] = ["url", "base_url"];
 
 /// The reason why a run may not set an input.
 #[derive(Clone, Debug, PartialEq, Eq)]

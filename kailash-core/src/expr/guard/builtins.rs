@@ -14,7 +14,7 @@ use crate::expr::{
     budget::{self, COPY_BYTES_PER_STEP, ScratchScope},
     limits, misses,
     operators::{self, invalid_operation},
-    output, sorting,
+    output, sorting, url,
 };
 
 /// The bytes of text that a filter converts in one step.
@@ -54,6 +54,7 @@ pub(super) fn install(environment: &mut Environment<'_>) {
             "lower": filters::lower, "upper": filters::upper, "title": filters::title,
             "capitalize": filters::capitalize, "safe": filters::safe, "string": filters::string,
             "urlencode": output::urlencode, "replace": limits::replace, "indent": limits::indent,
+            "urlpart": url::urlpart,
         }
         CallCost::Text(8) => { "escape" | "e": filters::escape }
         CallCost::Items(0) => {
