@@ -2,7 +2,7 @@
 
 use std::{fmt::Display, path::PathBuf};
 
-use kailash_core::{Error, Result, Services};
+use kailash_core::{Error, Result, Services, Workflow, workflow::OpenInputs};
 use kailash_nodes::policy::{NodePolicy, PolicySettings};
 
 use super::{
@@ -10,6 +10,10 @@ use super::{
     finding::Finding,
     workflows::Workflows,
 };
+
+/// The optional inputs, by node type, with which a caller reaches data or servers that the document does not name.
+const SELECTING_INPUTS: [(&str, &str); 4] =
+    [("EdgeData", "action"), ("EdgeData", "collection"), ("Embedding", "model"), ("Embedding", "provider")];
 
 impl Config {
     /// Returns the policy of the `[nodes]` section, for `ServiceOptions::policy`. Without the section, the policy
@@ -108,10 +112,11 @@ fn allowlist_findings(nodes: &PolicySettings) -> Vec<Finding> {
     .collect()
 }
 
-/// Returns findings for registered workflows whose newest version holds a secret or receives code over a connection.
+/// Returns findings for registered workflows whose newest version holds a secret or leaves too much to its callers.
 pub(super) fn workflow_findings(workflows: &Workflows) -> Vec<Finding> {
     let mut findings = Vec::new();
     for version in workflows.names().iter().filter_map(|name| workflows.newest(name).ok()) {
+        findings.extend(open_input_findings(&version.workflow));
         for issue in version.workflow.warnings() {
             let code = match issue.code.as_str() {
                 "config.secret" | "config.masked" | "http.auth.literal" => "workflow.secret",
@@ -124,6 +129,33 @@ pub(super) fn workflow_findings(workflows: &Workflows) -> Vec<Finding> {
             let node = issue.node.as_ref().map(|node| format!(", node `{node}`")).unwrap_or_default();
             let message = format!("workflow `{}`{node}: {}", version.workflow.name(), issue.message);
             findings.push(Finding::warning(code, message, issue.hint.clone().unwrap_or_default()));
+        }
+    }
+    findings
+}
+
+/// Returns a finding for each node that leaves one of [`SELECTING_INPUTS`] to keys with the scope `execute`.
+fn open_input_findings(workflow: &Workflow) -> Vec<Finding> {
+    // Callers set only the declared inputs, which the author has chosen.
+    if workflow.inputs().is_some() {
+        return Vec::new();
+    }
+    let inputs = OpenInputs::of(workflow);
+    let mut findings = Vec::new();
+    for (position, node) in workflow.nodes().iter().enumerate() {
+        let open: Vec<&str> = SELECTING_INPUTS
+            .into_iter()
+            .filter(|(type_name, input)| {
+                *type_name == node.registered.spec().name && inputs.closed(position, input).is_none()
+            })
+            .map(|(_, input)| input)
+            .collect();
+        if !open.is_empty() {
+            let open = open.join("` and `");
+            let message =
+                format!("workflow `{}`, node `{}`: every caller can set `{open}`", workflow.name(), node.id);
+            let hint = format!("set `{open}` in the config, or declare the `inputs` of the workflow");
+            findings.push(Finding::warning("workflow.open", message, hint));
         }
     }
     findings

@@ -64,6 +64,23 @@ async fn code_never_comes_from_an_execute_key() {
 }
 
 #[tokio::test]
+async fn open_inputs_and_unescaped_urls_are_findings() {
+    let open = json!({"format": "1.0", "nodes": {
+        "data": {"type": "EdgeData", "config": {"action": "read"}},
+        "embed": {"type": "Embedding"},
+        "link": {"type": "Template", "config": {"template": "http://127.0.0.1/{{ id }}"}},
+        "get": {"type": "HTTPRequest"},
+    }, "connections": [{"from": "link.text", "to": "get.url"}]});
+    let (host, _) = host_with_execute_key("", &[("w", open)]).await;
+    let findings = host.get("/security").await.to_string();
+    for text in
+        ["`data`: every caller can set `collection`", "can set `model` and `provider`", "workflow.unescaped"]
+    {
+        assert!(findings.contains(text), "{findings}");
+    }
+}
+
+#[tokio::test]
 async fn a_signal_of_an_execute_key_never_becomes_code() {
     let waiting = json!({"format": "1.0", "nodes": {
         "wait": {"type": "SignalWait", "config": {"signal_name": "go"}}, "n": update(),
