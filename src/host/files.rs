@@ -2,21 +2,29 @@
 
 use std::{fmt::Write as _, io::Write as _, path::Path};
 
-use kailash_core::{Error, Result};
+use kailash_core::{Error, Result, log::create_private_folder};
 use kailash_nodes::AtomicFile;
+
+/// The entries of a data folder that earlier releases created with the default mode.
+const FORMERLY_OPEN: [&str; 10] = [
+    "compiled",
+    "datasets",
+    "flows",
+    "models",
+    "models.sqlite",
+    "models.sqlite-shm",
+    "models.sqlite-wal",
+    "resources",
+    "warming",
+    "workflows",
+];
 
 /// Creates the folder if it is missing, accessible only to its owner.
 ///
 /// # Errors
 /// The folder cannot be created.
 pub fn private_folder(folder: &Path) -> Result<()> {
-    if folder.is_dir() {
-        return Ok(());
-    }
-    let mut builder = std::fs::DirBuilder::new();
-    #[cfg(unix)]
-    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-    builder.recursive(true).create(folder).map_err(|error| Error::io(folder, error))
+    create_private_folder(folder).map_err(|error| Error::io(folder, error))
 }
 
 /// Creates an empty file that only its owner can access, and fails if it exists.
@@ -32,16 +40,31 @@ pub(super) fn remove_if_present(path: &Path) -> std::io::Result<()> {
         .or_else(|error| if error.kind() == std::io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
-/// Makes a data folder that existed before the host accessible only to its owner. That also protects the files that
-/// libraries create with their own modes, as SQLite does. Blocks.
-pub(super) fn restrict_to_owner(data: &Path) -> std::io::Result<()> {
+/// Makes a data folder that existed before the host private, or else its entries: a volume may have another owner.
+/// Blocks.
+pub(super) fn restrict_data_folder(data: &Path) {
+    if restrict_to_owner(data).is_ok() {
+        return;
+    }
+    // In a shared folder, anyone can plant a link to another file of this user.
+    for path in
+        FORMERLY_OPEN.map(|name| data.join(name)).iter().filter(|path| path.exists() && !path.is_symlink())
+    {
+        if let Err(error) = restrict_to_owner(path) {
+            tracing::warn!(path = %path.display(), %error, "cannot make data private, so other users may read it");
+        }
+    }
+}
+
+/// Makes a file or folder accessible only to its owner. Blocks.
+pub(super) fn restrict_to_owner(path: &Path) -> std::io::Result<()> {
     use std::os::unix::fs::PermissionsExt;
     const STICKY: u32 = 0o1000;
     const GROUP_AND_OTHERS: u32 = 0o077;
-    match std::fs::metadata(data)?.permissions().mode() {
+    match std::fs::metadata(path)?.permissions().mode() {
         mode if mode & GROUP_AND_OTHERS == 0 => Ok(()),
         mode if mode & STICKY != 0 => Err(std::io::Error::other("it is a shared folder, like /tmp")),
-        mode => std::fs::set_permissions(data, PermissionsExt::from_mode(mode & !GROUP_AND_OTHERS)),
+        mode => std::fs::set_permissions(path, PermissionsExt::from_mode(mode & !GROUP_AND_OTHERS)),
     }
 }
 

@@ -1,6 +1,9 @@
 //! Operator commands for security: quarantined runs, keys, the audit log and `serve --check`.
 
-use std::time::{Duration, Instant};
+use std::{
+    os::unix::fs::PermissionsExt,
+    time::{Duration, Instant},
+};
 
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -155,6 +158,24 @@ async fn the_audit_log_names_key_route_run_and_address_and_no_secret() {
         [Some("hunter2"), admin_token, shop_token].map(|token| token.unwrap().rsplit('_').next().unwrap())
     {
         assert!(!stored.contains(secret), "{stored}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn data_is_private_in_a_folder_that_stays_open() {
+    let folder = Folder::new();
+    std::fs::create_dir_all(folder.path("data/compiled")).unwrap();
+    std::fs::set_permissions(folder.path("data"), PermissionsExt::from_mode(0o1777)).unwrap();
+    let host = HostProcess::start(&folder, &[]);
+    let model = json!({"name": "patient", "key": "name", "fields": [{"name": "name", "type": "text"}]});
+    let config = json!({"model": model, "operation": "create", "record": {"name": "ada"}});
+    let admit =
+        json!({"workflow": {"format": "1.0", "nodes": {"n": {"type": "EdgeModel", "config": config}}}});
+    let response = host.send(Method::POST, "/execute", None, &admit.to_string()).await;
+    assert!(folder.path("data/models.sqlite").exists(), "{response}");
+    host.stop();
+    for entry in std::fs::read_dir(folder.path("data")).unwrap().flatten() {
+        assert_eq!(entry.metadata().unwrap().permissions().mode() & 0o077, 0, "{entry:?}");
     }
 }
 

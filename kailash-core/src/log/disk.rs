@@ -17,8 +17,11 @@ pub const RESTORED_MARK: &str = "restored";
 /// The file mode that lets only the owner read and write.
 pub(super) const PRIVATE_FILE_MODE: u32 = 0o600;
 
-/// Creates a folder that only its owner can access, unless it exists.
-pub(super) fn create_private_folder(path: &Path) -> io::Result<()> {
+/// Creates a folder that only its owner can access, unless it exists. Missing parents get the same mode.
+///
+/// # Errors
+/// The folder cannot be created.
+pub fn create_private_folder(path: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 

@@ -26,7 +26,7 @@ mod writer;
 mod tests;
 
 pub use blobs::FolderBlobStore;
-pub use disk::{Disk, DiskFile, Folder, RESTORED_MARK, disk_error};
+pub use disk::{Disk, DiskFile, Folder, RESTORED_MARK, create_private_folder, disk_error};
 pub use read_only::ReadOnlyFolder;
 pub use run_log::SegmentRunLog;
 pub use runner::{Runner, Work};

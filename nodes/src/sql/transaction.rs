@@ -1,6 +1,6 @@
 //! Transactions of several statements on the pools of the SQL nodes, for code that runs outside a node too.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{fs::File, os::unix::fs::OpenOptionsExt, path::Path, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use kailash_core::{Error, Result, Value, path_text};
@@ -63,6 +63,12 @@ impl PooledDatabase {
     /// The errors of the address, the policy and the connection.
     pub(crate) async fn begin(&self, writes: bool) -> Result<SqlTransaction> {
         let pool = self.pool().await?;
+        if let (DatabaseSource::File(_), Some(file)) = (&self.source, pool.target.file()) {
+            // SQLite would create it readable by all. It gives its other files the same mode, and reports any failure.
+            let file = file.to_owned();
+            blocking(move || Ok(File::options().write(true).create_new(true).mode(0o600).open(file).is_ok()))
+                .await?;
+        }
         let mut pooled = pool.acquire(TIMEOUT).await?;
         let begin = async {
             match &mut pooled.connection {

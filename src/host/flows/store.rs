@@ -9,7 +9,7 @@ use kailash_core::{Error, Map, Result, Text};
 use serde::{Deserialize, Serialize};
 
 use super::peers::RemoteNodes;
-use crate::host::{unusable_files::UnusableFiles, write_atomically};
+use crate::host::{private_folder, unusable_files::UnusableFiles, write_atomically};
 
 /// The state to which the host restores a flow at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -134,7 +134,7 @@ impl FlowStore {
 
     pub(super) fn save(&self, name: &str, deployment: &Deployment) -> Result<()> {
         let folder = self.0.join(name);
-        fs::create_dir_all(&folder).map_err(|error| Error::io(&folder, error))?;
+        private_folder(&folder)?;
         let text = serde_json::to_vec(deployment).map_err(|error| Error::internal(error.to_string()))?;
         write_atomically(&self.file(name), &text)
     }

@@ -56,9 +56,7 @@ impl Host {
         services.get().into_iter().for_each(kailash_nodes::wasm::ModuleArtifacts::announce);
         NodePolicy::of(&services).guard(&mut registry, config.host.folder.as_deref())?;
         let keys = unusable.keys().clone();
-        if let Err(error) = files::restrict_to_owner(&config.host.data) {
-            tracing::warn!(%error, "cannot make the data folder private, so other users may read its files");
-        }
+        files::restrict_data_folder(&config.host.data);
         files::remove_abandoned_files(&config.host.data);
         let findings = exposure::findings(&config, &keys, identity.tls.as_ref())?;
         findings.iter().filter(|finding| finding.warning).for_each(exposure::Finding::log);

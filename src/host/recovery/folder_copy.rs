@@ -14,7 +14,10 @@ use std::{
 
 use kailash_core::{Error, ErrorKind, Result};
 
-use crate::host::{files::remove_if_present, private_folder};
+use crate::host::{
+    files::{remove_if_present, restrict_to_owner},
+    private_folder,
+};
 
 /// The rounds that copy the bulk, and pause nothing.
 const UNPAUSED_ROUNDS: usize = 2;
@@ -106,7 +109,8 @@ impl FolderCopy<'_> {
         let EntryVersion::File { modified, .. } = version else { return private_folder(&target) };
         // The time of a stored workflow is that of its file.
         let copied = fs::copy(self.source.join(name), &target)
-            .and_then(|_| File::open(&target)?.set_modified(*modified));
+            .and_then(|_| restrict_to_owner(&target))
+            .and_then(|()| File::open(&target)?.set_modified(*modified));
         copied.map_err(|error| Error::io(name, error))
     }
 }

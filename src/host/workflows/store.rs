@@ -15,6 +15,7 @@ use kailash_core::{
 use kailash_nodes::pipeline::{self, FolderSource};
 
 use crate::host::{
+    private_folder,
     unusable_files::{UnusableFiles, open_regular},
     write_atomically,
 };
@@ -41,8 +42,8 @@ impl WorkflowStore {
 
     /// Creates the folder if it is missing.
     pub(super) fn create(&self, unusable: &UnusableFiles) {
-        if let Err(error) = fs::create_dir_all(&self.0) {
-            unusable.report(&self.0, "no workflow can be registered", Error::io(&self.0, error));
+        if let Err(error) = private_folder(&self.0) {
+            unusable.report(&self.0, "no workflow can be registered", error);
         }
     }
 
@@ -88,7 +89,7 @@ impl WorkflowStore {
         let text = encode(document)?;
         let path = self.path(name, number);
         if let Some(folder) = path.parent() {
-            fs::create_dir_all(folder).map_err(|error| Error::io(folder, error))?;
+            private_folder(folder)?;
         }
         write_atomically(&path, text.as_bytes())?;
         let at = std::time::UNIX_EPOCH

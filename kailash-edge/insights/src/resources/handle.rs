@@ -7,7 +7,6 @@
 //! ```
 
 use std::{
-    fs,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -16,6 +15,7 @@ use std::{
 use kailash_core::{
     Error, Result, SyncBox, Value,
     exec::{Clock, SystemClock},
+    log::create_private_folder,
 };
 
 use super::{
@@ -90,7 +90,7 @@ impl Allocation {
     }
 
     fn open_at(folder: &Path, prices: PriceTable, clock: Arc<dyn Clock>) -> Result<Self> {
-        fs::create_dir_all(folder).map_err(|error| Error::io(folder, error))?;
+        create_private_folder(folder).map_err(|error| Error::io(folder, error))?;
         let analyzer = state_file::read(
             folder,
             ANALYZER_FILE,
@@ -285,7 +285,7 @@ mod tests {
     fn damaged_file_does_not_affect_other_components() {
         let folder = tempfile::tempdir().unwrap();
         drop(open_with_records(folder.path()));
-        fs::write(folder.path().join(SCALER_FILE), "no state").unwrap();
+        std::fs::write(folder.path().join(SCALER_FILE), "no state").unwrap();
         let reopened = Allocation::open(folder.path(), None).unwrap();
         assert_eq!(tracked(&reopened), (1, false));
         assert!(folder.path().join("scaler.damaged").exists());
@@ -295,7 +295,7 @@ mod tests {
     fn invalid_price_table_is_rejected_with_its_path() {
         let folder = tempfile::tempdir().unwrap();
         let prices = folder.path().join("prices.toml");
-        fs::write(&prices, "version = 1").unwrap();
+        std::fs::write(&prices, "version = 1").unwrap();
         let error = Allocation::open(folder.path(), Some(&prices)).err().unwrap();
         assert_eq!((error.code(), error.place()), ("resources.prices", prices.to_str()));
     }

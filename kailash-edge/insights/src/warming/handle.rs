@@ -6,7 +6,6 @@
 //! ```
 
 use std::{
-    fs,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
@@ -14,6 +13,7 @@ use std::{
 use kailash_core::{
     Error, Result, SyncBox,
     exec::{Clock, SystemClock},
+    log::create_private_folder,
 };
 use serde::{Deserialize, Serialize};
 
@@ -116,7 +116,7 @@ impl Warming {
     /// # Errors
     /// The folder is not usable.
     pub fn open(folder: &Path) -> Result<Self> {
-        fs::create_dir_all(folder).map_err(|error| Error::io(folder, error))?;
+        create_private_folder(folder).map_err(|error| Error::io(folder, error))?;
         let saved = state_file::read(folder, WARMING_FILE, |saved: SavedWarming| {
             let valid = saved.predictor.is_valid() && saved.ledger.is_valid();
             if valid { Ok(saved) } else { Err("the state contains invalid values") }

@@ -15,7 +15,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kailash_core::{Error, Result, Text, log::disk_error};
+use kailash_core::{
+    Error, Result, Text,
+    log::{create_private_folder, disk_error},
+};
 use kailash_edge::orchestration::Workload;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -136,7 +139,7 @@ impl MoveFolder {
     pub(super) fn store(&self, path: &Path, value: &impl Serialize) -> Result<()> {
         let temporary = path.with_extension("new");
         let write = || {
-            path.parent().map_or(Ok(()), fs::create_dir_all)?;
+            path.parent().map_or(Ok(()), create_private_folder)?;
             let mut file = File::create(&temporary)?;
             file.write_all(&serde_json::to_vec(value)?)?;
             file.sync_all()?;
