@@ -180,6 +180,17 @@ async fn data_is_private_in_a_folder_that_stays_open() {
 }
 
 #[test]
+fn keys_add_warns_until_a_host_has_used_the_folder() {
+    let folder = Folder::new();
+    let warns = |name: &str| {
+        folder.kailash(&["keys", "--data", "data", "add", name]).err.contains("no host has used")
+    };
+    assert!(warns("first") && warns("second"));
+    HostProcess::start(&folder, &[]).stop();
+    assert!(!warns("third"));
+}
+
+#[test]
 fn check_lists_open_settings_separately_from_the_config() {
     let folder = Folder::new();
     let check = |settings: &[&str]| {
