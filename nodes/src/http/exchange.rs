@@ -35,15 +35,14 @@ pub(crate) struct ExchangeResponse {
     pub(crate) url: String,
 }
 
-/// Sends `request` once, under the node policy of `client`. No header or body that `holds_secret` follows a redirect
-/// to another origin.
+/// Sends `request` once, under the node policy of `client`. None of `secrets` follows a redirect to another origin.
 ///
 /// # Errors
 /// Kind `Invalid`, codes `http.url`, `http.header` and `http.body`; connection errors; the errors of the policy.
 pub(crate) async fn exchange(
     client: &HttpClient,
     request: ExchangeRequest,
-    holds_secret: &(dyn Fn(&str) -> bool + Sync),
+    secrets: &[String],
     cx: &Context,
 ) -> Result<ExchangeResponse> {
     let mut url = parse_url(&request.url)?;
@@ -55,11 +54,10 @@ pub(crate) async fn exchange(
     let mut prepared =
         PreparedRequest::new(parse_method(request.method)?, url, header_map(&request.headers)?, content);
     for value in prepared.headers.values_mut() {
-        let is_secret = holds_secret(&String::from_utf8_lossy(value.as_bytes()));
-        value.set_sensitive(is_secret);
+        let text = String::from_utf8_lossy(value.as_bytes()).into_owned();
+        value.set_sensitive(secrets.iter().any(|secret| text.contains(secret.as_str())));
     }
-    prepared.has_secret_body =
-        prepared.body.as_ref().is_some_and(|body| holds_secret(&String::from_utf8_lossy(body)));
+    prepared.known_secrets = secrets.to_vec();
     let sender = RequestSender {
         timeout: request.timeout,
         max_response_bytes: max_response_bytes(),

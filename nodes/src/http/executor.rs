@@ -7,12 +7,9 @@ use reqwest::{
 };
 
 use super::{
-    Auth, HttpClient, OAuthTokens,
-    error::redacted_url,
-    policy_client::PolicyClient,
-    prepared_request::PreparedRequest,
-    response::BufferedResponse,
-    send::{RequestSender, strip_secret_headers},
+    Auth, HttpClient, OAuthTokens, credentials::strip_secret_headers, error::redacted_url,
+    policy_client::PolicyClient, prepared_request::PreparedRequest, response::BufferedResponse,
+    send::RequestSender,
 };
 
 /// An authentication header, whose value is secret.

@@ -4,6 +4,7 @@ mod auth;
 mod charset;
 mod client;
 mod config;
+mod credentials;
 pub(crate) mod error;
 #[cfg(feature = "pipelines")]
 pub(crate) mod exchange;

@@ -193,7 +193,7 @@ async fn fetch_token(
         url: token_url,
         headers,
         body,
-        has_secret_body: true,
+        known_secrets: Vec::new(),
         idempotent: true,
         secret: None,
     };

@@ -26,8 +26,8 @@ pub(super) struct PreparedRequest {
     pub(super) url: Url,
     pub(super) headers: HeaderMap,
     pub(super) body: Option<Bytes>,
-    /// Whether the body is known to contain a secret, whatever its name.
-    pub(super) has_secret_body: bool,
+    /// The texts that are secret under any name.
+    pub(super) known_secrets: Vec<String>,
     /// Whether the request is safe to repeat.
     pub(super) idempotent: bool,
     /// An authentication header that overrides the one from the config.
@@ -83,7 +83,12 @@ impl PreparedRequest {
         });
         // HTTP defines which methods may be repeated (RFC 9110, 9.2.2).
         let idempotent = method.is_idempotent();
-        Self { method, url, headers, body, has_secret_body: false, idempotent, secret: None }
+        Self { method, url, headers, body, known_secrets: Vec::new(), idempotent, secret: None }
+    }
+
+    /// Returns whether `text` contains one of the known secrets.
+    pub(super) fn holds_secret(&self, text: &str) -> bool {
+        self.known_secrets.iter().any(|secret| text.contains(secret.as_str()))
     }
 
     /// Adds the idempotency key of the unit if the request is not safe to repeat. `idempotent` declares that the server

@@ -9,17 +9,14 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use kailash_core::{
-    Error, ErrorKind, Result, Retry, Value,
-    node::Context,
-    secrets::{self, is_secret_name},
-};
+use kailash_core::{Error, ErrorKind, Result, Retry, node::Context, secrets};
 use reqwest::{
     Method, Response, StatusCode, Url,
-    header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, LOCATION},
+    header::{CONTENT_LENGTH, CONTENT_TYPE, LOCATION},
 };
 
 use super::{
+    credentials::{check_redirect, strip_secret_headers},
     error::{after_redirect, from_reqwest, redacted_url, timeout},
     executor::AuthHeader,
     origin::AllowedOrigins,
@@ -126,6 +123,7 @@ impl RequestSender {
         redirected: &mut bool,
         cx: &Context,
     ) -> Result<BufferedResponse> {
+        let first = request.url.clone();
         let mut elapsed = Duration::ZERO;
         for _ in 0..=MAX_REDIRECTS {
             if let Some(origins) = &self.allowed_origins {
@@ -146,7 +144,7 @@ impl RequestSender {
             match hop {
                 HopOutcome::Redirect(status, next) => {
                     *redirected = true;
-                    apply_redirect(&mut request, &mut secret, status, next)?;
+                    apply_redirect(&mut request, &mut secret, status, &first, next)?;
                 }
                 HopOutcome::Final(response) => {
                     if let Some(gate) = &self.gate {
@@ -233,11 +231,12 @@ pub(crate) fn next_url(response: &Response) -> Option<Result<Url>> {
 /// Redirects `request` to `next` (RFC 9110, 15.4). Removes the credentials if the origin changes.
 ///
 /// # Errors
-/// Code `http.auth.origin` if they are in the body, without which the request would mean something else.
+/// As [`check_redirect`].
 fn apply_redirect(
     request: &mut PreparedRequest,
     secret: &mut Option<AuthHeader>,
     status: StatusCode,
+    first: &Url,
     next: Url,
 ) -> Result<()> {
     let becomes_get = match status.as_u16() {
@@ -252,31 +251,12 @@ fn apply_redirect(
         request.headers.remove(CONTENT_LENGTH);
     }
     if next.origin() != request.url.origin() {
-        if request.body.as_ref().is_some_and(|body| request.has_secret_body || has_secret_field(body)) {
-            let message = "the body contains a secret, and a redirect leads to another origin";
-            return Err(Error::new(ErrorKind::Denied, "http.auth.origin", message).at(redacted_url(&next)));
-        }
+        check_redirect(request, first, &next)?;
         *secret = None;
         strip_secret_headers(&mut request.headers);
     }
     request.url = next;
     Ok(())
-}
-
-/// Returns whether `body` is a JSON object with a field that is named like a secret.
-fn has_secret_field(body: &[u8]) -> bool {
-    let json = Value::from_external_json(body).unwrap_or_default();
-    json.as_map().is_some_and(|fields| !secrets::find("body", fields).is_empty())
-}
-
-/// Removes the headers with credentials before a request goes to another origin.
-pub(super) fn strip_secret_headers(headers: &mut HeaderMap) {
-    let with_secrets =
-        headers.iter().filter(|(name, value)| value.is_sensitive() || is_secret_name(name.as_str()));
-    let secret_names: Vec<_> = with_secrets.map(|(name, _)| name.clone()).collect();
-    for name in secret_names {
-        headers.remove(name);
-    }
 }
 
 /// Returns whether a retry may succeed and is safe.

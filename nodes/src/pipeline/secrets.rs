@@ -26,6 +26,11 @@ impl StageSecrets {
         Self(all)
     }
 
+    #[cfg(feature = "http")]
+    pub(super) fn spellings(&self) -> &[String] {
+        &self.0
+    }
+
     /// Returns whether `text` contains a secret.
     pub(super) fn occur_in_text(&self, text: &str) -> bool {
         self.0.iter().any(|secret| text.contains(secret.as_str()))

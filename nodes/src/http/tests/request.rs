@@ -168,6 +168,19 @@ async fn secrets_stay_within_one_origin() {
 }
 
 #[tokio::test]
+async fn secret_in_a_form_or_a_query_does_not_follow_a_redirect() {
+    let other = server(Mock::given(any()).respond_with(ResponseTemplate::new(200))).await;
+    let moved = ResponseTemplate::new(307).insert_header("location", format!("{}/?token=s", other.uri()));
+    let shop = server(Mock::given(any()).respond_with(moved)).await;
+    let request = value!({"url": (shop.uri()), "method": "PUT"});
+    for inputs in [value!({"data": {"client_secret": "c"}}), value!({"params": {"token": "s"}})] {
+        assert_eq!(run(request.clone(), inputs).await.unwrap_err().code(), "http.auth.origin");
+    }
+    run(request, value!({"data": {"note": "n"}, "params": {"token": "another"}})).await.unwrap();
+    assert_eq!(other.received_requests().await.unwrap().len(), 1);
+}
+
+#[tokio::test]
 async fn redirect_loop_fails() {
     let redirect_loop = ResponseTemplate::new(302).insert_header("location", "/again");
     let server = server(Mock::given(any()).respond_with(redirect_loop)).await;

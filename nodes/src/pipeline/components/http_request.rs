@@ -47,8 +47,7 @@ impl Component for HttpStage {
             let client = client.clone();
             Box::pin(async move {
                 let request = request(Fields::new(&call.settings))?;
-                let holds_secret = |text: &str| call.secrets.occur_in_text(text);
-                let response = exchange(&client, request, &holds_secret, &cx).await?;
+                let response = exchange(&client, request, call.secrets.spellings(), &cx).await?;
                 Ok(value!({
                     "status_code": (response.status),
                     "headers": (response.headers),
