@@ -119,7 +119,9 @@ pub(super) fn workflow_findings(workflows: &Workflows) -> Vec<Finding> {
         findings.extend(open_input_findings(&version.workflow));
         for issue in version.workflow.warnings() {
             let code = match issue.code.as_str() {
-                "config.secret" | "config.masked" | "http.auth.literal" => "workflow.secret",
+                "config.secret" | "config.masked" | "http.auth.literal" | "pipeline.untracked" => {
+                    "workflow.secret"
+                }
                 "http.auth.cleartext" | "mqtt.cleartext" | "kafka.cleartext" => "workflow.cleartext",
                 "http.auth.unbound" => "workflow.unbound",
                 "code.connected" => "workflow.code",

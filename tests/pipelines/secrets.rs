@@ -17,7 +17,10 @@ fn run(stages: &[Value]) -> CommandOutput {
         ("NO_PROXY", "127.0.0.1"),
         ("RUST_LOG", "info"),
     ]);
-    CommandOutput::from_output(command.output().unwrap())
+    let ran = CommandOutput::from_output(command.output().unwrap());
+    // The answer has the outputs of all nodes, as the journal has.
+    assert!(!ran.out.contains("hunter") && !ran.err.contains("hunter"), "{ran:?}");
+    ran
 }
 
 #[test]
@@ -30,7 +33,19 @@ fn secret_from_an_earlier_stage_is_sent_and_masked() {
     ]);
     assert_eq!(shop.paths(), ["/bothunter2"]);
     assert_eq!(output(&ran)["url"], format!("{}/bot***", shop.url));
-    assert!(ran.err.contains("sending ***") && !ran.err.contains("hunter2"), "{ran:?}");
+    assert!(ran.err.contains("sending ***"), "{ran:?}");
+}
+
+#[test]
+fn secret_passes_through_a_loop_and_a_return() {
+    let shop = MockService::start();
+    let ran = run(&[
+        stage("each", "foreach", &[], json!({"items": [{"token": "{{env.SHOP}}"}], "loop_stages": ["call"]})),
+        get("call", &["each"], &format!("{}/{{{{context.item.token}}}}", shop.url)),
+        stage("end", "return", &["each"], json!({"return_value": "{{upstream.each.current_item}}"})),
+    ]);
+    assert_eq!(shop.paths(), ["/hunter3"]);
+    assert_eq!(output(&ran), json!({"token": "***"}));
 }
 
 #[test]

@@ -1,76 +1,132 @@
-//! Finds and masks the secrets of a pipeline by their values, wherever its templates have put them.
+//! Finds and hides the secrets of a pipeline by their values, wherever its templates have put them.
+//!
+//! What leaves the run is masked. Records are journaled too, but later stages need their secrets, so a record holds a
+//! *seal* in place of each: a hash of the run and the secret. A caller cannot write a seal without knowing its secret.
 
 use std::cmp::Reverse;
 
-use kailash_core::{Error, Map, Text, Value, secrets::MASK};
+use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+use kailash_core::{
+    Error, Map, Result, RunId, Text, Value,
+    secrets::{MASK, is_secret_name},
+};
 use url::{Url, form_urlencoded};
 
 use super::template::python;
 
-/// The entry of a node's `context` that lists the secret variables of earlier stages, whose records may contain them.
-pub(super) const EARLIER_VARIABLES: &str = "earlier_env";
+/// The entry of a node's `context` that lists the secret variables of its stage and of all earlier ones.
+pub(super) const SECRET_VARIABLES: &str = "secret_env";
 
 /// A shorter value, such as `true`, occurs in data by chance.
 const MIN_SECRET_BYTES: usize = 6;
+/// A lower-case key up to this length is the name of a field.
+const MAX_FIELD_BYTES: usize = 16;
 
-/// The spellings of the secrets that a stage can meet. The longest comes first, because it may contain another.
+/// The secrets that a stage can meet.
 #[derive(Clone, Default)]
-pub(super) struct StageSecrets(Vec<String>);
+pub(super) struct StageSecrets {
+    /// The longest comes first, because it may contain another.
+    spellings: Vec<String>,
+    /// The start of each seal, if records are sealed.
+    seal_prefix: Option<String>,
+}
 
 impl StageSecrets {
     pub(super) fn new(values: impl Iterator<Item = Value>) -> Self {
-        let texts = values.filter_map(|value| python::to_text(&value).ok());
-        let mut all: Vec<String> = texts.flat_map(|text| spellings(text.trim())).collect();
-        all.sort_by_key(|spelling| Reverse(spelling.len()));
-        all.dedup();
-        Self(all)
+        let texts = values.flat_map(with_secret_fields).filter_map(|value| python::to_text(&value).ok());
+        let mut spellings: Vec<String> = texts.flat_map(|text| spellings(text.trim())).collect();
+        spellings.sort_by_key(|spelling| Reverse(spelling.len()));
+        spellings.dedup();
+        Self { spellings, seal_prefix: None }
+    }
+
+    /// Enables seals, which are valid only in `run`.
+    pub(super) fn sealing(self, run: RunId) -> Self {
+        Self { seal_prefix: Some(format!("{MASK}sealed:{run}:")), ..self }
     }
 
     #[cfg(feature = "http")]
     pub(super) fn spellings(&self) -> &[String] {
-        &self.0
+        &self.spellings
     }
 
-    /// Returns whether `text` contains a secret.
-    pub(super) fn occur_in_text(&self, text: &str) -> bool {
-        self.0.iter().any(|secret| text.contains(secret.as_str()))
+    fn occur_in_text(&self, text: &str) -> bool {
+        self.spellings.iter().any(|secret| text.contains(secret.as_str()))
     }
 
-    /// Returns whether a text or a key in `value` contains a secret.
+    /// Returns the secrets that are integers, as the settings of a device can be.
+    fn numbers(&self) -> Vec<i64> {
+        self.spellings
+            .iter()
+            .filter(|secret| !secret.starts_with('0'))
+            .filter_map(|secret| secret.parse().ok())
+            .collect()
+    }
+
+    /// Returns whether a text, a key or a number in `value` has a secret.
     pub(super) fn occur_in(&self, value: &Value) -> bool {
-        match value {
-            _ if self.0.is_empty() => false,
-            Value::Str(text) => self.occur_in_text(text),
-            Value::List(items) => items.iter().any(|item| self.occur_in(item)),
-            Value::Map(map) => map.iter().any(|(key, item)| self.occur_in_text(key) || self.occur_in(item)),
-            _ => false,
-        }
+        !self.spellings.is_empty() && contains(value, &|text| self.occur_in_text(text), &self.numbers())
     }
 
     pub(super) fn mask_text(&self, text: &str) -> String {
-        self.0.iter().fold(text.to_owned(), |text, secret| text.replace(secret.as_str(), MASK))
+        self.spellings.iter().fold(text.to_owned(), |text, secret| text.replace(secret.as_str(), MASK))
     }
 
     pub(super) fn mask(&self, value: Value) -> Value {
-        if self.occur_in(&value) { self.masked_copy(&value) } else { value }
+        if !self.occur_in(&value) {
+            return value;
+        }
+        let masks: Vec<_> =
+            self.numbers().into_iter().map(|number| (Value::Int(number), Value::from(MASK))).collect();
+        rewrite(&value, &|text| self.mask_text(text), &masks)
     }
 
-    fn masked_copy(&self, value: &Value) -> Value {
-        match value {
-            Value::Str(text) => self.mask_text(text).into(),
-            Value::List(items) => items.iter().map(|item| self.masked_copy(item)).collect(),
-            Value::Map(map) => {
-                let entries =
-                    map.iter().map(|(key, item)| (Text::from(self.mask_text(key)), self.masked_copy(item)));
-                entries.collect::<Map>().into()
-            }
-            other => other.clone(),
+    /// Replaces the secrets in `value` with their seals.
+    pub(super) fn seal(&self, value: Value) -> Value {
+        let Some(prefix) = self.seal_prefix.as_ref().filter(|_| self.occur_in(&value)) else { return value };
+        let seals = self.text_seals(prefix);
+        let seal = |text: &str| {
+            seals.iter().fold(text.to_owned(), |text, (secret, seal)| text.replace(*secret, seal))
+        };
+        rewrite(&value, &seal, &self.number_seals(prefix))
+    }
+
+    /// Replaces the seals in `value` with their secrets.
+    ///
+    /// # Errors
+    /// Code `pipeline.template.env` if a variable no longer has the value that was sealed.
+    pub(super) fn unseal(&self, value: Value) -> Result<Value> {
+        let Some(prefix) = &self.seal_prefix else { return Ok(value) };
+        let has_seal = |value: &Value| contains(value, &|text| text.contains(prefix.as_str()), &[]);
+        if !has_seal(&value) {
+            return Ok(value);
         }
+        let seals = self.text_seals(prefix);
+        let unseal = |text: &str| {
+            seals.iter().rfold(text.to_owned(), |text, (secret, seal)| text.replace(seal.as_str(), secret))
+        };
+        let numbers: Vec<_> =
+            self.number_seals(prefix).into_iter().map(|(number, seal)| (seal, number)).collect();
+        let value = rewrite(&value, &unseal, &numbers);
+        if has_seal(&value) {
+            let message = "a secret variable has changed or is not set since an earlier stage read it";
+            return Err(Error::missing("pipeline.template.env", message).with_hint("start a new run"));
+        }
+        Ok(value)
+    }
+
+    fn text_seals(&self, prefix: &str) -> Vec<(&str, String)> {
+        self.spellings.iter().map(|secret| (secret.as_str(), seal_of(prefix, secret.as_bytes()))).collect()
+    }
+
+    fn number_seals(&self, prefix: &str) -> Vec<(Value, Value)> {
+        let pair = |number: i64| (Value::Int(number), Value::from(seal_of(prefix, &number.to_le_bytes())));
+        self.numbers().into_iter().map(pair).collect()
     }
 
     /// Masks `error`. One that contains a secret loses its causes, which cannot be changed.
     pub(super) fn mask_error(&self, error: Error) -> Error {
-        if self.0.is_empty() || !self.occur_in_text(&format!("{error:?}")) {
+        if self.spellings.is_empty() || !self.occur_in_text(&format!("{error:?}")) {
             return error;
         }
         let mut masked = Error::new(error.kind(), error.code().to_owned(), self.mask_text(error.message()));
@@ -84,7 +140,60 @@ impl StageSecrets {
     }
 }
 
-/// Returns `secret` as it is written in plain text, in quotes, and in the parts of a URL.
+fn seal_of(prefix: &str, secret: &[u8]) -> String {
+    let hash = blake3::hash(&[prefix.as_bytes(), secret].concat()).to_hex();
+    format!("{prefix}{}", &hash[..16])
+}
+
+/// Returns whether `value` has one of `numbers`, or a text or key that `matches`.
+fn contains(value: &Value, matches: &dyn Fn(&str) -> bool, numbers: &[i64]) -> bool {
+    match value {
+        Value::Int(number) => numbers.contains(number),
+        Value::Str(text) => matches(text.as_str()),
+        Value::List(items) => items.iter().any(|item| contains(item, matches, numbers)),
+        Value::Map(map) => {
+            map.iter().any(|(key, item)| matches(key.as_str()) || contains(item, matches, numbers))
+        }
+        _ => false,
+    }
+}
+
+/// Copies `value`. The first value of each of `swaps` becomes the second, and other texts and keys pass through `edit`.
+fn rewrite(value: &Value, edit: &dyn Fn(&str) -> String, swaps: &[(Value, Value)]) -> Value {
+    if let Some((_, new)) = swaps.iter().find(|(old, _)| old == value) {
+        return new.clone();
+    }
+    // Templates must still find the field `password` if that word is also the password.
+    let is_field = |key: &Text| {
+        key.len() <= MAX_FIELD_BYTES && key.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_')
+    };
+    let edit_key = |key: &Text| if is_field(key) { key.clone() } else { Text::from(edit(key.as_str())) };
+    match value {
+        Value::Str(text) => edit(text.as_str()).into(),
+        Value::List(items) => items.iter().map(|item| rewrite(item, edit, swaps)).collect(),
+        Value::Map(map) => {
+            map.iter().map(|(key, item)| (edit_key(key), rewrite(item, edit, swaps))).collect::<Map>().into()
+        }
+        other => other.clone(),
+    }
+}
+
+/// Returns `secret`, and if it is a map or the JSON of one, the fields that are named like a secret.
+fn with_secret_fields(secret: Value) -> Vec<Value> {
+    let parsed = secret.as_str().and_then(python::parse_json);
+    let mut all = Vec::new();
+    let mut pending = vec![parsed.as_ref().unwrap_or(&secret)];
+    while let Some(value) = pending.pop() {
+        for (name, field) in value.as_map().into_iter().flatten() {
+            all.extend(is_secret_name(name).then(|| field.clone()));
+            pending.push(field);
+        }
+    }
+    all.push(secret);
+    all
+}
+
+/// Returns `secret` as it is written in plain text, in quotes, in base64, and in the parts of a URL.
 fn spellings(secret: &str) -> Vec<String> {
     if secret.len() < MIN_SECRET_BYTES {
         return Vec::new();
@@ -97,6 +206,10 @@ fn spellings(secret: &str) -> Vec<String> {
     for start in ["http://host/", "http://host/?"] {
         let url = Url::parse(&format!("{start}{secret}")).ok();
         all.extend(url.and_then(|url| url.as_str().strip_prefix(start).map(str::to_owned)));
+    }
+    // In `user:secret` of basic authentication, the groups of three bytes start at any offset.
+    for rest in (0..3).map(|offset| &secret.as_bytes()[offset..]) {
+        all.push(BASE64.encode(&rest[..rest.len() / 3 * 3]));
     }
     // A URL loses its dot segments.
     all.retain(|spelling| spelling.len() >= MIN_SECRET_BYTES);
@@ -116,5 +229,29 @@ mod tests {
         assert_eq!(secrets.mask(record), value!({"***": ["/***?k=***", "***", "true"]}));
         let error = secrets.mask_error(Error::invalid("http.url", "no a b/c\"d").at("/a%20b/c%22d"));
         assert_eq!(error.to_string(), "/***: no ***");
+    }
+
+    #[test]
+    fn secret_is_masked_in_base64_and_as_a_field_of_credentials() {
+        let secrets = StageSecrets::new(
+            [value!(r#"{"user": "ada-lovelace", "password": "hunter2-4711"}"#)].into_iter(),
+        );
+        assert_eq!(secrets.mask_text("ada-lovelace:hunter2-4711"), "ada-lovelace:***");
+        for user in ["a", "ab", "abc"] {
+            assert!(secrets.occur_in_text(&BASE64.encode(format!("{user}:hunter2-4711"))), "{user}");
+        }
+    }
+
+    #[test]
+    fn seal_opens_only_in_its_run_and_with_its_secret() {
+        let run = RunId::generate();
+        let secrets = StageSecrets::new([value!("hunter2"), value!(12_345_678)].into_iter()).sealing(run);
+        let record = value!({"hunter2": ["a hunter2", 12_345_678, "12345678"]});
+        let sealed = secrets.seal(record.clone());
+        assert!(!secrets.occur_in(&sealed));
+        assert_eq!(secrets.unseal(sealed.clone()).unwrap(), record);
+        assert_eq!(secrets.sealing(RunId::generate()).unseal(sealed.clone()).unwrap(), sealed);
+        let rotated = StageSecrets::new([value!("hunter3")].into_iter()).sealing(run);
+        assert_eq!(rotated.unseal(sealed).unwrap_err().code(), "pipeline.template.env");
     }
 }

@@ -88,6 +88,7 @@ impl NodeType for PipelineStage {
             // Its components resolve the templates themselves, against the inputs of the stage.
             settings = StageSettings { literal: self.settings.clone(), ..StageSettings::default() };
         }
+        setup.issues.extend(settings.untracked_secret(&self.context));
         let stage = StageSetup {
             literal: &settings.literal,
             written: &self.settings,
@@ -130,7 +131,7 @@ impl NodeType for PipelineStage {
                         if let Some(control) = adapter.runtime.reason_to_skip(&inputs) {
                             return Ok(adapter.skipped(control));
                         }
-                        let secrets = adapter.runtime.secrets(&inputs, &cx);
+                        let secrets = adapter.runtime.secrets(&cx);
                         let result = match adapter.start(&inputs, &secrets, &cx) {
                             Ok((call, Some(deadline))) => {
                                 tokio::time::timeout(deadline.remaining(), work(call, cx))
@@ -176,7 +177,7 @@ impl StageAdapter {
         if let Some(control) = self.runtime.reason_to_skip(inputs) {
             return Ok(self.skipped(control));
         }
-        let secrets = self.runtime.secrets(inputs, cx);
+        let secrets = self.runtime.secrets(cx);
         let result = self.start(inputs, &secrets, cx).and_then(|(call, deadline)| {
             let record = work(call, cx)?;
             // Budgets bound synchronous work. It cannot be interrupted, so a late result is discarded.
@@ -195,12 +196,13 @@ impl StageAdapter {
         if let Some(passed) = enclosing.filter(|deadline| deadline.has_passed()) {
             return Err(passed.error());
         }
+        let values = match &self.edge_inputs {
+            Some(written) => self.resolve_edge_inputs(written, inputs),
+            None => self.runtime.loop_variables(inputs),
+        };
         let call = ComponentCall {
-            settings: self.runtime.resolve(inputs, cx)?,
-            inputs: match &self.edge_inputs {
-                Some(written) => self.resolve_edge_inputs(written, inputs),
-                None => self.runtime.loop_variables(inputs),
-            },
+            settings: self.runtime.resolve(inputs, secrets, cx)?,
+            inputs: secrets.unseal(values.into())?.into_map().unwrap_or_default(),
             secrets: secrets.clone(),
         };
         Ok((call, Deadline::earlier(enclosing, self.timeout_ms.map(Deadline::after))))
@@ -234,8 +236,9 @@ impl StageAdapter {
         if self.decides {
             let mut record = record.into_map().unwrap_or_default();
             let skip = record.remove(branches::DIRECTIVE).unwrap_or_default();
-            return Ok(outputs([record.into(), Value::Null, skip]));
+            return Ok(outputs([secrets.seal(record.into()), Value::Null, skip]));
         }
+        let record = secrets.seal(record);
         let control = match self.returns.then(|| branches::returned_value(&record)).flatten() {
             Some(value) => Halt::Return { value }.to_control()?,
             None => Value::Null,

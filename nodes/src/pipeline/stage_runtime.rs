@@ -15,7 +15,7 @@ use super::{
     deadline::Deadline,
     halt::{Halt, StageFailure},
     ports::{self, InputFamily, InputLayout},
-    secrets::{EARLIER_VARIABLES, StageSecrets},
+    secrets::{SECRET_VARIABLES, StageSecrets},
     template::{Grammar, Scope, Template},
 };
 use crate::policy::NodePolicy;
@@ -63,6 +63,19 @@ impl StageSettings {
         }
         Ok(settings)
     }
+
+    fn secret_variables(&self) -> Vec<Text> {
+        self.templates.iter().flat_map(|(name, template)| template.secret_variables(name)).collect()
+    }
+
+    /// Returns a warning if the stage reads a secret that its translation, with this `context`, does not track.
+    pub(super) fn untracked_secret(&self, context: &Map) -> Option<Issue> {
+        let name = self.secret_variables().pop().filter(|_| !context.contains_key(SECRET_VARIABLES))?;
+        let message = format!(
+            "an earlier release translated the pipeline, so its records and its output may show `{name}`"
+        );
+        Some(Issue::warning("pipeline.untracked", message).hint("convert or register the pipeline again"))
+    }
 }
 
 /// The parts of a node that its body needs in each call.
@@ -75,6 +88,8 @@ pub(super) struct StageRuntime {
     context: Map,
     /// The variables with secrets that this stage or an earlier one reads.
     secret_variables: BTreeSet<Text>,
+    /// Whether all later stages know these variables, and so can open their seals.
+    seals: bool,
     guarded: bool,
     environment: Environment,
     policy: NodePolicy,
@@ -89,10 +104,9 @@ impl StageRuntime {
         guarded: bool,
     ) -> Self {
         let mut context = context.clone();
-        let earlier = context.remove(EARLIER_VARIABLES).unwrap_or_default();
-        let earlier = earlier.as_list().unwrap_or_default().iter().filter_map(Value::as_str).map(Text::from);
-        let own = settings.templates.iter().flat_map(|(_, template)| template.secret_variables());
-        let secret_variables = own.chain(earlier).collect();
+        let tracked = context.remove(SECRET_VARIABLES).unwrap_or_default();
+        let names = tracked.as_list().unwrap_or_default().iter().filter_map(Value::as_str).map(Text::from);
+        let secret_variables = names.chain(settings.secret_variables()).collect();
         Self {
             layout: InputLayout::new(cx.inputs),
             stage: stage.unwrap_or(cx.node).clone(),
@@ -100,6 +114,7 @@ impl StageRuntime {
             settings: Arc::clone(settings),
             context,
             secret_variables,
+            seals: !tracked.is_null(),
             guarded,
             environment: cx.services.get::<Environment>().cloned().unwrap_or_default(),
             policy: NodePolicy::of(cx.services),
@@ -121,9 +136,9 @@ impl StageRuntime {
     }
 
     /// Returns the settings with their templates resolved.
-    pub(super) fn resolve(&self, inputs: &Inputs, cx: &Context) -> Result<Map> {
+    pub(super) fn resolve(&self, inputs: &Inputs, secrets: &StageSecrets, cx: &Context) -> Result<Map> {
         let mut settings = self.settings.literal.clone();
-        let scope = StageScope { runtime: self, inputs, cx };
+        let scope = StageScope { runtime: self, inputs, secrets, cx };
         for (name, template) in &self.settings.templates {
             settings.insert(name.clone(), template.resolve(&scope)?);
         }
@@ -140,12 +155,9 @@ impl StageRuntime {
         if settings.get(URL).and_then(origin) == origin(&url.fixed_start(scope)?) {
             return Ok(());
         }
-        let secrets = self.secrets(scope.inputs, scope.cx);
-        let reads_secret =
-            self.settings.templates.iter().any(|(_, template)| !template.secret_variables().is_empty());
         if self.settings.sends_literal_secret
-            || reads_secret
-            || settings.values().any(|value| secrets.occur_in(value))
+            || !self.settings.secret_variables().is_empty()
+            || settings.values().any(|value| scope.secrets.occur_in(value))
         {
             let message = "the request contains a secret, and its origin depends on the data of the run";
             return Err(Error::new(ErrorKind::Denied, "http.auth.origin", message)
@@ -155,9 +167,14 @@ impl StageRuntime {
     }
 
     /// Returns the secrets that a call can meet.
-    pub(super) fn secrets(&self, inputs: &Inputs, cx: &Context) -> StageSecrets {
-        let scope = StageScope { runtime: self, inputs, cx };
-        StageSecrets::new(self.secret_variables.iter().filter_map(|name| scope.env(name).ok()))
+    pub(super) fn secrets(&self, cx: &Context) -> StageSecrets {
+        let secrets =
+            StageSecrets::new(self.secret_variables.iter().filter_map(|name| self.env(name, cx).ok()));
+        if self.seals { secrets.sealing(cx.unit().run) } else { secrets }
+    }
+
+    fn env(&self, name: &str, cx: &Context) -> Result<Value> {
+        self.environment.read_in(cx.unit().run, name, &self.policy)
     }
 
     /// Returns the inputs of the pipeline.
@@ -222,6 +239,7 @@ impl StageRuntime {
 struct StageScope<'a> {
     runtime: &'a StageRuntime,
     inputs: &'a Inputs,
+    secrets: &'a StageSecrets,
     cx: &'a Context,
 }
 
@@ -253,6 +271,10 @@ impl Scope for StageScope<'_> {
     }
 
     fn env(&self, name: &str) -> Result<Value> {
-        self.runtime.environment.read_in(self.cx.unit().run, name, &self.runtime.policy)
+        self.runtime.env(name, self.cx)
+    }
+
+    fn unseal(&self, value: Value) -> Result<Value> {
+        self.secrets.unseal(value)
     }
 }

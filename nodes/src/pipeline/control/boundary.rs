@@ -74,7 +74,11 @@ pub(super) fn start(node: &ControlNode, inputs: &Inputs, cx: &Context) -> Result
     let input = node.runtime.input(inputs);
     let control = match (node.runtime.layout.halt(inputs), &node.schema) {
         (Some(halt), _) => halt.clone(),
-        (None, Some(schema)) => control_after(node, schema.check("input", [&input], cx))?,
+        (None, Some(schema)) => {
+            let secrets = node.runtime.secrets(cx);
+            let checked = schema.check("input", [&secrets.unseal(input.clone())?], cx);
+            control_after(node, checked.map_err(|error| secrets.mask_error(error)))?
+        }
         (None, None) => Value::Null,
     };
     Ok(outputs([input, control]))
@@ -89,19 +93,20 @@ pub(super) fn end(node: &ControlNode, inputs: &Inputs, cx: &Context) -> Result<O
             node.runtime.upstream(&node.runtime.stage, inputs).unwrap_or_else(|| node.runtime.input(inputs))
         }
     };
-    let secrets = node.runtime.secrets(inputs, cx);
+    let secrets = node.runtime.secrets(cx);
+    let plain = secrets.unseal(output.clone())?;
     let control = match &node.schema {
         // Schemas usually describe the `result` of the last stage, not its whole record.
         Some(schema) => control_after(
             node,
             schema
-                .check("output", [&output].into_iter().chain(output.get("result")), cx)
+                .check("output", [&plain].into_iter().chain(plain.get("result")), cx)
                 .map_err(|error| secrets.mask_error(error)),
         )?,
         None => Value::Null,
     };
     // The output of a subpipeline stays inside the run.
-    let output = if node.runtime.node == END_NODE { secrets.mask(output) } else { output };
+    let output = if node.runtime.node == END_NODE { secrets.mask(plain) } else { output };
     Ok(outputs([output, control]))
 }
 

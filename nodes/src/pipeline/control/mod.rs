@@ -41,6 +41,9 @@ use super::{
 /// The field of a block's state with the `control` that follows a block that was not entered.
 const NOT_ENTERED: &str = "not_entered";
 
+/// The fields of a block's state that hold data. The others steer its steps, so they are never sealed.
+const DATA_FIELDS: [&str; 3] = ["data", "default_result", "items"];
+
 /// The work of a `PipelineControl` node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
@@ -147,6 +150,7 @@ impl NodeType for PipelineControl {
         setup.ports.outputs = setup.ports.outputs.iter().cloned().chain(further).collect();
         if let Some(known) = self.step.stage_settings() {
             self.parsed = Arc::new(StageSettings::parse(&self.settings, known, &mut setup.issues)?);
+            setup.issues.extend(self.parsed.untracked_secret(&self.context));
         }
         match self.step {
             ControlStep::OpenLoop => {
@@ -222,14 +226,24 @@ impl ControlNode {
         let control = match self.runtime.reason_to_skip(inputs) {
             Some(control) => control,
             None => {
-                match self.runtime.resolve(inputs, cx).and_then(|settings| enter(self, &settings, inputs)) {
-                    Ok(OpenedBlock { state, data, timeout_ms }) => {
+                let secrets = self.runtime.secrets(cx);
+                match self
+                    .runtime
+                    .resolve(inputs, &secrets, cx)
+                    .and_then(|settings| enter(self, &settings, inputs))
+                {
+                    Ok(OpenedBlock { mut state, data, timeout_ms }) => {
+                        for field in DATA_FIELDS {
+                            if let Some(value) = state.get_cloned(field) {
+                                state.insert(field, secrets.seal(value));
+                            }
+                        }
                         let own = timeout_ms.into_iter().chain(self.timeout_ms).min().map(Deadline::after);
                         let deadline =
                             Deadline::earlier(self.runtime.deadline(inputs), own).map(Deadline::to_value);
-                        return Ok(outputs([state.into(), Value::Null, deadline.into(), data]));
+                        return Ok(outputs([state.into(), Value::Null, deadline.into(), secrets.seal(data)]));
                     }
-                    Err(error) => self.runtime.catch(self.runtime.secrets(inputs, cx).mask_error(error))?,
+                    Err(error) => self.runtime.catch(secrets.mask_error(error))?,
                 }
             }
         };

@@ -89,15 +89,15 @@ impl Template {
         references
     }
 
-    /// Returns the variables that are named like a secret, or stand under such a name.
-    pub(crate) fn secret_variables(&self) -> Vec<Text> {
+    /// Returns the variables of the setting `setting` that are named like a secret, or stand under such a name.
+    pub(crate) fn secret_variables(&self, setting: &str) -> Vec<Text> {
+        let is_query = ["url", "params"].contains(&setting);
+        let is_secret = |label: &str| is_sensitive_name(label) || (is_query && label == "key");
         let mut names = Vec::new();
-        self.0.visit("", &mut |key, reference| {
+        self.0.visit("", &mut |labels, reference| {
+            let variable = reference.variable();
             names.extend(
-                reference
-                    .variable()
-                    .filter(|name| is_sensitive_name(name) || is_sensitive_name(key))
-                    .cloned(),
+                variable.filter(|name| is_sensitive_name(name) || labels.into_iter().any(is_secret)).cloned(),
             );
         });
         names
@@ -174,15 +174,21 @@ impl TemplatePart {
         Some(Self::Text(pieces, Grammar::Plain))
     }
 
-    /// Calls `visitor` with each placeholder and the key that it stands under.
-    fn visit<'a>(&'a self, key: &str, visitor: &mut dyn FnMut(&str, &'a Reference)) {
+    /// Calls `visitor` with each placeholder, the key that it stands under, and its label in a text.
+    fn visit<'a>(&'a self, key: &str, visitor: &mut dyn FnMut([&str; 2], &'a Reference)) {
         match self {
             Self::Literal(_) => {}
-            Self::Lone(reference) => visitor(key, reference),
+            Self::Lone(reference) => visitor([key, ""], reference),
             Self::Text(pieces, _) => {
-                for piece in pieces {
-                    if let TextPiece::Placeholder(reference) = piece {
-                        visitor(key, reference);
+                // Each placeholder stands between two literals.
+                for window in pieces.windows(3) {
+                    if let [
+                        TextPiece::Literal(before),
+                        TextPiece::Placeholder(reference),
+                        TextPiece::Literal(after),
+                    ] = window
+                    {
+                        visitor([key, label(before, after)], reference);
                     }
                 }
             }
@@ -209,6 +215,17 @@ impl TemplatePart {
             }
         }
     }
+}
+
+/// Returns the name that a text gives the value between `before` and `after`, as in `?token=`, `"token": "`, `Bearer `
+/// and `user:…@host`.
+fn label<'t>(before: &'t str, after: &str) -> &'t str {
+    if before.ends_with("Bearer ") || (before.ends_with(':') && after.starts_with('@')) {
+        return "password";
+    }
+    let before = before.trim_end_matches([' ', '"']);
+    let name = before.strip_suffix('=').or_else(|| before.strip_suffix("\":")).unwrap_or_default();
+    name.rsplit([' ', '"', '?', '&']).next().unwrap_or_default()
 }
 
 fn join(pieces: &[TextPiece], grammar: Grammar, scope: &dyn Scope) -> Result<String> {

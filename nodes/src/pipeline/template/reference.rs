@@ -16,6 +16,11 @@ pub(crate) trait Scope {
     /// The value of an environment variable.
     fn env(&self, name: &str) -> Result<Value>;
 
+    /// Restores the secrets in a value that a placeholder has selected.
+    fn unseal(&self, value: Value) -> Result<Value> {
+        Ok(value)
+    }
+
     /// The output of one visible stage.
     fn stage(&self, id: &str) -> Option<Value> {
         self.upstream().get(id).cloned()
@@ -61,7 +66,7 @@ impl Reference {
                 self.error(&format!("no output of a stage `{id}` is available"))
                     .with_hint("check the id, and list the stage in `depends_on`")
             })?;
-            return self.descend(&output, 2);
+            return scope.unseal(self.descend(&output, 2)?);
         }
         let root = match self.0.first().map_or("", Text::as_str) {
             "input" => scope.input(),
@@ -74,7 +79,7 @@ impl Reference {
                     .with_hint("start the path with `input`, `upstream`, `env` or `context`"));
             }
         };
-        self.descend(&root, 1)
+        scope.unseal(self.descend(&root, 1)?)
     }
 
     /// Follows the segments from the index `start`.

@@ -186,3 +186,10 @@ fn parsers_agree_with_regular_expressions() {
         prop_assert_eq!(EdgeTemplate::parse(&text).unwrap().render(&inputs).unwrap(), expected);
     });
 }
+
+#[test]
+fn variable_under_a_secret_label_is_a_secret() {
+    let url = "http://{{env.U}}:{{env.A}}@auth:{{env.PORT}}/?key={{env.B}}&q={{env.Q}}&token={{env.C}}";
+    let names = Template::parse(&Value::from(url)).unwrap().secret_variables("url");
+    assert_eq!(names.iter().map(|name| name.as_str()).collect::<String>(), "ABC");
+}

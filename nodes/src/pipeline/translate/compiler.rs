@@ -5,7 +5,7 @@ use std::{
     rc::Rc,
 };
 
-use kailash_core::{Map, Result, Text, Value, secrets::is_sensitive_name, to_value, workflow::Document};
+use kailash_core::{Map, Result, Text, Value, to_value, workflow::Document};
 
 use super::{
     definition::{Definition, StageDefinition, StageReads, StageRole},
@@ -19,7 +19,7 @@ use crate::pipeline::{
     control::ControlStep,
     ports::{self, InputFamily},
     record,
-    secrets::EARLIER_VARIABLES,
+    secrets::SECRET_VARIABLES,
 };
 
 /// The maximum number of warnings that a document carries.
@@ -34,7 +34,7 @@ pub(super) struct Compiler<'s> {
     pub(super) calls: Vec<PipelineRef>,
     warnings: BTreeSet<String>,
     env: BTreeSet<Text>,
-    /// Those of `env` that are named like a secret.
+    /// Those of `env` that are secrets.
     secret_variables: BTreeSet<Text>,
 }
 
@@ -202,6 +202,7 @@ impl<'s> Compiler<'s> {
     ) -> Result<CompiledStage> {
         let stage = &around.pipeline.stages[position];
         self.graph.charge(stage.bytes)?;
+        self.secret_variables.extend(stage.reads.secrets.iter().cloned());
         match &stage.role {
             StageRole::Loop(listed) => self.compile_loop(position, listed, around, after),
             StageRole::Try(_) => self.compile_try(position, around, after),
@@ -263,14 +264,14 @@ impl<'s> Compiler<'s> {
         self.add_node(id, "PipelineControl", config)
     }
 
-    /// Adds a node that knows the secret variables of the stages before it.
+    /// Adds a node that knows the secret variables of its stage and of those before it.
     fn add_node(&mut self, id: &str, type_name: &'static str, mut config: Map) -> Result<Text> {
         if !self.secret_variables.is_empty() {
             self.graph
                 .charge(self.secret_variables.iter().map(|name| name.len() + size_of::<Value>()).sum())?;
             let mut context = config.get("context").and_then(Value::as_map).cloned().unwrap_or_default();
             context.insert(
-                EARLIER_VARIABLES,
+                SECRET_VARIABLES,
                 self.secret_variables.iter().cloned().map(Value::from).collect::<Value>(),
             );
             config.insert("context", context);
@@ -286,9 +287,8 @@ impl<'s> Compiler<'s> {
         after: &[Port],
         node: &Text,
     ) -> Result<()> {
-        let StageReads { input, context, all_stages, stages, env } = &stage.reads;
+        let StageReads { input, context, all_stages, stages, env, .. } = &stage.reads;
         self.env.extend(env.iter().cloned());
-        self.secret_variables.extend(env.iter().filter(|name| is_sensitive_name(name)).cloned());
         self.connect_all(InputFamily::After, after, node)?;
         self.connect_all(InputFamily::Skip, around.deciders(&stage.id), node)?;
         self.connect_all(InputFamily::Loop, around.loops.iter().filter(|_| *context), node)?;

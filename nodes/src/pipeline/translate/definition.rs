@@ -99,6 +99,8 @@ pub(super) struct StageReads {
     pub(super) all_stages: bool,
     pub(super) stages: BTreeSet<Text>,
     pub(super) env: BTreeSet<Text>,
+    /// Those of `env` that are secrets.
+    pub(super) secrets: BTreeSet<Text>,
 }
 
 impl Definition {
@@ -240,8 +242,10 @@ impl StageDefinition {
 impl StageReads {
     fn of_templates(settings: &Map, known: &[&str]) -> Result<Self> {
         let mut reads = Self::default();
-        for (_, value) in settings.iter().filter(|(name, _)| known.contains(&name.as_str())) {
-            for reference in Template::parse(value)?.references() {
+        for (name, value) in settings.iter().filter(|(name, _)| known.contains(&name.as_str())) {
+            let template = Template::parse(value)?;
+            reads.secrets.extend(template.secret_variables(name));
+            for reference in template.references() {
                 match reference.segments().first().map(Text::as_str) {
                     Some("input") => reads.input = true,
                     Some("context") => reads.context = true,
