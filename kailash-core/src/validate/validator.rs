@@ -181,8 +181,7 @@ impl<'d> Validator<'d> {
         let ids = self.positions.keys().copied().collect();
         self.issues.extend(place_errors(section, &ids).iter().map(Issue::from_error));
         if nesting.depth() > 0 {
-            let message =
-                "`place` has no effect in a nested workflow: it runs on the host of the enclosing node";
+            let message = "a nested workflow runs on the host of the enclosing node, so its `place` can only refuse that host";
             self.issues.push(Issue::warning("place.nested", message).at("place"));
         }
     }

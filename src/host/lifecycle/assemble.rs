@@ -29,7 +29,7 @@ use crate::host::{
     placement::{DataLinks, HostParts, Placement},
     rollouts::Rollouts,
     run_usage::RunUsageRecorder,
-    runs::{RunStorage, Runs},
+    runs::{RunHosts, RunStorage, Runs},
     runtime,
     schedules::{CronScheduler, Schedules},
     supervisor::Supervisor,
@@ -105,9 +105,9 @@ impl Host {
         let usage = RunUsageRecorder::new(monitoring.clone(), warming.clone());
         let recorders = (metrics.clone(), spans, usage, audit.clone());
         let result_recorder = storage.as_ref().and_then(|storage| storage.recorder.clone());
-        let member = cluster.streams().map(|_| &profile);
+        let hosts = data_links.clone().map(|links| RunHosts::new(&profile, config.runs.runtime, links));
         let runs =
-            Runs::new(runtime, storage, workflows.clone(), recorders, &config.runs, clock.clone(), member);
+            Runs::new(runtime, storage, workflows.clone(), recorders, &config.runs, clock.clone(), hosts);
         runs.recover(&config.host.data.join("journal"), &unusable).await?;
         #[cfg(feature = "sql")]
         let hub = crate::host::hub::Hub::start(

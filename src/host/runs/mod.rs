@@ -73,13 +73,14 @@ use kailash_core::{
     Error, ErrorKind, Result, Retry, RunId, RunStatus, SyncBox, Text,
     exec::{Priority, Timestamp},
 };
-use kailash_edge::{directory::HostProfile, placement::Candidate};
 use kailash_runtime::{HistoryEntry, ResumeCondition, RunControl, Runtime, TimedHistoryEntry};
 use tokio::sync::{Notify, watch};
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
 pub(crate) use self::origin::Submitter;
-pub(super) use self::{backlog::BacklogRamp, resume::flatten_error, run_storage::RunStorage};
+pub(super) use self::{
+    backlog::BacklogRamp, place::RunHosts, resume::flatten_error, run_storage::RunStorage,
+};
 use self::{completion::RunStop, run_limiter::RunLimiter, table::RunTable};
 pub use self::{
     origin::RunOrigin,
@@ -117,8 +118,8 @@ struct Inner {
     usage: RunUsageRecorder,
     audit: AuditLog,
     clock: HostClock,
-    /// What the rules under `place` are checked against. `None` without a cluster.
-    executor: Option<Candidate>,
+    /// `None` without a cluster.
+    hosts: Option<RunHosts>,
     state: Mutex<RunsState>,
     /// Notified when a run starts, ends or is suspended.
     changed: Notify,
@@ -171,7 +172,7 @@ struct ActiveRun {
 }
 
 impl Runs {
-    /// Creates an empty set of runs. `member` is the profile of this host if it is in a cluster.
+    /// Creates an empty set of runs.
     pub(super) fn new(
         runtime: Arc<dyn Runtime>,
         storage: Option<RunStorage>,
@@ -179,7 +180,7 @@ impl Runs {
         (metrics, spans, usage, audit): (Metrics, Spans, RunUsageRecorder, AuditLog),
         limits: &RunsSection,
         clock: HostClock,
-        member: Option<&HostProfile>,
+        hosts: Option<RunHosts>,
     ) -> Self {
         Self(Arc::new(SyncBox::new(Inner {
             runtime,
@@ -190,7 +191,7 @@ impl Runs {
             usage,
             audit,
             clock,
-            executor: member.map(|profile| place::executor(profile, limits.runtime)),
+            hosts,
             state: Mutex::default(),
             changed: Notify::new(),
             timer: Notify::new(),

@@ -1,25 +1,37 @@
 //! Keeps the runs of a workflow with `place` off the members of a cluster that break its hard rules.
 
-use kailash_core::{Result, Retry, Workflow};
+use std::sync::Arc;
+
+use kailash_core::{Error, ErrorKind, Result, Retry, Workflow, workflow::PlaceRules};
 use kailash_edge::{
+    data::DataPeers,
     directory::HostProfile,
-    placement::{Candidate, PlacementRequest, Placer},
+    placement::{Candidate, PlacementRequest, explain},
 };
 
 use super::Runs;
 use crate::host::config::RuntimeName;
 
-/// Returns what executes the runs of the member with `profile`, as the rules see it.
-pub(super) fn executor(profile: &HostProfile, runtime: RuntimeName) -> Candidate {
-    let mut executor = Candidate::default();
-    match runtime {
-        // Workers publish no profile, so they satisfy no hard rule.
-        RuntimeName::Distributed => executor.profile.id = format!("{} (workers)", profile.id).into(),
-        _ => executor.profile = profile.clone(),
+/// What a member of a cluster checks the rules under `place` against.
+pub(in crate::host) struct RunHosts {
+    executor: HostProfile,
+    members: Arc<dyn DataPeers>,
+}
+
+impl RunHosts {
+    pub(in crate::host) fn new(
+        profile: &HostProfile,
+        runtime: RuntimeName,
+        members: Arc<dyn DataPeers>,
+    ) -> Self {
+        let mut executor = HostProfile::default();
+        match runtime {
+            // Workers publish no profile, so they satisfy no hard rule.
+            RuntimeName::Distributed => executor.id = format!("{} (workers)", profile.id).into(),
+            _ => executor = profile.clone(),
+        }
+        Self { executor, members }
     }
-    // Maintenance is no rule of the workflow, and stops no other run either.
-    executor.profile.maintenance = false;
-    executor
 }
 
 impl Runs {
@@ -28,18 +40,64 @@ impl Runs {
     /// # Errors
     /// Kind `Conflict`, code `place.rejected`.
     pub(in crate::host) fn check_place(&self, workflow: &Workflow) -> Result<()> {
-        let (Some(executor), Some(section)) = (&self.0.executor, &workflow.document().place) else {
-            return Ok(());
+        let Some(hosts) = &self.0.hosts else { return Ok(()) };
+        let hint = "send the request to a host that satisfies the rules of all nodes; `kailash place hosts` lists the hosts";
+        check_rules(workflow, &|rules| {
+            check_host(&hosts.executor, workflow, rules.clone()).map_err(|error| error.with_hint(hint))
+        })
+    }
+
+    /// Checks that the journal of a new run of `workflow` reaches no member outside its zones.
+    pub(in crate::host) fn check_journal_zones(&self, workflow: &Workflow) -> Result<()> {
+        let Some(hosts) = self.0.hosts.as_ref().filter(|_| self.is_in_cluster()) else { return Ok(()) };
+        let hint = "every member stores the inputs and outputs of a run; set `journal.storage = \"host\"` to keep them in the zone";
+        let unknown = || {
+            let message = "a member that would store the journal has not published its zones";
+            Error::new(ErrorKind::Unavailable, "place.unreachable", message).with_hint(hint)
         };
-        let placer = Placer::new(std::slice::from_ref(executor));
-        let mut request = PlacementRequest::default();
-        request.workload = workflow.name().clone();
-        section.iter().try_for_each(|(node, rules)| {
-            request.rules = rules.clone();
-            placer.explain(&request).check(&executor.profile.id).map_err(|error| {
-                let hint = "send the request to a host that satisfies the rules of all nodes; `kailash place hosts` lists the hosts";
-                error.at(format!("place.{node}")).with_retry(Retry::Never).with_hint(hint)
+        check_rules(workflow, &|rules| {
+            if rules.zones.is_empty() {
+                return Ok(());
+            }
+            let view = hosts.members.view();
+            if view.hosts.is_empty() {
+                return Err(unknown());
+            }
+            let mut zones = PlaceRules::default();
+            zones.zones.clone_from(&rules.zones);
+            view.hosts.values().try_for_each(|member| {
+                let profile = member.profile.as_ref().ok_or_else(unknown)?;
+                check_host(&profile.value, workflow, zones.clone()).map_err(|error| {
+                    let message = format!("the journals are in the cluster, and {}", error.message());
+                    Error::new(error.kind(), "place.rejected", message)
+                        .with_retry(Retry::Never)
+                        .with_hint(hint)
+                })
             })
         })
     }
+}
+
+/// Calls `check` for each entry under `place`, in nested workflows too.
+fn check_rules(workflow: &Workflow, check: &dyn Fn(&PlaceRules) -> Result<()>) -> Result<()> {
+    for (node, rules) in workflow.document().place.iter().flatten() {
+        check(rules).map_err(|error| error.at(format!("place.{node}")))?;
+    }
+    for node in workflow.nodes() {
+        if let Some(scope) = node.config.scope() {
+            check_rules(&scope.workflow, check).map_err(|error| error.at(format!("nodes.{}", node.id)))?;
+        }
+    }
+    Ok(())
+}
+
+fn check_host(profile: &HostProfile, workflow: &Workflow, rules: PlaceRules) -> Result<()> {
+    let mut host = Candidate::default();
+    host.profile = profile.clone();
+    // Maintenance is no rule of the workflow, and stops no other run either.
+    host.profile.maintenance = false;
+    let mut request = PlacementRequest::default();
+    request.workload = workflow.name().clone();
+    request.rules = rules;
+    explain(&[host], &request).check(&profile.id).map_err(|error| error.with_retry(Retry::Never))
 }

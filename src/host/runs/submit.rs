@@ -204,6 +204,7 @@ impl Runs {
         submitter: Submitter,
     ) -> Result<(SubmittedRun, Option<RunFuture>), SubmitError> {
         self.check_place(&request.workflow)?;
+        self.check_journal_zones(&request.workflow)?;
         let run = RunId::generate();
         if self.0.storage.is_some() {
             self.cluster().check_writable().await?;

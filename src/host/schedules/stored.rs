@@ -168,7 +168,13 @@ impl Schedules {
             restrictions: key.restrictions.clone(),
             rights,
         });
-        self.request(&definition, owner.as_ref()).await?;
+        let request = self.request(&definition, owner.as_ref()).await?;
+        let runs = &self.0.scheduler.runs;
+        runs.check_journal_zones(&request.workflow)?;
+        if owner.is_some() {
+            // The schedule of a key runs on the host of that key.
+            runs.check_place(&request.workflow)?;
+        }
         loop {
             let state = self.load().await?;
             let stored = state.get(&RecordKey::new(KIND, name));

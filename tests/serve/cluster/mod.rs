@@ -83,16 +83,19 @@ pub(crate) async fn start_three(data: &TempDir) -> Vec<ClusterMember> {
     start_three_with(data, &[]).await
 }
 
-/// Starts three hosts with additional settings.
+/// Starts three hosts with additional settings, in which `{id}` stands for the host.
 async fn start_three_with(data: &TempDir, settings: &[&str]) -> Vec<ClusterMember> {
     let first = free_address();
-    let with_settings =
-        |own: Vec<String>| [own, settings.iter().map(|setting| (*setting).to_owned()).collect()].concat();
-    let mut members = vec![ClusterMember::start(data, "edge-1", &with_settings(vec![listen(&first)])).await];
+    let with_settings = |id: &str, own: Vec<String>| {
+        [own, settings.iter().map(|setting| setting.replace("{id}", id)).collect()].concat()
+    };
+    let mut members =
+        vec![ClusterMember::start(data, "edge-1", &with_settings("edge-1", vec![listen(&first)])).await];
     for id in ["edge-2", "edge-3"] {
         let join = format!("cluster.join=[\"{first}\"]");
-        members
-            .push(ClusterMember::start(data, id, &with_settings(vec![listen(&free_address()), join])).await);
+        members.push(
+            ClusterMember::start(data, id, &with_settings(id, vec![listen(&free_address()), join])).await,
+        );
     }
     members
 }

@@ -47,7 +47,10 @@ impl ClusterMember {
             if status == StatusCode::ACCEPTED {
                 return response["run_id"].as_str().unwrap().to_owned();
             }
-            assert_eq!(response["code"], "journal.no_quorum", "{response}");
+            assert!(
+                response["code"] == "journal.no_quorum" || response["code"] == "place.unreachable",
+                "{response}"
+            );
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -294,14 +297,17 @@ async fn ended_runs_over_the_limit_are_deleted_on_all_hosts() {
 #[tokio::test(flavor = "multi_thread")]
 async fn run_starts_and_resumes_only_on_a_host_that_satisfies_its_rules() {
     let data = TempDir::new().unwrap();
-    let hosts = start_three_with(&data, CLUSTER).await;
+    let hosts = start_three_with(&data, &[CLUSTER[0], "identity.zones=['eu', 'of-{id}']"]).await;
     let mut workflow = single_node("SignalWait", &json!({"signal_name": "go"}));
     workflow["format"] = "1.1".into();
-    workflow["place"] = json!({"*": {"hosts": ["edge-1", "edge-3"]}});
-    let (_, refusal) = hosts[1].call(Method::POST, "/execute", json!({"workflow": workflow})).await;
-    assert_eq!(refusal["code"], "place.rejected", "{refusal}");
-
+    workflow["place"] = json!({"*": {"hosts": ["edge-1", "edge-3"], "zones": "eu"}});
     let run = hosts[0].start_run(&workflow).await;
+    for workflow in [&workflow, &single_node("Workflow", &json!({"workflow": workflow}))] {
+        let body = json!({"workflow": workflow, "mode": "async"});
+        let (_, refusal) = hosts[1].call(Method::POST, "/execute", body).await;
+        assert_eq!(refusal["code"], "place.rejected", "{refusal}");
+    }
+
     let path = format!("/runs/{run}/signal");
     hosts[1].wait_for_status(&run, "suspended").await;
     let (_, refusal) = hosts[1].call(Method::POST, &path, json!({"name": "go"})).await;
@@ -309,4 +315,10 @@ async fn run_starts_and_resumes_only_on_a_host_that_satisfies_its_rules() {
     let (status, response) = hosts[2].call(Method::POST, &path, json!({"name": "go"})).await;
     assert_eq!(status, StatusCode::NO_CONTENT, "{response}");
     hosts[1].wait_for_status(&run, "completed").await;
+
+    // The other members would store the journal.
+    workflow["place"] = json!({"*": {"zones": "of-edge-1"}});
+    let (_, refusal) =
+        hosts[0].call(Method::POST, "/execute", json!({"workflow": workflow, "mode": "async"})).await;
+    assert!(refusal["hint"].as_str().is_some_and(|hint| hint.contains("journal.storage")), "{refusal}");
 }

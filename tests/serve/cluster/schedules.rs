@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, fs};
 
+use kailash::host::keys::Scopes;
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
@@ -68,17 +69,20 @@ async fn each_scheduled_time_starts_one_run_in_the_cluster() {
 }
 
 #[tokio::test]
-async fn host_that_skipped_a_workflow_leaves_its_schedule_to_the_others() {
+async fn host_that_cannot_run_a_workflow_leaves_its_schedule_to_the_others() {
     let data = TempDir::new().unwrap();
     let folder = data.path().join("workflows");
     fs::create_dir(&folder).unwrap();
     let tick = r#"{"name": "tick", "nodes": {"n": {"type": "Expression", "config": {"expression": "1"}}}}"#;
     fs::write(folder.join("tick.json"), tick).unwrap();
     fs::write(folder.join("broken.json"), "").unwrap();
+    let zoned = tick.replace(r#""tick""#, r#""zoned", "format": "1.1", "place": {"*": {"zones": "eu"}}"#);
+    fs::write(folder.join("zoned.json"), zoned).unwrap();
     let settings = [
         listen(&free_address()),
         format!("workflows.folder={}", folder.display()),
         r#"schedules.tick={workflow = "tick", cron = "* * * * * *"}"#.to_owned(),
+        r#"schedules.zoned={workflow = "zoned", cron = "* * * * * *"}"#.to_owned(),
         r#"schedules.broken={workflow = "broken", cron = "* * * * * *"}"#.to_owned(),
     ];
     let mut member = ClusterMember::start(&data, "edge-1", &settings).await;
@@ -87,11 +91,17 @@ async fn host_that_skipped_a_workflow_leaves_its_schedule_to_the_others() {
         assert!(std::time::Instant::now() < deadline, "the valid schedule starts no runs");
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
-    for (schedule, status) in [("tick", 200), ("broken", 404)] {
+    for (schedule, status) in [("tick", 200), ("broken", 404), ("zoned", 404)] {
         let url = format!("{}/cluster/map/schedule%2F{schedule}", member.http);
         let claim = http_client::new().get(url).send().await.unwrap();
         assert_eq!(claim.status().as_u16(), status, "{schedule}");
     }
+    // No other host would run the schedule of a key.
+    let (_, key) = member.host.as_ref().unwrap().keys.add("user", Scopes::all()).unwrap();
+    let request = member.client.put(format!("{}/schedules/stored", member.http)).bearer_auth(key);
+    let response =
+        request.json(&serde_json::json!({"workflow": "zoned", "every_s": 1})).send().await.unwrap();
+    assert_eq!(response.json::<Json>().await.unwrap()["code"], "place.rejected");
     member.stop.cancel();
     stop(member.host.take().unwrap()).await;
 }
