@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The format of records and messages.
-pub(crate) const FORMAT: FormatVersion = FormatVersion::new(1, 0);
+pub(crate) const FORMAT: FormatVersion = FormatVersion::new(1, 1);
 
 /// The nesting limit of a header. The decoder recurses, even into unknown fields.
 const MAX_HEADER_DEPTH: usize = 16;

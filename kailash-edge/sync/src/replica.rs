@@ -206,9 +206,15 @@ impl Replica {
     /// # Errors
     /// Code `sync.damaged`.
     pub fn conflicts_within(&self, prefix: &str, after: &str, limit: usize) -> Result<Vec<Conflict>> {
+        self.conflict_entries(prefix, after, limit).into_iter().map(|(_, conflict)| conflict).collect()
+    }
+
+    /// Like [`Replica::conflicts_within`], with a result for each key, so that an unreadable entry hides no other.
+    #[must_use]
+    pub fn conflict_entries(&self, prefix: &str, after: &str, limit: usize) -> Vec<(Text, Result<Conflict>)> {
         let keys = self.table.contested_keys(after).skip_while(|key| key.as_str() < prefix);
         let keys = keys.take_while(|key| key.starts_with(prefix));
-        keys.filter_map(|key| self.conflict(key).transpose()).take(limit).collect()
+        keys.filter_map(|key| Some((key.clone(), self.conflict(key).transpose()?))).take(limit).collect()
     }
 
     /// Returns whether this replica has merged all `writes`, and with them all that their hosts had merged before.

@@ -196,8 +196,19 @@ impl DynamicModel {
     pub async fn conflicts(&self, after: &str) -> Result<Vec<RecordConflict<Map>>> {
         let Some(model) = self.replicated() else { return Ok(Vec::new()) };
         let definition = boxed(model.join()).await?;
-        let range = KeyRange { after: after.into(), limit: KeyRange::MAX_LIMIT, ..KeyRange::default() };
-        let page = boxed(self.data.conflicts(&model.collection(), &range)).await?;
+        let mut range = KeyRange { after: after.into(), limit: KeyRange::MAX_LIMIT, ..KeyRange::default() };
+        let page = loop {
+            let mut page = boxed(self.data.conflicts(&model.collection(), &range)).await?;
+            let count = page.unreadable.len();
+            if count > 0 {
+                tracing::warn!(collection = %model.collection(), count, "conflicts cannot be read; see `kailash data conflicts`");
+            }
+            // The caller takes an empty page for the last one.
+            match page.next.take() {
+                Some(next) if page.items.is_empty() => range.after = next,
+                _ => break page,
+            }
+        };
         Ok(page
             .items
             .into_iter()

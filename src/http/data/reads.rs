@@ -55,15 +55,9 @@ pub(in crate::http) async fn list(
     params: Result<Query<ListEntriesQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let (range, options) = parse_query(params)?.into_parts()?;
-    let DataPage { items, next, unreadable, .. } = app.0.host.data.list(&name, &range, &options).await?;
-    let entries: Value = items.into_iter().map(|entry| Value::from(entry_map(entry))).collect();
-    let mut body = Map::new();
-    body.insert("entries", entries);
-    body.insert("next", next);
-    if !unreadable.is_empty() {
-        body.insert("unreadable", to_value(&unreadable)?);
-    }
-    values_response(&body.into())
+    page_response("entries", app.0.host.data.list(&name, &range, &options).await?, |entry| {
+        entry_map(entry).into()
+    })
 }
 
 /// `GET /data/{collection}/conflicts`
@@ -74,9 +68,17 @@ pub(in crate::http) async fn conflicts(
     params: Result<Query<ListConflictsQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let range = parse_query(params)?.into_range()?;
-    let DataPage { items, next, .. } = app.0.host.data.conflicts(&name, &range).await?;
-    let conflicts: Value = items.into_iter().map(conflict_value).collect();
-    values_response(&value!({ "conflicts": conflicts, "next": next }))
+    page_response("conflicts", app.0.host.data.conflicts(&name, &range).await?, conflict_value)
+}
+
+fn page_response<T>(name: &str, page: DataPage<T>, describe: fn(T) -> Value) -> Result<Response, Problem> {
+    let mut body = Map::new();
+    body.insert(name, page.items.into_iter().map(describe).collect::<Value>());
+    body.insert("next", page.next);
+    if !page.unreadable.is_empty() {
+        body.insert("unreadable", to_value(&page.unreadable)?);
+    }
+    values_response(&body.into())
 }
 
 /// Nodes can store NaN, which JSON lacks. One such reading must not make a whole page fail.

@@ -97,11 +97,19 @@ impl ReplicaAccess<'_> {
         Ok(page)
     }
 
-    pub(super) fn conflicts(self, range: &KeyRange) -> Result<DataPage<Conflict>> {
+    pub(super) fn conflicts(self, range: &KeyRange) -> DataPage<Conflict> {
         let conflicts =
-            self.replica.store.replica().conflicts_within(&range.prefix, &range.after, range.page_size())?;
+            self.replica.store.replica().conflict_entries(&range.prefix, &range.after, range.page_size());
         let bytes = |conflict: &Conflict| conflict.versions.iter().map(|version| size(&version.value)).sum();
-        Ok(DataPage::of(conflicts, range, |conflict| &conflict.key, bytes))
+        let found = DataPage::of(
+            conflicts,
+            range,
+            |(key, _)| key,
+            |(_, conflict)| conflict.as_ref().map_or(0, bytes),
+        );
+        let mut page = DataPage::empty(found.next);
+        found.items.into_iter().for_each(|(key, conflict)| page.push(key, conflict));
+        page
     }
 
     /// Calls `read` in a state that meets the guarantee for the entries `keys`. Returns its result and the next token.

@@ -69,7 +69,7 @@ impl Site {
                 let page = access.list(&range, &options).await?;
                 check_again().and_then(|()| success(page))
             }
-            DataQuery::Conflicts { range } => success(access.conflicts(&range)?),
+            DataQuery::Conflicts { range } => success(access.conflicts(&range)),
         }
     }
 

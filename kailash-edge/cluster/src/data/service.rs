@@ -272,7 +272,7 @@ impl DataService {
             return Ok(page);
         }
         let (local, replica) = site.join(local).boxed().await?;
-        ReplicaAccess { site: &site, local: &local, replica: &replica }.conflicts(range)
+        Ok(ReplicaAccess { site: &site, local: &local, replica: &replica }.conflicts(range))
     }
 
     /// Writes on this host, which becomes a replica. Returns when the writes are on its disk or, in a strong collection,

@@ -68,3 +68,18 @@ fn changed_keys_start_over_after_a_restore() {
     let page = a.replica.changed_keys(cursor, 10);
     assert!(page.keys == ["kept", "x", "y"] && page.has_restarted, "{page:?}");
 }
+
+#[test]
+fn unreadable_conflict_hides_no_other() {
+    let [mut a, mut b] = sites(MergeType::LastWrite);
+    for key in ["k1", "k2"] {
+        a.put(key, 1);
+        b.put(key, 2);
+    }
+    a.pull_from(&b);
+    // The record ends with its value, and MessagePack never uses this byte.
+    a.records[0] = [a.records[0].split_last().unwrap().1, &[0xc1]].concat().into();
+    a.restart();
+    let conflicts = a.replica.conflict_entries("", "", 10);
+    assert!(matches!(conflicts[..], [(_, Err(_)), (_, Ok(_))]), "{conflicts:?}");
+}
