@@ -12,6 +12,7 @@ use reqwest::Method;
 use serde_json::{Value as Json, json};
 
 use super::{
+    data::client::warn_of_unreadable,
     journal::block_on,
     refusal::Refusal,
     remote::{HostOptions, encode_segment},
@@ -150,6 +151,7 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
         }
     };
     let response: Json = block_on(request)?.map_err(Refusal::from)?;
+    warn_of_unreadable(&response)?;
     let schedules = response["schedules"].as_array().map_or(std::slice::from_ref(&response), Vec::as_slice);
     let mut out = out();
     if options.json {

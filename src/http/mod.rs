@@ -21,6 +21,7 @@ mod graph;
 mod guard;
 #[cfg(feature = "sql")]
 mod hub;
+mod listing;
 mod migrations;
 mod monitor;
 mod nodes;

@@ -6,6 +6,7 @@ use serde_json::{Value as Json, json};
 use super::{
     body::RequestBody,
     caller::{Caller, ExecuteAccess, ReadAccess},
+    listing::listing_response,
     path::PathParams,
     problem::Problem,
     run_response::json_response,
@@ -18,11 +19,15 @@ pub(super) async fn list(
     ReadAccess { 0: caller }: ReadAccess,
     State(app): State<App>,
 ) -> Result<Response, Problem> {
-    let schedules = app.0.host.schedules.list().await?;
-    let visible = schedules.iter().filter(|(_, schedule)| schedule.is_visible_to(caller.key.as_deref()));
-    let schedules: Vec<Json> =
-        visible.map(|(name, schedule)| schedule_json(name, schedule, &caller)).collect();
-    json_response(StatusCode::OK, &json!({ "schedules": schedules }))
+    let mut schedules = Vec::new();
+    let mut unreadable = Vec::new();
+    for (name, schedule) in app.0.host.schedules.list(caller.key.as_deref()).await? {
+        match schedule {
+            Ok(schedule) => schedules.push(schedule_json(&name, &schedule, &caller)),
+            Err(error) => unreadable.push((name, error)),
+        }
+    }
+    listing_response(json!({ "schedules": schedules }), &unreadable)
 }
 
 /// `GET /schedules/{schedule}`

@@ -2,6 +2,11 @@
 
 use std::{process::Stdio, time::Duration};
 
+use kailash::{
+    RunId,
+    exec::RunLog as _,
+    log::{self, LogSettings, SegmentRunLog},
+};
 use serde_json::{Value, json};
 
 use crate::cli::{
@@ -173,4 +178,19 @@ fn journal_errors_include_a_hint() {
     std::fs::write(&segment, bytes).unwrap();
     let (code, err) = codes(&folder.kailash(&["run", "add.json", "--journal", "j"]));
     assert!(code == 2 && err.contains("log.damaged") && err.contains("restore the folder"), "{err}");
+}
+
+#[test]
+fn unreadable_run_hides_no_other() {
+    let document =
+        json!({"format": "1.0", "nodes": {"one": {"type": "Expression", "config": {"expression": "1"}}}});
+    let folder = Folder::with("one.json", document.to_string());
+    assert_eq!(folder.kailash(&["run", "one.json", "--journal", "runs"]).code, 0);
+    let disk = log::Folder::open(folder.path("runs/log")).unwrap();
+    let records = SegmentRunLog::open(disk, LogSettings::default()).unwrap();
+    pollster::block_on(records.append(RunId::from_u128(1), 0, vec!["garbage".into()])).unwrap();
+    drop(records);
+    let listed = folder.kailash(&["runs", "--journal", "runs", "--json"]);
+    assert!(listed.err.contains("cannot read the run"), "{listed:?}");
+    assert_eq!(listed.json()[0]["status"], "completed");
 }

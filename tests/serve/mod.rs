@@ -33,6 +33,7 @@ mod runs;
 mod schedules;
 mod support;
 mod tls;
+mod unreadable;
 mod values;
 mod warming;
 mod websocket;

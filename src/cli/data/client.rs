@@ -136,8 +136,16 @@ impl DataClient {
 }
 
 /// Prints a warning to stderr.
-pub(super) fn warn(message: &str) -> Result<()> {
+pub(in crate::cli) fn warn(message: &str) -> Result<()> {
     Ok(writeln!(err(), "{}: {}", TermPainter::stderr().yellow("warning"), escaped(message))?)
+}
+
+/// Warns of each entry that a host could not read for `listing`.
+pub(in crate::cli) fn warn_of_unreadable(listing: &serde_json::Value) -> Result<()> {
+    for (name, failure) in listing["unreadable"].as_object().into_iter().flatten() {
+        warn(&format!("`{name}` is not listed: {}", failure["message"].as_str().unwrap_or_default()))?;
+    }
+    Ok(())
 }
 
 pub(super) fn collection_path(name: &str) -> Result<String, Refusal> {

@@ -16,6 +16,7 @@ use super::{
     report::RolloutReport,
 };
 use crate::cli::{
+    data::client::warn_of_unreadable,
     journal::block_on,
     load::HostDocument,
     params::ParamArgs,
@@ -204,6 +205,7 @@ fn list(output: &OutputFlags) -> Result<ExitCode> {
     }
     let client = output.host.client()?;
     let listing: Json = block_on(client.get_json("rollouts", &[]))?.map_err(Refusal::from)?;
+    warn_of_unreadable(&listing)?;
     let rollouts: Vec<RolloutReport> = serde_json::from_value(listing["rollouts"].clone())?;
     let mut lines = if rollouts.is_empty() { Vec::new() } else { RolloutReport::table(&rollouts) };
     if let Some(placed) = listing["placed_flows"].as_array().filter(|placed| !placed.is_empty()) {

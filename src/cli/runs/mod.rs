@@ -18,6 +18,7 @@ use kailash_runtime::{Journal, Summary};
 use serde_json::{Value as Json, json};
 
 use super::{
+    data::client::warn,
     entry::exit_with,
     journal,
     refusal::Refusal,
@@ -134,11 +135,20 @@ fn summary_json(run: &Summary) -> Json {
     })
 }
 
-async fn list(journal: &Journal, as_json: bool) -> Result<()> {
+/// Returns the runs in start order, and warns of each that cannot be read.
+async fn readable_runs(journal: &Journal) -> Result<Vec<Summary>> {
     let mut summaries = Vec::new();
     for run in journal::list_runs(journal).await? {
-        summaries.push(journal.summary(run).await?);
+        match journal.summary(run).await {
+            Ok(summary) => summaries.push(summary),
+            Err(error) => warn(&format!("cannot read the run {run}: {error}"))?,
+        }
     }
+    Ok(summaries)
+}
+
+async fn list(journal: &Journal, as_json: bool) -> Result<()> {
+    let summaries = readable_runs(journal).await?;
     let mut out = out();
     if as_json {
         writeln!(out, "{:#}", Json::from(summaries.iter().map(summary_json).collect::<Vec<_>>()))?;

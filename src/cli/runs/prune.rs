@@ -28,8 +28,8 @@ pub(super) async fn main(journal: &Journal, args: &Args, as_json: bool) -> Resul
     }
     if let Some(days) = args.ended_days {
         let cutoff = SystemClock::default().now().unix_millis() - i64::from(days) * 24 * 60 * 60 * 1000;
-        for run in journal::list_runs(journal).await? {
-            let summary = journal.summary(run).await?;
+        for summary in super::readable_runs(journal).await? {
+            let run = summary.run;
             if summary.end.is_some_and(|end| end.at.unix_millis() <= cutoff) && !pruned.contains(&run) {
                 pruned.push(run);
             }

@@ -87,7 +87,12 @@ impl Functions {
         let hosts: BTreeSet<&Text> = records.iter().flat_map(|record| &record.hosts).collect();
         let hosts: Vec<Text> = hosts.into_iter().cloned().collect();
         let reports = self.reports(&hosts, None).await;
-        records.iter().map(|record| describe(record, &reports)).collect()
+        let readable = records.iter().filter_map(|record| {
+            describe(record, &reports)
+                .inspect_err(|error| tracing::warn!(%error, "a function is not listed"))
+                .ok()
+        });
+        Ok(readable.collect())
     }
 
     /// Describes a function.

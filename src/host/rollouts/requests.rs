@@ -90,6 +90,13 @@ impl Rollouts {
         Ok(self.0.statuses(&view, &keys).await)
     }
 
+    /// Returns the rollouts that [`list`](Self::list) omits, as `KIND/NAME` with the reason.
+    pub(crate) fn unreadable(&self, is_visible: impl Fn(&str, &str) -> bool) -> Vec<(String, Error)> {
+        let view = self.0.store.view();
+        let keys = view.unreadable.keys().filter(|key| is_visible(&key.kind, &key.name));
+        keys.filter_map(|key| Some((key.to_string(), check_readable(&view, key).err()?))).collect()
+    }
+
     /// Returns the latest rollout of a subject. Without a quorum, its record may be outdated.
     ///
     /// # Errors

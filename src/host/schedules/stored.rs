@@ -68,7 +68,7 @@ impl ListedSchedule {
         }
     }
 
-    pub(crate) fn is_visible_to(&self, key: Option<&Key>) -> bool {
+    fn is_visible_to(&self, key: Option<&Key>) -> bool {
         key.is_none_or(|key| allows_target(&key.restrictions, self.definition()))
     }
 }
@@ -112,8 +112,8 @@ impl Schedules {
         supervisor.start("stored schedules", FailurePolicy::Restart, move |stop| stored.clone().run(stop));
     }
 
-    /// Returns the schedules by name. An entry of the config hides a record with its name.
-    pub(crate) async fn list(&self) -> Result<Vec<(Text, ListedSchedule)>> {
+    /// Returns the schedules that `key` may see, by name. An entry of the config hides a record with its name.
+    pub(crate) async fn list(&self, key: Option<&Key>) -> Result<Vec<(Text, Result<ListedSchedule>)>> {
         let now = self.now();
         let configured = self.0.scheduler.schedules.iter().map(|schedule| {
             let section = schedule.section.clone();
@@ -127,23 +127,26 @@ impl Schedules {
             let next_run = definition.rule().ok().and_then(|rule| ScheduleProgress::new(&rule, now).next_run);
             (
                 schedule.name.as_str().into(),
-                ListedSchedule::Config { definition: Box::new(definition), next_run },
+                Ok(ListedSchedule::Config { definition: Box::new(definition), next_run }),
             )
         });
         let mut schedules: Vec<(Text, _)> = configured.collect();
         for (key, stored) in self.load().await?.iter().filter(|(key, _)| !self.is_configured(&key.name)) {
-            let record = ScheduleRecord::decode(&stored.value).ok();
-            schedules.extend(record.map(|record| (key.name.clone(), ListedSchedule::Stored(record.into()))));
+            let record = ScheduleRecord::decode(&stored.value);
+            schedules.push((key.name.clone(), record.map(|record| ListedSchedule::Stored(record.into()))));
         }
+        // The reason why a record is unreadable may quote its input.
+        schedules.retain(|(_, found)| {
+            found.as_ref().map_or(limited(key).is_none(), |found| found.is_visible_to(key))
+        });
         schedules.sort_by(|(a, _), (b, _)| a.cmp(b));
         Ok(schedules)
     }
 
     /// Returns the schedule `name`, if `key` may see it.
     pub(crate) async fn get(&self, name: &str, key: Option<&Key>) -> Result<ListedSchedule> {
-        let found =
-            self.list().await?.into_iter().find(|(other, found)| other == name && found.is_visible_to(key));
-        found.map(|(_, schedule)| schedule).ok_or_else(|| unknown(name))
+        let found = self.list(key).await?.into_iter().find(|(other, _)| other == name);
+        found.ok_or_else(|| unknown(name))?.1
     }
 
     /// Stores a schedule for the caller with `key`, and returns whether it is new. An unchanged definition keeps its

@@ -1,5 +1,7 @@
 //! Handlers for the entries of the replicated map.
 
+use std::cell::Cell;
+
 use axum::{
     extract::{Query, State, rejection::QueryRejection},
     http::StatusCode,
@@ -14,6 +16,7 @@ use super::{
     super::{
         body::RequestBody,
         caller::{ExecuteAccess, ReadAccess},
+        listing::listing_response,
         path::PathParams,
         problem::Problem,
         run_response::json_response,
@@ -23,6 +26,7 @@ use super::{
     ConsistencyQuery, ListQuery, check_not_reserved, consistency, is_hidden, local_coordinator,
     optional_integer, query_integer, required_integer, ttl_millis,
 };
+use crate::json::Lenient;
 
 /// The body of `PUT /cluster/map/{key}`.
 #[derive(Deserialize)]
@@ -64,8 +68,9 @@ fn version_condition(version: Option<u64>) -> Expect {
     }
 }
 
-fn entry_json(key: &str, entry: &Entry) -> Result<Json, Problem> {
-    let value = serde_json::to_value(if is_hidden(key) { Value::Null } else { entry.value.value()? });
+fn entry_json(key: &str, entry: &Entry) -> Result<Json, Error> {
+    let value = if is_hidden(key) { Value::Null } else { entry.value.value()? };
+    let value = serde_json::to_value(Lenient(&value, &Cell::new(0)));
     let value = value.map_err(|error| Error::internal(format!("cannot encode an entry: {error}")))?;
     #[expect(clippy::cast_precision_loss, reason = "a time to live is a year at most")]
     let ttl = entry.ttl.map(|millis| millis as f64 / 1e3);
@@ -88,10 +93,16 @@ pub(in crate::http) async fn list_entries(
         .list(&params.prefix, &params.after, limit, consistency(params.stale_ok))
         .await?;
     let next = reading.value.last().filter(|_| reading.value.len() == limit).map(|(key, _)| key);
-    let entries =
-        reading.value.iter().map(|(key, entry)| entry_json(key, entry)).collect::<Result<Vec<_>, _>>()?;
+    let mut entries = Vec::new();
+    let mut unreadable = Vec::new();
+    for (key, entry) in &reading.value {
+        match entry_json(key, entry) {
+            Ok(entry) => entries.push(entry),
+            Err(error) => unreadable.push((key, error)),
+        }
+    }
     let body = json!({ "entries": entries, "next": next, "index": reading.index, "stale": reading.stale });
-    json_response(StatusCode::OK, &body)
+    listing_response(body, &unreadable)
 }
 
 /// `GET /cluster/map/{key}`

@@ -3,6 +3,7 @@
 use serde_json::{Value as Json, json};
 
 use super::{
+    data_schemas::unreadable,
     operation::{OperationBuilder, in_path, in_query, json_content, object, reference},
     schemas::{count, time},
 };
@@ -317,8 +318,8 @@ fn response_schemas() -> Json {
         "Entries": object("Entries of the replicated map.", &json!({
             "entries": { "type": "array", "items": reference("Entry") },
             "next": { "type": ["string", "null"], "description": "The value of `after` for the next page; null on the last page." },
-            "index": index(), "stale": stale(),
-        }), &[]),
+            "index": index(), "stale": stale(), "unreadable": unreadable(),
+        }), &["unreadable"]),
         "WrittenEntry": object("An entry that was written.", &json!({
             "key": text(), "version": count("The new version of the entry."), "index": count("The log index of the command."),
         }), &[]),

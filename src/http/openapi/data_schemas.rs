@@ -147,17 +147,10 @@ pub(super) fn entry_schemas() -> Json {
     ));
     let version = count("The new version of the entry.");
     let token = text("The token with which a causal access on any host sees the result.");
-    let unreadable = json!({
-        "type": "object", "description": "The keys of this page whose entries cannot be read, if there are any.",
-        "additionalProperties": object("The reason.", &json!({
-            "kind": text("The kind of the error."), "code": text("Its code."), "message": text("Its message."),
-            "hint": nullable(text("The way out.")),
-        }), &[]),
-    });
     json!({
         "DataEntries": object("A page of entries.", &json!({
             "entries": list_of("The entries.", &object("", &entry, &[])), "next": next,
-            "unreadable": unreadable,
+            "unreadable": unreadable(),
         }), &["unreadable"]),
         "ReadDataEntry": object("An entry with its conflict.", &read, &[]),
         "DataChange": one_of("A change of a part of an entry.", &json!({}), &[], &partial_changes),
@@ -181,7 +174,7 @@ pub(super) fn entry_schemas() -> Json {
             "replication": reference("DataReplication"),
         }), &[]),
         "DataConflicts": object("A page of conflicts.", &json!({
-            "conflicts": list_of("The conflicts.", &reference("DataConflict")), "next": next, "unreadable": unreadable,
+            "conflicts": list_of("The conflicts.", &reference("DataConflict")), "next": next, "unreadable": unreadable(),
         }), &["unreadable"]),
         "DataConflict": object("Versions of an entry that were written without knowing of each other.", &json!({
             "key": text("The key."),
@@ -205,5 +198,16 @@ pub(super) fn entry_schemas() -> Json {
             "current": { "const": true, "description": "Keeps the value that reads return now." },
             "delete": { "const": true, "description": "Deletes the entry." },
         })),
+    })
+}
+
+/// The member `unreadable` of a listing.
+pub(super) fn unreadable() -> Json {
+    json!({
+        "type": "object", "description": "The entries that cannot be read, by name, if there are any.",
+        "additionalProperties": object("The reason.", &json!({
+            "kind": text("The kind of the error."), "code": text("Its code."), "message": text("Its message."),
+            "hint": nullable(text("The way out.")),
+        }), &[]),
     })
 }

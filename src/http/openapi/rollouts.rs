@@ -4,6 +4,7 @@ use schemars::{JsonSchema, generate::SchemaSettings};
 use serde_json::{Value as Json, json};
 
 use super::{
+    data_schemas::unreadable,
     operation::{OperationBuilder, in_path, json_content, list_of, nullable, object, reference},
     schemas::count,
 };
@@ -141,7 +142,8 @@ pub(super) fn schemas() -> Json {
         "Rollouts": object("All rollouts.", &json!({
             "rollouts": list_of("Ordered by kind and name.", &reference("Rollout")),
             "placed_flows": list_of("The placed flows, which `PUT /flows/{name}` updates part by part.", &placed),
-        }), &[]),
+            "unreadable": unreadable(),
+        }), &["unreadable"]),
         "FleetHosts": object("The fleet.", &json!({ "hosts": list_of("The hosts.", &host) }), &[]),
         "FleetMoves": object("The result of rebalancing.", &json!({ "moves": list_of("The moves.", &step) }), &[]),
     })

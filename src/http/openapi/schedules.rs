@@ -3,6 +3,7 @@
 use serde_json::{Value as Json, json};
 
 use super::{
+    data_schemas::unreadable,
     operation::{OperationBuilder, in_path, json_content, list_of, nullable, object, reference},
     schemas::{count, time},
 };
@@ -92,6 +93,6 @@ pub(super) fn schemas() -> Json {
             "type": "object", "additionalProperties": false, "properties": definition,
         },
         "Schedule": object("A schedule with its progress.", &status, &[]),
-        "Schedules": object("The schedules.", &json!({ "schedules": list_of("By name.", &reference("Schedule")) }), &[]),
+        "Schedules": object("The schedules.", &json!({ "schedules": list_of("By name.", &reference("Schedule")), "unreadable": unreadable() }), &["unreadable"]),
     })
 }

@@ -15,6 +15,7 @@ use serde_json::{Value as Json, json};
 use super::{
     app::{ApiRoute, route},
     caller::{Caller, ManageAccess, ReadAccess},
+    listing::listing_response,
     path::PathParams,
     problem::Problem,
     run_response::json_response,
@@ -52,7 +53,8 @@ async fn list(ReadAccess { 0: caller }: ReadAccess, State(app): State<App>) -> R
     let rollouts: Vec<_> = visible.map(|status| redact(status, &caller)).collect();
     let placed = placed.iter().filter(|placed| caller.can_see_workflow(&placed.flow.name));
     let placed: Vec<_> = placed.map(placed_json).collect();
-    json_response(StatusCode::OK, &json!({ "rollouts": rollouts, "placed_flows": placed }))
+    let unreadable = host.rollouts.unreadable(|kind, name| can_see(&caller, kind, name));
+    listing_response(json!({ "rollouts": rollouts, "placed_flows": placed }), &unreadable)
 }
 
 /// `GET /rollouts/{kind}/{name}`

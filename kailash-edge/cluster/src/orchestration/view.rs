@@ -196,6 +196,9 @@ impl ClusterView {
                 }
                 FLOW => {
                     let flow = decode(record, flows.get(name).filter(|_| is_same));
+                    if flow.is_none() && !is_same {
+                        tracing::warn!(target: "kailash_edge::orchestration", flow = %name, "cannot read a placed flow");
+                    }
                     self.flows.extend(flow.map(|flow| (name.clone(), flow)));
                 }
                 PART => {
