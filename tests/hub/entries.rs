@@ -1,7 +1,10 @@
 //! The two-way sync of pipelines, settings and state.
 
 use kailash::{Value, value};
-use kailash_edge::sync::{Change, Resolution, Write};
+use kailash_edge::{
+    data::KeyRange,
+    sync::{Change, Resolution, Write},
+};
 
 use crate::hub::{
     simulated_device::SimulatedDevice,
@@ -147,4 +150,22 @@ async fn device_cannot_store_more_than_the_limit(backend: Backend) {
     hub.restart().await.unwrap();
     device.sync(&hub).await.unwrap();
     assert_eq!(hub.entries("pi", "state/", "", 100).await.unwrap().len(), 10);
+}
+
+#[tokio::test]
+async fn pages_of_entries_and_conflicts_are_bounded_by_the_memory_of_their_values() {
+    let hub = TestHub::start(Backend::Sqlite, &[]).await;
+    let mut device = SimulatedDevice::add(&hub, "pi").await;
+    for (key, lists) in [("state/a", 140_000), ("state/b", 1)] {
+        device.set(key, value!(1)).await;
+        hub.set_entry("pi", key, Value::list(vec![value!([]); lists])).await.unwrap();
+    }
+    device.sync(&hub).await.unwrap();
+    for (after, next) in [("", Some("state/a")), ("state/a", None)] {
+        let range = KeyRange { after: after.into(), ..KeyRange::default() };
+        let entries = hub.entry_page("pi", &range).await.unwrap();
+        assert_eq!((entries.items.len(), entries.next.as_deref()), (1, next));
+        let conflicts = hub.conflict_page("pi", &range).await.unwrap();
+        assert_eq!((conflicts.items.len(), conflicts.next.as_deref()), (1, next));
+    }
 }

@@ -6,7 +6,7 @@ use anyhow::Result;
 use kailash_core::{Value, value};
 use kailash_edge::sync::{Conflict, Entry};
 use reqwest::Method;
-use serde::Deserialize;
+use serde::Serialize;
 
 use super::{args::DeviceEntryArgs, device_path};
 use crate::cli::{
@@ -20,7 +20,7 @@ use crate::cli::{
     term::err,
 };
 
-#[derive(Deserialize)]
+#[derive(Serialize)]
 struct DeviceConflictsResponse {
     conflicts: Vec<Conflict>,
 }
@@ -43,14 +43,14 @@ pub(super) async fn unset(client: &DataClient, entry: &DeviceEntryArgs) -> Resul
 }
 
 pub(super) async fn conflicts(client: &DataClient, device: &str) -> Result<ExitCode> {
-    let response = client.get(&format!("{}/conflicts", device_path(device))).await?;
-    let DeviceConflictsResponse { conflicts } = client.decode(&response)?;
+    let conflicts: Vec<Conflict> =
+        client.all_pages_at(&format!("{}/conflicts", device_path(device)), "").await?;
     if conflicts.is_empty() && !client.prints_json {
         writeln!(err(), "there are no conflicts")?;
     }
     let blocks: Vec<_> =
-        conflicts.into_iter().map(|conflict| conflict_lines(device, conflict, &client.commands)).collect();
-    client.print(&response, blocks.join(&String::new()))
+        conflicts.iter().map(|conflict| conflict_lines(device, conflict.clone(), &client.commands)).collect();
+    client.print(&DeviceConflictsResponse { conflicts }, blocks.join(&String::new()))
 }
 
 pub(super) async fn resolve(client: &DataClient, entry: &DeviceEntryArgs, body: &Value) -> Result<ExitCode> {

@@ -11,7 +11,7 @@ use super::Device;
 use crate::host::{
     config::EdgeSection,
     unusable_files::{UnusableFiles, rename_damaged},
-    uplink::{DEVICE, HUB, SETTINGS_PREFIX, STATE_PREFIX, readable_entries},
+    uplink::{DEVICE, HUB, SETTINGS_PREFIX, STATE_PREFIX, readable_conflicts, readable_entries},
 };
 
 /// Opens the replica in `folder`. A damaged one starts empty, and gets back from the hub what it had synced. Blocks.
@@ -78,9 +78,9 @@ impl Device {
     /// the conflict is settled on either side.
     ///
     /// # Errors
-    /// Code `sync.damaged`.
+    /// None: a conflict that cannot be read is logged and skipped.
     pub fn conflicts(&self) -> Result<Vec<Conflict>> {
-        self.0.entries.replica().conflicts("", usize::MAX)
+        Ok(readable_conflicts(&self.0.entries.replica()))
     }
 
     /// Settles the conflict of `key`. With the `conflict`'s id, a version that has arrived since cannot be lost unseen.

@@ -26,7 +26,7 @@ mod record;
 
 pub use batch::{MAX_BATCH_RECORDS, RecordBatch};
 pub use codec::{FORMAT, MAX_MESSAGE_BYTES, MEDIA_TYPE, decode, encode};
-pub(crate) use entries::readable_entries;
+pub(crate) use entries::{readable_conflicts, readable_entries};
 #[cfg(feature = "sql")]
 pub(crate) use footprint::footprint;
 pub(crate) use footprint::record_footprint;

@@ -86,6 +86,12 @@ pub(in crate::http) struct ListConflictsQuery {
 }
 
 impl ListConflictsQuery {
+    /// Like [`Self::into_range`], with the largest page as the default.
+    #[cfg(feature = "sql")]
+    pub(in crate::http) fn into_widest_range(self) -> Result<KeyRange> {
+        key_range(self.prefix, self.after, self.limit.or(Some(KeyRange::MAX_LIMIT)))
+    }
+
     pub(in crate::http) fn into_range(self) -> Result<KeyRange> {
         key_range(self.prefix, self.after, self.limit)
     }

@@ -71,7 +71,11 @@ pub(in crate::http) async fn conflicts(
     page_response("conflicts", app.0.host.data.conflicts(&name, &range).await?, conflict_value)
 }
 
-fn page_response<T>(name: &str, page: DataPage<T>, describe: fn(T) -> Value) -> Result<Response, Problem> {
+pub(in crate::http) fn page_response<T>(
+    name: &str,
+    page: DataPage<T>,
+    describe: fn(T) -> Value,
+) -> Result<Response, Problem> {
     let mut body = Map::new();
     body.insert(name, page.items.into_iter().map(describe).collect::<Value>());
     body.insert("next", page.next);

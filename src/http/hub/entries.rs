@@ -16,7 +16,7 @@ use crate::http::{
     caller::{ManageAccess, ReadAccess},
     data::{
         ListConflictsQuery,
-        reads::{conflict_value, entry_map, values_response},
+        reads::{conflict_value, entry_map, page_response, values_response},
         writes::parse_resolution,
     },
     path::PathParams,
@@ -35,10 +35,7 @@ pub(super) async fn list(
     params: Result<Query<ListConflictsQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let range = parse_query(params)?.into_range()?;
-    let entries = hub.entries(&name, &range.prefix, &range.after, range.limit).await?;
-    let next = entries.last().filter(|_| entries.len() == range.limit).map(|entry| entry.key.clone());
-    let entries: Value = entries.into_iter().map(masked_entry).collect();
-    values_response(&value!({ "entries": entries, "next": next }))
+    page_response("entries", hub.entry_page(&name, &range).await?, masked_entry)
 }
 
 /// `PUT /devices/{name}/entries/{*key}`
@@ -67,9 +64,10 @@ pub(super) async fn conflicts(
     _: ReadAccess,
     HostHub(hub): HostHub,
     PathParams(name): PathParams<String>,
+    params: Result<Query<ListConflictsQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let conflicts: Value = hub.conflicts(&name).await?.into_iter().map(masked_conflict).collect();
-    values_response(&value!({ "conflicts": conflicts }))
+    let range = parse_query(params)?.into_widest_range()?;
+    page_response("conflicts", hub.conflict_page(&name, &range).await?, masked_conflict)
 }
 
 /// `POST /devices/{name}/conflicts/{*key}`

@@ -1,5 +1,6 @@
 //! OpenAPI operations of a hub, for its operators and for its devices.
 
+use kailash_edge::data::KeyRange;
 use serde_json::{Value as Json, json};
 
 use super::operation::{OperationBuilder, in_path, in_query, json_content, reference};
@@ -55,13 +56,18 @@ pub(super) fn device_paths() -> Json {
 
 pub(super) fn entry_paths() -> Json {
     let text = json!({ "type": "string" });
-    let list = on_device(Read, "listDeviceEntries", "List the pipelines, settings and state of a device")
-        .description(MASKED)
-        .parameters([
+    let range = |default: usize| {
+        let mut size = limit(KeyRange::MAX_LIMIT);
+        size["schema"]["default"] = default.into();
+        [
             in_query("prefix", "Only keys that start with this, such as `settings/`.", &text),
             in_query("after", "The `next` of the previous page.", &text),
-            limit(kailash_edge::data::KeyRange::MAX_LIMIT),
-        ])
+            size,
+        ]
+    };
+    let list = on_device(Read, "listDeviceEntries", "List the pipelines, settings and state of a device")
+        .description(MASKED)
+        .parameters(range(100))
         .response(200, "A page of entries, ordered by key.", json_content("DeviceEntries"));
     let on_entry = |id, summary| {
         on_device(Manage, id, summary)
@@ -77,7 +83,8 @@ pub(super) fn entry_paths() -> Json {
     let conflicts =
         on_device(Read, "listDeviceConflicts", "List the entries that both hub and device have changed")
             .description(MASKED)
-            .response(200, "The conflicts.", json_content("DeviceConflicts"));
+            .parameters(range(KeyRange::MAX_LIMIT))
+            .response(200, "A page of conflicts, ordered by key.", json_content("DeviceConflicts"));
     let resolve = on_entry("resolveDeviceConflict", "Settle a conflict; `keep` is `hub` or `device`")
         .body(json_content("DataResolution"))
         .response(200, "The conflict is settled.", json_content("ResolvedDeviceEntry"))

@@ -3,6 +3,7 @@
 use serde_json::{Value as Json, json};
 
 use super::{
+    data_schemas::unreadable,
     operation::{list_of, nullable, object, reference},
     schemas::{count, time},
 };
@@ -144,10 +145,13 @@ pub(super) fn history_schemas() -> Json {
         "DeviceEntries": object("A page of entries.", &json!({
             "entries": list_of("The entries.", &reference("DeviceEntry")),
             "next": nullable(text("The `after` of the next page, which may be empty, or null on the last.")),
-        }), &[]),
+            "unreadable": unreadable(),
+        }), &["unreadable"]),
         "DeviceConflicts": object("The conflicts of a device.", &json!({
             "conflicts": list_of("The conflicts.", &reference("DataConflict")),
-        }), &[]),
+            "next": nullable(text("The `after` of the next page, which may be empty, or null on the last.")),
+            "unreadable": unreadable(),
+        }), &["unreadable"]),
         "ResolvedDeviceEntry": object("The entry, or null if it is deleted.", &json!({ "entry": or_null("DeviceEntry") }), &[]),
         "FlowmasonResult": object("A result. `NaN` and `Infinity` are stored as null.", &json!({
             "id": text("The id, which stays the same if the request is repeated."), "run_id": text("The id of the run."),

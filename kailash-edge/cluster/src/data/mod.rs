@@ -16,6 +16,7 @@ mod enrolment;
 mod large_values;
 mod link;
 mod local_replica;
+mod page;
 mod placing;
 mod protocol;
 mod reads;

@@ -1,10 +1,6 @@
 //! Reads: from this host's replica once it meets the guarantee, or else from the first other replica that answers.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::{FutureExt, join_all, select_ok, try_join_all};
 use kailash_core::{Error, ErrorKind, Result, Text};
@@ -15,7 +11,6 @@ use tokio::time::{Instant, timeout_at};
 use super::{
     AccessOptions, DataConsistency, DataPage, KeyRange, ReadOutcome,
     definitions::members,
-    large_values::MAX_LARGE_BYTES,
     local_replica::LocalReplica,
     lock,
     protocol::DataQuery,
@@ -27,9 +22,6 @@ pub(super) const MAX_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How much longer than its timeout a forwarded read may take, so that the replica's own reason arrives.
 const FORWARDING_MARGIN: Duration = Duration::from_secs(1);
-
-/// The size of the values at which a page ends early.
-const PAGE_BYTES: u64 = MAX_LARGE_BYTES as u64 / 2;
 
 pub(super) fn deadline(timeout: Duration) -> Instant {
     Instant::now() + timeout.min(MAX_TIMEOUT)
@@ -69,47 +61,33 @@ impl ReplicaAccess<'_> {
     }
 
     pub(super) async fn list(self, range: &KeyRange, options: &AccessOptions) -> Result<DataPage<Entry>> {
-        let list = |replica: &Replica| replica.entries(&range.prefix, &range.after, range.page_size());
-        let keys = |replica: &Replica| list(replica).into_iter().map(|(key, _)| key).collect();
+        let list = |replica: &Replica| DataPage::of_entries(replica, range);
+        let keys = |replica: &Replica| {
+            let page = list(replica);
+            page.items.into_iter().map(|entry| entry.key).chain(page.unreadable.into_keys()).collect()
+        };
         let values = self.replica.large_values.as_ref();
         let _guard = match values {
             Some(values) => Some(values.guard().await),
             None => None,
         };
-        let entries = self.consistently(options, keys, |replica| Ok(list(replica))).await?.0;
-        let blob = |entry: &Entry| values.zip(as_reference(&entry.value));
-        let bytes = |entry: &Entry| blob(entry).map_or_else(|| size(&entry.value), |(_, blob)| blob.len);
-        let found =
-            DataPage::of(entries, range, |(key, _)| key, |(_, entry)| entry.as_ref().map_or(0, bytes));
-        let mut page = DataPage::empty(found.next);
+        let mut page = self.consistently(options, keys, |replica| Ok(list(replica))).await?.0;
         let deadline = deadline(options.timeout);
-        for (key, mut entry) in found.items {
-            if let Ok(stored) = &mut entry
-                && let Some((values, blob)) = blob(stored)
-            {
-                match values.load(&blob, &self.replica.links(), deadline).await {
-                    Ok(value) => stored.value = value,
-                    Err(error) => entry = Err(error),
-                }
+        for mut entry in std::mem::take(&mut page.items) {
+            let mut loaded = Ok(());
+            if let Some((values, blob)) = values.zip(as_reference(&entry.value)) {
+                loaded = values
+                    .load(&blob, &self.replica.links(), deadline)
+                    .await
+                    .map(|value| entry.value = value);
             }
-            page.push(key, entry);
+            page.push(entry.key.clone(), loaded.map(|()| entry));
         }
         Ok(page)
     }
 
     pub(super) fn conflicts(self, range: &KeyRange) -> DataPage<Conflict> {
-        let conflicts =
-            self.replica.store.replica().conflict_entries(&range.prefix, &range.after, range.page_size());
-        let bytes = |conflict: &Conflict| conflict.versions.iter().map(|version| size(&version.value)).sum();
-        let found = DataPage::of(
-            conflicts,
-            range,
-            |(key, _)| key,
-            |(_, conflict)| conflict.as_ref().map_or(0, bytes),
-        );
-        let mut page = DataPage::empty(found.next);
-        found.items.into_iter().for_each(|(key, conflict)| page.push(key, conflict));
-        page
+        DataPage::of_conflicts(&self.replica.store.replica(), range)
     }
 
     /// Calls `read` in a state that meets the guarantee for the entries `keys`. Returns its result and the next token.
@@ -220,46 +198,5 @@ impl Site {
             return Ok(None);
         }
         Ok(Some(select_ok(replies).await?.0))
-    }
-}
-
-fn size(value: &kailash_core::Value) -> u64 {
-    kailash_core::memory_of([value], PAGE_BYTES)
-}
-
-impl KeyRange {
-    pub(super) fn page_size(&self) -> usize {
-        if self.limit == 0 { Self::MAX_LIMIT } else { self.limit.min(Self::MAX_LIMIT) }
-    }
-}
-
-impl<T> DataPage<T> {
-    pub(super) fn empty(next: Option<Text>) -> Self {
-        Self { items: Vec::new(), next, unreadable: BTreeMap::new() }
-    }
-
-    pub(super) fn push(&mut self, key: Text, item: Result<T>) {
-        match item {
-            Ok(item) => self.items.push(item),
-            Err(error) => drop(self.unreadable.insert(key, (&error).into())),
-        }
-    }
-
-    /// Makes a page of the first `items` of `range` that fit its size.
-    pub(super) fn of(
-        mut items: Vec<T>,
-        range: &KeyRange,
-        key: fn(&T) -> &Text,
-        bytes: impl Fn(&T) -> u64,
-    ) -> Self {
-        let (found, mut total) = (items.len(), 0);
-        let is_last = |item: &T| {
-            total += bytes(item);
-            total >= PAGE_BYTES
-        };
-        items.truncate(items.iter().position(is_last).map_or(found, |last| last + 1));
-        let has_more = items.len() < found || found == range.page_size();
-        let next = items.last().filter(|_| has_more).map(|last| key(last).clone());
-        Self { items, ..Self::empty(next) }
     }
 }

@@ -9,6 +9,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{
     AccessOptions, Collection, DataConsistency, DataPage, KeyRange, ReadOutcome, Replication, WriteOutcome,
+    page::size,
     protocol,
     reads::deadline,
     replay::LogReplay,
@@ -163,14 +164,15 @@ impl StrongCollection<'_> {
         self.check_replay(options).await?;
         let (prefix, after) = (self.map_key(&range.prefix), self.map_key(&range.after));
         let stored = self.cluster.list(&prefix, &after, range.page_size(), consistency(options)).await?.value;
-        let stored: Vec<_> =
-            stored.iter().map(|(key, stored)| (Text::from(&key[self.prefix.len()..]), stored)).collect();
-        let found = DataPage::of(stored, range, |(key, _)| key, |(_, stored)| stored.value.len() as u64);
-        let mut page = DataPage::empty(found.next);
-        for (key, stored) in found.items {
-            if let Some(entry) = decode(&key, stored).transpose() {
-                page.push(key, entry);
-            }
+        let key_of = |map_key: &str| Text::from(&map_key[self.prefix.len()..]);
+        let mut entries = stored.iter().filter_map(|(map_key, stored)| {
+            let key = key_of(map_key);
+            decode(&key, stored).transpose().map(|entry| (key, entry))
+        });
+        let mut page = DataPage::<Entry>::fill(range, |_| entries.next(), |entry| size(&entry.value));
+        // Deleted entries have taken places in `stored`.
+        if page.next.is_none() && stored.len() == range.page_size() {
+            page.next = stored.last().map(|(map_key, _)| key_of(map_key));
         }
         Ok(page)
     }

@@ -2,12 +2,15 @@
 //! next sync.
 
 use kailash_core::{Error, Map, Result, Text, Value};
-use kailash_edge::sync::{Change, Conflict, Entry, Expect, Resolution, Write};
+use kailash_edge::{
+    data::{DataPage, KeyRange},
+    sync::{Change, Conflict, Entry, Expect, Resolution, Write},
+};
 
 use super::ReplicaLease;
 use crate::host::{
     hub::{Hub, devices::device_id, names::quoted, page_size},
-    uplink::{SETTINGS_PREFIX, STATE_PREFIX, readable_entries},
+    uplink::{SETTINGS_PREFIX, STATE_PREFIX, readable_conflicts, readable_entries},
 };
 
 impl Hub {
@@ -18,6 +21,14 @@ impl Hub {
     pub async fn entries(&self, device: &str, prefix: &str, after: &str, limit: usize) -> Result<Vec<Entry>> {
         let size = page_size(Some(limit))?;
         Ok(readable_entries(&self.lease_by_name(device).await?.get()?.replica, prefix, after, size))
+    }
+
+    /// Like [`Hub::entries`], but bounded by the memory of the values.
+    ///
+    /// # Errors
+    /// Kind `Missing`, code `hub.device_unknown`.
+    pub async fn entry_page(&self, device: &str, range: &KeyRange) -> Result<DataPage<Entry>> {
+        Ok(DataPage::of_entries(&self.lease_by_name(device).await?.get()?.replica, range))
     }
 
     /// Writes the entry `settings/NAME` or `state/NAME` of `device`.
@@ -44,7 +55,15 @@ impl Hub {
     /// # Errors
     /// Kind `Missing`, code `hub.device_unknown`.
     pub async fn conflicts(&self, device: &str) -> Result<Vec<Conflict>> {
-        self.lease_by_name(device).await?.get()?.replica.conflicts("", usize::MAX)
+        Ok(readable_conflicts(&self.lease_by_name(device).await?.get()?.replica))
+    }
+
+    /// Like [`Hub::conflicts`], but bounded by the memory of the values.
+    ///
+    /// # Errors
+    /// Kind `Missing`, code `hub.device_unknown`.
+    pub async fn conflict_page(&self, device: &str, range: &KeyRange) -> Result<DataPage<Conflict>> {
+        Ok(DataPage::of_conflicts(&self.lease_by_name(device).await?.get()?.replica, range))
     }
 
     /// Settles the conflict of any entry of `device`, and returns the entry unless it is deleted. With the id of the
