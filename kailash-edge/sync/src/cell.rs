@@ -95,6 +95,20 @@ impl Cell {
         self.0.iter().filter(|version| version.status != Status::Superseded)
     }
 
+    /// Returns the deletions that no write has replaced.
+    pub(crate) fn deletions(&self) -> impl Iterator<Item = &Version> {
+        self.retained().filter(|version| version.value.is_none())
+    }
+
+    pub(crate) fn is_tombstone(&self) -> bool {
+        self.0.iter().all(|version| version.value.is_none())
+    }
+
+    /// Returns the highest version number.
+    pub(crate) fn number(&self) -> u64 {
+        self.0.iter().map(|version| version.number).max().unwrap_or(0)
+    }
+
     /// Returns the writes that a replica must have merged to have all that this cell holds.
     pub(crate) fn dots(&self) -> impl Iterator<Item = Dot> {
         self.0

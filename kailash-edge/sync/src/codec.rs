@@ -20,6 +20,9 @@ use crate::{
 /// The format of records and messages.
 pub(crate) const FORMAT: FormatVersion = FormatVersion::new(1, 1);
 
+/// Their format once [garbage](crate::garbage) was collected among peers. Pulls never have it.
+pub(crate) const COLLECTED_FORMAT: FormatVersion = FormatVersion::new(2, 0);
+
 /// The nesting limit of a header. The decoder recurses, even into unknown fields.
 const MAX_HEADER_DEPTH: usize = 16;
 
@@ -35,11 +38,12 @@ pub(crate) fn damaged(message: impl Into<String>) -> Error {
 }
 
 /// Returns the envelope of `header` and `body`, with room for a checksum.
-pub(crate) fn seal(header: &impl Serialize, body: &[u8]) -> Result<Vec<u8>> {
+pub(crate) fn seal(header: &impl Serialize, body: &[u8], is_collected: bool) -> Result<Vec<u8>> {
+    let format = if is_collected { COLLECTED_FORMAT } else { FORMAT };
     let header = rmp_serde::to_vec_named(header).map_err(|error| Error::internal(error.to_string()))?;
     let mut bytes = Vec::with_capacity(12 + header.len() + body.len());
-    bytes.put_u16_le(FORMAT.major);
-    bytes.put_u16_le(FORMAT.minor);
+    bytes.put_u16_le(format.major);
+    bytes.put_u16_le(format.minor);
     bytes.put_u32_le(header.len() as u32);
     bytes.put_slice(&header);
     bytes.put_slice(body);
@@ -52,7 +56,7 @@ pub(crate) fn unseal<T: DeserializeOwned>(mut bytes: Bytes) -> Result<(T, Bytes)
     if bytes.len() < 8 {
         return Err(truncated());
     }
-    FORMAT.check(FormatVersion::new(bytes.get_u16_le(), bytes.get_u16_le()))?;
+    COLLECTED_FORMAT.check(FormatVersion::new(bytes.get_u16_le(), bytes.get_u16_le()))?;
     let length = bytes.get_u32_le() as usize;
     let mut reader = rmp_serde::Deserializer::from_read_ref(bytes.get(..length).ok_or_else(truncated)?);
     reader.set_max_depth(MAX_HEADER_DEPTH);
@@ -61,7 +65,7 @@ pub(crate) fn unseal<T: DeserializeOwned>(mut bytes: Bytes) -> Result<(T, Bytes)
     Ok((header, bytes.slice(length..)))
 }
 
-pub(crate) fn put_delta(out: &mut Vec<u8>, key: &str, field: &Field, cell: &Cell) {
+pub(crate) fn put_place(out: &mut Vec<u8>, key: &str, field: &Field) {
     put_bytes(out, key.as_bytes());
     match field {
         Field::Whole => out.push(0),
@@ -82,6 +86,10 @@ pub(crate) fn put_delta(out: &mut Vec<u8>, key: &str, field: &Field, cell: &Cell
             out.put_u64_le(session.0);
         }
     }
+}
+
+pub(crate) fn put_delta(out: &mut Vec<u8>, key: &str, field: &Field, cell: &Cell) {
+    put_place(out, key, field);
     put_number(out, cell.0.len() as u64);
     for version in &cell.0 {
         let has_value = if version.value.is_some() { HAS_VALUE } else { 0 };
@@ -100,7 +108,7 @@ pub(crate) fn put_delta(out: &mut Vec<u8>, key: &str, field: &Field, cell: &Cell
     }
 }
 
-fn put_dot(out: &mut Vec<u8>, dot: Dot) {
+pub(crate) fn put_dot(out: &mut Vec<u8>, dot: Dot) {
     out.extend_from_slice(&dot.session.0.to_le_bytes());
     put_number(out, dot.counter);
 }

@@ -5,10 +5,11 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use crate::{
-    ConflictStrategy, Hlc, MergeType, SessionId, Settings,
+    ConflictStrategy, Hlc, MergeType, Settings,
     cell::{Cell, Field, Version},
+    counter::Counter,
     lineage::Lineage,
-    value::{Tally, decode},
+    value::decode,
 };
 
 /// An entry as a replica shows it.
@@ -81,7 +82,7 @@ impl View<'_> {
 
     pub(crate) fn exists(self, cells: &Cells<'_>) -> bool {
         match self.settings.merge {
-            MergeType::Counter => total(cells).is_some(),
+            MergeType::Counter => Counter::of(cells, self.lineage).total().is_some(),
             MergeType::Set => cells.iter().any(|(field, cell)| self.shown(field, cell).is_some()),
             _ => {
                 matches!(cells.first(), Some((field @ Field::Whole, cell)) if self.shown(field, cell).is_some())
@@ -97,7 +98,7 @@ impl View<'_> {
             MergeType::Map => {
                 self.exists(cells).then(|| map_of(cells, |field, cell| self.shown(field, cell))).transpose()
             }
-            MergeType::Counter => total(cells).map(counter_value).transpose(),
+            MergeType::Counter => Counter::of(cells, self.lineage).total().map(counter_value).transpose(),
             MergeType::Set => {
                 let present = cells.iter().filter(|(field, cell)| self.shown(field, cell).is_some());
                 let elements = present.filter_map(|(field, _)| match field {
@@ -123,12 +124,18 @@ impl View<'_> {
     pub(crate) fn representative<'c>(self, cells: &Cells<'c>) -> Option<&'c Version> {
         match cells.first()? {
             (field @ Field::Whole, cell) => self.winner(field, cell),
-            _ => cells
-                .iter()
-                .flat_map(|(_, cell)| cell.current())
-                .max_by_key(|version| (version.stamp, version.dot)),
+            (Field::Share(_) | Field::Reset(_), _) => {
+                // Replicas may differ in the garbage that they still have.
+                let counter = Counter::of(cells, self.lineage);
+                latest(cells.iter().filter(|(field, _)| !counter.is_obsolete(field)).map(|(_, cell)| *cell))
+            }
+            _ => latest(cells.iter().map(|(_, cell)| *cell)),
         }
     }
+}
+
+fn latest<'c>(cells: impl Iterator<Item = &'c Cell>) -> Option<&'c Version> {
+    cells.flat_map(Cell::current).max_by_key(|version| (version.stamp, version.dot))
 }
 
 /// Assembles a map from the value that `pick` chooses for each of its cells.
@@ -157,20 +164,4 @@ fn counter_value(sum: i128) -> Result<Value> {
         Error::invalid("sync.overflow", format!("the counter has the sum {sum}, which exceeds 64 bits"))
             .with_hint("add an amount that brings it back, or delete the entry")
     })
-}
-
-/// Returns the value of a counter, or `None` if all additions were deleted.
-pub(crate) fn total(cells: &Cells<'_>) -> Option<i128> {
-    let live = cells.iter().filter_map(|(field, cell)| match field {
-        Field::Share(session) => live_share(cells, *session, cell),
-        _ => None,
-    });
-    live.reduce(|sum, share| sum + share)
-}
-
-/// Returns what the `share` of `session` adds to a counter, or `None` if all of it was deleted.
-pub(crate) fn live_share(cells: &Cells<'_>, session: SessionId, share: &Cell) -> Option<i128> {
-    let reset = cells.binary_search_by(|(field, _)| (*field).cmp(&Field::Reset(session))).ok();
-    let (share, reset) = (Tally::of(Some(share)), Tally::of(reset.map(|position| cells[position].1)));
-    (share.counter > reset.counter).then(|| i128::from(share.sum) - i128::from(reset.sum))
 }

@@ -8,14 +8,15 @@ use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
 use indexmap::IndexSet;
-use kailash_core::{Result, Text, exec::Timestamp};
+use kailash_core::{Error, Result, Text, exec::Timestamp};
 
 use crate::{
     Batch, Cursor, Dot, Pull, Record, Replica, SessionId, VersionVector,
     codec::{damaged, put_delta},
+    garbage::CopyPart,
     lineage::Writer,
     message::{self, BatchHeader, FIRST_BATCH_BYTES, MAX_BATCH_BYTES},
-    record::Origin,
+    record::{Arrival, Origin, RecordHeader},
     replica::unix_millis,
     table::Slot,
 };
@@ -34,8 +35,8 @@ pub struct ChangedKeys {
     pub keys: Vec<Text>,
     /// The position after them.
     pub cursor: Cursor,
-    /// Whether the given cursor was not from this replica's history. The keys then start over, and the reader must
-    /// forget what it had.
+    /// Whether the given cursor was not from this replica's history, or is older than a forgotten deletion. The keys
+    /// then start over, and the reader must forget what it had.
     pub has_restarted: bool,
     /// Whether no change follows.
     pub is_last: bool,
@@ -45,34 +46,47 @@ impl Replica {
     /// Returns the request for the next changes of `peer`.
     #[must_use]
     pub fn pull(&self, peer: &str) -> Pull {
-        let line = |tip: &Dot| {
-            std::iter::successors(Some(*tip), |dot| self.lineage.parent(*dot)).take(1 + NAMED_ANCESTORS)
-        };
+        let line = |tip: &Dot| self.lineage.line(*tip).take(1 + NAMED_ANCESTORS);
         Pull {
             session: self.session,
             merge: self.settings.merge,
-            cursor: self.cursors.get(peer).copied().unwrap_or_default(),
+            cursor: self.cursor(peer),
             merged: VersionVector(self.merged.0.iter().flat_map(line).collect()),
             max_bytes: FIRST_BATCH_BYTES,
+            floor: Some(self.floor.checksum()),
         }
     }
 
     /// Returns the encoded [`Batch`] that answers `pull`.
     ///
     /// # Errors
-    /// Kind `Conflict`, code `sync.merge`, if the peer has another merge type.
+    /// Kind `Conflict`, code `sync.merge`, if the peer has another merge type. Code `format.newer` if its release does
+    /// not collect garbage, and this replica has done so.
     pub fn reply(&self, pull: &Pull, now: Timestamp) -> Result<Bytes> {
         self.check_merge(pull.merge, "the peer's replica")?;
-        let from = self.validated(pull.cursor).unwrap_or_default();
+        let collected = self.is_collected || !self.floor.is_empty();
+        if collected && pull.floor.is_none() {
+            let message =
+                "the replica has collected deleted entries, and an earlier release cannot follow it";
+            return Err(Error::invalid("format.newer", message).with_hint("use a newer Kailash"));
+        }
+        let copy = self.needs_copy(pull).then_some(self.copy_id);
+        let from = self
+            .validated(pull.cursor)
+            .filter(|from| copy.is_none() || from.copy == copy)
+            .unwrap_or_default();
         let max_bytes = pull.max_bytes.clamp(1, MAX_BATCH_BYTES) as usize;
-        let (mut is_lacking, mut body, mut to) = (self.lacking(&pull.merged), Vec::new(), self.head());
-        let (mut passed, mut merged) = (from.sequence, Some(self.merged.clone()));
+        let mut is_lacking = self.lacking(&pull.merged);
+        let mut body = Vec::new();
+        let mut to = Cursor { copy, ..self.head() };
+        let mut passed = from.sequence;
+        let mut merged = Some(self.merged.clone());
         for (scanned, slot) in self.table.changed_after(from.sequence).enumerate() {
             if body.len() >= max_bytes || scanned == MAX_SCANNED_CELLS {
                 (to.sequence, merged) = (passed, None);
                 break;
             }
-            if is_lacking(slot) {
+            if copy.is_some() || is_lacking(slot) {
                 put_delta(&mut body, self.table.key_of(slot), &slot.field, &slot.cell);
             }
             passed = slot.sequence;
@@ -81,6 +95,8 @@ impl Replica {
         let mut keyed = self.keyed.clone();
         keyed.0.retain(|write| !self.is_acknowledged(write.dot, pull));
         let sent_millis = unix_millis(now);
+        let sends_floor =
+            merged.is_some() && !self.floor.is_empty() && pull.floor != Some(self.floor.checksum());
         let header = BatchHeader {
             requester: pull.session,
             from: pull.cursor,
@@ -89,21 +105,22 @@ impl Replica {
             keyed,
             merged,
             sent_millis,
+            collects: true,
+            collected,
+            floor: sends_floor.then(|| self.floor.clone()),
         };
-        message::encode(&header, &body)
+        message::encode(&header, &body, collected)
     }
 
     /// Checks a batch of `peer`, and returns its record. Returns `None` if it answers a pull from before the last start,
     /// because this replica may since have been restored from a backup.
     ///
     /// # Errors
-    /// Code `sync.damaged` if it contradicts itself; kind `Limit`, code `sync.full`.
+    /// Code `sync.damaged` if it contradicts itself; kind `Limit`, code `sync.full`; kind `Unavailable`, code
+    /// `sync.reply`, if it ends a copy out of order. The next round then continues that copy.
     pub fn admit(&self, peer: &str, batch: Batch, now: Timestamp) -> Result<Option<Record>> {
-        let Batch {
-            header: BatchHeader { requester, from, to, mut writers, mut keyed, merged, .. },
-            deltas,
-            body,
-        } = batch;
+        let Batch { header, mut deltas, body } = batch;
+        let BatchHeader { requester, from, to, mut writers, mut keyed, merged, floor, .. } = header;
         if requester != self.session {
             return Ok(None);
         }
@@ -116,7 +133,8 @@ impl Replica {
         let (horizon, mut clock) = (self.settings.horizon(unix_millis(now)), self.clock);
         for delta in &deltas {
             let is_sound = delta.field.belongs_to(self.settings.merge)
-                && delta.cell.current().next().is_some()
+                // The write that superseded all others may be forgotten.
+&& (header.collected || delta.cell.current().next().is_some())
                 && delta.cell.dots().all(&mut is_known);
             if !is_sound {
                 return Err(damaged(format!("a delta from `{peer}` does not fit this collection")));
@@ -127,12 +145,39 @@ impl Replica {
         if !merged.iter().flat_map(|merged| &merged.0).copied().all(is_known) {
             return Err(damaged(format!("`{peer}` claims writes of an unknown session")));
         }
+        let copy = CopyPart::of(from, to, &deltas);
+        let floor = match floor {
+            Some(floor) => self.admit_floor(floor, &writers, merged.as_ref())?,
+            None => None,
+        };
+        let mut body = Some(body);
+        if let Some(floor) = floor.as_ref().filter(|floor| !self.has(&floor.writes)) {
+            deltas.extend(self.missed_deletions(peer, floor, copy.as_ref())?);
+            body = None;
+        }
+        let copy = copy.filter(|_| merged.is_none());
+        let arrival = Some(Arrival { millis: unix_millis(now), merged: merged.clone(), copy });
         // A delayed batch is still true, but must not move the cursor back.
-        let current = self.cursors.get(peer).copied().unwrap_or_default();
+        let current = self.cursor(peer);
         let is_further = from == current || to.session == current.session && to.sequence > current.sequence;
-        let merged = merged.filter(|merged| !self.has(merged));
-        let origin = Origin::Peer { peer: peer.into(), cursor: is_further.then_some(to), merged };
-        Ok(Some(Record { header: self.header(origin, writers, keyed, clock), deltas, body: Some(body) }))
+        let collected = self.is_collected || header.collected || !self.floor.is_empty();
+        let is_news = collected != self.is_collected || self.support.get(peer) != Some(&header.collects);
+        let origin = Origin::Peer {
+            peer: peer.into(),
+            cursor: is_further.then_some(Cursor { copy: None, ..to }),
+            merged: merged.filter(|merged| floor.is_some() || !self.has(merged)),
+            collects: is_news.then_some(header.collects),
+        };
+        let header = RecordHeader { collected, floor, ..self.header(origin, writers, keyed, clock) };
+        Ok(Some(Record { header, deltas, body, arrival }))
+    }
+
+    /// Returns whether the sender of `pull` may lack deletions that this replica has forgotten. They are not
+    /// [pending](Replica::pending): the replies copy all entries instead.
+    #[must_use]
+    pub fn needs_copy(&self, pull: &Pull) -> bool {
+        !self.floor.writes.0.iter().all(|dot| self.is_acknowledged(*dot, pull))
+            && pull.floor != Some(self.floor.checksum())
     }
 
     /// Returns whether this replica has changed since the cursor of `pull`.
@@ -161,17 +206,16 @@ impl Replica {
     /// Returns up to `limit` keys that changed after `cursor`, for an index or a copy in another database.
     #[must_use]
     pub fn changed_keys(&self, cursor: Cursor, limit: usize) -> ChangedKeys {
-        let from = self.validated(cursor);
+        let from = self.validated(cursor).filter(|cursor| !self.table.horizon.has_passed(*cursor));
         let (mut keys, mut to) = (IndexSet::new(), self.head());
         let mut passed = from.unwrap_or_default().sequence;
-        for slot in self.table.changed_after(passed) {
-            let key = self.table.key_of(slot);
+        for (sequence, key) in self.table.keys_changed_after(passed) {
             if keys.len() >= limit && !keys.contains(key) {
                 to.sequence = passed;
                 break;
             }
             keys.insert(key.clone());
-            passed = slot.sequence;
+            passed = sequence;
         }
         let is_last = to == self.head();
         ChangedKeys { keys: keys.into_iter().collect(), cursor: to, has_restarted: from.is_none(), is_last }
@@ -181,7 +225,22 @@ impl Replica {
     #[must_use]
     pub fn head(&self) -> Cursor {
         let session = self.sessions.last().map(|(session, _)| *session).unwrap_or_default();
-        Cursor { session, head: self.sequence, sequence: self.sequence, writers: self.lineage.len() as u64 }
+        Cursor {
+            session,
+            head: self.sequence,
+            sequence: self.sequence,
+            writers: self.lineage.len() as u64,
+            copy: None,
+        }
+    }
+
+    /// Returns how far the changes of `peer` were fetched.
+    fn cursor(&self, peer: &str) -> Cursor {
+        self.copies
+            .get(peer)
+            .map(|copy| copy.to)
+            .or_else(|| self.cursors.get(peer).copied())
+            .unwrap_or_default()
     }
 
     /// Returns `cursor` if this replica's history includes the state in which it was made.

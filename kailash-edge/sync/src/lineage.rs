@@ -11,7 +11,7 @@
 //! A [`VersionVector`] holds only the tip of each line, so it does not grow with restarts. PostgreSQL's timelines use
 //! the same idea.
 
-use std::{fmt, str::FromStr};
+use std::{collections::HashMap, fmt, str::FromStr};
 
 use indexmap::IndexMap;
 use kailash_core::{Error, Result, Text};
@@ -74,6 +74,16 @@ impl FromStr for VersionVector {
 /// The most writers that a token from outside may name. Joining vectors takes quadratic time.
 const MAX_TOKEN_DOTS: usize = 1024;
 
+/// The writes of a [`VersionVector`] by session, for many tests.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct WriteSet(HashMap<SessionId, u64>);
+
+impl WriteSet {
+    pub(crate) fn contains(&self, dot: Dot) -> bool {
+        self.0.get(&dot.session).is_some_and(|count| dot.counter <= *count)
+    }
+}
+
 /// A session in which a replica has written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Writer {
@@ -126,6 +136,34 @@ impl Lineage {
 
     pub(crate) fn parent(&self, dot: Dot) -> Option<Dot> {
         self.0.get(&dot.session)?.writer.parent
+    }
+
+    /// Returns the last write of each session on the line that ends at `tip`, latest first.
+    pub(crate) fn line(&self, tip: Dot) -> impl Iterator<Item = Dot> {
+        // The limit ends a cycle in damaged records.
+        std::iter::successors(Some(tip), |dot| self.parent(*dot)).take(self.len() + 1)
+    }
+
+    /// Returns the numbered [line](Self::line) of `tip`, back to where it meets another line in `merged`.
+    pub(crate) fn unforked_line(&self, tip: Dot, merged: &VersionVector) -> HashMap<SessionId, (usize, Dot)> {
+        let others = merged.0.iter().copied().filter(|other| *other != tip);
+        let others = self.write_set(&VersionVector(others.collect()));
+        let line = self.line(tip).take_while(|dot| !others.0.contains_key(&dot.session));
+        line.enumerate().map(|(distance, dot)| (dot.session, (distance, dot))).collect()
+    }
+
+    pub(crate) fn write_set(&self, vector: &VersionVector) -> WriteSet {
+        let mut counts = HashMap::new();
+        for tip in &vector.0 {
+            for dot in self.line(*tip) {
+                if let Some(count) = counts.get_mut(&dot.session) {
+                    *count = dot.counter.max(*count);
+                    break;
+                }
+                counts.insert(dot.session, dot.counter);
+            }
+        }
+        WriteSet(counts)
     }
 
     /// Returns the number of writes of `session` on the line that ends at `tip`.

@@ -10,6 +10,7 @@ use crate::{
     MergeType, SessionId, VersionVector,
     cell::Delta,
     codec::{damaged, decode_deltas, seal, unseal},
+    garbage::Floor,
     idempotency::LastWrites,
     lineage::Writer,
     value::references,
@@ -32,6 +33,9 @@ pub struct Cursor {
     pub(crate) sequence: u64,
     /// The number of writers that were passed.
     pub(crate) writers: u64,
+    /// The id of the copy that this position belongs to. It is never stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) copy: Option<u64>,
 }
 
 /// A request for the changes that the sender lacks. It also acknowledges all that the sender has stored.
@@ -43,6 +47,9 @@ pub struct Pull {
     /// The writes that the sender has, from any peer. They are left out, so that nothing is echoed.
     pub(crate) merged: VersionVector,
     pub(crate) max_bytes: u32,
+    /// The checksum of the sender's floor. `None` if its release does not collect garbage.
+    #[serde(default)]
+    pub(crate) floor: Option<u64>,
 }
 
 impl Pull {
@@ -58,7 +65,7 @@ impl Pull {
     /// # Errors
     /// Kind `Internal`.
     pub fn encode(&self) -> Result<Bytes> {
-        encode(self, &[])
+        encode(self, &[], false)
     }
 
     /// Reads a pull.
@@ -84,6 +91,15 @@ pub(crate) struct BatchHeader {
     pub(crate) merged: Option<VersionVector>,
     /// The sender's wall clock.
     pub(crate) sent_millis: u64,
+    /// Whether the sender's release collects garbage.
+    #[serde(default)]
+    pub(crate) collects: bool,
+    /// Whether it or one of its peers has done so.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) collected: bool,
+    /// Its floor, if the requester has another and no change follows this batch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) floor: Option<Floor>,
 }
 
 /// The reply to a [`Pull`]: the next changed cells.
@@ -134,8 +150,8 @@ impl Batch {
 }
 
 /// Seals a message, and appends its CRC-32.
-pub(crate) fn encode(header: &impl Serialize, body: &[u8]) -> Result<Bytes> {
-    let mut bytes = seal(header, body)?;
+pub(crate) fn encode(header: &impl Serialize, body: &[u8], is_collected: bool) -> Result<Bytes> {
+    let mut bytes = seal(header, body, is_collected)?;
     bytes.put_u32_le(crc32fast::hash(&bytes));
     Ok(bytes.into())
 }

@@ -11,9 +11,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Conflict, Cursor, Dot, Entry, Hlc, MergeType, Record, SessionId, Settings, VersionVector,
-    cell::Field,
+    cell::{Delta, Field, Status},
     codec::put_delta,
-    entry::{Cells, View, live_share, timestamp},
+    counter::Counter,
+    entry::{Cells, View, timestamp},
+    garbage::{Contact, CopyProgress, Floor},
     idempotency::LastWrites,
     lineage::{Lineage, Writer},
     record::{Origin, RecordHeader},
@@ -41,6 +43,16 @@ pub struct Replica {
     /// How far the changes of each peer were fetched.
     pub(crate) cursors: BTreeMap<Text, Cursor>,
     pub(crate) keyed: LastWrites,
+    pub(crate) floor: Floor,
+    /// Whether garbage was collected among peers, so that earlier releases must refuse this replica.
+    pub(crate) is_collected: bool,
+    /// Whether the release of each peer collects garbage.
+    pub(crate) support: BTreeMap<Text, bool>,
+    pub(crate) contacts: BTreeMap<Text, Contact>,
+    /// The copies that this replica is fetching.
+    pub(crate) copies: BTreeMap<Text, CopyProgress>,
+    /// The id of the copies that it sends. It changes with the session and with the floor.
+    pub(crate) copy_id: u64,
 }
 
 /// What a record changed.
@@ -57,7 +69,7 @@ pub struct Applied {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ReplicaSize {
-    /// The number of keys, including deleted ones.
+    /// The number of keys, including deleted ones that are not collected yet.
     pub keys: usize,
     /// The number of keys with a conflict.
     pub conflicts: usize,
@@ -87,6 +99,12 @@ impl Replica {
             merged: VersionVector::default(),
             cursors: BTreeMap::new(),
             keyed: LastWrites::default(),
+            floor: Floor::default(),
+            is_collected: false,
+            support: BTreeMap::new(),
+            contacts: BTreeMap::new(),
+            copies: BTreeMap::new(),
+            copy_id: session.0,
         };
         for bytes in records {
             let record = Record::decode(bytes)?;
@@ -102,12 +120,14 @@ impl Replica {
     /// Applies the record that this replica has made last.
     pub fn apply(&mut self, record: Record) -> Applied {
         let needs_storage = record.needs_storage();
-        let Record { header: RecordHeader { begins, writers, keyed, clock, origin }, deltas, .. } = record;
+        let Record { header, deltas, arrival, .. } = record;
+        let RecordHeader { begins, writers, keyed, clock, origin, collected, floor } = header;
         if let Some((session, _)) = begins.filter(|_| needs_storage) {
             self.sessions.drain(..self.sessions.len().saturating_sub(REMEMBERED_SESSIONS));
             self.sessions.push((session, self.sequence));
         }
         self.clock = clock;
+        self.is_collected |= collected;
         keyed.0.into_iter().for_each(|write| self.keyed.insert(write));
         for writer in writers {
             self.sequence += u64::from(self.lineage.add(writer));
@@ -118,7 +138,16 @@ impl Replica {
                 self.last_write = Some(last);
                 self.lineage.insert(&mut self.merged, last);
             }
-            Origin::Peer { peer, cursor, merged } => {
+            Origin::Peer { peer, cursor, merged, collects } => {
+                if let Some(arrival) = arrival {
+                    self.note_copy(&peer, arrival.copy);
+                    let contact = self.contacts.entry(peer.clone()).or_default();
+                    contact.heard_millis = arrival.millis;
+                    if let Some(merged) = arrival.merged {
+                        contact.merged = merged;
+                    }
+                }
+                self.support.extend(collects.map(|collects| (peer.clone(), collects)));
                 self.sequence += u64::from(merged.is_some());
                 self.cursors.extend(cursor.map(|cursor| (peer, cursor)));
                 for dot in merged.unwrap_or_default().0 {
@@ -131,8 +160,20 @@ impl Replica {
                 return Applied::default();
             }
         }
+        let mut applied = self.join(deltas);
+        if let Some(floor) = floor {
+            self.raise_floor(floor);
+            applied.conflicts.retain(|key| {
+                self.table.entry(key).1.any(|(_, cell)| cell.is_contested(self.settings.merge))
+            });
+        }
+        applied
+    }
+
+    pub(crate) fn join(&mut self, deltas: Vec<Delta>) -> Applied {
         let mut applied = Applied::default();
         for delta in deltas {
+            let Some(delta) = self.without_forgotten(delta) else { continue };
             let Some(slot) = self.table.join(delta, self.sequence + 1, &self.lineage) else { continue };
             self.sequence += 1;
             applied.changed += 1;
@@ -234,19 +275,28 @@ impl Replica {
     /// finish, because its sender has lost the writes, the entry must be replaced or deleted.
     pub fn add_causes(&self, key: &str, token: &mut VersionVector) {
         let cells: Cells<'_> = self.table.entry(key).1.collect();
-        let live = cells.iter().filter(|(field, cell)| match field {
-            Field::Share(session) => live_share(&cells, *session, cell).is_some(),
+        let counter = Counter::of(&cells, &self.lineage);
+        let live = cells.iter().filter(|(field, _)| match field {
+            Field::Share(session) => counter.is_live(*session),
             _ => true,
         });
         let versions = live.flat_map(|(_, cell)| cell.retained());
         versions.for_each(|version| self.lineage.insert(token, version.dot));
+        // What the entry lacks may be due to a forgotten deletion.
+        self.floor.writes.0.iter().for_each(|dot| self.lineage.insert(token, *dot));
     }
 
     /// Returns the size. Its time grows with the number of conflicts.
     #[must_use]
     pub fn size(&self) -> ReplicaSize {
         let conflicts = self.table.contested_keys("").count();
-        ReplicaSize { keys: self.table.key_count(), conflicts, bytes: self.table.memory_bytes() }
+        let notes = self.copies.values().map(CopyProgress::bytes).sum::<usize>()
+            + self.floor.kept.len() * size_of::<Dot>();
+        ReplicaSize {
+            keys: self.table.key_count(),
+            conflicts,
+            bytes: self.table.memory_bytes() + notes as u64,
+        }
     }
 
     /// Returns the artifacts that values [refer](crate::reference()) to, including those in conflicts.
@@ -254,14 +304,26 @@ impl Replica {
         self.table.changed_after(0).flat_map(|slot| references(&slot.cell))
     }
 
-    /// Returns a hash of all cells. Replicas have converged if theirs are equal.
+    /// Returns a hash of all cells. Replicas have converged if theirs are equal. After a collection it leaves out
+    /// garbage and version numbers, which depend on the order of events.
     #[must_use]
     pub fn digest(&self) -> blake3::Hash {
         let (mut hasher, mut bytes) = (blake3::Hasher::new(), Vec::new());
         self.table.with_sorted_keys("", "", |keys| {
             for key in keys {
                 bytes.clear();
-                self.table.entry(key).1.for_each(|(field, cell)| put_delta(&mut bytes, key, field, cell));
+                let cells: Cells<'_> = self.table.entry(key).1.collect();
+                let garbage = if self.is_collected { self.garbage(&cells) } else { Cells::new() };
+                for (field, cell) in &cells {
+                    let mut cell = (*cell).clone();
+                    if self.is_collected {
+                        cell.0.retain(|version| version.status != Status::Superseded);
+                        cell.0.iter_mut().for_each(|version| version.number = 0);
+                    }
+                    if garbage.binary_search_by_key(field, |(field, _)| field).is_err() {
+                        put_delta(&mut bytes, key, field, &cell);
+                    }
+                }
                 hasher.update(&bytes);
             }
         });
@@ -286,6 +348,8 @@ impl Replica {
             keyed,
             clock,
             origin,
+            collected: self.is_collected,
+            floor: None,
         }
     }
 

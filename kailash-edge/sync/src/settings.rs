@@ -86,10 +86,14 @@ pub struct Settings {
     pub max_drift: Duration,
     /// The memory at which local writes are refused, except deletions. Deltas of peers are refused at twice that.
     pub max_bytes: u64,
+    /// For how long a tombstone waits for a peer that is away. A peer that returns later copies all entries again.
+    pub max_absence: Duration,
+    /// The fewest tombstones and shares that are worth collecting, unless the memory is nearly full.
+    pub min_garbage: usize,
 }
 
 impl Settings {
-    /// Creates settings with `latest_wins`, a drift of one minute and a limit of 1 GiB.
+    /// Creates settings with `latest_wins`, a drift of one minute, a limit of 1 GiB and an absence of 30 days.
     pub fn new(host: impl Into<Text>, merge: MergeType) -> Self {
         let host = host.into();
         Self {
@@ -100,6 +104,8 @@ impl Settings {
             strategy: ConflictStrategy::default(),
             max_drift: Duration::from_secs(60),
             max_bytes: 1 << 30,
+            max_absence: Duration::from_secs(30 * 24 * 3600),
+            min_garbage: 64,
         }
     }
 

@@ -36,10 +36,15 @@ impl Replica {
             last_write: self.last_write,
             merged: self.merged.clone(),
             cursors: self.cursors.clone(),
+            support: self.support.clone(),
+            horizon: self.table.stored_horizon(),
         };
         let record = |writers, keyed, origin, body: &[u8]| {
-            seal(&RecordHeader { begins: None, writers, keyed, clock: self.clock, origin }, body)
-                .map(Bytes::from)
+            let has_floor = matches!(origin, Origin::Snapshot(_)) && !self.floor.is_empty();
+            let floor = has_floor.then(|| self.floor.clone());
+            let header =
+                RecordHeader { begins: None, floor, ..self.header(origin, writers, keyed, self.clock) };
+            seal(&header, body, header.collected).map(Bytes::from)
         };
         let writers = self.lineage.writers(0).cloned().collect();
         let first = record(writers, self.keyed.clone(), Origin::Snapshot(Box::new(head)), &[]);
@@ -77,8 +82,13 @@ impl Replica {
     }
 
     pub(crate) fn restore_head(&mut self, head: SnapshotHead) {
-        (self.sequence, self.sessions, self.last_write) = (head.sequence, head.sessions, head.last_write);
-        (self.merged, self.cursors) = (head.merged, head.cursors);
+        self.sequence = head.sequence;
+        self.sessions = head.sessions;
+        self.last_write = head.last_write;
+        self.merged = head.merged;
+        self.cursors = head.cursors;
+        self.support = head.support;
+        self.table.horizon = head.horizon;
     }
 
     pub(crate) fn restore_cells(&mut self, mut sequence: u64, steps: &[u64], deltas: Vec<Delta>) {

@@ -1,7 +1,7 @@
 //! [`Store`]: a replica with its storage, shared by tasks.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     ops::Deref,
     sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, mpsc},
     time::Duration,
@@ -33,7 +33,7 @@ pub struct Store {
 pub(crate) struct StoreState {
     pub(crate) replica: RwLock<Replica>,
     pub(crate) clock: Arc<dyn Clock>,
-    peers: Mutex<BTreeMap<Text, PeerState>>,
+    pub(crate) peers: Mutex<BTreeMap<Text, PeerState>>,
     /// Notified after each change of the replica or of a peer's state.
     pub(crate) changed: watch::Sender<()>,
     /// Held by the one round that fetches a backlog.
@@ -106,6 +106,13 @@ impl Store {
         replica.check_merge(settings.merge, "the new definition")?;
         replica.settings = settings;
         Ok(())
+    }
+
+    /// Makes the store [collect garbage](Replica::collect) from now on. `peers` are all other replicas, or `None` while
+    /// they are not known for sure. A store that does not collect still forgets what its peers have collected.
+    pub fn collect_among(&self, peers: Option<BTreeSet<Text>>) {
+        // An error means that the store is closed.
+        drop(self.jobs.send(Job::Collect { peers }));
     }
 
     /// Returns the entry `key`.

@@ -86,33 +86,6 @@ fn canonical(value: &Value) -> Value {
     }
 }
 
-/// What one session has added to a counter, up to one of its writes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Tally {
-    /// The counter of that write's dot. It comes first, so that the later tally is the greater one.
-    pub(crate) counter: u64,
-    pub(crate) sum: i64,
-}
-
-impl Tally {
-    pub(crate) fn encode(self) -> Box<[u8]> {
-        [self.counter.to_le_bytes(), self.sum.to_le_bytes()].concat().into()
-    }
-
-    /// Returns the latest tally in `cell`, or zero.
-    pub(crate) fn of(cell: Option<&Cell>) -> Self {
-        let decode = |bytes: &[u8]| {
-            let (counter, sum) = bytes.split_first_chunk()?;
-            Some(Self {
-                counter: u64::from_le_bytes(*counter),
-                sum: i64::from_le_bytes(sum.try_into().ok()?),
-            })
-        };
-        let versions = cell.into_iter().flat_map(Cell::current);
-        versions.filter_map(|version| decode(version.value.as_deref()?)).max().unwrap_or_default()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

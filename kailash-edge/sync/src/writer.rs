@@ -1,8 +1,12 @@
 //! The thread of a [`Store`](crate::Store): the only place that changes its replica, one durable record at a time.
 
-use std::sync::{Arc, PoisonError, RwLockReadGuard, mpsc};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, PoisonError, RwLockReadGuard, mpsc},
+    time::Duration,
+};
 
-use kailash_core::{Result, Text};
+use kailash_core::{Result, Text, exec::Monotonic};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::{Applied, Batch, Receipt, Record, Replica, Storage, Write, store::StoreState};
@@ -13,11 +17,18 @@ const MAX_GROUP_BYTES: u64 = 1 << 20;
 /// How much the storage must grow after a failed snapshot before the next attempt.
 const SNAPSHOT_RETRY_BYTES: u64 = 4 << 20;
 
+/// The pause between two searches for garbage, for each cell. It keeps them to about a hundredth of the time.
+const SEARCH_PAUSE: Duration = Duration::from_micros(50);
+
+/// A search comes earlier once one cell in this many has changed.
+const SEARCH_RATIO: u64 = 8;
+
 type Reply<T> = oneshot::Sender<Result<T>>;
 
 pub(crate) enum Job {
     Write { writes: Vec<Write>, reply: Reply<Vec<Result<Receipt>>>, _slot: OwnedSemaphorePermit },
     Receive { peer: Text, batch: Box<Batch>, reply: Reply<Applied> },
+    Collect { peers: Option<BTreeSet<Text>> },
     Close { reply: Reply<()> },
 }
 
@@ -26,25 +37,42 @@ pub(crate) struct StoreWriter {
     storage: Box<dyn Storage>,
     /// The size of the storage below which no snapshot is tried.
     snapshot_after: u64,
+    collector: Option<Collector>,
+}
+
+/// With whom a store collects garbage, and since when.
+struct Collector {
+    peers: BTreeSet<Text>,
+    since: Monotonic,
+    /// The time and the sequence number of the last search.
+    searched: Option<(Monotonic, u64)>,
 }
 
 impl StoreWriter {
     pub(crate) fn new(shared: Arc<StoreState>, storage: Box<dyn Storage>) -> Self {
-        Self { shared, storage, snapshot_after: 0 }
+        Self { shared, storage, snapshot_after: 0, collector: None }
     }
 
     // Sending a reply fails only if its caller was cancelled.
     pub(crate) fn run(mut self, queue: &mpsc::Receiver<Job>) {
         let mut next = None;
         while let Some(job) = next.take().or_else(|| queue.recv().ok()) {
+            // A write must not fail for lack of the memory that a search would free.
+            self.collect();
             match job {
                 Job::Write { .. } => next = self.write_group(job, queue),
                 Job::Receive { peer, batch, reply } => drop(reply.send(self.receive(&peer, *batch))),
+                Job::Collect { peers } => {
+                    let since = self.shared.clock.monotonic();
+                    let same = self.collector.take().filter(|old| Some(&old.peers) == peers.as_ref());
+                    self.collector = same.or(peers.map(|peers| Collector { peers, since, searched: None }));
+                }
                 Job::Close { reply } => {
                     drop(self.storage);
                     return drop(reply.send(Ok(())));
                 }
             }
+            self.collect();
             self.compact();
         }
     }
@@ -97,6 +125,40 @@ impl StoreWriter {
         let applied = self.shared.replica.write().unwrap_or_else(PoisonError::into_inner).apply(record);
         self.shared.changed.send_replace(());
         Ok(applied)
+    }
+
+    /// Collects garbage, if a search for it is due.
+    fn collect(&mut self) {
+        // A first peer may pull before it is listed.
+        let has_served = || !self.shared.peers.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
+        if self.collector.is_none() || self.replica().is_solitary() && has_served() {
+            return;
+        }
+        let now = self.shared.clock.monotonic();
+        let sequence = self.replica().sequence;
+        let cells = self.replica().table.cell_count() as u32;
+        let is_due = |(time, earlier): (Monotonic, u64)| {
+            now.saturating_since(time) > SEARCH_PAUSE * cells
+                || sequence - earlier > u64::from(cells) / SEARCH_RATIO
+        };
+        let Some(mut collector) = self.collector.take_if(|collector| collector.searched.is_none_or(is_due))
+        else {
+            return;
+        };
+        loop {
+            let listening = now.saturating_since(collector.since);
+            let Some(record) = self.replica().collect(&collector.peers, listening, self.shared.clock.now())
+            else {
+                break;
+            };
+            if let Err(error) = self.commit(Some(record)) {
+                // Writes report the same failure, and the next search tries again.
+                tracing::debug!(target: "kailash_edge::sync", %error, "cannot collect garbage");
+                break;
+            }
+        }
+        collector.searched = Some((self.shared.clock.monotonic(), self.replica().sequence));
+        self.collector = Some(collector);
     }
 
     /// Replaces the records with a snapshot once most of them are outdated. Reads continue meanwhile.

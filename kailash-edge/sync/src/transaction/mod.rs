@@ -11,6 +11,7 @@ use self::plan::{Edit, Seen};
 use crate::{
     Change, Dot, Hlc, IdempotencyKey, Receipt, Record, Replica, Resolution, Write,
     cell::{Cell, Delta, Field, Status, Version},
+    counter::Tally,
     entry::{Cells, timestamp},
     idempotency::{KeyedWrite, LastWrites, Undo},
     lineage::Writer,
@@ -157,13 +158,27 @@ impl Transaction<'_> {
         self.keyed.keys().chain(self.replica.keyed.keys())
     }
 
+    /// Replaces the tally of a counter's cell, and keeps the time and the version number of the entry.
+    pub(crate) fn restate(&mut self, key: &Text, field: Field, tally: Option<Tally>) {
+        let Some(old) = self.cell(key, &field).and_then(|cell| cell.current().next()).cloned() else {
+            return;
+        };
+        let number = self.number(key);
+        let version = Version { dot: self.next_dot(), value: tally.map(Tally::encode), number, ..old };
+        let cell = self.overwritten(key, &field, version, Seen::All);
+        self.stage(key, number, field, cell);
+    }
+
     fn next_dot(&mut self) -> Dot {
         self.counter += 1;
         Dot { session: self.replica.session, counter: self.counter }
     }
 
     fn number(&self, key: &str) -> u64 {
-        self.staged.get(key).map_or_else(|| self.replica.table.entry(key).0, |entry| entry.number)
+        match self.staged.get(key).map_or_else(|| self.replica.table.entry(key).0, |entry| entry.number) {
+            0 => self.replica.floor.number,
+            number => number,
+        }
     }
 
     fn cell(&self, key: &str, field: &Field) -> Option<&Cell> {

@@ -6,11 +6,11 @@ use kailash_core::{Error, ErrorKind, Map, Result, Text, Value};
 
 use super::Transaction;
 use crate::{
-    Change, Expect, MergeType, Resolution, Write,
+    Change, Dot, Expect, MergeType, Resolution, Write,
     cell::Field,
     change::check_name,
-    entry::total,
-    value::{REFERENCE_KEY, Tally, as_reference, check_size, encode, encode_element},
+    counter::{Counter, Stage, Tally},
+    value::{REFERENCE_KEY, as_reference, check_size, encode, encode_element},
 };
 
 /// Which versions of a cell the writer has seen, and so replaces. The others stay as a conflict.
@@ -85,7 +85,7 @@ impl Transaction<'_> {
         match (self.replica.settings.merge, value) {
             (MergeType::Counter, Some(value)) => {
                 let wanted = value.as_i64().ok_or_else(|| mismatch(key, "an integer", value))?;
-                Ok(vec![self.add(key, i128::from(wanted) - total(&self.cells(key)).unwrap_or(0))?])
+                Ok(vec![self.add(key, i128::from(wanted) - self.counter(key).total().unwrap_or(0))?])
             }
             (MergeType::Counter, None) => Ok(self.reset(key)),
             (MergeType::Set, _) => {
@@ -115,7 +115,9 @@ impl Transaction<'_> {
         let mut edits = vec![Edit { field: Field::Whole, value: members.and(marker()), seen }];
         for (field, cell) in self.cells(key).into_iter().filter(|(field, _)| **field != Field::Whole) {
             let value = wanted.remove(field);
-            if value.as_deref() != view.shown(field, cell) || seen == Seen::All && cell.is_contested(merge) {
+            // In a deleted map only its conflict shows a member, so that must not rest on an older tombstone.
+            let renews = seen == Seen::All || members.is_none();
+            if value.as_deref() != view.shown(field, cell) || renews && cell.is_contested(merge) {
                 edits.push(Edit { field: field.clone(), value, seen });
             }
         }
@@ -123,23 +125,36 @@ impl Transaction<'_> {
         Ok(edits)
     }
 
+    fn counter(&self, key: &str) -> Counter<'_> {
+        Counter::of(&self.cells(key), &self.replica.lineage)
+    }
+
     fn add(&self, key: &Text, amount: i128) -> Result<Edit> {
         let field = Field::Share(self.replica.session);
-        let share = i128::from(Tally::of(self.cell(key, &field)).sum) + amount;
-        let value = total(&self.cells(key)).unwrap_or(0) + amount;
+        let dot = Dot { session: self.replica.session, counter: self.counter + 1 };
+        let open = self.cell(key, &field).and_then(Tally::of).filter(|tally| tally.stage == Stage::Open);
+        // A peer may still have a reset of an earlier, retired share of this session.
+        let tally = open
+            .unwrap_or_else(|| Tally { since: self.replica.is_collected.then_some(dot), ..Tally::default() });
+        let share = i128::from(tally.sum) + amount;
+        let value = self.counter(key).total().unwrap_or(0) + amount;
         let sum = i64::try_from(value).and(i64::try_from(share)).map_err(|_| {
             Error::new(ErrorKind::Limit, "sync.value", format!("the counter `{key}` would exceed 64 bits"))
         })?;
-        Ok(Edit { field, value: Some(Tally { counter: self.counter + 1, sum }.encode()), seen: Seen::All })
+        Ok(Edit {
+            field,
+            value: Some(Tally { counter: dot.counter, sum, ..tally }.encode()),
+            seen: Seen::All,
+        })
     }
 
     /// Deletes the additions that this replica has seen. Concurrent ones still count.
     fn reset(&self, key: &Text) -> Vec<Edit> {
-        let edits = self.cells(key).into_iter().filter_map(|(field, cell)| {
-            let Field::Share(session) = field else { return None };
-            let (field, share) = (Field::Reset(*session), Tally::of(Some(cell)));
-            let is_live = share > Tally::of(self.cell(key, &field));
-            is_live.then(|| Edit { field, value: Some(share.encode()), seen: Seen::All })
+        let counter = self.counter(key);
+        let edits = counter.live_shares().map(|share| Edit {
+            field: Field::Reset(share.session),
+            value: Some(share.tally.encode()),
+            seen: Seen::All,
         });
         edits.collect()
     }

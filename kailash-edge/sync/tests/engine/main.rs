@@ -12,6 +12,7 @@ mod arbitrary_bytes;
 mod causality;
 mod conflicts;
 mod drift;
+mod garbage;
 mod idempotency;
 mod limits;
 mod listing;

@@ -1,5 +1,7 @@
 //! [`Site`]: a replica with its stored records and its wall clock. All records and messages pass through their bytes.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use kailash_core::{Result, Value, exec::Timestamp};
 use kailash_sync::{
@@ -62,6 +64,15 @@ pub(crate) fn resolve(with: Resolution) -> Change {
     Change::Resolve { with, conflict: None }
 }
 
+/// Returns `message` as a release without garbage collection sends it: without the `field` that announces it.
+pub(crate) fn without_field(message: &[u8], field: &str) -> Bytes {
+    let mut bytes = message[..message.len() - 4].to_vec();
+    let position = bytes.windows(field.len()).position(|name| name == field.as_bytes()).unwrap();
+    bytes[position] = b'_';
+    bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
+    bytes.into()
+}
+
 /// Scatters the ids, so that their order is not that of the starts.
 fn session(start: u64) -> SessionId {
     SessionId(start.wrapping_mul(0x9E37_79B9_7F4A_7C15))
@@ -112,6 +123,16 @@ impl Site {
         let Some(record) = record else { return Applied::default() };
         self.store(&record);
         self.replica.apply(record)
+    }
+
+    /// Returns the next step of garbage collection.
+    pub(crate) fn garbage_step(&self, peers: &[&str]) -> Option<Record> {
+        self.replica.collect(&peers.iter().map(|peer| (*peer).into()).collect(), Duration::MAX, self.now())
+    }
+
+    /// Returns whether a release that knows only format 1 opens the records.
+    pub(crate) fn has_first_format(&self) -> bool {
+        self.records.iter().all(|record| record[0] == 1)
     }
 
     pub(crate) fn try_write(&mut self, write: &Write) -> Result<Receipt> {

@@ -120,9 +120,14 @@ impl World {
 
     /// Replaces the disk of a host with any of its backups. The first one is empty.
     pub(super) fn restore(&mut self, index: usize) -> Verdict {
+        let chosen = self.rng.below(self.hosts[index].backups.len() as u64) as usize;
+        if self.folds() {
+            self.hosts[index].backups.truncate(chosen + 1);
+            self.network.lose_replies_of(index);
+        }
         let host = &mut self.hosts[index];
-        let Backup { records, known, written } =
-            host.backups[self.rng.below(host.backups.len() as u64) as usize].clone();
+        let Backup { records, known, written } = host.backups[chosen].clone();
+        self.was_restored = true;
         self.forgotten |= host.written & !written;
         (host.known, host.written) = (known, written);
         host.site.restore(records);

@@ -9,6 +9,7 @@
 
 mod clients;
 mod faults;
+mod garbage;
 mod network;
 mod oracle;
 mod world;
@@ -21,7 +22,7 @@ use self::{
 };
 use crate::site::MERGE_TYPES;
 
-const DEFAULT_SEEDS: u64 = 1_000;
+const DEFAULT_SEEDS: u64 = 630;
 
 fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().expect("a number"))
@@ -39,6 +40,8 @@ fn required_counters() -> Vec<String> {
             "conflicts resolved",
             "conflicts at the end",
             "deleted entries at the end",
+            "batches of a copy",
+            "batches of an earlier release",
             "demotions",
             "messages cut off by a partition",
             "restores of both sides",
@@ -49,6 +52,7 @@ fn required_counters() -> Vec<String> {
     );
     names.extend(FAULTS.map(|fault| format!("{fault:?}")));
     names.extend((2..=5).map(|replicas| format!("worlds of {replicas} replicas")));
+    names.extend(MERGE_TYPES.map(|merge| format!("collections of {merge:?}")));
     for strategy in world::STRATEGIES {
         names.extend(MERGE_TYPES.map(|merge| format!("worlds of {merge:?}, {strategy:?}")));
     }

@@ -10,6 +10,7 @@ use super::{
     oracle::Knowledge,
     world::{HOSTS, Verdict, World},
 };
+use crate::site::without_field;
 
 /// More messages than the rounds of any world need.
 const MAX_MESSAGES: u64 = 50_000;
@@ -39,12 +40,19 @@ pub(super) struct Network {
     is_last_interval: bool,
 }
 
+impl Network {
+    pub(super) fn lose_replies_of(&mut self, peer: usize) {
+        self.in_flight.retain(|_, message| message.peer != peer);
+    }
+}
+
 impl World {
     pub(super) fn send_pull(&mut self, requester: usize, peer: usize) {
         let max_bytes = self.rng.choose(&[1, 1, 100, 400]).unwrap();
         let pull = self.hosts[requester].site.replica.pull(HOSTS[peer]).with_max_bytes(max_bytes);
         self.network.sent += 1;
-        let (request, bytes) = (self.network.sent, pull.encode().unwrap());
+        let request = self.network.sent;
+        let bytes = pull.encode().unwrap();
         self.network.awaited.insert((requester, peer), request);
         self.send(Message { requester, peer, request, bytes, sender_knowledge: None, is_corrupted: false });
     }
@@ -113,8 +121,15 @@ impl World {
         match (message.sender_knowledge, message.is_corrupted) {
             (None, false) => {
                 let peer = &self.hosts[message.peer];
-                let bytes = peer.site.replica.reply(&Pull::decode(bytes).unwrap(), peer.site.now()).unwrap();
-                self.send(Message { bytes, sender_knowledge: Some(peer.known), ..message.clone() });
+                let pull = Pull::decode(bytes).unwrap();
+                let mut bytes = peer.site.replica.reply(&pull, peer.site.now()).unwrap();
+                let sender_knowledge = Some(peer.known);
+                self.count("batches of a copy", peer.site.replica.needs_copy(&pull).into());
+                if self.is_outdated(message.peer) {
+                    bytes = without_field(&bytes, "collects");
+                    self.count("batches of an earlier release", 1);
+                }
+                self.send(Message { bytes, sender_knowledge, ..message.clone() });
                 Ok(())
             }
             (Some(knowledge), false) => self.receive(message, Batch::decode(bytes).unwrap(), knowledge),
@@ -134,6 +149,14 @@ impl World {
 
         let site = &self.hosts[requester].site;
         let admitted = site.replica.admit(HOSTS[peer], batch, site.now());
+        if admitted.as_ref().is_err_and(|error| error.code() == "sync.reply") {
+            self.count("copies out of order", 1);
+            if self.network.awaited.get(&(requester, peer)) == Some(&request) {
+                self.send_pull(requester, peer);
+            }
+            return Ok(());
+        }
+        let head = site.replica.head();
         let Some(record) = admitted.map_err(|error| format!("a sound batch is refused: {error}"))? else {
             self.count("batches for an earlier session", 1);
             return Ok(());
@@ -143,7 +166,7 @@ impl World {
         let before = *known;
         *known =
             known.union(if is_last { sender } else { Knowledge { possible: sender.possible, ..before } });
-        if deltas > 0 || *known != before {
+        if deltas > 0 || *known != before || self.hosts[requester].site.replica.head() != head {
             let (to, from) = (HOSTS[requester], HOSTS[peer]);
             self.log(format!("{to} gets {deltas} from {from} (request {request}, last: {is_last})"));
             self.demote(requester, &applied);

@@ -1,6 +1,6 @@
 //! A world: its hosts, its virtual time, and the checks while it runs and at its end.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::{borrow::Cow, collections::BTreeMap, time::Duration};
 
 use kailash_sync::{ConflictStrategy, MergeType};
 
@@ -50,6 +50,11 @@ pub(super) struct World {
     pub(super) defect: Option<HostDefect>,
     /// The stored operations that a restore has removed from the disk of their author.
     pub(super) forgotten: Operations,
+    pub(super) was_restored: bool,
+    /// Whether the hosts collect garbage.
+    pub(super) collects: bool,
+    /// The tick until which the first host has a release that does not.
+    pub(super) upgrade_at: u64,
     pub(super) coverage: Coverage,
     pub(super) trace: Vec<String>,
     prints_trace: bool,
@@ -63,6 +68,8 @@ impl World {
         let hosts = HOSTS[..replicas].iter().map(|host| {
             let mut settings = settings(host, merge);
             (settings.strategy, settings.home) = (strategy, HOSTS[0].into());
+            settings.min_garbage = 1;
+            settings.max_absence = Duration::from_millis(rng.between(20, 400));
             let mut site = Site::starting_at(settings, rng.seed());
             site.now_millis += rng.below(500) as i64;
             SimHost {
@@ -78,6 +85,9 @@ impl World {
         Self {
             hosts: hosts.collect(),
             faults: FAULTS.into_iter().filter(|_| rng.chance(60)).collect(),
+            was_restored: false,
+            collects: rng.chance(60),
+            upgrade_at: if rng.chance(15) { rng.below(TICKS) } else { 0 },
             rng,
             tick: 0,
             network: Network::default(),
@@ -105,12 +115,28 @@ impl World {
                 self.send_pull(requester, peer);
             }
             self.deliver_until(self.tick)?;
+            if self.collects && self.rng.chance(50) {
+                let is_careless = self.rng.chance(20);
+                self.collect(host, is_careless)?;
+            }
+            if self.folds() && self.rng.chance(15) {
+                self.restart(host)?;
+            }
         }
         self.end_faults()?;
         self.log(format!("the last interval starts after tick {}", self.tick));
+        self.sync_interval()?;
+        self.check_end()?;
+        if self.collects && self.rng.chance(30) {
+            self.collect_all()?;
+            self.check_end()?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn sync_interval(&mut self) -> Verdict {
         (0..self.hosts.len()).for_each(|host| self.notify_peers(host));
-        self.deliver_until(u64::MAX)?;
-        self.check_end()
+        self.deliver_until(u64::MAX)
     }
 
     fn any_host(&mut self) -> usize {
@@ -162,6 +188,12 @@ impl World {
             self.hosts[index].known = surviving;
             self.observe(index)?;
             self.restart(index)?;
+            if self.collects {
+                // A write that meets a forgotten deletion on one replica may get another version number there.
+                let entries =
+                    self.hosts[index].readings.iter_mut().filter_map(|reading| reading.entry.as_mut());
+                entries.for_each(|entry| entry.version = 0);
+            }
         }
         let first = &self.hosts[0];
         let (digest, conflicts) =
