@@ -30,6 +30,8 @@ pub(super) async fn open(
     host.peers = links.map(|links| links as _);
     host.max_collection_bytes = config.data.max_collection_mb << 20;
     host.max_drift = Duration::from_secs(config.data.max_drift_s);
+    host.collects_garbage = config.data.collect_garbage;
+    host.max_absence = Duration::from_secs(config.data.max_absence_s);
     service.attach(host).await?;
     Ok(service)
 }

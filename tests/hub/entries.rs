@@ -169,3 +169,20 @@ async fn pages_of_entries_and_conflicts_are_bounded_by_the_memory_of_their_value
         assert_eq!((conflicts.items.len(), conflicts.next.as_deref()), (1, next));
     }
 }
+
+#[tokio::test]
+async fn deleted_entries_are_collected_and_stay_deleted_after_a_restore() {
+    let mut hub = TestHub::start(Backend::Sqlite, &[]).await;
+    let mut device = SimulatedDevice::add(&hub, "pi").await;
+    device.set("state/0", value!(1)).await;
+    device.sync(&hub).await.unwrap();
+    let backup = hub.take_backup().await;
+    let deletions = (0..2048).map(|index| Write::new(format!("state/{index}"), Change::Delete));
+    device.entries.write_all(deletions.collect()).await.unwrap();
+    device.sync(&hub).await.unwrap();
+    assert_eq!(device.entries.replica().size().keys, 0);
+
+    hub.restore(&backup).await;
+    device.sync(&hub).await.unwrap();
+    assert!(hub.entries("pi", "state/", "", 10).await.unwrap().is_empty() && device.get("state/0").is_none());
+}

@@ -86,7 +86,7 @@ impl SimulatedDevice {
             let is_last = incoming.is_last();
             self.entries.receive(HUB, incoming).await?;
             let has_changes = self.entries.replica().pending(&pull).next().is_some();
-            if is_last && !has_changes {
+            if is_last && !has_changes && !self.entries.replica().needs_copy(&pull) {
                 self.revision = reply.revision;
                 return Ok(());
             }

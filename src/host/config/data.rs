@@ -17,11 +17,20 @@ pub struct DataSection {
     pub max_collection_mb: u64,
     /// Time in seconds by which a write may be dated ahead of this host's clock. A later one loses its conflicts.
     pub max_drift_s: u64,
+    /// Whether this host frees deleted entries and old shares of counters. Turn it off on all hosts while you may roll back.
+    pub collect_garbage: bool,
+    /// Time in seconds for which a deleted entry is kept for a replica that is away. A later one copies the collection again.
+    pub max_absence_s: u64,
 }
 
 impl Default for DataSection {
     fn default() -> Self {
-        Self { max_collection_mb: 1024, max_drift_s: 60 }
+        Self {
+            max_collection_mb: 1024,
+            max_drift_s: 60,
+            collect_garbage: true,
+            max_absence_s: 30 * 24 * 3600,
+        }
     }
 }
 
@@ -30,6 +39,7 @@ impl DataSection {
         let limits = [
             ("max_collection_mb", self.max_collection_mb, MAX_COLLECTION_MB),
             ("max_drift_s", self.max_drift_s, MAX_SECONDS),
+            ("max_absence_s", self.max_absence_s, MAX_SECONDS),
         ];
         for (key, value, max) in limits {
             if !(1..=max).contains(&value) {

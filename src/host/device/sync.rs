@@ -134,7 +134,8 @@ impl Device {
             }
             let (has_changes, head) = {
                 let replica = store.replica();
-                let has_changes = replica.pending(&hub_pull).next().is_some();
+                let has_changes =
+                    replica.pending(&hub_pull).next().is_some() || replica.needs_copy(&hub_pull);
                 (has_changes, replica.head())
             };
             if is_last && !has_changes {

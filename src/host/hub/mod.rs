@@ -68,6 +68,7 @@ pub struct Hub(Arc<SyncBox<Inner>>);
 
 struct Inner {
     settings: DevicesSection,
+    collects_garbage: bool,
     database: HubDatabase,
     ingest: IngestQueue,
     contacts: ContactBuffer,
@@ -106,6 +107,7 @@ impl Hub {
         let database = HubDatabase::open(&settings, config.host.data.join("hub"), metrics.clone()).await?;
         let hub = Self(Arc::new(SyncBox::new(Inner {
             settings,
+            collects_garbage: config.data.collect_garbage,
             database,
             ingest: IngestQueue::new(),
             contacts: ContactBuffer::default(),

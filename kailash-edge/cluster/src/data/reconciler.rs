@@ -29,19 +29,31 @@ struct CollectionReconciler<'s> {
     /// The collections whose last step failed, so that each failure is logged once.
     failing: BTreeSet<Text>,
     reopened_at: Instant,
+    /// Whether this host had caught up with its cluster before the next state is read.
+    has_caught_up: bool,
 }
 
 impl Site {
     pub(super) async fn follow_desired_state(&self) -> Result<Infallible> {
         let Some(cluster) = self.cluster() else { return std::future::pending().await };
-        let mut reconciler =
-            CollectionReconciler { site: self, failing: BTreeSet::new(), reopened_at: Instant::now() };
+        let mut reconciler = CollectionReconciler {
+            site: self,
+            failing: BTreeSet::new(),
+            reopened_at: Instant::now(),
+            has_caught_up: false,
+        };
         let store = ClusterStore::new(cluster.clone());
         tokio::join!(reconcile(&store, &mut reconciler, &self.wakeup), self.replay.complete(cluster)).0
     }
 
     /// Takes the next step for one collection, whose record is in `state` if it has one.
-    async fn reconcile_collection(&self, name: &Text, state: &DesiredState, reopens: bool) -> Result<()> {
+    async fn reconcile_collection(
+        &self,
+        name: &Text,
+        state: &DesiredState,
+        reopens: bool,
+        is_current: bool,
+    ) -> Result<()> {
         let record = state.get(&RecordKey::new(KIND, name.clone()));
         let is_due = |local: &LocalCollection, revision| {
             // `state` may be old. Entries that joined a collection which is removed by now would be deleted.
@@ -59,6 +71,7 @@ impl Site {
             return Ok(());
         };
         if local.mismatch.is_some() && record.is_some_and(is_in_use) || !cluster.status().quorum {
+            self.allow_garbage_collection(&local, false);
             return Ok(());
         }
         let collection = &local.collection;
@@ -68,6 +81,7 @@ impl Site {
         if let (Some(Ok(replica)), Some(at)) = (&local.replica, Instant::now().checked_sub(STATE_LAG)) {
             replica.note_peers_known(at);
         }
+        self.allow_garbage_collection(&local, is_current && local.mismatch.is_none());
         if local.access.is_err() && local.replica.is_some() && collection.leaving.contains(self.id()) {
             return self.hand_over(&local).await;
         }
@@ -129,8 +143,10 @@ impl Reconciler for CollectionReconciler<'_> {
         if reopens {
             self.reopened_at = Instant::now();
         }
+        // A restored host first sees the replicas of its backup.
+        let is_current = std::mem::replace(&mut self.has_caught_up, self.site.replay.is_complete());
         for name in &names {
-            match self.site.reconcile_collection(name, state, reopens).await {
+            match self.site.reconcile_collection(name, state, reopens, is_current).await {
                 Ok(()) => self.failing.retain(|failing| failing != name),
                 Err(error) if self.failing.insert(name.clone()) => {
                     tracing::warn!(target: "kailash_edge::data", collection = %name, %error, "cannot update a collection; retrying");

@@ -26,6 +26,10 @@ impl LogReplay {
         Self { is_complete: AtomicBool::new(false), started_at: Instant::now() }
     }
 
+    pub(super) fn is_complete(&self) -> bool {
+        self.is_complete.load(Ordering::Acquire)
+    }
+
     /// Waits until this member has caught up once.
     pub(super) async fn complete(&self, cluster: &Coordinator) {
         while cluster.catch_up().await.is_err() {
@@ -36,7 +40,7 @@ impl LogReplay {
 
     /// Checks that this member has caught up once, and waits for that until `deadline` if it is likely.
     pub(super) async fn check(&self, cluster: &Coordinator, mut deadline: Instant) -> Result<()> {
-        if self.is_complete.load(Ordering::Acquire) {
+        if self.is_complete() {
             return Ok(());
         }
         let status = cluster.status();

@@ -41,14 +41,27 @@ pub struct DataHost {
     pub max_collection_bytes: u64,
     /// See [`Settings::max_drift`].
     pub max_drift: Duration,
+    /// Whether this host collects the tombstones and shares that all replicas have.
+    pub collects_garbage: bool,
+    /// See [`Settings::max_absence`].
+    pub max_absence: Duration,
 }
 
 impl DataHost {
     /// Describes a host without a folder and without peers.
     #[must_use]
     pub fn new(profile: HostProfile, coordination: Coordination) -> Self {
-        let Settings { max_bytes, max_drift, .. } = Settings::new("", MergeType::default());
-        Self { profile, folder: None, coordination, peers: None, max_collection_bytes: max_bytes, max_drift }
+        let Settings { max_bytes, max_drift, max_absence, .. } = Settings::new("", MergeType::default());
+        Self {
+            profile,
+            folder: None,
+            coordination,
+            peers: None,
+            max_collection_bytes: max_bytes,
+            max_drift,
+            collects_garbage: true,
+            max_absence,
+        }
     }
 }
 
@@ -234,6 +247,12 @@ impl Site {
             let peers = if local.access.is_ok() { self.peers(&local.collection) } else { BTreeSet::new() };
             replica.follow(client, &local.collection, &peers);
         }
+        // In a cluster, the reconciler first confirms a change. Reading the same record again must not interrupt it.
+        let is_changed =
+            self.get(&local.collection.name).is_none_or(|old| old.collection != local.collection);
+        if is_changed || self.client.is_none() {
+            self.allow_garbage_collection(&local, self.client.is_none());
+        }
         let local = self.publish(local);
         if let (Some(folder), Some(Ok(_))) = (self.folder.clone(), &local.replica) {
             let collection = Arc::clone(&local.collection);
@@ -277,6 +296,7 @@ impl Site {
         let mut settings = Settings::new(self.id().clone(), collection.spec.merge);
         (settings.strategy, settings.home) = (collection.spec.conflict_resolution, collection.home.clone());
         (settings.max_bytes, settings.max_drift) = (self.host.max_collection_bytes, self.host.max_drift);
+        settings.max_absence = self.host.max_absence;
         settings.function = collection.spec.merge_function()?;
         Ok(settings)
     }
@@ -284,6 +304,13 @@ impl Site {
     /// Returns the other hosts that may have writes to `collection`.
     pub(super) fn peers(&self, collection: &Collection) -> BTreeSet<Text> {
         collection.replicas.union(&collection.leaving).filter(|host| *host != self.id()).cloned().collect()
+    }
+
+    pub(super) fn allow_garbage_collection(&self, local: &LocalCollection, knows_peers: bool) {
+        if let Some(Ok(replica)) = &local.replica {
+            let collects = knows_peers && self.host.collects_garbage && local.access.is_ok();
+            replica.store.collect_among(collects.then(|| self.peers(&local.collection)));
+        }
     }
 
     pub(super) fn link(

@@ -8,7 +8,7 @@ use kailash_cluster::{
 };
 use kailash_core::value;
 
-use crate::data::hosts::{NAME, TIMEOUT, spec, three_hosts};
+use crate::data::hosts::{NAME, TIMEOUT, spec, three_hosts, until};
 
 #[tokio::test]
 async fn causal_token_carries_its_causes_across_hosts() {
@@ -30,6 +30,14 @@ async fn causal_token_carries_its_causes_across_hosts() {
     c.reconnect();
     causal.timeout = TIMEOUT;
     assert_eq!(c.read(NAME, "question", &causal).await.unwrap().entry.unwrap().value, value!(1));
+
+    // The token of a deletion holds after all replicas have collected it.
+    a.reconnect();
+    let deletions = (0..100).map(|index| Write::new(format!("k{index}"), Change::Delete));
+    causal.token = b.write(NAME, deletions.collect(), &causal).await.unwrap().token;
+    let store = b.store(NAME).await.unwrap();
+    until("the tombstones are collected", async || store.replica().size().keys == 2).await;
+    assert_eq!(c.read(NAME, "k0", &causal).await.unwrap().entry, None);
 }
 
 #[tokio::test]

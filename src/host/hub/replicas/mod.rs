@@ -26,6 +26,9 @@ use crate::host::uplink::HUB;
 const MAX_RECORDS: usize = 64;
 const MIN_OUTDATED_BYTES: u64 = 64 << 10;
 
+/// The number of deleted entries from which they are collected. They take half of the lowest limit of a device.
+const MIN_GARBAGE: usize = 2048;
+
 /// The hub may write this multiple of `devices.max_entries_mb`, so that a device at its limit still gets its pipelines.
 const HUB_LIMIT_FACTOR: u64 = 4;
 
@@ -151,6 +154,7 @@ impl Hub {
         // The hub's version is shown, whatever the device's clock says; the other is reported as a conflict.
         settings.strategy = ConflictStrategy::LocalWins;
         settings.max_bytes = HUB_LIMIT_FACTOR * self.max_entries_bytes();
+        settings.min_garbage = MIN_GARBAGE;
         let session = SessionId(random_token()?.cast_unsigned());
         let replica = run_blocking(move || Replica::open(settings, session, records)).await?;
         let replica = replica.map_err(|error| damaged(&error))?;

@@ -1,6 +1,9 @@
 //! One step of the two-way sync with a device.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use kailash_core::{Error, ErrorKind, Result, Retry, Text, exec::Timestamp, to_ordered_value};
 use kailash_edge::sync::{Batch, Change, MAX_VALUE_BYTES, Pull, Write};
@@ -43,6 +46,11 @@ impl Hub {
             admit(lease.get()?, batch, now, self.max_entries_bytes())?;
             // The batch may have deleted a release, or brought back one that a restore has undone.
             self.deliver(lease.get()?, &releases).await?;
+            if self.0.collects_garbage {
+                // The batch shows what the device has, and the reply makes it forget the same.
+                let record = lease.get()?.replica.collect(&[DEVICE.into()].into(), Duration::ZERO, now);
+                lease.get()?.apply(record)?;
+            }
         }
         lease.save().await?;
         let DeviceReplica { replica, token, .. } = lease.get()?;
