@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use kailash_core::{
     Error, Map, Result, RunId, Text, Value,
-    secrets::{MASK, is_secret_name},
+    secrets::{MASK, is_secret_name, is_sensitive_name},
 };
 use url::{Url, form_urlencoded};
 
@@ -124,12 +124,24 @@ impl StageSecrets {
         self.numbers().into_iter().map(pair).collect()
     }
 
+    /// Masks a message, which may quote a long text only up to the middle of a secret.
+    fn mask_message(&self, message: &str) -> String {
+        let message = self.mask_text(message);
+        let starts = self
+            .spellings
+            .iter()
+            .flat_map(|secret| (MIN_SECRET_BYTES..secret.len()).filter_map(|end| secret.get(..end)));
+        let before = starts.filter_map(|start| message.strip_suffix(start)).min_by_key(|before| before.len());
+        before.map(|before| format!("{before}{MASK}")).unwrap_or(message)
+    }
+
     /// Masks `error`. One that contains a secret loses its causes, which cannot be changed.
     pub(super) fn mask_error(&self, error: Error) -> Error {
-        if self.spellings.is_empty() || !self.occur_in_text(&format!("{error:?}")) {
+        let message = self.mask_message(error.message());
+        if message == error.message() && !self.occur_in_text(&format!("{error:?}")) {
             return error;
         }
-        let mut masked = Error::new(error.kind(), error.code().to_owned(), self.mask_text(error.message()));
+        let mut masked = Error::new(error.kind(), error.code().to_owned(), message);
         if let Some(place) = error.place() {
             masked = masked.at(self.mask_text(place));
         }
@@ -138,6 +150,25 @@ impl StageSecrets {
         }
         masked.with_retry(error.retry())
     }
+}
+
+/// Returns whether the variable `name` is a URL, of which only the credentials are secret.
+pub(super) fn is_url_variable(name: &str) -> bool {
+    ["DSN", "URI", "URL"].iter().any(|end| name.to_ascii_uppercase().ends_with(end))
+        && !is_sensitive_name(name)
+}
+
+/// Returns the secrets in the `value` of the variable `name`.
+pub(super) fn secrets_of(name: &str, value: Value) -> Vec<Value> {
+    if !is_url_variable(name) {
+        return vec![value];
+    }
+    let Some(url) = value.as_str().and_then(|text| Url::parse(text).ok()) else { return Vec::new() };
+    let parameters = url.query_pairs().filter(|(name, _)| is_secret_name(name));
+    parameters
+        .map(|(_, secret)| Value::from(secret.into_owned()))
+        .chain(url.password().map(Value::from))
+        .collect()
 }
 
 fn seal_of(prefix: &str, secret: &[u8]) -> String {
@@ -200,6 +231,8 @@ fn spellings(secret: &str) -> Vec<String> {
     }
     let form: String = form_urlencoded::byte_serialize(secret.as_bytes()).collect();
     let mut all = vec![secret.to_owned(), form.replace('+', "%20"), form];
+    // A `router` that ignores case outputs this.
+    all.push(secret.to_lowercase());
     for quoted in [python::quote(secret), serde_json::Value::from(secret).to_string()] {
         all.push(quoted[1..quoted.len() - 1].to_owned());
     }
@@ -229,6 +262,7 @@ mod tests {
         assert_eq!(secrets.mask(record), value!({"***": ["/***?k=***", "***", "true"]}));
         let error = secrets.mask_error(Error::invalid("http.url", "no a b/c\"d").at("/a%20b/c%22d"));
         assert_eq!(error.to_string(), "/***: no ***");
+        assert_eq!(secrets.mask_error(Error::invalid("llm.server", "no a%20b%2F")).message(), "no ***");
     }
 
     #[test]
@@ -240,6 +274,14 @@ mod tests {
         for user in ["a", "ab", "abc"] {
             assert!(secrets.occur_in_text(&BASE64.encode(format!("{user}:hunter2-4711"))), "{user}");
         }
+    }
+
+    #[test]
+    fn only_the_credentials_of_a_url_are_secret() {
+        let url = value!("https://ada:Hunter2@shop/?token=hunter3&q=pencils");
+        let secrets = StageSecrets::new(secrets_of("SHOP_URL", url.clone()).into_iter());
+        assert_eq!(secrets.mask(url), value!("https://ada:***@shop/?token=***&q=pencils"));
+        assert_eq!(secrets.mask_text("hunter2"), "***");
     }
 
     #[test]

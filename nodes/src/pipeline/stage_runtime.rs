@@ -15,7 +15,7 @@ use super::{
     deadline::Deadline,
     halt::{Halt, StageFailure},
     ports::{self, InputFamily, InputLayout},
-    secrets::{SECRET_VARIABLES, StageSecrets},
+    secrets::{SECRET_VARIABLES, StageSecrets, secrets_of},
     template::{Grammar, Scope, Template},
 };
 use crate::policy::NodePolicy;
@@ -168,8 +168,9 @@ impl StageRuntime {
 
     /// Returns the secrets that a call can meet.
     pub(super) fn secrets(&self, cx: &Context) -> StageSecrets {
-        let secrets =
-            StageSecrets::new(self.secret_variables.iter().filter_map(|name| self.env(name, cx).ok()));
+        let values =
+            self.secret_variables.iter().filter_map(|name| Some(secrets_of(name, self.env(name, cx).ok()?)));
+        let secrets = StageSecrets::new(values.flatten());
         if self.seals { secrets.sealing(cx.unit().run) } else { secrets }
     }
 

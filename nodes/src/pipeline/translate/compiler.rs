@@ -19,7 +19,7 @@ use crate::pipeline::{
     control::ControlStep,
     ports::{self, InputFamily},
     record,
-    secrets::SECRET_VARIABLES,
+    secrets::{SECRET_VARIABLES, is_url_variable},
 };
 
 /// The maximum number of warnings that a document carries.
@@ -34,7 +34,7 @@ pub(super) struct Compiler<'s> {
     pub(super) calls: Vec<PipelineRef>,
     warnings: BTreeSet<String>,
     env: BTreeSet<Text>,
-    /// Those of `env` that are secrets.
+    /// Those of `env` that are secrets, or URLs that may contain one.
     secret_variables: BTreeSet<Text>,
 }
 
@@ -202,7 +202,8 @@ impl<'s> Compiler<'s> {
     ) -> Result<CompiledStage> {
         let stage = &around.pipeline.stages[position];
         self.graph.charge(stage.bytes)?;
-        self.secret_variables.extend(stage.reads.secrets.iter().cloned());
+        let urls = stage.reads.env.iter().filter(|name| is_url_variable(name));
+        self.secret_variables.extend(stage.reads.secrets.iter().chain(urls).cloned());
         match &stage.role {
             StageRole::Loop(listed) => self.compile_loop(position, listed, around, after),
             StageRole::Try(_) => self.compile_try(position, around, after),
