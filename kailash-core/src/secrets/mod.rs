@@ -55,17 +55,43 @@ fn url_secret_ranges(text: &str) -> Vec<Range<usize>> {
             ranges.push(start + colon + 1..start + user.len());
         }
         if let Some((before, query)) = url.split_once(['?', '&']) {
-            let mut offset = start + before.len() + 1;
-            for pair in query.split('&') {
-                if let Some((name, value)) = pair.split_once('=').filter(|(name, _)| is_secret_name(name)) {
-                    let value_start = offset + name.len() + 1;
-                    ranges.push(value_start..value_start + value.trim_end_matches(['\'', ',', ')']).len());
-                }
-                offset += pair.len() + 1;
-            }
+            ranges.extend(query_secret_ranges(query, start + before.len() + 1));
         }
         from = start + url.len();
     }
+    ranges.retain(|range| is_literal(&text[range.clone()]));
+    ranges
+}
+
+/// Returns the ranges of the secret parameters of a query or form that starts at `offset`.
+fn query_secret_ranges(query: &str, mut offset: usize) -> Vec<Range<usize>> {
+    let mut ranges = Vec::new();
+    for pair in query.split('&') {
+        if let Some((name, value)) = pair.split_once('=').filter(|(name, _)| is_secret_name(name)) {
+            let value_start = offset + name.len() + 1;
+            ranges.push(value_start..value_start + value.trim_end_matches(['\'', ',', ')']).len());
+        }
+        offset += pair.len() + 1;
+    }
+    ranges
+}
+
+/// Returns the ranges of the secret fields in `text`, if `key` names a part of a request that is written as JSON or as
+/// a form.
+fn field_secret_ranges(key: &str, text: &str) -> Vec<Range<usize>> {
+    if !["body", "data", "headers", "params"].contains(&key) {
+        return Vec::new();
+    }
+    let json_field = |(end, mark): (usize, &str)| {
+        let name = text[..end].rsplit('"').next()?;
+        let from = end + mark.len();
+        (is_secret_name(name) && text[from..].trim_start_matches(' ').starts_with('"'))
+            .then(|| scalar_at(text, from))
+    };
+    let mut ranges: Vec<Range<usize>> = match text.trim_start().starts_with(['{', '[']) {
+        true => text.match_indices("\":").filter_map(json_field).collect(),
+        false => query_secret_ranges(text, 0),
+    };
     ranges.retain(|range| is_literal(&text[range.clone()]));
     ranges
 }
@@ -167,7 +193,7 @@ pub fn mask_json(json: &mut Json) {
 fn mask_under(parent: &str, key: &str, json: &mut Json) {
     match json {
         Json::String(text) if is_secret_entry(parent, key, text) => MASK.clone_into(text),
-        Json::String(text) => *text = mask_urls(std::mem::take(text)),
+        Json::String(text) => *text = mask_urls(mask_ranges(text, &field_secret_ranges(key, text))),
         Json::Array(items) => items.iter_mut().for_each(|item| mask_under(parent, key, item)),
         Json::Object(map) => map.iter_mut().for_each(|(name, value)| mask_under(key, name, value)),
         _ => {}
@@ -200,7 +226,8 @@ pub(crate) fn find_under(parent: &str, key: &str, value: &Value) -> Vec<LiteralS
     match value {
         Value::Str(text) if is_secret_entry(parent, key, text) => vec![literal(text)],
         Value::Str(text) => {
-            let secrets = url_secret_ranges(text).into_iter().map(|range| literal(&text[range]));
+            let ranges = url_secret_ranges(text).into_iter().chain(field_secret_ranges(key, text));
+            let secrets = ranges.map(|range| literal(&text[range]));
             secrets.max_by_key(|secret| secret.is_mask).into_iter().collect()
         }
         Value::List(items) => {
@@ -281,7 +308,22 @@ mod tests {
         assert_eq!(config["mapping"]["token"], "a port");
     }
 
+    #[test]
+    fn secret_in_a_body_that_is_text_is_found_and_masked() {
+        for body in ["id=1&client_secret=hunter2", r#"{"id": "1", "token": null, "api_key": "hunter2"}"#] {
+            assert_eq!(find_under("config", "body", &Value::from(body)).len(), 1, "{body}");
+            let mut config = json!({"body": body});
+            mask_json(&mut config);
+            assert_eq!(config["body"], body.replace("hunter2", MASK));
+        }
+    }
+
     proptest! {
+        #[test]
+        fn mask_json_accepts_any_body(text in r#"\{?(token":|token=|[:& "\\aé])*"#) {
+            mask_json(&mut json!({"body": text}));
+        }
+
         #[test]
         fn mask_text_accepts_any_text(text in r#"(://|token|[:@?&=/ "'\\{\[,}aé\n])*"#) {
             let masked = mask_text(&text);
