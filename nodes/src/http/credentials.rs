@@ -1,15 +1,31 @@
-//! Keeps the secrets of a request from following it to another origin.
+//! Keeps the secrets of a request from following it to another origin, and out of error responses.
 
 use std::collections::HashSet;
 
 use kailash_core::{
     Error, ErrorKind, Map, Result, Text, Value,
-    secrets::{self, is_secret_name},
+    secrets::{self, MASK, is_secret_name},
 };
 use reqwest::{Url, header::HeaderMap};
 use url::form_urlencoded;
 
-use super::{error::redacted_url, prepared_request::PreparedRequest};
+use super::{
+    error::redacted_url, executor::AuthHeader, prepared_request::PreparedRequest, response::BufferedResponse,
+};
+
+/// A shorter token occurs in a response by chance.
+const MIN_TOKEN_BYTES: usize = 6;
+
+/// Masks the token of `sent` in the body of an error response, because some servers repeat the key that they reject.
+pub(super) fn mask_rejected_token(response: &mut BufferedResponse, sent: Option<&AuthHeader>) {
+    if !response.status.is_success()
+        && let Some(token) = sent.and_then(|(_, value)| value.to_str().ok()?.rsplit(' ').next())
+        && token.len() >= MIN_TOKEN_BYTES
+        && let Ok(body) = std::str::from_utf8(&response.body)
+    {
+        response.body = body.replace(token, MASK).into();
+    }
+}
 
 /// Removes the headers with credentials before a request goes to another origin.
 pub(super) fn strip_secret_headers(headers: &mut HeaderMap) {

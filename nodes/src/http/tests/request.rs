@@ -181,6 +181,15 @@ async fn secret_in_a_form_or_a_query_does_not_follow_a_redirect() {
 }
 
 #[tokio::test]
+async fn rejected_token_is_masked_in_the_response() {
+    let shop =
+        server(Mock::given(any()).respond_with(ResponseTemplate::new(401).set_body_string("no hunter2")))
+            .await;
+    let config = value!({"url": (shop.uri()), "auth_type": "bearer", "auth_token": "hunter2"});
+    assert_eq!(content(config, value!({})).await, value!("no ***"));
+}
+
+#[tokio::test]
 async fn redirect_loop_fails() {
     let redirect_loop = ResponseTemplate::new(302).insert_header("location", "/again");
     let server = server(Mock::given(any()).respond_with(redirect_loop)).await;
