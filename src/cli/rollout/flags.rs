@@ -67,7 +67,7 @@ struct OptionFlags {
     /// Number of calls that the gates need for a verdict
     #[arg(long, value_name = "COUNT")]
     min_calls: Option<u64>,
-    /// Largest allowed increase of the error rate, such as 0.05 for five percentage points
+    /// Largest allowed increase of the error rate, such as 0.05 for five percentage points; a flow then drops its failed items
     #[arg(long, value_name = "RATE", value_parser = parse_number)]
     max_error_increase: Option<f64>,
     /// Largest allowed ratio of the new version's latency to the old one's

@@ -353,7 +353,11 @@ impl RolloutService {
                 .chain([VersionRole::Previous, VersionRole::Candidate])
                 .find(is_served),
             is_staged: state.staged.as_deref() == Some(&rollout.candidate().subject),
-            failure: failure.or_else(|| held.as_ref().map(describe)),
+            failure: failure.or_else(|| {
+                held.map(|held| {
+                    format!("{}; `max_error_increase` lets a flow drop such items", describe(&held)).into()
+                })
+            }),
             sample,
             sampled_for: state.serving.as_ref().map(|(_, since)| since.elapsed()).unwrap_or_default(),
         };

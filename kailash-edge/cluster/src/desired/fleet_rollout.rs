@@ -14,10 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kailash_core::{Error, ErrorKind, Result, Retry, Text, exec::Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    CallSample, DeploymentStrategy, HostAssignment, RolloutOptions, RolloutState, VersionRole,
-    rollout_gates::HealthGates,
-};
+use super::{CallSample, DeploymentStrategy, HostAssignment, RolloutOptions, RolloutState, VersionRole};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -262,12 +259,11 @@ impl<V> FleetRollout<V> {
         HostAssignment { serving, stages_candidate, holds_failed_items }
     }
 
-    /// A held item blocks its flow and so fails the rollout, which suits only a flow whose items do not fail routinely.
+    /// A held item blocks its flow and so fails the rollout. Only the user can accept the loss instead.
     fn holds_failed_items(&self, host: &str) -> bool {
         let baseline = self.switched.get(host).copied().or(self.unproven.map(|pending| pending.baseline));
-        baseline.is_some_and(|baseline| {
-            self.has_fallback(baseline) && !HealthGates { options: &self.options, baseline }.expects_errors()
-        })
+        let accepts_errors = self.options.max_error_increase.is_some_and(|increase| increase > 0.0);
+        !accepts_errors && baseline.is_some_and(|baseline| self.has_fallback(baseline))
     }
 
     /// Stops further hosts from switching, and suspends the deadlines.

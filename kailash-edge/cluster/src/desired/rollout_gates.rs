@@ -13,9 +13,6 @@ const LATENCY_TOLERANCE_MS: f64 = 20.0;
 /// The share of running calls above which a verdict waits. Fewer cannot decide a p95.
 const MAX_RUNNING_SHARE: f64 = 0.05;
 
-/// The error rate of the previous version from which failed items are routine.
-const ROUTINE_ERROR_RATE: f64 = 0.001;
-
 /// The calls of one version, on one host or on several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CallSample {
@@ -110,12 +107,6 @@ impl HealthGates<'_> {
             ));
         }
         Ok(true)
-    }
-
-    /// Returns whether a good version may fail on some items, by the user's choice or as the previous one does.
-    pub(super) fn expects_errors(&self) -> bool {
-        self.options.max_error_increase.is_some_and(|increase| increase > 0.0)
-            || self.baseline.error_rate() >= ROUTINE_ERROR_RATE
     }
 
     pub(super) fn is_representative(&self, sample: CallSample) -> bool {

@@ -443,11 +443,11 @@ fn unproven_version_is_judged_by_its_first_calls() {
 }
 
 #[test]
-fn failed_items_are_held_until_the_verdict_unless_errors_are_expected() {
+fn failed_items_are_held_until_the_verdict_unless_errors_are_accepted() {
     for (previous, max_error_increase, holds) in [
         (Some(Build::Old), None, true),
         (Some(Build::Old), Some(0.1), false),
-        (Some(Build::Failing), None, false),
+        (Some(Build::Failing), None, true),
         (None, None, false),
     ] {
         let options = RolloutOptions { max_error_increase, ..options(DeploymentStrategy::Rolling) };
