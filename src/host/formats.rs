@@ -20,16 +20,20 @@ const AUDIT: FormatVersion = FormatVersion::new(1, 0);
 const RESUMED: FormatVersion = FormatVersion::new(1, 0);
 const CLOCK: FormatVersion = FormatVersion::new(1, 0);
 const WORKFLOWS: FormatVersion = FormatVersion::new(1, 0);
-const FLOWS: FormatVersion = FormatVersion::new(1, 0);
+/// 1.1 marks a flow whose host has left its rollout.
+const FLOWS: FormatVersion = FormatVersion::new(1, 1);
 const CLUSTER: FormatVersion = FormatVersion::new(1, 0);
-const PLACED: FormatVersion = FormatVersion::new(1, 0);
+/// 1.1 stores the parameters of records verbatim.
+const PLACED: FormatVersion = FormatVersion::new(1, 1);
 const RESOURCES: FormatVersion = FormatVersion::new(1, 0);
 const WARMING: FormatVersion = FormatVersion::new(1, 0);
 const ARTIFACTS: FormatVersion = FormatVersion::new(1, 0);
-const ROLLOUTS: FormatVersion = FormatVersion::new(1, 0);
+/// 1.1 adds unproven versions, and the marks of removed flows.
+const ROLLOUTS: FormatVersion = FormatVersion::new(1, 1);
 const SCHEDULES: FormatVersion = FormatVersion::new(1, 0);
+const ORIGIN: FormatVersion = FormatVersion::new(1, 0);
 
-const FORMATS: [(&str, FormatVersion); 16] = [
+const FORMATS: [(&str, FormatVersion); 17] = [
     ("host-id", HOST_ID),
     ("keys", KEYS),
     ("key-restrictions", KEY_RESTRICTIONS),
@@ -46,6 +50,7 @@ const FORMATS: [(&str, FormatVersion); 16] = [
     ("artifacts", ARTIFACTS),
     ("rollouts", ROLLOUTS),
     ("schedules", SCHEDULES),
+    ("origin", ORIGIN),
 ];
 
 /// Checks that this release can read the data folder. Ignores unknown formats, because this release never opens their

@@ -91,22 +91,29 @@ fn failed_save_keeps_the_file_and_failed_load_keeps_the_cache() {
 }
 
 #[test]
-fn frozen_cache_file_loads_and_is_written_alike() {
-    let (folder, clock) = (tempfile::tempdir().unwrap(), Arc::new(ManualClock::default()));
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/data/functions-0.2.tar.gz");
-    let name = "functions-0.2/edge-cache.json";
-    assert!(
-        Command::new("tar").args(["-xzf", archive, name]).current_dir(&folder).status().unwrap().success()
-    );
-    let (frozen, saved) = (folder.path().join(name), folder.path().join("saved"));
-
-    // The time at which the file was saved.
+fn frozen_cache_files_load_and_the_newest_is_written_alike() {
+    let folder = tempfile::tempdir().unwrap();
+    let frozen = |set: &str| {
+        let archive = format!("{}/tests/released/data/{set}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+        let name = format!("{set}/edge-cache.json");
+        let unpacked = Command::new("tar").args(["-xzf", &archive, &name]).current_dir(&folder).status();
+        assert!(unpacked.unwrap().success());
+        folder.path().join(name)
+    };
+    let clock = Arc::new(ManualClock::default());
+    // The time at which the files were saved.
     clock.advance(Duration::from_secs(60));
-    let loaded = cache(3, clock.clone());
-    assert_eq!(loaded.load_from_disk(&frozen).unwrap(), 3);
-    loaded.persist_to_disk(&saved).unwrap();
-    assert_eq!(fs::read_to_string(saved).unwrap(), fs::read_to_string(frozen).unwrap());
 
+    let newest = frozen("recovery-0.2");
+    let saved = folder.path().join("saved");
+    let loaded = cache(4, clock.clone());
+    loaded.load_from_disk(&newest).unwrap();
+    loaded.persist_to_disk(&saved).unwrap();
+    assert_eq!(fs::read_to_string(saved).unwrap(), fs::read_to_string(newest).unwrap());
+    assert!(loaded.get("map").unwrap().as_map().is_some());
+
+    let loaded = cache(3, clock.clone());
+    assert_eq!(loaded.load_from_disk(frozen("functions-0.2")).unwrap(), 3);
     clock.advance(Duration::from_secs(10));
     assert_eq!(loaded.get("short"), None);
     assert_eq!(json!(loaded.get("reading")), json!({"celsius": [4.5, -2, true, "ü"]}));

@@ -16,7 +16,8 @@ use crate::host::{
 };
 
 /// The version of the cursor, the credentials, the dead letters and the records of the result log.
-pub(super) const FORMAT: FormatVersion = FormatVersion::new(1, 0);
+/// 1.1 adds idempotency keys to results, and the positions of drops and uploads to the cursor.
+pub(super) const FORMAT: FormatVersion = FormatVersion::new(1, 1);
 
 const FILE: &str = "cursor.json";
 

@@ -5,8 +5,7 @@ import json
 from check_functions import contents_of, expect_answers, functions_host, wait_for_rollout
 from kx import kailash, until
 
-# No command writes this file. `frozen_cache_file_loads_and_is_written_alike` in tests/functions compares it with what
-# `EdgeCache::persist_to_disk` writes.
+# No command writes this file. A test in tests/functions/cache_ops.rs loads it.
 CACHE_FILE = {"format": "1.0", "saved_at": "1970-01-01T00:01:00Z", "entries": [
     {"key": "short", "value": None, "ttl_ms": 5000},
     {"key": "reading", "value": {"celsius": [4.5, -2, True, "ü"]}, "ttl_ms": 300_000},

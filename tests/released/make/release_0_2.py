@@ -20,6 +20,7 @@ from check_0_2 import artifact_command, converge, data_host, placing_hosts, repl
 from devices import make_devices  # noqa: E402
 from functions import make_functions  # noqa: E402
 from kx import Host, clean_environment, kailash, logged, until  # noqa: E402
+from recovery import make_recovery  # noqa: E402
 
 PROGRAM = os.path.abspath(sys.argv[1])
 
@@ -276,6 +277,11 @@ def functions(root):
     return make_functions(PROGRAM, root)
 
 
+def recovery(root):
+    """Backups of a recovered member with idempotent additions, collected tombstones and an unproven version, and of a device with dropped results."""
+    return make_recovery(PROGRAM, root)
+
+
 def formats_of(name):
     """The present numbers of the formats for which guides/formats.md names the data set."""
     rows = re.findall(r"^\| `(\S+)` \|.*\| \[(\d+\.\d+)\]\(.*?\) \| (.*?) \|", (HERE.parents[2] / "guides/formats.md").read_text(), re.MULTILINE)
@@ -283,7 +289,7 @@ def formats_of(name):
 
 
 SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages, "signature-0.2": signature, "placed-0.2": placed, "data-0.2": edge_data,
-        "devices-0.2": devices, "functions-0.2": functions}
+        "devices-0.2": devices, "functions-0.2": functions, "recovery-0.2": recovery}
 for name in sys.argv[2:] or SETS:
     with tempfile.TemporaryDirectory() as folder:
         root = Path(folder) / name

@@ -18,7 +18,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Collection, check_name};
 
-const FORMAT: FormatVersion = FormatVersion::new(1, 0);
+/// 1.1 adds the ids and the cluster of collections, a catalog in each replica, and idempotency keys to strong values.
+const FORMAT: FormatVersion = FormatVersion::new(1, 1);
 
 const FILE: &str = "catalog.json";
 

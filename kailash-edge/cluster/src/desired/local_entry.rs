@@ -7,7 +7,8 @@ use serde::Deserialize;
 use super::{DesiredRecord, RecordChange, RecordKey, Revised};
 use crate::coordination::state::Encoded;
 
-const FORMAT: FormatVersion = FormatVersion::new(1, 0);
+/// 1.1 stores the parameters of records verbatim.
+const FORMAT: FormatVersion = FormatVersion::new(1, 1);
 const MAX_KEY_BYTES: usize = 500;
 const MAX_ENTRY_BYTES: usize = 1 << 20;
 

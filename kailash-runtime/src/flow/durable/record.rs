@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize, de::IgnoredAny};
 
 use crate::flow::{codec, dedup::DedupEntry};
 
-/// The version of the record format.
-const FORMAT: FormatVersion = FormatVersion::new(1, 0);
+/// The version of the record format. 1.1 adds the session, and checksums to positions.
+const FORMAT: FormatVersion = FormatVersion::new(1, 1);
 
 /// The record size at which the rest of a checkpoint continues in the next record.
 const SPLIT_THRESHOLD_BYTES: usize = 4 << 20;

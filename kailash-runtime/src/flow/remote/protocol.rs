@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::flow::durable::{LedgerOffset, RecordId};
 
-/// The version of the protocol.
-pub(super) const FORMAT: FormatVersion = FormatVersion::new(1, 0);
+/// The version of the protocol. 1.1 adds the last record of the consumer to its hello.
+pub(super) const FORMAT: FormatVersion = FormatVersion::new(1, 1);
 
 /// How long the client waits without any data before it reconnects.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(10);

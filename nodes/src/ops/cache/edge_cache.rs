@@ -20,8 +20,8 @@ use serde::{Deserialize, Serialize};
 use super::{Cache, CacheSettings, service::too_large};
 use crate::data::AtomicFile;
 
-/// The format of a saved cache.
-const FORMAT: FormatVersion = FormatVersion::new(1, 0);
+/// The format of a saved cache. 1.1 adds `verbatim`.
+const FORMAT: FormatVersion = FormatVersion::new(1, 1);
 /// The deepest value that a file may hold. The JSON reader must still accept it inside the file's own nesting.
 const MAX_SAVED_DEPTH: usize = 64;
 /// How many times larger than the capacity a file may be. JSON writes a control character in six bytes.
