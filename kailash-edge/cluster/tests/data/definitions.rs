@@ -74,7 +74,8 @@ async fn write_right_after_a_removal_goes_to_the_new_collection() {
 
 #[tokio::test]
 async fn later_generation_of_an_earlier_cluster_joins_the_collection_of_the_new_one() {
-    let ([earlier, _earlier_b, _earlier_c], [mut a, b, _c]) = tokio::join!(three_hosts(), three_hosts());
+    let earlier = TestHost::founder().await;
+    let [mut a, b, _c] = three_hosts().await;
     earlier.define(NAME, spec(&value!({}))).await.unwrap();
     earlier.remove(NAME).await.unwrap();
     assert_eq!(earlier.define(NAME, spec(&value!({}))).await.unwrap().generation, 2);
@@ -86,7 +87,8 @@ async fn later_generation_of_an_earlier_cluster_joins_the_collection_of_the_new_
 
 #[tokio::test]
 async fn collection_of_an_earlier_cluster_keeps_its_zone_and_its_entries() {
-    let ([earlier, _earlier_b, _earlier_c], [mut a, b, c]) = tokio::join!(three_hosts(), three_hosts());
+    let earlier = TestHost::founder().await;
+    let [mut a, b, c] = three_hosts().await;
     earlier.define(NAME, spec(&value!({"place": {"zones": ["eu"]}}))).await.unwrap();
     earlier.put("bolt", 1).await;
     c.define(NAME, spec(&value!({}))).await.unwrap();

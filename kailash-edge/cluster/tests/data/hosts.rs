@@ -81,6 +81,13 @@ impl TestHost {
             .await
     }
 
+    /// Starts `a` as the only member of a new cluster.
+    pub(crate) async fn founder() -> Self {
+        let host = Self::member(&Network::default(), "a", "eu", 0.0).await;
+        host.wait_for_quorum(true).await;
+        host
+    }
+
     async fn member(network: &Network, id: &str, zone: &str, longitude: f64) -> Self {
         let (address, token) = (format!("{id}:1").into(), "a token of tests".into());
         let settings = Settings { address, token, ..Settings::alone(id) };
@@ -90,10 +97,12 @@ impl TestHost {
             Coordinator::open(disk, settings, network.dial(id), clock).await.unwrap();
         tokio::spawn(service.run(CancellationToken::new()));
         network.state().coordinators.insert(id.into(), coordinator.clone());
-        match id {
-            "a" => coordinator.found().await.unwrap(),
-            _ => coordinator.join(&["a:1".into()], true).await.unwrap(),
-        };
+        if id == "a" {
+            coordinator.found().await.unwrap();
+        } else {
+            // A host also repeats a join that has timed out.
+            until("the member joins", async || coordinator.join(&["a:1".into()], true).await.is_ok()).await;
+        }
         let mut description = DataHost::new(profile(id, zone, longitude), Coordination::of(coordinator));
         description.coordination.coordinator().await.unwrap();
         description.peers = Some(network.peers(id));
