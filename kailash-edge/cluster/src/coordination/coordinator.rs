@@ -48,6 +48,7 @@ pub(super) struct CoordinatorShared {
     pub(super) log: LogStore,
     pub(super) machine: MachineStore,
     identity: Mutex<IdentityFile>,
+    is_new: bool,
     pub(super) held_leases: HeldLeases,
     pub(super) last_contact: LastContact,
     /// The term whose leader reports that it has no majority, or 0.
@@ -112,6 +113,7 @@ impl Coordinator {
             log,
             machine,
             identity,
+            is_new: cluster.is_none(),
             held_leases: HeldLeases::default(),
             last_contact: LastContact::default(),
             term_without_quorum: AtomicU64::new(0),
@@ -128,6 +130,11 @@ impl Coordinator {
             elected.map_err(|error| stopped_error(&error))?;
         }
         Ok((coordinator.clone(), CoordinatorService::new(coordinator)))
+    }
+
+    /// Returns whether this member had no cluster when it started.
+    pub(crate) fn is_new(&self) -> bool {
+        self.0.is_new
     }
 
     /// Returns the id of this member.

@@ -18,19 +18,22 @@ impl Site {
         if let Some(folder) = self.folder.clone() {
             let id = id.to_string();
             let reader = folder.clone();
+            // The catalog of an earlier release names no cluster. A new member may have brought it from another.
+            let may_be_foreign = self.cluster().is_some_and(Coordinator::is_new)
+                && self.all().iter().any(|local| local.collection.generation > 0);
             match self.on_disk(move || reader.cluster()).await? {
                 Some(stored) if stored == id => {}
-                Some(_) => {
-                    for local in self.all() {
-                        self.forget_generation(lock, &local).await?;
-                    }
-                    self.on_disk(move || folder.save_cluster(&id)).await?;
-                }
-                None => {
+                None if !may_be_foreign => {
                     // On a full disk the replicas must still sync. The next start tries again.
                     if let Err(error) = self.on_disk(move || folder.save_cluster(&id)).await {
                         tracing::warn!(target: "kailash_edge::data", %error, "cannot store the id of the cluster");
                     }
+                }
+                _ => {
+                    for local in self.all() {
+                        self.forget_generation(lock, &local).await?;
+                    }
+                    self.on_disk(move || folder.save_cluster(&id)).await?;
                 }
             }
         }

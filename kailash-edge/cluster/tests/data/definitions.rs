@@ -92,6 +92,8 @@ async fn collection_of_an_earlier_cluster_keeps_its_zone_and_its_entries() {
     earlier.define(NAME, spec(&value!({"place": {"zones": ["eu"]}}))).await.unwrap();
     earlier.put("bolt", 1).await;
     c.define(NAME, spec(&value!({}))).await.unwrap();
+    // An earlier release does not write this file.
+    std::fs::remove_file(earlier.folder().join("cluster")).unwrap();
     a.take_folder_of(earlier).await;
     until("the mismatch is reported", async || a.status(NAME).unwrap().problem.is_some()).await;
     assert_eq!(c.get("bolt").await, None);
