@@ -41,6 +41,7 @@ pub(super) fn backup(args: &Args) -> Result<ExitCode> {
 /// Runs `kailash restore`.
 pub(super) fn restore(args: &Args) -> Result<ExitCode> {
     let bytes = recovery::restore(&args.backup, &args.data).map_err(Refusal::from)?;
+    writeln!(err(), "runs and flows continue from the backup, and may repeat their later side effects")?;
     report(bytes, &args.data)
 }
 

@@ -90,7 +90,7 @@ impl Environment {
         if !is_allowed {
             let message = format!("pipelines may not read the environment variable `{name}`");
             return Err(Error::new(ErrorKind::Denied, CODE, message)
-                .with_hint("list it in `nodes.env` of the config, or give a device a setting of this name"));
+                .with_hint("list it in `nodes.env` of the config, pass `--allow-env` to `kailash run`, or give a device a setting of this name"));
         }
         std::env::var(name).map(Value::from).map_err(|_| {
             Error::missing(CODE, format!("the environment variable `{name}` is not set"))

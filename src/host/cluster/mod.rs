@@ -253,6 +253,8 @@ async fn join(coordinator: Coordinator, seeds: Vec<Text>, voter: bool) {
             Err(error) if error.retry() == Retry::Never => {
                 return tracing::error!(%error, "this host does not belong to the cluster that it is configured to join");
             }
+            // The seeds of a member may be lost for good.
+            Err(error) if coordinator.status().quorum => tracing::debug!(%error, "cannot reach a seed"),
             Err(error) => tracing::warn!(%error, "cannot reach the cluster yet"),
         }
         tokio::time::sleep(RETRY_DELAY).await;

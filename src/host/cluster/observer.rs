@@ -85,7 +85,7 @@ fn log(event: &GroupEvent) {
             tracing::warn!(term, "the cluster has no leader");
         }
         GroupEvent::QuorumLost => {
-            tracing::warn!("quorum lost: this host accepts no writes");
+            tracing::warn!("quorum lost: this host accepts no writes that need a majority");
         }
         GroupEvent::QuorumRegained => tracing::info!("quorum regained"),
         GroupEvent::PeerLost { host } => {

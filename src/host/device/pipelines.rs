@@ -86,7 +86,7 @@ impl PipelineTable {
                 Error::missing("pipeline.not_cached", format!("the device has no pipeline {shown:?}"));
             match kailash_core::nearest(&shown, loaded.keys().map(Text::as_str)) {
                 Some(similar) => error.with_hint(format!("did you mean `{similar}`?")),
-                None => error.with_hint("add it with `kailash edge cache FILE`, or assign it at the hub"),
+                None => error.with_hint("add it with `kailash edge cache FILE`, or assign it at the hub and run `kailash edge sync`"),
             }
         })
     }
