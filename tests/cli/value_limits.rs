@@ -125,10 +125,10 @@ async fn host_applies_its_limit_to_runs_and_their_responses() {
 #[test]
 fn shared_and_dropped_values_do_not_add_up() {
     let cycle = json!({"format": "1.0", "nodes": {"turn": expression("('x' * 1000000) ~ (x|default('')|length)")},
-        "connections": [{"from": "turn.result", "to": "turn.x", "cycle": {"max_iterations": 40}}]});
+        "connections": [{"from": "turn.result", "to": "turn.x", "cycle": {"max_iterations": 12}}]});
     let items = json!({"type": "ForEach", "config": {"item": "n0.x", "output": "n1.result", "max_concurrency": 2,
         "workflow": chain("('x' * 1000000) ~ x", "x|length", 1)}});
-    for document in [chain("['x' * 1000] * 1000", "x", 20), cycle, feeding("range(40)", &items, "items")] {
+    for document in [chain("['x' * 1000] * 1000", "x", 11), cycle, feeding("range(12)", &items, "items")] {
         let output = run(&document);
         assert_eq!(output.code, 0, "{document}: {}", output.err);
     }

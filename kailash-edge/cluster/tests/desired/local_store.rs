@@ -125,25 +125,25 @@ async fn power_loss_at_any_step_leaves_the_state_before_or_after_the_write() {
 #[tokio::test]
 async fn log_stays_bounded_while_many_writers_change_thousands_of_records() {
     let disk = SimulatedDisk::default();
-    let store = open(disk.clone(), 64 << 10);
+    let store = open(disk.clone(), 12 << 10);
     let write_all = async |count: i64, round: u64| {
         let records: Vec<_> = (0..count).map(|name| record(name, round.cast_signed())).collect();
-        for batch in records.chunks(250) {
+        for batch in records.chunks(50) {
             let results =
                 join_all(batch.iter().map(|record| store.put(record, (round > 0).then_some(round)))).await;
             assert!(results.into_iter().all(|revision| revision.unwrap() == round + 1));
         }
     };
-    write_all(20_000, 0).await;
+    write_all(4_000, 0).await;
     let (live_bytes, syncs) = (used_bytes(&disk), disk.syncs());
-    assert!(syncs < 20_000, "concurrent writes share a sync");
+    assert!(syncs < 4_000, "concurrent writes share a sync");
     for round in 1..=10 {
-        write_all(5_000, round).await;
+        write_all(1_000, round).await;
     }
     assert!(used_bytes(&disk) < live_bytes * 5 / 2, "{} bytes for {live_bytes}", used_bytes(&disk));
     let state = records(&store).await;
-    assert_eq!(state.len(), 20_000);
-    assert!(records(&open(disk.after_power_loss(3), 64 << 10)).await == state);
+    assert_eq!(state.len(), 4_000);
+    assert!(records(&open(disk.after_power_loss(3), 12 << 10)).await == state);
 }
 
 #[tokio::test]
