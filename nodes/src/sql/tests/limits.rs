@@ -9,10 +9,10 @@ use super::{
 
 const NUMBERS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 300000) SELECT i, 'abcdefghij' AS t FROM n";
 
-/// Returns the peak resident memory of this process, in KiB.
-fn peak_memory_kib() -> u64 {
+/// Returns the memory of this process without the pages of its program, in KiB.
+fn anonymous_memory_kib() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();
+    let line = status.lines().find(|line| line.starts_with("RssAnon")).unwrap();
     line.split_whitespace().nth(1).unwrap().parse().unwrap()
 }
 
@@ -86,20 +86,23 @@ mod needs_postgres {
 
     #[tokio::test]
     async fn large_results_stream_in_small_batches() {
-        let before = peak_memory_kib();
+        let before = anonymous_memory_kib();
+        let mut peak = before;
         for db in both_databases().await {
             let run = context();
             let inputs = [Some(value!(NUMBERS)), None].into_iter().collect();
             let mut source = db.source(value!({}), inputs);
             let mut counter = RowCounter::default();
-            while source.pull(&run, &mut counter).await.unwrap() == Progress::More {}
+            while source.pull(&run, &mut counter).await.unwrap() == Progress::More {
+                peak = peak.max(anonymous_memory_kib());
+            }
             assert_eq!(counter.rows, 300_000);
             assert!(counter.largest_batch <= 1024, "{}", counter.largest_batch);
             assert_eq!(source.finish(&run).await.unwrap().get(1), Some(&value!(300_000)));
         }
         // 600,000 rows as maps would use more than 100 MB. Each test runs in its own process, so no other test adds memory
         // here.
-        let grown = peak_memory_kib() - before;
+        let grown = peak - before;
         assert!(grown < 40_000, "{grown} KiB");
     }
 }
