@@ -163,7 +163,6 @@ guides! {
         pipelines_works_as_written: "pipelines.md";
         placement_works_as_written: "placement.md";
         python_works_as_written: "python.md";
-        recovery_works_as_written: "recovery.md";
         runtimes_works_as_written: "runtimes.md";
         sagas_works_as_written: "sagas.md";
         schedules_works_as_written: "schedules.md";
@@ -186,6 +185,7 @@ guides! {
         keys_works_as_written: "keys.md";
         messaging_works_as_written: "messaging.md";
         outputs_works_as_written: "outputs.md";
+        recovery_works_as_written: "recovery.md";
         rollouts_works_as_written: "rollouts.md";
         serving_works_as_written: "serving.md";
         warming_works_as_written: "warming.md";
