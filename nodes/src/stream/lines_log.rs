@@ -5,20 +5,20 @@
 //! ```
 //! After a durable link, each item is written exactly once. Each checkpoint stores the length of the current file.
 //! After a crash, the bytes beyond that length are those of the redelivered batch, and are not written again. After a
-//! restore they may be lines that never come again, so any that differ move to `00000003.ID.cut`. A batch writes to one
+//! restore they may be lines that never come again, so any that differ are kept as [`CutLines`]. A batch writes to one
 //! file. The first file is created and recorded before the first batch, so the same holds for that batch. If another
 //! process has moved, replaced or truncated a file, the node leaves it alone and creates a new one.
 
 use std::{
     fs::{self, File, OpenOptions},
-    io::{self, Seek, SeekFrom, Write},
+    io::{self, Write},
     os::unix::fs::{FileExt, MetadataExt},
     path::PathBuf,
 };
 
 use async_trait::async_trait;
 use kailash_core::{
-    Error, Kind, Result, RunId, Text, Value,
+    Error, Kind, Result, Text, Value,
     node::{
         Body, BuildContext, Context, Effect, Emit, Input, Inputs, Item, NodeType, Output, Outputs, Setup,
         Spec, Stage, StageState,
@@ -28,6 +28,7 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::cut_lines::CutLines;
 use crate::{data::fingerprint::Fingerprint, policy::FileAccess};
 
 /// Appends items to JSON Lines files and rotates them by size.
@@ -74,14 +75,7 @@ impl NodeType for JsonLinesLog {
         let (dir, settings) = (FileAccess::of(cx), *self);
         Ok(Body::stage(move |mut inputs: Inputs, _: &Context| {
             let name = inputs.text(1)?;
-            let files = RotatingFiles {
-                folder: dir.writable(&name)?,
-                settings,
-                number: 0,
-                length: 0,
-                surplus: 0,
-                file: None,
-            };
+            let files = RotatingFiles::new(dir.writable(&name)?, settings);
             Ok(Box::new(LinesLogStage { files: Some(files), name, state: StageState::default() })
                 as Box<dyn Stage>)
         }))
@@ -108,6 +102,7 @@ struct RotatingFiles {
     length: u64,
     /// The number of bytes that an earlier start has written beyond `length`.
     surplus: u64,
+    cut: CutLines,
     file: Option<File>,
 }
 
@@ -183,6 +178,10 @@ impl Stage for LinesLogStage {
 }
 
 impl RotatingFiles {
+    fn new(folder: PathBuf, settings: JsonLinesLog) -> Self {
+        Self { folder, settings, number: 0, length: 0, surplus: 0, cut: CutLines::default(), file: None }
+    }
+
     /// Ensures that a file is open. Reopens the last file at `checkpoint`, or else creates a file
     /// after all existing ones.
     fn open(&mut self, checkpoint: Option<(u64, u64)>, fingerprint: Option<Fingerprint>) -> Result<()> {
@@ -206,6 +205,7 @@ impl RotatingFiles {
         {
             return self.rotate();
         }
+        self.cut = CutLines::of(&path, length).map_err(failed)?;
         self.surplus = file.metadata().map_err(failed)?.len().saturating_sub(length);
         (self.length, self.file) = (length, Some(file));
         Ok(())
@@ -257,7 +257,10 @@ impl RotatingFiles {
         let mut present = vec![0; lines.len().min(usize::try_from(self.surplus).unwrap_or(usize::MAX))];
         file.read_exact_at(&mut present, self.length).map_err(failed)?;
         if !lines.starts_with(&present) {
-            self.cut_surplus(file).map_err(failed)?;
+            self.cut
+                .set_aside(&path, self.length)
+                .and_then(|()| file.set_len(self.length))
+                .map_err(failed)?;
             self.surplus = 0;
             present.clear();
         }
@@ -266,26 +269,13 @@ impl RotatingFiles {
             file.set_len(self.length + self.surplus).map_err(failed)?;
             return Err(failed(error));
         }
+        self.cut.record_written(lines);
         self.length += lines.len() as u64;
         self.surplus -= present.len() as u64;
         if self.length >= self.settings.max_bytes && self.surplus == 0 {
             self.rotate()?;
         }
         Ok(())
-    }
-
-    /// Moves the surplus of `file` to a file beside it.
-    fn cut_surplus(&self, mut file: &File) -> io::Result<()> {
-        let path = self.path(self.number).with_extension(format!("{}.cut", RunId::generate()));
-        let mut cut = File::create_new(&path)?;
-        file.seek(SeekFrom::Start(self.length))?;
-        // On a full disk, each attempt would leave a part.
-        io::copy(&mut file, &mut cut)
-            .and_then(|_| cut.sync_all())
-            .inspect_err(|_| drop(fs::remove_file(&path)))?;
-        File::open(&self.folder)?.sync_all()?;
-        tracing::warn!(target: "kailash::data", path = %path.display(), "lines after the last checkpoint were set aside");
-        file.set_len(self.length)
     }
 
     /// Returns the numbers of the existing files.
@@ -331,14 +321,7 @@ mod tests {
     #[test]
     fn data_after_the_last_checkpoint_is_not_written_twice() {
         let dir = tempfile::tempdir().unwrap();
-        let files = || RotatingFiles {
-            folder: dir.path().into(),
-            settings: JsonLinesLog { max_bytes: 4, max_files: 0 },
-            number: 0,
-            length: 0,
-            surplus: 0,
-            file: None,
-        };
+        let files = || RotatingFiles::new(dir.path().into(), JsonLinesLog { max_bytes: 4, max_files: 0 });
         let mut first = files();
         first.open(None, None).unwrap();
         first.append(b"1\n").unwrap();
@@ -360,14 +343,21 @@ mod tests {
     }
 
     fn files_in(folder: PathBuf) -> RotatingFiles {
-        RotatingFiles {
-            folder,
-            settings: JsonLinesLog::default(),
-            number: 0,
-            length: 0,
-            surplus: 0,
-            file: None,
+        RotatingFiles::new(folder, JsonLinesLog::default())
+    }
+
+    #[test]
+    fn cut_lines_stay_until_each_has_come_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = dir.path().join("00000001.jsonl");
+        fs::write(&log, "1\n1\n1\n2\n{\"torn").unwrap();
+        // Each batch follows a crash.
+        for (length, batch, file_count) in [(2, "2\n", 2), (4, "1\n", 2), (6, "1\n", 1)] {
+            let mut files = files_in(dir.path().into());
+            files.open(Some((1, length)), None).and_then(|()| files.append(batch.as_bytes())).unwrap();
+            assert_eq!(fs::read_dir(dir.path()).unwrap().count(), file_count, "at {length}");
         }
+        assert_eq!(fs::read_to_string(log).unwrap(), "1\n2\n1\n1\n");
     }
 
     #[test]

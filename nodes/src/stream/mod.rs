@@ -1,6 +1,7 @@
 //! Stream nodes for flows: a timer, a counter, time-based joins of streams, and rotating log files.
 
 mod counter;
+mod cut_lines;
 mod fuse;
 mod lines_log;
 mod timer;
