@@ -77,6 +77,7 @@ mod term;
 mod test;
 mod time_argument;
 mod validate;
+mod warning;
 #[cfg(feature = "redis")]
 mod worker;
 

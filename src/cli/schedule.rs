@@ -12,12 +12,12 @@ use reqwest::Method;
 use serde_json::{Value as Json, json};
 
 use super::{
-    data::client::warn_of_unreadable,
     journal::block_on,
     refusal::Refusal,
     remote::{HostOptions, encode_segment},
     term::{aligned, err, one_line, out},
     time_argument,
+    warning::warn_of_unreadable,
 };
 use crate::host::schedules::machine::DEFAULT_RETRY;
 

@@ -14,13 +14,14 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use super::{
     args::EntryArgs,
     status::{CollectionListResponse, CollectionResponse},
-    text::{escaped, json_text, shell_word},
+    text::{json_text, shell_word},
 };
 use crate::cli::{
     custom_tool::CustomTool,
     refusal::Refusal,
     remote::{ClientError, HostClient, HostOptions, encode_segment},
-    term::{TermPainter, err, out},
+    term::out,
+    warning::warn,
 };
 
 /// A page holds up to 24 MiB of values, and their JSON can be several times as large.
@@ -133,19 +134,6 @@ impl DataClient {
         out.flush()?;
         Ok(ExitCode::SUCCESS)
     }
-}
-
-/// Prints a warning to stderr.
-pub(in crate::cli) fn warn(message: &str) -> Result<()> {
-    Ok(writeln!(err(), "{}: {}", TermPainter::stderr().yellow("warning"), escaped(message))?)
-}
-
-/// Warns of each entry that a host could not read for `listing`.
-pub(in crate::cli) fn warn_of_unreadable(listing: &serde_json::Value) -> Result<()> {
-    for (name, failure) in listing["unreadable"].as_object().into_iter().flatten() {
-        warn(&format!("`{name}` is not listed: {}", failure["message"].as_str().unwrap_or_default()))?;
-    }
-    Ok(())
 }
 
 pub(super) fn collection_path(name: &str) -> Result<String, Refusal> {

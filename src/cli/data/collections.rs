@@ -12,7 +12,7 @@ use serde::Deserialize;
 
 use super::{
     args::DefineArgs,
-    client::{DataClient, collection_path, warn},
+    client::{DataClient, collection_path},
     status::CollectionResponse,
     text::escaped,
 };
@@ -22,6 +22,7 @@ use crate::cli::{
     refusal::Refusal,
     remote::{ClientError, HostClient},
     term::err,
+    warning::warn,
 };
 
 /// How often `define` reads a definition that other clients keep changing.

@@ -8,12 +8,13 @@ use kailash_edge::sync::{Conflict, ConflictVersion};
 use serde::Serialize;
 
 use super::{
-    client::{CommandLines, DataClient, warn},
+    client::{CommandLines, DataClient},
     text::{escaped, json_text},
 };
 use crate::cli::{
     entry::exit_with,
     term::{columns, err, one_line, padded, width},
+    warning::warn,
 };
 
 /// The width of the longest timestamp. No column is cut below it, even if lines then wrap.

@@ -10,10 +10,10 @@ use serde::Deserialize;
 
 use super::{
     args::EntryArgs,
-    client::{DataClient, entry_path, warn},
+    client::{DataClient, entry_path},
     text::{escaped, json_text},
 };
-use crate::cli::{diagnostics::plural, refusal::Refusal};
+use crate::cli::{diagnostics::plural, refusal::Refusal, warning::warn};
 
 #[derive(Deserialize)]
 struct ReadEntryResponse {

@@ -16,13 +16,13 @@ use super::{
     report::RolloutReport,
 };
 use crate::cli::{
-    data::client::warn_of_unreadable,
     journal::block_on,
     load::HostDocument,
     params::ParamArgs,
     refusal::Refusal,
     remote::{HostClient, HostOptions},
     term::{aligned, err, out, sanitize},
+    warning::warn_of_unreadable,
 };
 
 const EXAMPLES: &str = "\

@@ -18,11 +18,11 @@ use kailash_runtime::{Journal, Summary};
 use serde_json::{Value as Json, json};
 
 use super::{
-    data::client::warn,
     entry::exit_with,
     journal,
     refusal::Refusal,
     term::{TermPainter, out, sanitize},
+    warning::warn,
 };
 
 const EXAMPLES: &str = "\
