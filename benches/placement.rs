@@ -115,7 +115,8 @@ fn pool(
     policy: AllocationPolicy,
 ) -> Vec<Option<Text>> {
     let mut pool = ResourcePool::new(candidates.iter().map(|candidate| &candidate.profile));
-    let (mut times, mut hosts) = (Vec::new(), Vec::new());
+    let mut times = Vec::new();
+    let mut hosts = Vec::new();
     for request in requests {
         let mut rules = request.rules.clone();
         rules.policy = Some(policy);
@@ -148,7 +149,8 @@ fn placer(mut candidates: Vec<Candidate>, requests: &[PlacementRequest], hosts: 
 }
 
 fn main() {
-    let (candidates, requests) = (candidates(), requests());
+    let candidates = candidates();
+    let requests = requests();
     println!("{:<36}{:>10}{:>10}{:>10}", format!("{} hosts", candidates.len()), "calls", "p50 µs", "p99 µs");
     floor(&candidates, &requests);
     for policy in [AllocationPolicy::FirstFit, AllocationPolicy::RoundRobin, AllocationPolicy::BestFit] {

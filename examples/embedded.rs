@@ -32,7 +32,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let (requests, mut inbox) = mpsc::channel::<Request>(16);
     let service = tokio::spawn(async move {
         while let Some(Request { reading, reply }) = inbox.recv().await {
-            let (workflow, runtime) = (workflow.clone(), runtime.clone());
+            let workflow = workflow.clone();
+            let runtime = runtime.clone();
             tokio::spawn(async move {
                 let params = Params::new().with("route", "input_data", reading);
                 let outcome = runtime.execute_async(&workflow, params).await;

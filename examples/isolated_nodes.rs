@@ -50,7 +50,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     if let Some(part) = FlowPart::of_this_process() {
         return Ok(part.work(system.registry(), services_in(".")?).await?);
     }
-    let (folder, program) = (tempfile::tempdir()?, env::current_exe()?);
+    let folder = tempfile::tempdir()?;
+    let program = env::current_exe()?;
     let crash_folder = folder.path().to_owned();
     let command = move || {
         let mut command = Command::new(&program);

@@ -17,7 +17,8 @@ fn workflow() -> kailash::Result<Workflow> {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let (workflow, runtime) = (workflow()?, kailash::runtime()?);
+    let workflow = workflow()?;
+    let runtime = kailash::runtime()?;
     let handler = async move |Query(query): Query<Map>| {
         let outcome = runtime.execute_async(&workflow, workflow.declared_params(query)?).await;
         outcome?.0.read::<String>("report")

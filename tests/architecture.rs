@@ -158,7 +158,8 @@ fn edge_subcrates_log_under_the_kailash_edge_target() {
 
 #[test]
 fn raft_builds_without_linfa_and_statistics_without_raft() {
-    let (cluster, insights) = (crates_of("kailash-cluster", ""), crates_of("kailash-insights", ""));
+    let cluster = crates_of("kailash-cluster", "");
+    let insights = crates_of("kailash-insights", "");
     assert!(cluster.contains_key("openraft") && !cluster.contains_key("linfa"), "{cluster:?}");
     assert!(insights.contains_key("linfa") && !insights.contains_key("openraft"), "{insights:?}");
     assert!(!insights.contains_key("linfa-logistic"));

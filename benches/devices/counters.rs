@@ -48,7 +48,8 @@ pub(crate) fn process_write_bytes(pid: u32) -> Result<f64> {
 pub(crate) fn disk_write_bytes(folder: &Path) -> Option<f64> {
     rustix::fs::syncfs(fs::File::open(folder).ok()?).ok()?;
     let device = fs::metadata(folder).ok()?.dev();
-    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+    let major = rustix::fs::major(device);
+    let minor = rustix::fs::minor(device);
     let stat = fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/stat")).ok()?;
     Some(stat.split_whitespace().nth(6)?.parse::<f64>().ok()? * 512.0)
 }

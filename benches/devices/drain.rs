@@ -49,7 +49,8 @@ pub(crate) async fn measure() -> Result<()> {
         "| server | syncs before it acknowledges | results/s | server CPU for each |\n|---|---|---|---|"
     );
     for syncs in [true, false] {
-        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+        let mut ours = Vec::new();
+        let mut theirs = Vec::new();
         for _ in 0..ROUNDS {
             ours.push(drain_to_hub(syncs).await?);
             if peer.is_ok() {
@@ -87,7 +88,8 @@ async fn drain_to_hub(syncs: bool) -> Result<DrainRound> {
     hub.expect_results(0).await?;
 
     let mut connection = device.connect().await?;
-    let (cpu_before, started) = (cpu_seconds(hub.pid())?, Instant::now());
+    let cpu_before = cpu_seconds(hub.pid())?;
+    let started = Instant::now();
     connection.post("/sync", &json!({})).await?;
     let round = DrainRound::new(RESULTS, started.elapsed(), cpu_seconds(hub.pid())? - cpu_before);
     hub.expect_results(RESULTS).await?;

@@ -57,7 +57,8 @@ impl SimulatedDevice {
         upload.records.push(&result_record(rand::random_range(0..1 << 20))?.encode()?);
         upload.samples.push(&sample.encode()?);
 
-        let (request, body) = (format!("POST {}", uplink::UPLOAD_PATH), uplink::encode(&upload)?);
+        let request = format!("POST {}", uplink::UPLOAD_PATH);
+        let body = uplink::encode(&upload)?;
         let reply = HttpConnection::open(port).await?.send(&request, &self.headers, &body).await?;
         let reply: UploadReply = uplink::decode(&reply)?;
         ensure!(reply.position == upload.end() && reply.rejected.is_empty(), "not stored: {reply:?}");
@@ -82,7 +83,8 @@ impl SimulatedFleet {
 
     async fn grow_to(&mut self, size: usize) -> Result<()> {
         let add_share = async |first: usize| {
-            let (mut connection, mut devices) = (self.hub.connect().await?, Vec::new());
+            let mut connection = self.hub.connect().await?;
+            let mut devices = Vec::new();
             for number in (self.devices.len()..size).skip(first).step_by(CONCURRENCY) {
                 let key = add_device(&mut connection, &format!("device-{number}")).await?;
                 devices.push(SimulatedDevice::new(&key));
@@ -96,7 +98,8 @@ impl SimulatedFleet {
 
     /// Lets each device report once, without pauses.
     async fn report_all(&mut self) -> Result<()> {
-        let (port, share) = (self.hub.port, self.devices.len().div_ceil(CONCURRENCY));
+        let port = self.hub.port;
+        let share = self.devices.len().div_ceil(CONCURRENCY);
         let clients = self.devices.chunks_mut(share).map(|devices| async move {
             for device in devices {
                 device.report(port).await?;
@@ -114,13 +117,15 @@ impl SimulatedFleet {
 
 pub(crate) async fn measure_at_real_pace() -> Result<()> {
     let mut fleet = SimulatedFleet::start().await?;
-    let (pid, port) = (fleet.hub.pid(), fleet.hub.port);
+    let pid = fleet.hub.pid();
+    let port = fleet.hub.port;
     let empty = ResidentMemory::of(pid)?;
     fleet.grow_to(PACED_DEVICES).await?;
     fleet.report_all().await?;
 
     // Each device starts on time, however long the others wait for their replies.
-    let (cpu_before, started) = (cpu_seconds(pid)?, Instant::now());
+    let cpu_before = cpu_seconds(pid)?;
+    let started = Instant::now();
     let spacing = REPORT_INTERVAL / u32::try_from(PACED_DEVICES)?;
     let due_times = (0..).map(|turn| started + spacing * turn).take_while(|due| *due < started + PACED_TIME);
     let reports = fleet.devices.iter_mut().zip(due_times).map(|(device, due)| async move {
@@ -128,7 +133,8 @@ pub(crate) async fn measure_at_real_pace() -> Result<()> {
         device.report(port).await.map(|()| due.elapsed().as_secs_f64() * 1e3)
     });
     let mut latencies = try_join_all(reports).await?;
-    let (cpu, elapsed) = (cpu_seconds(pid)? - cpu_before, started.elapsed().as_secs_f64());
+    let cpu = cpu_seconds(pid)? - cpu_before;
+    let elapsed = started.elapsed().as_secs_f64();
     let memory = ResidentMemory::of(pid)?;
     fleet.check_results().await?;
 
@@ -158,9 +164,11 @@ pub(crate) async fn measure_slope() -> Result<()> {
     let mut previous = (0, ResidentMemory::of(pid)?);
     for size in SLOPE_STEPS {
         fleet.grow_to(size).await?;
-        let (cpu_before, started) = (cpu_seconds(pid)?, Instant::now());
+        let cpu_before = cpu_seconds(pid)?;
+        let started = Instant::now();
         fleet.report_all().await?;
-        let (cpu, elapsed) = (cpu_seconds(pid)? - cpu_before, started.elapsed().as_secs_f64());
+        let cpu = cpu_seconds(pid)? - cpu_before;
+        let elapsed = started.elapsed().as_secs_f64();
         let memory = ResidentMemory::of(pid)?;
         println!(
             "| {size} | {elapsed:.1} s | {:.0} | {:.0} µs | {:.1} MB | {:.1} MB | {:.0} bytes |",

@@ -46,7 +46,8 @@ impl HttpConnection {
     }
 
     pub(crate) async fn post(&mut self, path: &str, body: &Json) -> Result<Json> {
-        let (request, body) = (format!("POST {path}"), serde_json::to_vec(body)?);
+        let request = format!("POST {path}");
+        let body = serde_json::to_vec(body)?;
         Ok(serde_json::from_slice(&self.send(&request, "content-type: application/json\r\n", &body).await?)?)
     }
 }

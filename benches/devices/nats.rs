@@ -39,8 +39,10 @@ pub(crate) struct NatsServer {
 impl NatsServer {
     /// Starts a server that syncs before each acknowledgement, or only every two minutes, which is its default.
     pub(crate) fn start(syncs: bool) -> Result<Self> {
-        let (folder, port) = (tempfile::tempdir()?, free_port()?);
-        let (file, interval) = (folder.path().join("nats.conf"), if syncs { "always" } else { "2m" });
+        let folder = tempfile::tempdir()?;
+        let port = free_port()?;
+        let file = folder.path().join("nats.conf");
+        let interval = if syncs { "always" } else { "2m" };
         let store = format!("store_dir: \"{}\"\nsync_interval: \"{interval}\"", folder.path().display());
         fs::write(&file, format!("listen: \"127.0.0.1:{port}\"\njetstream {{\n{store}\n}}\n"))?;
         let child = Command::new("nats-server").arg("-c").arg(file).stderr(Stdio::null()).spawn()?;
@@ -64,7 +66,8 @@ impl NatsServer {
             }
         };
         stream.set_nodelay(true).and(stream.set_read_timeout(Some(REPLY_TIMEOUT)))?;
-        let (reader, writer) = (stream.try_clone()?, BufWriter::with_capacity(1 << 16, stream));
+        let reader = stream.try_clone()?;
+        let writer = BufWriter::with_capacity(1 << 16, stream);
         let mut publisher = NatsPublisher { reader: BufReader::with_capacity(1 << 16, reader), writer };
         let options = json!({ "verbose": false, "headers": true, "no_responders": true });
         write!(publisher.writer, "CONNECT {options}\r\nSUB inbox 1\r\n")?;
@@ -95,7 +98,10 @@ impl NatsPublisher {
         messages: &[(String, Vec<u8>)],
         limit: Duration,
     ) -> Result<(usize, Duration)> {
-        let (started, mut sent, mut acknowledged, mut last) = (Instant::now(), 0, 0, Vec::new());
+        let started = Instant::now();
+        let mut sent = 0;
+        let mut acknowledged = 0;
+        let mut last = Vec::new();
         while acknowledged < messages.len() && started.elapsed() < limit {
             for (id, payload) in &messages[sent..messages.len().min(acknowledged + WINDOW)] {
                 let header = format!("NATS/1.0\r\nNats-Msg-Id: {id}\r\n\r\n");

@@ -30,14 +30,16 @@ pub(crate) struct HostProcess {
 impl HostProcess {
     /// Starts a hub that syncs each upload to its disk before it answers, or one that does not.
     pub(crate) async fn hub(root: &Path, syncs: bool) -> Result<Self> {
-        let (port, mut command) = (free_port()?, Command::new(PROGRAM));
+        let port = free_port()?;
+        let mut command = Command::new(PROGRAM);
         command.args(["serve", "--data"]).arg(root.join("hub"));
         command.args(["--listen", &format!("127.0.0.1:{port}"), "--set", &format!("devices.sync={syncs}")]);
         Self::start(command, port, &root.join("hub.log")).await
     }
 
     pub(crate) async fn device(root: &Path, settings: &[String]) -> Result<Self> {
-        let (port, mut command) = (free_port()?, Command::new(PROGRAM));
+        let port = free_port()?;
+        let mut command = Command::new(PROGRAM);
         command.args(["edge", "-d"]).arg(root.join("device")).args(["start", "-p", &port.to_string()]);
         // Nothing listens there, and no pipeline needs a model.
         command.args(["--set", &format!("llm.base_url=http://127.0.0.1:{}", free_port()?)]);

@@ -44,7 +44,8 @@ pub(crate) async fn measure() -> Result<()> {
     println!("\nStored runs of a pipeline with two stages; medians of {ROUNDS} rounds\n");
     println!("| caller | runs at a time | runs/s | CPU for each |\n|---|---|---|---|");
     for concurrency in CONCURRENCIES {
-        let (mut in_process, mut over_http) = (Vec::new(), Vec::new());
+        let mut in_process = Vec::new();
+        let mut over_http = Vec::new();
         for _ in 0..ROUNDS {
             in_process.push(run_in_process(tempfile::tempdir()?.path(), concurrency).await?);
             over_http.push(run_over_http(tempfile::tempdir()?.path(), concurrency).await?);
@@ -68,9 +69,11 @@ async fn time_callers(
     pid: u32,
     callers: impl Future<Output = Result<Vec<usize>>>,
 ) -> Result<(RunRate, usize)> {
-    let (cpu_before, started) = (cpu_seconds(pid)?, Instant::now());
+    let cpu_before = cpu_seconds(pid)?;
+    let started = Instant::now();
     let runs: usize = callers.await?.into_iter().sum();
-    let (elapsed, cpu) = (started.elapsed(), cpu_seconds(pid)? - cpu_before);
+    let elapsed = started.elapsed();
+    let cpu = cpu_seconds(pid)? - cpu_before;
     Ok((RunRate { per_second: runs as f64 / elapsed.as_secs_f64(), cpu_us: cpu * 1e6 / runs as f64 }, runs))
 }
 
@@ -110,7 +113,8 @@ async fn run_over_http(root: &Path, concurrency: usize) -> Result<RunRate> {
 
     let end = Instant::now() + ROUND_TIME;
     let caller = async |_| {
-        let (mut connection, mut runs) = (device.connect().await?, 0);
+        let mut connection = device.connect().await?;
+        let mut runs = 0;
         while Instant::now() < end {
             workload::execute(&mut connection, runs).await?;
             runs += 1;

@@ -37,7 +37,8 @@ pub(crate) async fn measure() -> Result<()> {
         execute_all(&device, 0..backlog, FILL_CONCURRENCY).await?;
         drop(device);
 
-        let (mut times, mut memory) = (Vec::new(), Vec::new());
+        let mut times = Vec::new();
+        let mut memory = Vec::new();
         for number in 0..STARTS {
             let started = Instant::now();
             let device = HostProcess::device(root.path(), &settings).await?;

@@ -58,7 +58,8 @@ async fn print_row(
     folder: &Path,
     work: impl Future<Output = Result<()>>,
 ) -> Result<()> {
-    let (disk_before, process_before) = (disk_write_bytes(folder), process_write_bytes(pid)?);
+    let disk_before = disk_write_bytes(folder);
+    let process_before = process_write_bytes(pid)?;
     work.await?;
     let each = |bytes: f64| format!("{:.2} KiB", bytes / RESULTS as f64 / 1024.0);
     let process = each(process_write_bytes(pid)? - process_before);

@@ -96,7 +96,9 @@ impl ArrivalReader {
     /// Waits until an item that is emitted from now on arrives without a backlog. Returns the arrivals since the last
     /// call, and the last of them.
     pub(crate) async fn until_steady(&mut self) -> Result<(Vec<Arrival>, Arrival)> {
-        let (started, now_ns, mut arrivals) = (Instant::now(), monotonic_ns(), Vec::new());
+        let started = Instant::now();
+        let now_ns = monotonic_ns();
+        let mut arrivals = Vec::new();
         loop {
             arrivals.extend(self.read()?);
             let last = arrivals.last().copied();

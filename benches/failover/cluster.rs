@@ -81,7 +81,8 @@ impl BenchCluster {
     }
 
     pub(crate) fn start_host(&mut self, index: usize) -> Result<()> {
-        let (host, data) = (&self.hosts[index], self.data_folder(index));
+        let host = &self.hosts[index];
+        let data = self.data_folder(index);
         let settings = [
             format!("identity.id={}", host_name(index)),
             format!("cluster.listen={}", host.cluster_address),
@@ -134,7 +135,8 @@ impl BenchCluster {
             request = request.json(&body);
         }
         let response = request.send().await?;
-        let (status, text) = (response.status(), response.text().await?);
+        let status = response.status();
+        let text = response.text().await?;
         ensure!(status.is_success(), "{method} {path}: {status} {text}");
         Ok(if text.is_empty() { Json::Null } else { serde_json::from_str(&text)? })
     }
@@ -233,7 +235,8 @@ impl BenchCluster {
     /// Moves the counter to `target`, and returns the completed migration.
     pub(crate) async fn migrate(&self, target: usize, compresses: bool) -> Result<Json> {
         let body = json!({ "workloads": ["bench/count"], "target": host_name(target), "enable_compression": compresses });
-        let (source, started) = (other_host(target), Instant::now());
+        let source = other_host(target);
+        let started = Instant::now();
         let mut migration = self.request(source, Method::POST, "/migrations", Some(body)).await?;
         let path = format!("/migrations/{}?wait=true", migration["id"].as_str().context("no id")?);
         while migration["phase"] != "completed" {

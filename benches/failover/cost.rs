@@ -30,18 +30,19 @@ struct CostSamples {
 
 pub(crate) async fn measure(cluster: &mut BenchCluster, rounds: usize) -> Result<()> {
     cluster.elect(|leader| leader != OWNER).await?;
-    let (pid, mut results) = (cluster.pid(OWNER)?, [CostSamples::default(), CostSamples::default()]);
+    let pid = cluster.pid(OWNER)?;
+    let mut results = [CostSamples::default(), CostSamples::default()];
     for round in 1..=rounds {
         for (samples, has_standby) in results.iter_mut().zip([false, true]) {
             cluster.deploy(OWNER, has_standby).await?;
             sleep(WARM_UP_TIME).await;
-            let ((_, first), ticks) = (cluster.arrivals.until_steady().await?, cpu_ticks(pid)?);
+            let (_, first) = cluster.arrivals.until_steady().await?;
+            let ticks = cpu_ticks(pid)?;
             sleep(CPU_WINDOW).await;
-            let ((_, last), ticks) = (cluster.arrivals.until_steady().await?, cpu_ticks(pid)? - ticks);
-            let (items, seconds) = (
-                (last.number - first.number) as f64,
-                millis_between(first.arrived_ns, last.arrived_ns) / 1e3,
-            );
+            let (_, last) = cluster.arrivals.until_steady().await?;
+            let ticks = cpu_ticks(pid)? - ticks;
+            let items = (last.number - first.number) as f64;
+            let seconds = millis_between(first.arrived_ns, last.arrived_ns) / 1e3;
             samples.cpu_per_item.push(ticks as f64 * MICROS_PER_TICK / items);
             samples.items_per_s.push(items / seconds);
             samples.checkpoints_per_s.push((last.batch - first.batch) as f64 / seconds);
@@ -79,7 +80,8 @@ fn cpu_ticks(pid: u32) -> Result<u64> {
 
 /// Counts the syncs of a host with strace, and describes the result. Tracing slows the host down, so its batches grow.
 async fn count_syncs(cluster: &mut BenchCluster, pid: u32) -> Result<String> {
-    let (summary, messages) = (cluster.folder().join("syncs"), cluster.folder().join("strace.log"));
+    let summary = cluster.folder().join("syncs");
+    let messages = cluster.folder().join("strace.log");
     let mut command = Command::new("strace");
     command.args(["-c", "-f", "-e", "trace=fdatasync,fsync", "-p", &pid.to_string(), "-o"]).arg(&summary);
     let mut strace =

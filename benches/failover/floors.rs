@@ -15,14 +15,16 @@ const BLOCK_BYTES: usize = 1 << 20;
 /// Returns both ends of a loopback connection.
 fn connect() -> io::Result<(TcpStream, TcpStream)> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
-    let (client, server) = (TcpStream::connect(listener.local_addr()?)?, listener.accept()?.0);
+    let client = TcpStream::connect(listener.local_addr()?)?;
+    let server = listener.accept()?.0;
     client.set_nodelay(true).and(server.set_nodelay(true))?;
     Ok((client, server))
 }
 
 /// Returns `count` times in milliseconds for a round trip in which the other side appends 256 bytes and syncs them.
 pub(crate) fn synced_round_trips(folder: &Path, count: usize) -> Result<Vec<f64>> {
-    let ((mut client, mut server), mut file) = (connect()?, tempfile::tempfile_in(folder)?);
+    let (mut client, mut server) = connect()?;
+    let mut file = tempfile::tempfile_in(folder)?;
     let receiver = thread::spawn(move || {
         let mut record = [0; 256];
         (0..count).try_for_each(|_| {
@@ -47,11 +49,13 @@ pub(crate) fn synced_round_trips(folder: &Path, count: usize) -> Result<Vec<f64>
 pub(crate) fn hashed_copy(folder: &Path, size: usize) -> Result<f64> {
     let mut block = vec![0; BLOCK_BYTES];
     blake3::Hasher::new().finalize_xof().fill(&mut block);
-    let ((mut client, mut server), mut file) = (connect()?, tempfile::tempfile_in(folder)?);
+    let (mut client, mut server) = connect()?;
+    let mut file = tempfile::tempfile_in(folder)?;
     let lengths = move || (0..size).step_by(BLOCK_BYTES).map(move |offset| BLOCK_BYTES.min(size - offset));
     let started = Instant::now();
     let receiver = thread::spawn(move || {
-        let (mut buffer, mut hasher) = (vec![0; BLOCK_BYTES], blake3::Hasher::new());
+        let mut buffer = vec![0; BLOCK_BYTES];
+        let mut hasher = blake3::Hasher::new();
         for length in lengths() {
             server.read_exact(&mut buffer[..length])?;
             hasher.update(&buffer[..length]);
@@ -60,7 +64,8 @@ pub(crate) fn hashed_copy(folder: &Path, size: usize) -> Result<f64> {
         file.sync_data()?;
         server.write_all(hasher.finalize().as_bytes())
     });
-    let (mut hasher, mut received_hash) = (blake3::Hasher::new(), [0; 32]);
+    let mut hasher = blake3::Hasher::new();
+    let mut received_hash = [0; 32];
     for length in lengths() {
         hasher.update(&block[..length]);
         client.write_all(&block[..length])?;

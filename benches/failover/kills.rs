@@ -23,7 +23,9 @@ struct FailoverSample {
 }
 
 pub(crate) async fn measure(cluster: &mut BenchCluster, rounds: usize) -> Result<()> {
-    let (mut owner, mut samples, mut round_trips) = (1, Vec::new(), Vec::new());
+    let mut owner = 1;
+    let mut samples = Vec::new();
+    let mut round_trips = Vec::new();
     cluster.deploy(owner, true).await?;
     for round in 0..rounds {
         let kills_leader = round % 2 == 1;
@@ -82,7 +84,8 @@ async fn fail_over(cluster: &mut BenchCluster, owner: usize) -> Result<FailoverS
     wait_until("the standby owns the counter", POLL_INTERVAL, is_promoted).await?;
     let promotion = millis_between(killed_ns, monotonic_ns());
 
-    let (pid, (arrivals, _)) = (u64::from(cluster.pid(standby)?), cluster.arrivals.until_steady().await?);
+    let pid = u64::from(cluster.pid(standby)?);
+    let (arrivals, _) = cluster.arrivals.until_steady().await?;
     let first =
         arrivals.iter().find(|arrival| arrival.pid == pid).context("the standby has counted no item")?;
     Ok(FailoverSample {

@@ -51,7 +51,9 @@ fn main() -> ExitCode {
 
 #[tokio::main(flavor = "current_thread")]
 async fn run(arguments: &[String]) -> Result<()> {
-    let (mut sections, mut rounds, mut arguments) = (Vec::new(), None, arguments.iter());
+    let mut sections = Vec::new();
+    let mut rounds = None;
+    let mut arguments = arguments.iter();
     while let Some(argument) = arguments.next() {
         match argument.as_str() {
             "--rounds" => {

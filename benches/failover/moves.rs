@@ -34,9 +34,12 @@ struct MoveSample {
 }
 
 pub(crate) async fn measure(cluster: &mut BenchCluster, kind: MoveKind, rounds: usize) -> Result<()> {
-    let (has_standby, mut owner) = (kind == MoveKind::ToStandby, 1);
+    let has_standby = kind == MoveKind::ToStandby;
+    let mut owner = 1;
     cluster.deploy(owner, has_standby).await?;
-    let (mut samples, mut round_trips, mut copies) = (Vec::new(), Vec::new(), Vec::new());
+    let mut samples = Vec::new();
+    let mut round_trips = Vec::new();
+    let mut copies = Vec::new();
     for _ in 0..rounds {
         owner = other_host(owner);
         let sample = move_once(cluster, owner, kind != MoveKind::Uncompressed).await?;

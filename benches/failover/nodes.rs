@@ -87,7 +87,8 @@ impl Source for PacedSource {
         let overdue = self.due.elapsed().div_duration_f64(ITEM_INTERVAL) as usize;
         let count = (overdue + 1).min(out.room()).min(MAX_BATCH) as u64;
         self.due += ITEM_INTERVAL * count as u32;
-        let (first, now) = (fetch_add(&mut self.state, "next", count), monotonic_ns());
+        let first = fetch_add(&mut self.state, "next", count);
+        let now = monotonic_ns();
         out.emit(0, (first..first + count).map(|number| pack([number, now])).collect()).await?;
         Ok(Progress::More)
     }
@@ -139,7 +140,8 @@ impl Stage for CounterStage {
     }
 
     async fn process(&mut self, _: usize, items: Vec<Item>, _: &Context, out: &mut dyn Emit) -> Result<()> {
-        let (pid, batch) = (std::process::id().into(), fetch_add(&mut self.state, "batches", 1));
+        let pid = std::process::id().into();
+        let batch = fetch_add(&mut self.state, "batches", 1);
         let mut counted = Vec::with_capacity(items.len());
         for item in &items {
             let [number, emitted_ns] = unpack(item)?;
@@ -189,7 +191,8 @@ struct SinkStage {
 #[async_trait]
 impl Stage for SinkStage {
     async fn process(&mut self, _: usize, items: Vec<Item>, _: &Context, _: &mut dyn Emit) -> Result<()> {
-        let (arrived_ns, mut arrivals) = (monotonic_ns(), Vec::<Arrival>::new());
+        let arrived_ns = monotonic_ns();
+        let mut arrivals = Vec::<Arrival>::new();
         let first = fetch_add(&mut self.state, "next", items.len() as u64);
         for (expected, item) in (first..).zip(&items) {
             let [number, emitted_ns, count, counted_ns, pid, batch] = unpack(item)?;

@@ -78,13 +78,15 @@ fn chain(kind: &str) -> Workflow {
 fn completions(kind: &str, settings: Settings) -> f64 {
     let executor = tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("an executor");
     let runtime = LocalRuntime::with_settings(Services::default(), settings).expect("settings");
-    let (workflow, completed) = (chain(kind), Arc::new(AtomicU64::new(0)));
+    let workflow = chain(kind);
+    let completed = Arc::new(AtomicU64::new(0));
     let started = Instant::now();
     executor.block_on(async {
         let runs: Vec<_> = (0..RUNS)
             .map(|_| {
-                let (runtime, workflow, completed) =
-                    (runtime.clone(), workflow.clone(), Arc::clone(&completed));
+                let runtime = runtime.clone();
+                let workflow = workflow.clone();
+                let completed = Arc::clone(&completed);
                 tokio::spawn(async move {
                     while started.elapsed() < MEASURE_TIME {
                         runtime.execute_async(&workflow, Params::new()).await.expect("the run completes");
@@ -110,7 +112,8 @@ fn journaled(kind: &str, folder: &Path) -> f64 {
 
 fn syncs(folder: &Path) -> f64 {
     let mut file = File::create(folder.join("floor")).expect("a file");
-    let (started, mut count) = (Instant::now(), 0_u64);
+    let started = Instant::now();
+    let mut count = 0_u64;
     while started.elapsed() < MEASURE_TIME {
         file.write_all(&[7; 200]).expect("written");
         file.sync_data().expect("synced");

@@ -51,11 +51,16 @@ impl Connection {
 
 fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().collect();
-    let (port, qos) = (&arguments[1], u8::from(arguments[2] == "1"));
-    let (mut from, mut to) = (Connection::open(port, b'a')?, Connection::open(port, b'b')?);
+    let port = &arguments[1];
+    let qos = u8::from(arguments[2] == "1");
+    let mut from = Connection::open(port, b'a')?;
+    let mut to = Connection::open(port, b'b')?;
     from.socket.write_all(&[0x82, 8, 0, 1, 0, 0, 2, b'i', b'n', qos])?;
     let id_length = 2 * usize::from(qos);
-    let (mut acks, mut out, mut id, mut unacknowledged) = (Vec::new(), Vec::new(), 0_u16, 0);
+    let mut acks = Vec::new();
+    let mut out = Vec::new();
+    let mut id = 0_u16;
+    let mut unacknowledged = 0;
     loop {
         from.read(|kind, body| {
             if kind >> 4 != 3 {

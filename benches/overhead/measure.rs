@@ -87,7 +87,8 @@ impl Comparison {
             }
             return;
         }
-        let (cpu, wall) = (cpu_ns(), Instant::now());
+        let cpu = cpu_ns();
+        let wall = Instant::now();
         work();
         let wall_ns = wall.elapsed().as_nanos() as f64 / self.nodes;
         let timing = NodeTiming { cpu_ns: (cpu_ns() - cpu) / self.nodes, wall_ns };
@@ -126,7 +127,8 @@ pub(crate) fn report(rounds: &Comparison, base: &str) {
     );
     for name in &rounds.order {
         let m = rounds.median(name);
-        let (cpu, wall) = (rounds.ratio(name, base, |m| m.cpu_ns), rounds.ratio(name, base, |m| m.wall_ns));
+        let cpu = rounds.ratio(name, base, |m| m.cpu_ns);
+        let wall = rounds.ratio(name, base, |m| m.wall_ns);
         let added =
             median(rounds.samples[name].iter().zip(&rounds.samples[base]).map(|(a, b)| a.cpu_ns - b.cpu_ns));
         println!("  {name:<30} {:>12.1} {:>12.1} {cpu:>9.2} {wall:>9.3} {added:>12.1}", m.cpu_ns, m.wall_ns);

@@ -15,7 +15,8 @@ const STARTS: usize = 21;
 /// Starts the command repeatedly and prints the medians.
 #[expect(clippy::disallowed_methods, reason = "memory settles after startup, and no event signals when")]
 pub(crate) fn measure() -> BenchResult {
-    let (mut ready, mut resident) = (Vec::new(), Vec::new());
+    let mut ready = Vec::new();
+    let mut resident = Vec::new();
     for _ in 0..STARTS {
         let folder = tempfile::tempdir()?;
         let port = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
@@ -39,7 +40,8 @@ pub(crate) fn measure() -> BenchResult {
         server.kill()?;
         server.wait()?;
     }
-    let (ready, resident) = (median(&mut ready), median(&mut resident));
+    let ready = median(&mut ready);
+    let resident = median(&mut resident);
     println!("\nidle `kailash serve`: ready {ready:.1} ms after start, {resident:.1} MB resident");
     Ok(())
 }

@@ -35,7 +35,8 @@ pub(crate) fn compare(options: &[&str]) -> BenchResult {
             None => Ok(default),
         }
     };
-    let (seconds, rounds) = (option("--seconds", 3)?, option("--rounds", 5)?);
+    let seconds = option("--seconds", 3)?;
+    let rounds = option("--rounds", 5)?;
     let mut all = NAMES.map(|_| Vec::new());
     for _ in 0..rounds {
         for (name, measured) in NAMES.iter().zip(&mut all) {

@@ -40,7 +40,8 @@ pub(crate) fn measure(folder: &Path) -> BenchResult {
         let started = Instant::now();
         let mut pending = Vec::with_capacity(1000);
         for index in 0..RUNS {
-            let (workflow, params) = (workflow.clone(), Params::new());
+            let workflow = workflow.clone();
+            let params = Params::new();
             let priority = Priority::Normal;
             let request =
                 Request { workflow, version: 0, params, priority, key: None, listened: false, parent: None };

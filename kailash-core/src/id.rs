@@ -177,7 +177,8 @@ mod tests {
         let before = Uuid::now_v7();
         let ids: Vec<RunId> = (0..10_000).map(|_| RunId::generate()).collect();
         assert!(ids.is_sorted_by(|a, b| a < b));
-        let (first, last) = (ids[0].0, ids[9_999].0);
+        let first = ids[0].0;
+        let last = ids[9_999].0;
         assert_eq!((first.get_version_num(), first.get_variant()), (7, uuid::Variant::RFC4122));
         assert!(before.as_u128() >> 80 <= first.as_u128() >> 80);
         assert!(last.as_u128() >> 80 <= Uuid::now_v7().as_u128() >> 80);

@@ -26,7 +26,10 @@ impl TraceParent {
             let digits = part.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
             (digits && part.len() == length).then(|| u128::from_str_radix(part, 16).ok())?
         };
-        let (version, trace, span, flags) = (hex(2)?, hex(32)?, hex(16)?, hex(2)?);
+        let version = hex(2)?;
+        let trace = hex(32)?;
+        let span = hex(16)?;
+        let flags = hex(2)?;
         let span = u64::try_from(span).ok()?;
         let is_complete = version != 0 || parts.next().is_none();
         (version != 0xff && is_complete && trace != 0 && span != 0).then_some(Self {

@@ -124,7 +124,9 @@ fn build_harness(
         let (required, optional): (Vec<usize>, Vec<usize>) =
             (0..INPUTS.len()).partition(|input| node.required[*input]);
         let order: Vec<usize> = required.iter().chain(&optional).copied().collect();
-        let (log, fails, emits) = (Arc::clone(log), node.fails, node.emits);
+        let log = Arc::clone(log);
+        let fails = node.fails;
+        let emits = node.emits;
         let body = move |inputs: kailash_core::node::Inputs, _: &kailash_core::node::Context| {
             log.lock().expect("no panic").push(BodyEvent::Started(index));
             let mut values = [None; 3];

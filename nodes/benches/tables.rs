@@ -14,7 +14,8 @@ fn write_csv(path: &Path, rows: u64) {
     let mut file = std::io::BufWriter::new(File::create(path).expect("create the file"));
     writeln!(file, "id,machine,time,temperature,note").expect("write the header");
     for id in 0..rows {
-        let (hour, note) = (id / 3600 % 24, "some text to carry along");
+        let hour = id / 3600 % 24;
+        let note = "some text to carry along";
         writeln!(file, "{id},machine-{},2026-03-02T{hour:02}:00:00Z,{}.5,\"{note}, {id}\"", id % 5, id % 100)
             .expect("write a row");
     }
@@ -24,7 +25,8 @@ fn write_csv(path: &Path, rows: u64) {
 fn csv_records(path: &Path) -> usize {
     let mut reader =
         csv::ReaderBuilder::new().buffer_capacity(64 << 10).from_path(path).expect("open the file");
-    let (mut record, mut rows) = (csv::ByteRecord::new(), 0);
+    let mut record = csv::ByteRecord::new();
+    let mut rows = 0;
     while reader.read_byte_record(&mut record).expect("read a record") {
         rows += 1;
     }
@@ -35,7 +37,8 @@ fn csv_and_maps(path: &Path) -> usize {
     let mut reader =
         csv::ReaderBuilder::new().buffer_capacity(64 << 10).from_path(path).expect("open the file");
     let names: Vec<Text> = reader.headers().expect("read the header").iter().map(Text::from).collect();
-    let (mut record, mut rows) = (csv::ByteRecord::new(), 0);
+    let mut record = csv::ByteRecord::new();
+    let mut rows = 0;
     while reader.read_byte_record(&mut record).expect("read a record") {
         let mut map = Map::with_capacity(names.len());
         for (name, field) in names.iter().zip(&record) {

@@ -123,7 +123,8 @@ fn is_too_sparse(history: &[Point]) -> bool {
 }
 
 fn predict(history: &[Point], minutes: u32) -> Result<Vec<ForecastPoint>> {
-    let (mut scaler, key) = (Scaler::new(ScalerSettings::default())?, ResourceKey::new("local", "series")?);
+    let mut scaler = Scaler::new(ScalerSettings::default())?;
+    let key = ResourceKey::new("local", "series")?;
     // The scaler models demand, which is never negative. Shift the series up for training, and shift the forecast back.
     let offset = history.iter().map(|point| point.value).fold(0.0, f64::min);
     for point in history {

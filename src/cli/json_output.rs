@@ -100,7 +100,8 @@ pub(super) fn print_refused(refusal: &Refusal) -> Result<()> {
         item: None,
         inputs: None,
     });
-    let (empty, non_finite) = (Value::from(Map::new()), Cell::new(0));
+    let empty = Value::from(Map::new());
+    let non_finite = Cell::new(0);
     write(&RunJson {
         run_id: None,
         status: "refused",
@@ -120,9 +121,11 @@ fn print(
     errors: Vec<ErrorJson<'_>>,
     elapsed: Duration,
 ) -> Result<usize> {
-    let (values, non_finite) = (Value::from(results.to_map()), Cell::new(0));
+    let values = Value::from(results.to_map());
+    let non_finite = Cell::new(0);
     // The declared outputs repeat values of the results, which are counted there.
-    let (outputs, repeated) = (results.outputs().map(Value::from), Cell::new(0));
+    let outputs = results.outputs().map(Value::from);
+    let repeated = Cell::new(0);
     let output = pipeline::is_translated(results.workflow()).then(|| {
         let output = outputs.as_ref().and_then(|outputs| outputs.get(pipeline::OUTPUT));
         output.filter(|_| errors.is_empty()).cloned().unwrap_or_default()

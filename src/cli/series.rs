@@ -97,7 +97,9 @@ pub(super) fn read(path: &Path, columns: &SeriesColumns) -> Result<Vec<SeriesPoi
     let value = value_column(table.columns(), time, columns.value.as_deref()).with_context(in_file)?;
     let with_path = |error: Error| file_error(path, &error);
     table.set_type(value, ColumnType::Number).map_err(with_path)?;
-    let (mut points, mut words, mut first_word) = (Vec::new(), 0, None);
+    let mut points = Vec::new();
+    let mut words = 0;
+    let mut first_word = None;
     for_each_batch(path, &mut table, time, |batch, times| {
         for (row, at) in times.iter().enumerate() {
             let number = match batch.number(row, value) {

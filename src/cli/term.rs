@@ -154,7 +154,8 @@ pub(super) fn aligned<const N: usize>(rows: impl IntoIterator<Item = [String; N]
 
 /// Formats a number of bytes in a suitable unit.
 pub(super) fn format_bytes(bytes: f64) -> String {
-    let (mut size, mut units) = (bytes, ["B", "kB", "MB", "GB"].into_iter());
+    let mut size = bytes;
+    let mut units = ["B", "kB", "MB", "GB"].into_iter();
     let mut unit = units.next().unwrap_or_default();
     for larger in units {
         if size < 1000.0 {

@@ -121,7 +121,8 @@ fn check(args: &Args) -> Result<ValidDocument, Refusal> {
     };
     match checked {
         Ok(is_flow) => {
-            let (nodes, connections) = (workflow.nodes().len(), workflow.edges().len());
+            let nodes = workflow.nodes().len();
+            let connections = workflow.edges().len();
             let warnings = [workflow.warnings(), &workflow.variable_warnings(&params)].concat();
             Ok(ValidDocument { source, nodes, connections, is_flow, warnings })
         }

@@ -153,7 +153,8 @@ async fn run_worker(args: &Args, policy: NodePolicy) -> Result<ExitCode> {
     let worker =
         Worker::connect(args.broker.url().map_err(Refusal::from)?, settings, Arc::new(registry), services);
     let worker = worker.await.map_err(Refusal::from)?;
-    let (stop, ended) = (CancellationToken::new(), CancellationToken::new());
+    let stop = CancellationToken::new();
+    let ended = CancellationToken::new();
     let _ended = ended.clone().drop_guard();
     if let Some(address) = args.listen {
         let listener = Listener::of_worker(address, worker.stats()).await.map_err(Refusal::from)?;

@@ -46,7 +46,8 @@ impl Graph {
     ///
     /// Its id is the name of the type, from the second node on with a number (`Sort-2`); see [`NodeHandle::id`].
     pub fn add(&self, type_name: impl Into<Text>, config: impl Into<Value>) -> NodeHandle {
-        let (type_name, config) = (type_name.into(), config.into());
+        let type_name = type_name.into();
+        let config = config.into();
         NodeHandle::new(self.clone(), self.lock().add(type_name, config))
     }
 

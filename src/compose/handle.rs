@@ -70,7 +70,8 @@ impl NodeHandle {
             let issue = Issue::error("connection.node.unknown", message).hint("add both nodes to one graph");
             return self.graph.lock().issues.push(issue);
         }
-        let (output, stream) = (source.port.clone().unwrap_or_default(), source.link);
+        let output = source.port.clone().unwrap_or_default();
+        let stream = source.link;
         let connection = ConnectionDraft { output, input, cycle, stream, ..ConnectionDraft::default() };
         self.graph.lock().connect(source.node, self.node, connection);
     }
@@ -102,7 +103,8 @@ impl NodeHandle {
 
     /// Sets the parameter or input `name` in the config of the node.
     pub fn set(self, name: impl Into<Text>, value: impl Into<Value>) -> Self {
-        let (name, value) = (name.into(), value.into());
+        let name = name.into();
+        let value = value.into();
         self.graph.lock().node_mut(self.node).config.insert(name, value);
         self
     }
@@ -122,7 +124,8 @@ impl NodeHandle {
 
     /// Declares the input `name` of the workflow, whose value goes to `input` of this node.
     pub fn declare_input(self, name: impl Into<Text>, input: impl Into<Text>) -> Self {
-        let (name, input) = (name.into(), input.into());
+        let name = name.into();
+        let input = input.into();
         self.graph.lock().declare_input(name, self.node, input);
         self
     }

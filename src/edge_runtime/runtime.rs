@@ -73,7 +73,8 @@ impl EdgeRuntime {
         let device = host.device.clone();
         let device =
             device.ok_or_else(|| kailash_core::Error::internal("a host with `[edge]` has no device"))?;
-        let (listeners, stopping) = (TaskTracker::new(), CancellationToken::new());
+        let listeners = TaskTracker::new();
+        let stopping = CancellationToken::new();
         Ok(Self { host, device, executor: Handle::current(), listeners, stopping })
     }
 

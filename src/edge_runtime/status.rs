@@ -39,8 +39,9 @@ impl RuntimeStatus {
             (probe.await.unwrap_or(false), cached_models(host).await?.len())
         };
         #[cfg(not(feature = "http"))]
-        let (llm_available, cached_models) = (false, 0);
-        let (running, device) = (!host.runs.is_draining(), device.status());
+        let (llm_available, cached_models) = Default::default();
+        let running = !host.runs.is_draining();
+        let device = device.status();
         let executor_ready = running && !device.is_disk_full;
         Ok(Self { running, executor_ready, llm_available, cached_models, device })
     }

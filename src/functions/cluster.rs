@@ -279,7 +279,8 @@ impl EdgeCluster {
     ///
     /// For ten minutes, a function does not move back to a node that it has left.
     pub fn rebalance(&self) -> Vec<FunctionMove> {
-        let (mut state, now) = (self.lock(), self.clock.monotonic());
+        let mut state = self.lock();
+        let now = self.clock.monotonic();
         state.recent_moves.retain(|(time, _)| now.saturating_since(*time) < MOVE_COOLDOWN);
         let recent: Vec<_> = state.recent_moves.iter().map(|(_, moved)| moved.clone()).collect();
         let overloaded = state.members.iter().filter(|member| member.node.resources.is_overloaded());

@@ -231,7 +231,9 @@ impl DeploymentManager {
 
     /// Holds the cluster's lock throughout, so that callers see all nodes of a step switch together.
     fn decide(&self, plan: &mut DeploymentPlan) -> Result<StepEffect> {
-        let (members, now, nodes) = (self.cluster.lock(), self.now(), plan.target_nodes().to_vec());
+        let members = self.cluster.lock();
+        let now = self.now();
+        let nodes = plan.target_nodes().to_vec();
         let reports =
             nodes.iter().map(|node| (node.clone(), plan.report(node, members.get(node), now))).collect();
         let mut effect = StepEffect { has_progressed: plan.rollout.step(&reports, now), changed_nodes: 0 };

@@ -173,7 +173,8 @@ impl EdgeMesh {
     /// # Errors
     /// The error of the first call that fails, or one of [`dispatch`](Self::dispatch). Started calls continue.
     pub async fn gather(&self, calls: impl IntoIterator<Item = (EdgeFunction, Value)>) -> Result<Vec<Value>> {
-        let (mut outputs, mut running) = (Vec::new(), VecDeque::new());
+        let mut outputs = Vec::new();
+        let mut running = VecDeque::new();
         for (function, input) in calls {
             loop {
                 match self.start(&function, input.clone(), false) {
@@ -209,7 +210,8 @@ impl EdgeMesh {
         let peer =
             peers.iter().rev().max_by_key(|peer| peer.calls.available_permits()).ok_or_else(no_node)?;
         let permit = Arc::clone(&peer.calls).try_acquire_owned().map_err(|_| no_node())?;
-        let (node, deployed) = (peer.runtime.host().clone(), peer.load(function)?);
+        let node = peer.runtime.host().clone();
+        let deployed = peer.load(function)?;
         drop(peers);
 
         let mut starting = lock(&self.starting);
@@ -223,16 +225,19 @@ impl EdgeMesh {
         starting.calls.insert(ticket, (deployed, input));
         drop(starting);
 
-        let (id, (sender, result)) = (run.id(), watch::channel(None));
+        let id = run.id();
+        let (sender, result) = watch::channel(None);
         if keeps_result {
             lock(&self.tasks).results.insert(id, result.clone());
         }
-        let (tasks, clock) = (Arc::clone(&self.tasks), Arc::clone(&self.clock));
+        let tasks = Arc::clone(&self.tasks);
+        let clock = Arc::clone(&self.clock);
         task::spawn(async move {
             let outcome = run.await.map_err(Error::from);
             drop(permit);
             if keeps_result {
-                let (mut tasks, now) = (lock(&tasks), clock.monotonic());
+                let mut tasks = lock(&tasks);
+                let now = clock.monotonic();
                 tasks.finished.push_back((now, id));
                 tasks.expire(now);
             }

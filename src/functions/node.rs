@@ -171,7 +171,8 @@ pub struct EdgeDeployment {
 impl EdgeDeployment {
     /// Creates the record of an active deployment without calls.
     pub fn new(function_id: impl Into<Text>, node_id: impl Into<Text>, deployed_at: Timestamp) -> Self {
-        let (function_id, node_id) = (function_id.into(), node_id.into());
+        let function_id = function_id.into();
+        let node_id = node_id.into();
         Self { function_id, node_id, deployed_at, active: true, invocations: 0 }
     }
 

@@ -7,7 +7,8 @@ use kailash_functions::{CallStats, FunctionRuntime};
 
 /// Returns the sample of the calls that have ended, and of those that have been `running` for these times.
 pub(crate) fn call_sample(mut stats: CallStats, running: &[Duration]) -> CallSample {
-    let (calls, errors) = (stats.calls, stats.errors);
+    let calls = stats.calls;
+    let errors = stats.errors;
     // A running call takes at least as long as it has taken so far.
     running.iter().for_each(|elapsed| stats.record(*elapsed, true));
     let p95_ms = stats.quantile(0.95).unwrap_or_default().as_secs_f64() * 1e3;

@@ -83,7 +83,9 @@ impl EdgeScheduler {
 
     /// Adds a job that calls `function` with `input`. It replaces a job with the same id.
     pub fn add_job(&self, id: impl Into<Text>, function: impl Into<Text>, input: Value, rule: ScheduleRule) {
-        let (id, function, progress) = (id.into(), function.into(), ScheduleProgress::new(&rule, self.now()));
+        let id = id.into();
+        let function = function.into();
+        let progress = ScheduleProgress::new(&rule, self.now());
         let mut list = self.lock();
         list.jobs.retain(|job| job.id != id);
         list.added += 1;
@@ -145,7 +147,8 @@ impl EdgeScheduler {
 
     /// Starts a run, unless a concurrent tick has.
     fn begin(&self, id: &str) -> Option<(JobRun<'_>, Text, Value)> {
-        let (now, mut list) = (self.now(), self.lock());
+        let now = self.now();
+        let mut list = self.lock();
         let job = list.jobs.iter_mut().find(|job| job.id == id)?;
         job.is_due(now).then(|| {
             job.progress.begin(&job.rule, now);

@@ -15,7 +15,8 @@ pub(super) fn render(picture: &Picture) -> String {
     for (index, node) in picture.nodes.iter().enumerate() {
         let colors = &PALETTE[palette_index(node.category)];
         let label = format!("{}\\n{}", escape(&node.id), escape(&node.kind));
-        let (light, strong) = (colors.light, colors.strong);
+        let light = colors.light;
+        let strong = colors.strong;
         text.push_str(&format!(
             "    n{index} [label=\"{label}\", fillcolor=\"{light}\", color=\"{strong}\"];\n"
         ));

@@ -11,7 +11,8 @@ use super::{
 pub(super) fn render(picture: &Picture) -> String {
     let mut text = String::from("flowchart LR\n");
     for (index, node) in picture.nodes.iter().enumerate() {
-        let (id, kind) = (escape(&node.id), escape(&node.kind));
+        let id = escape(&node.id);
+        let kind = escape(&node.kind);
         let class = format!("c{}", palette_index(node.category));
         text.push_str(&format!("    n{index}[\"<b>{id}</b><br/>{kind}\"]:::{class}\n"));
     }

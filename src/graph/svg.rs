@@ -148,7 +148,9 @@ fn draw_frame(
     svg.push_str(include_str!("style.css"));
     for index in categories {
         let colors = &PALETTE[*index];
-        let (strong, light, dark) = (colors.strong, colors.light, colors.dark);
+        let strong = colors.strong;
+        let light = colors.light;
+        let dark = colors.dark;
         push(svg, format_args!(".n.t{index}{{fill:{light};stroke:{strong}}}.m.t{index}{{fill:{strong}}}\n"));
         push(svg, format_args!("@media (prefers-color-scheme:dark){{.n.t{index}{{fill:{dark}}}}}\n"));
     }
@@ -197,7 +199,8 @@ fn draw_line(
             }
         }
     }
-    let (from, to) = (&picture.nodes[line.from].id, &picture.nodes[line.to].id);
+    let from = &picture.nodes[line.from].id;
+    let to = &picture.nodes[line.to].id;
     let tooltip = format!("{from}.{} → {to}.{}", line.output, line.input);
     push(svg, format_args!("\"><title>{}</title></path>\n", escape(&tooltip)));
     let Point { x, y } = path.end;
@@ -216,12 +219,16 @@ fn draw_labels(svg: &mut String, line: &Line, path: &EdgePath, written: &mut Has
     };
     let Point { x, y } = path.start;
     if line.named[0] {
-        let (x, y, name) = (x + 6.0, y - 5.0, escape(&truncate_label(&line.output)));
+        let x = x + 6.0;
+        let y = y - 5.0;
+        let name = escape(&truncate_label(&line.output));
         write(format!("<text class=\"label\" x=\"{x:.1}\" y=\"{y:.1}\">{name}</text>\n"));
     }
     let Point { x, y } = path.end;
     if line.named[1] {
-        let (x, y, name) = (x - 12.0, y - 5.0, escape(&truncate_label(&line.input)));
+        let x = x - 12.0;
+        let y = y - 5.0;
+        let name = escape(&truncate_label(&line.input));
         write(format!("<text class=\"label end\" x=\"{x:.1}\" y=\"{y:.1}\">{name}</text>\n"));
     }
     if let (Some((middle, below)), Some(exit_condition)) = (path.middle, &line.back) {
@@ -235,8 +242,11 @@ fn draw_labels(svg: &mut String, line: &Line, path: &EdgePath, written: &mut Has
 }
 
 fn draw_node(svg: &mut String, node: &Shape, centre: Point, size: &NodeSize) {
-    let (x, y) = (centre.x - size.width / 2.0, centre.y - size.height / 2.0);
-    let (width, height, category) = (size.width, size.height, palette_index(node.category));
+    let x = centre.x - size.width / 2.0;
+    let y = centre.y - size.height / 2.0;
+    let width = size.width;
+    let height = size.height;
+    let category = palette_index(node.category);
     let tooltip = if node.summary.is_empty() { "unknown node type" } else { node.summary };
     let tooltip = escape(&format!("{} ({}): {tooltip}", node.id, node.kind));
     push(svg, format_args!("<g transform=\"translate({x:.1} {y:.1})\"><title>{tooltip}</title>"));
@@ -244,7 +254,8 @@ fn draw_node(svg: &mut String, node: &Shape, centre: Point, size: &NodeSize) {
         svg,
         format_args!("<rect class=\"n t{category}\" width=\"{width:.1}\" height=\"{height:.1}\" rx=\"9\"/>"),
     );
-    let (bar, middle) = (height - 20.0, height / 2.0);
+    let bar = height - 20.0;
+    let middle = height / 2.0;
     push(
         svg,
         format_args!(
@@ -252,10 +263,8 @@ fn draw_node(svg: &mut String, node: &Shape, centre: Point, size: &NodeSize) {
         ),
     );
     let max_text_width = width - 34.0;
-    let (id, kind) = (
-        escape(&truncate(&node.id, ID_FONT_SIZE * BOLD_WIDTH_FACTOR, max_text_width)),
-        escape(&truncate(&node.kind, TYPE_FONT_SIZE, max_text_width)),
-    );
+    let id = escape(&truncate(&node.id, ID_FONT_SIZE * BOLD_WIDTH_FACTOR, max_text_width));
+    let kind = escape(&truncate(&node.kind, TYPE_FONT_SIZE, max_text_width));
     push(svg, format_args!("<text class=\"id\" x=\"20\" y=\"{:.1}\">{id}</text>", middle - 2.5));
     push(svg, format_args!("<text class=\"kind\" x=\"20\" y=\"{:.1}\">{kind}</text></g>\n", middle + 12.5));
 }

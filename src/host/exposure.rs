@@ -62,7 +62,8 @@ pub(super) fn schedule_findings(config: &Config, workflows: &Workflows) -> Vec<F
 }
 
 fn authentication_findings(config: &Config, keys: &Keys) -> Vec<Finding> {
-    let (http, mut findings) = (&config.http, Vec::new());
+    let http = &config.http;
+    let mut findings = Vec::new();
     if http.listen.ip().is_loopback() && !http.require_key {
         let message = "every user of this machine has all scopes without an API key";
         if http.trust_loopback {

@@ -25,7 +25,8 @@ pub(super) fn open(config: &Config, data: &DataService, services: &Services) -> 
 
 /// Starts the task. The collections must be loaded, or it would erase the tables of all models.
 pub(super) fn spawn(models: &ModelService, config: &Config, supervisor: &mut Supervisor) {
-    let (service, follows) = (models.clone(), config.models.follow);
+    let service = models.clone();
+    let follows = config.models.follow;
     supervisor.start("models", FailurePolicy::Restart, move |stop| {
         let service = service.clone();
         async move {

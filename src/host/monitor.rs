@@ -68,7 +68,8 @@ pub(super) fn spawn(
     webhook: Option<Webhook>,
     supervisor: &mut Supervisor,
 ) {
-    let (handle, flows) = (monitoring.clone(), flows.clone());
+    let handle = monitoring.clone();
+    let flows = flows.clone();
     supervisor.start("monitor", FailurePolicy::Restart, move |stop| {
         tick_until(handle.clone(), flows.clone(), stop)
     });

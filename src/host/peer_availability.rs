@@ -23,7 +23,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(15);
 /// Reports the other hosts to `monitoring` until the supervisor stops. Does nothing if `cluster` has not started.
 pub(super) fn spawn(monitoring: &Monitoring, cluster: &Cluster, supervisor: &mut Supervisor) {
     let Some(coordinator) = cluster.coordination().if_started() else { return };
-    let (monitoring, reachability) = (monitoring.clone(), coordinator.peer_reachability());
+    let monitoring = monitoring.clone();
+    let reachability = coordinator.peer_reachability();
     let task = move |stop| report_until(monitoring.clone(), reachability.clone(), stop);
     supervisor.start("availability", FailurePolicy::Restart, task);
 }

@@ -30,7 +30,8 @@ pub(super) fn open_or_empty(path: Option<&Path>, unusable: &UnusableFiles) -> Re
     match (open(path), path) {
         (Err(error), Some(path)) => {
             unusable.report(path, "the host has no prices", error);
-            let (version, date) = ("none".to_owned(), "1970-01-01".to_owned());
+            let version = "none".to_owned();
+            let date = "1970-01-01".to_owned();
             let source = "the price table cannot be read".to_owned();
             Ok(PriceTable { version, date, source, prices: Vec::new() })
         }
@@ -42,7 +43,8 @@ fn read_rows(path: &Path) -> Result<PriceTable> {
     let mut settings = TableSettings::default();
     settings.inference = Inference::Values;
     let mut table = Table::open(path, settings)?;
-    let (mut document, mut prices) = (toml::Table::new(), Vec::new());
+    let mut document = toml::Table::new();
+    let mut prices = Vec::new();
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     document.insert("version".to_owned(), name.into());
     while let Some(batch) = table.next_batch()? {

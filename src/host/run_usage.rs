@@ -91,7 +91,8 @@ impl RunUsageRecorder {
 async fn train_warming(warming: Warming, mut receiver: mpsc::Receiver<WorkflowUse>) {
     let mut uses = Vec::new();
     while receiver.recv_many(&mut uses, MAX_QUEUED_USES).await > 0 {
-        let (warming, uses) = (warming.clone(), std::mem::take(&mut uses));
+        let warming = warming.clone();
+        let uses = std::mem::take(&mut uses);
         if let Err(error) = task::spawn_blocking(move || {
             uses.iter().for_each(|workflow_use| record_use(&warming, workflow_use));
         })

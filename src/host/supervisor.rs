@@ -164,11 +164,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_failed_task_restarts_until_it_succeeds() {
-        let (calls, ended) = (Arc::new(AtomicU32::new(0)), Arc::new(Notify::new()));
+        let calls = Arc::new(AtomicU32::new(0));
+        let ended = Arc::new(Notify::new());
         let mut supervisor = Supervisor::default();
-        let (counted, notify) = (Arc::clone(&calls), Arc::clone(&ended));
+        let counted = Arc::clone(&calls);
+        let notify = Arc::clone(&ended);
         supervisor.start("fails twice", FailurePolicy::Restart, move |_| {
-            let (call, notify) = (counted.fetch_add(1, Ordering::SeqCst), Arc::clone(&notify));
+            let call = counted.fetch_add(1, Ordering::SeqCst);
+            let notify = Arc::clone(&notify);
             async move {
                 match call {
                     0 => Err(Error::internal("no")),
@@ -193,7 +196,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn tasks_stop_in_reverse_order_and_a_stuck_task_is_aborted() {
-        let (order, mut supervisor) = (Arc::new(Mutex::new(Vec::new())), Supervisor::default());
+        let order = Arc::new(Mutex::new(Vec::new()));
+        let mut supervisor = Supervisor::default();
         for name in ["first", "second"] {
             let order = Arc::clone(&order);
             supervisor.start(name, FailurePolicy::Restart, move |stop| {
@@ -229,7 +233,8 @@ mod tests {
 
     #[tokio::test]
     async fn dropping_the_supervisor_stops_its_tasks() {
-        let (mut supervisor, stopped) = (Supervisor::default(), Arc::new(Notify::new()));
+        let mut supervisor = Supervisor::default();
+        let stopped = Arc::new(Notify::new());
         let notify = Arc::clone(&stopped);
         supervisor.start("listens", FailurePolicy::Restart, move |stop| {
             let notify = Arc::clone(&notify);

@@ -81,7 +81,8 @@ impl RequestBody {
 }
 
 async fn read_body(mut body: Body, limit: usize) -> Result<Bytes, Problem> {
-    let (mut first, mut joined) = (Bytes::new(), Vec::new());
+    let mut first = Bytes::new();
+    let mut joined = Vec::new();
     while let Some(frame) = body.frame().await {
         let incomplete = |_| Problem::from(Error::invalid("http.body", "the request body is incomplete"));
         let Ok(data) = frame.map_err(incomplete)?.into_data() else { continue };

@@ -99,7 +99,8 @@ pub(super) async fn stream_all(
     State(app): State<App>,
     params: Result<Query<EventsQuery>, axum::extract::rejection::QueryRejection>,
 ) -> Result<Response, Problem> {
-    let (params, permit) = (parse_query(params)?, StreamPermit::acquire(&app, &caller)?);
+    let params = parse_query(params)?;
+    let permit = StreamPermit::acquire(&app, &caller)?;
     Ok(event_stream(permit, subscription_stream(EventSubscription::new(&app, &caller, params.run), None)))
 }
 
@@ -109,7 +110,8 @@ pub(super) async fn stream_run(
     State(app): State<App>,
     PathParams(run): PathParams<String>,
 ) -> Result<Response, Problem> {
-    let (run, permit) = (resolve_run(&app, &run).await?, StreamPermit::acquire(&app, &caller)?);
+    let run = resolve_run(&app, &run).await?;
+    let permit = StreamPermit::acquire(&app, &caller)?;
     // Subscribe before reading the status, so that an end between the two is not missed.
     let events = EventSubscription::new(&app, &caller, Some(run));
     let summary = app.0.host.runs.summary(run)?;

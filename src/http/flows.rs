@@ -109,7 +109,8 @@ pub(super) async fn deploy(
     content: RequestBody,
 ) -> Result<Response, Problem> {
     let DeployFlowRequest { version, parameters, hosts, secret, isolate, place } = content.json()?;
-    let (host, (workflow, version)) = (&app.0.host, find_workflow(&app, &name, version)?);
+    let host = &app.0.host;
+    let (workflow, version) = find_workflow(&app, &name, version)?;
     let remove_first = format!("remove it first: `kailash flow remove {name}`");
     if place.is_none() && workflow.document().place.is_none() {
         if is_placed(host, &name) {
@@ -194,7 +195,8 @@ pub(super) async fn links(
             format!("this route is for other hosts and requires an upgrade to the protocol `{PROTOCOL}`");
         return Err(Error::invalid("http.upgrade", message).into());
     }
-    let (upgraded, in_use) = (hyper::upgrade::on(&mut request), connection.hold());
+    let upgraded = hyper::upgrade::on(&mut request);
+    let in_use = connection.hold();
     task::spawn(async move {
         let serving = async {
             let stream = upgraded.await.map_err(|error| Error::internal(error.to_string()))?;
@@ -244,8 +246,10 @@ fn part_json(part: &PartState) -> Json {
 }
 
 fn flow_response(report: &FlowReport) -> Result<Response, Problem> {
-    let (flow, mut body) = (&report.flow, summary_json(report));
-    let (results, replaced) = (flow.results.clone().into(), std::cell::Cell::new(0));
+    let flow = &report.flow;
+    let mut body = summary_json(report);
+    let results = flow.results.clone().into();
+    let replaced = std::cell::Cell::new(0);
     body["hosts"] = json!(flow.hosts);
     body["results"] = json!(Lenient(&results, &replaced));
     body["nodes"] = flow.nodes.iter().map(node_json).collect();

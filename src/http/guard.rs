@@ -168,7 +168,8 @@ impl RequestGuard {
             .try_acquire()
             .map_err(|_| Problem::busy("http.requests", "too many API keys are being checked"))?;
         let permit = Arc::clone(&self.hashing).acquire_owned().await;
-        let (keys, token) = (keys.clone(), token.to_owned());
+        let keys = keys.clone();
+        let token = token.to_owned();
         let check = move || {
             let checked = keys.check(&token);
             // The permit is held until hashing ends, even if the client disconnects.
@@ -205,18 +206,20 @@ fn rate_exceeded() -> Problem {
 /// Admits or rejects a request, and records it in the metrics.
 pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) -> Response {
     let started = Instant::now();
-    let (method, route) =
-        (method_label(request.method()), request.extensions().get::<MatchedPath>().cloned());
+    let method = method_label(request.method());
+    let route = request.extensions().get::<MatchedPath>().cloned();
     let route = route.as_ref().map_or("", |route| route.as_str());
     let response = admit(&app, route, request, next).await.unwrap_or_else(IntoResponse::into_response);
-    let (status, seconds) = (response.status().as_u16(), started.elapsed().as_secs_f64());
+    let status = response.status().as_u16();
+    let seconds = started.elapsed().as_secs_f64();
     tracing::trace!(method, route, status, seconds, "request completed");
     app.0.host.metrics.record_request(method, route, status, seconds);
     response
 }
 
 async fn admit(app: &App, route: &str, mut request: Request, next: Next) -> Result<Response, Problem> {
-    let (guard, host) = (&app.0.guard, &app.0.host);
+    let guard = &app.0.guard;
+    let host = &app.0.host;
     let connection = request.extensions().get::<ClientConnection>().cloned();
     let connection = connection.ok_or_else(|| Error::internal("the request has no connection"))?;
     guard.check_host_and_origin(request.headers())?;

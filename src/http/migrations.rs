@@ -207,7 +207,8 @@ fn is_visible(app: &App, caller: &Caller, migration: &Migration) -> bool {
 }
 
 fn migration_json(progress: &MigrationProgress, caller: &Caller) -> Json {
-    let (migration, request) = (&progress.migration, &progress.migration.request);
+    let migration = &progress.migration;
+    let request = &progress.migration.request;
     let moved = migration.moved.iter().map(
         |moved| json!({ "workload": moved.workload, "pause_ms": moved.pause_ms, "content_hash": moved.content_hash }),
     );

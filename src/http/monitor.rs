@@ -140,7 +140,8 @@ pub(super) async fn metrics(
     params: Result<Query<SamplesQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let SamplesQuery { metric, edge, minutes, step_s, limit } = parse_query(params)?;
-    let (metric, edge) = (check_name_length(metric, "metric")?, check_name_length(edge, "edge")?);
+    let metric = check_name_length(metric, "metric")?;
+    let edge = check_name_length(edge, "edge")?;
     let minutes = micros(bounded(minutes, 60, MAX_WINDOW_MINUTES, "minutes")?, MICROS_PER_MINUTE);
     let step = step_s.map(|step| bounded(Some(step), 1, MAX_STEP_S, "step_s")).transpose()?;
     let step = step.map(|step| micros(step, MICROS_PER_SECOND));

@@ -143,7 +143,8 @@ fn verdict_json(verdict: &HostVerdict) -> Json {
 }
 
 fn host_json(host: &Candidate, is_member: bool) -> Json {
-    let (profile, load) = (&host.profile, &host.load);
+    let profile = &host.profile;
+    let load = &host.load;
     let mut reserved = BTreeMap::<&Text, f64>::new();
     for (resource, amount) in host.workloads.values().flatten() {
         *reserved.entry(resource).or_default() += amount;

@@ -90,7 +90,8 @@ pub(super) async fn with_status<T>(
     encode: fn(&RunResponse<'_>) -> Result<T, Problem>,
 ) -> Result<T, Problem> {
     let runs = &app.0.host.runs;
-    let (summary, origin) = (runs.summary(run)?, runs.origin(run).await);
+    let summary = runs.summary(run)?;
+    let origin = runs.origin(run).await;
     let respond = |response: RunResponse<'_>| encode(&response.started_by(origin).visible_to(caller));
     match summary.status {
         status if status.is_end() => respond(RunResponse::from_outcome(&*runs.load_outcome(run).await?)),
@@ -160,7 +161,8 @@ pub(super) async fn resume(
     State(app): State<App>,
     PathParams(run): PathParams<String>,
 ) -> Result<Response, Problem> {
-    let (runs, run) = (&app.0.host.runs, resolve_run(&app, &run).await?);
+    let runs = &app.0.host.runs;
+    let run = resolve_run(&app, &run).await?;
     runs.resume_quarantined(run).await?;
     json_response(StatusCode::ACCEPTED, &RunResponse::from_summary(run, &runs.summary(run)?))
 }

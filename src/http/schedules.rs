@@ -47,7 +47,8 @@ pub(super) async fn put(
     PathParams(name): PathParams<String>,
     content: RequestBody,
 ) -> Result<Response, Problem> {
-    let (definition, rights) = (content.json()?, caller.input_rights(&app.0.config));
+    let definition = content.json()?;
+    let rights = caller.input_rights(&app.0.config);
     let (record, is_new) = app.0.host.schedules.put(&name, definition, caller.key.as_deref(), rights).await?;
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
     json_response(status, &schedule_json(&name, &ListedSchedule::Stored(record.into()), &caller))

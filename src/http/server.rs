@@ -114,10 +114,10 @@ impl Listener {
     /// Creates a listener on `address` for routes that need no host.
     #[cfg(feature = "redis")]
     pub(super) async fn without_host(address: SocketAddr, router: Router) -> Result<Self> {
-        let (Socket { listener, address }, section) =
-            (Socket::bind_address(address).await?, HttpSection::default());
-        let (stopping, head_timeout) =
-            (CancellationToken::new(), Duration::from_secs(section.head_timeout_s));
+        let Socket { listener, address } = Socket::bind_address(address).await?;
+        let section = HttpSection::default();
+        let stopping = CancellationToken::new();
+        let head_timeout = Duration::from_secs(section.head_timeout_s);
         let connections = ConnectionTracker::new(&section);
         Ok(Self { listener, address, router, stopping, connections, head_timeout, tls: None })
     }
@@ -189,7 +189,9 @@ impl Listener {
             request.map(Body::new)
         });
         let service = TowerToHyperService::new(service);
-        let (stopping, timeout, tls) = (self.stopping.clone(), self.head_timeout, self.tls.clone());
+        let stopping = self.stopping.clone();
+        let timeout = self.head_timeout;
+        let tls = self.tls.clone();
         task::spawn(async move {
             let Some(tls) = tls else {
                 return serve_connection(stream, service, timeout, stopping, connection).await;

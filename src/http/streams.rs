@@ -50,7 +50,8 @@ impl StreamPermit {
     /// # Errors
     /// Code `http.streams` at the limit of the host, of the address or of the key.
     pub(super) fn acquire(app: &App, caller: &Caller) -> Result<Self, Problem> {
-        let (config, mut counts) = (&app.0.config, app.0.streams.lock());
+        let config = &app.0.config;
+        let mut counts = app.0.streams.lock();
         let limit_reached = |subject: &str, limit: usize| {
             Problem::busy(
                 "http.streams",
@@ -82,8 +83,10 @@ impl StreamPermit {
 
     /// Wraps `events` in a stream that ends when the permit expires.
     pub(super) fn until_expired<S: Stream>(self, events: S) -> impl Stream<Item = S::Item> + use<S> {
-        let (expired, dropped) = (CancellationToken::new(), CancellationToken::new());
-        let (end, on_drop) = (expired.clone().cancelled_owned(), dropped.clone().drop_guard());
+        let expired = CancellationToken::new();
+        let dropped = CancellationToken::new();
+        let end = expired.clone().cancelled_owned();
+        let on_drop = dropped.clone().drop_guard();
         // Use a separate task, because a stream is not polled while its client does not read.
         task::spawn(dropped.run_until_cancelled_owned(async move {
             self.expired().await;

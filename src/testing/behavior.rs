@@ -88,7 +88,8 @@ fn check(node: &IndexedNode, behavior: &NodeBehavior) -> Result<()> {
 
 /// Converts the map that the fake of `node` returns to its outputs.
 pub(super) fn to_outputs(node: &IndexedNode, value: Value) -> Result<Outputs> {
-    let (id, ports) = (&node.name, &node.ports);
+    let id = &node.name;
+    let ports = &node.ports;
     let names = || ports.outputs.iter().map(|output| output.name.as_str());
     let map = value.into_map().map_err(|other| {
         let message = format!("the fake of node `{id}` must return a map of outputs, not {}", other.kind());

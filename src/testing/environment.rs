@@ -72,7 +72,8 @@ impl TestEnvironment {
     pub(super) fn run(self, limit: Duration) -> Result<TestOutcome> {
         let control = Arc::new(OnceLock::new());
         let (sender, receiver) = mpsc::channel();
-        let (published, subscriber) = (Arc::clone(&control), tracing::dispatcher::get_default(Clone::clone));
+        let published = Arc::clone(&control);
+        let subscriber = tracing::dispatcher::get_default(Clone::clone);
         let work = move || {
             let outcome = tracing::dispatcher::with_default(&subscriber, || self.block_on(&published));
             // Sending only fails after the time limit.

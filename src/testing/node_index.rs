@@ -50,7 +50,8 @@ impl NodeIndex {
         let streams: Vec<_> = workflow.edges().iter().filter(|edge| edge.stream.is_some()).collect();
         for (position, node) in workflow.nodes().iter().enumerate() {
             let path: Vec<Text> = enclosing.iter().chain([&node.id]).cloned().collect();
-            let (spec, scope) = (node.registered.spec(), node.config.scope());
+            let spec = node.registered.spec();
+            let scope = node.config.scope();
             let incoming = streams.iter().filter(|edge| edge.to == position);
             let outgoing = streams.iter().filter(|edge| edge.from == position);
             self.0.push(Arc::new(IndexedNode {

@@ -61,7 +61,8 @@ impl NodeProbe {
 
     /// Records the start of a call.
     pub(super) fn begin(&self, inputs: &Inputs, cx: &Context) -> CallId {
-        let (unit, started) = (cx.unit(), self.clock.elapsed());
+        let unit = cx.unit();
+        let started = self.clock.elapsed();
         let mut calls = self.lock();
         if inputs.woken().is_some()
             && let Some(position) = calls.iter().rposition(|call| call.unit == unit)
@@ -72,7 +73,9 @@ impl NodeProbe {
         let mut named: Map = inputs.extra().map(|(name, value)| (name.clone(), value.clone())).collect();
         let values = self.node.inputs.iter().enumerate();
         named.extend(values.filter_map(|(port, name)| Some((name.clone(), inputs.get(port)?.clone()))));
-        let (attempt, outputs, state) = (cx.attempt(), Map::new(), CallState::Running);
+        let attempt = cx.attempt();
+        let outputs = Map::new();
+        let state = CallState::Running;
         calls.push(NodeCall { unit, attempt, inputs: named, outputs, state, started, finished: None });
         CallId(calls.len() - 1)
     }

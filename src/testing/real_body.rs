@@ -52,7 +52,8 @@ fn observed_run(probe: Arc<NodeProbe>, run: Arc<dyn Run>) -> Arc<dyn Run> {
 
 fn observed_future(probe: Arc<NodeProbe>, run: Arc<dyn RunAsync>) -> Arc<dyn RunAsync> {
     Arc::new(move |inputs: Inputs, cx: Context| {
-        let (call, run) = (RealCall::new(&probe, probe.begin(&inputs, &cx)), Arc::clone(&run));
+        let call = RealCall::new(&probe, probe.begin(&inputs, &cx));
+        let run = Arc::clone(&run);
         async move {
             let future = call.start(|| Ok(run.run(inputs, cx.clone())))?;
             let outcome = call.drive(&cx, future).await;

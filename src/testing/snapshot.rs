@@ -66,7 +66,8 @@ impl SnapshotWriter<'_> {
     /// Writes the calls of one node for one item and iteration.
     fn unit(&mut self, calls: &[NodeCall], is_faked: bool) {
         let (Some(first), Some(last)) = (calls.first(), calls.last()) else { return };
-        let (run, name) = (self.run, first.unit.to_string());
+        let run = self.run;
+        let name = first.unit.to_string();
         let failure = match (run.failures.get(name.as_str()), &last.state) {
             // How far a node got before another node of its pipeline failed depends on timing.
             (Some(failure), _) if failure.kind == ErrorKind::Cancelled => {

@@ -102,7 +102,8 @@ impl TestRun {
     pub(crate) fn try_calls(&self, selector: &str) -> Result<Vec<Map>> {
         let mut inputs = Vec::new();
         for position in self.index.select(selector)? {
-            let (node, history) = (&self.index.nodes()[position], &self.histories[position]);
+            let node = &self.index.nodes()[position];
+            let history = &self.histories[position];
             if node.holds_workflow && !history.is_faked {
                 let message = format!("node `{}` holds a workflow, so it has no calls of its own", node.name);
                 return Err(Error::invalid("test.node", message).with_hint("name a node inside it"));

@@ -83,7 +83,8 @@ impl WorkflowTest {
     /// Sets a run parameter: `node.input`, a declared input of the workflow, or the name of an input of several nodes.
     pub fn param(mut self, name: impl Into<Text>, value: impl Into<Value>) -> Self {
         let name: Text = name.into();
-        let (name, workflow) = (name.as_str(), &self.workflow);
+        let name = name.as_str();
+        let workflow = &self.workflow;
         // Ids may contain dots, so the longest one wins. Without one, the error names the first segment.
         let mut splits = name.rmatch_indices('.').map(|(at, _)| (&name[..at], &name[at + 1..]));
         let target =
@@ -187,7 +188,9 @@ impl WorkflowTest {
         let services = self.services.clone().map_or_else(kailash_nodes::default_services, Ok)?;
         let mut signals = self.signals.clone();
         signals.sort_by_key(|signal| signal.after);
-        let (workflow, params, start) = (self.workflow.clone(), self.params.clone(), self.start);
+        let workflow = self.workflow.clone();
+        let params = self.params.clone();
+        let start = self.start;
         TestEnvironment { workflow, params, services, index, behaviors, signals, start }.run(self.time_limit)
     }
 

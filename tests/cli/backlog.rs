@@ -61,7 +61,8 @@ impl GatedServer {
 
     /// Serves one request. Returns `None` if the client has disconnected.
     fn serve(&self, mut stream: &TcpStream) -> Option<()> {
-        let (mut head, mut buffer) = (Vec::new(), [0; 1024]);
+        let mut head = Vec::new();
+        let mut buffer = [0; 1024];
         // The body is one character.
         while !head.ends_with(b"\r\n\r\nx") {
             let count = stream.read(&mut buffer).ok().filter(|count| *count > 0)?;
@@ -127,10 +128,13 @@ async fn backlog_of_a_thousand_runs_resumes_gradually_and_does_not_block_new_run
         format!("runs.slow_start_s={}", SLOW_START.as_secs()),
     ];
     let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
-    let (folder, client, first_gate) = (folder(), http_client::new(), GatedServer::default());
+    let folder = folder();
+    let client = http_client::new();
+    let first_gate = GatedServer::default();
     let mut serving = ServeProcess::with(&folder, &client, &settings);
     let gate = GatedServer::default();
-    let (first_address, address) = (first_gate.listen(), gate.listen());
+    let first_address = first_gate.listen();
+    let address = gate.listen();
     // The runs that are in flight at the kill call a separate server, which is not checked afterwards.
     for run in 0..MAX_RUNNING {
         execute(&client, &serving, &format!("{first_address}/old/{run}"), "async").await;

@@ -100,8 +100,8 @@ impl CaseGenerator {
             }
             2 => ("Filter", json!({"condition": self.pick(&CONDITIONS)})),
             3 => {
-                let (operation, target) =
-                    (self.pick(&["upper", "multiply", "add", "string"]), self.pick(&[None, Some("new")]));
+                let operation = self.pick(&["upper", "multiply", "add", "string"]);
+                let target = self.pick(&[None, Some("new")]);
                 ("Map", json!({"field": field, "new_field": target, "operation": operation, "value": 2}))
             }
             _ => {
@@ -136,8 +136,9 @@ struct Pipeline(Value, Vec<(Value, &'static str)>, Value);
 /// Runs the pipeline. Returns its errors if it fails, otherwise its results, its warnings and the file that it wrote.
 fn outcome(pipeline: &Pipeline, rows: &str, is_stream: bool, as_columns: bool) -> Value {
     let Pipeline(reader, steps, last) = pipeline;
-    let (mut nodes, mut connections, mut from) =
-        (json!({"read": reader}), Vec::new(), "read.data".to_owned());
+    let mut nodes = json!({"read": reader});
+    let mut connections = Vec::new();
+    let mut from = "read.data".to_owned();
     let mut add = |id: &str, node: &Value, input: &str, output: &str| {
         nodes[id] = node.clone();
         connections.push(json!({"from": from, "to": format!("{id}.{input}"), "stream": is_stream}));
@@ -177,7 +178,8 @@ fn compare(count: u64, is_stream: bool) -> Vec<Value> {
         let mut random = CaseGenerator(StdRng::seed_from_u64(seed));
         let steps = (0..random.0.random_range(0..3)).map(|_| random.step()).collect();
         let last = if random.one_in(2) { random.aggregate() } else { random.writer() };
-        let (pipeline, rows) = (Pipeline(random.reader(), steps, last), random.rows());
+        let pipeline = Pipeline(random.reader(), steps, last);
+        let rows = random.rows();
         let [columns, items] =
             [true, false].map(|as_columns| outcome(&pipeline, &rows, is_stream, as_columns));
         assert_eq!(columns, items, "seed {seed}");

@@ -233,13 +233,15 @@ async fn damaged_key_files_never_open_the_api_and_are_reloaded_once_repaired() {
     let cases = ["data/keys.json", "data/key-restrictions.json"]
         .map(|file| ALL.iter().map(move |damage| (file, *damage)));
     join_all(cases.into_iter().flatten().map(|(file, damage)| async move {
-        let (copy, case) = (site.copy(), format!("{file} {damage:?}"));
+        let copy = site.copy();
+        let case = format!("{file} {damage:?}");
         let path = copy.folder.path(file);
         damage.apply(&path);
         assert_eq!(copy.start(&["--check"]).exit_code().await, Some(2), "{case}");
         let mut host = copy.start(&[]);
         let anonymous = host.api().await;
-        let (admin, guest) = (anonymous.with_key(&site.key), anonymous.with_key(&site.restricted_key));
+        let admin = anonymous.with_key(&site.key);
+        let guest = anonymous.with_key(&site.restricted_key);
         let responses = [anonymous.get("/runs").await, guest.get("/runs").await, admin.get("/runs").await];
         let expected = if file == "data/keys.json" { [401, 503, 503] } else { [401, 401, 200] };
         assert_eq!(responses.each_ref().map(|(status, _)| *status), expected, "{case}");

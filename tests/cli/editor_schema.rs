@@ -41,7 +41,8 @@ fn example_option_needs_one_known_type() {
 
 #[test]
 fn schema_suggests_each_type_once_with_a_summary_and_an_example() {
-    let (schema, names) = (Folder::new().kailash(&["schema"]).json(), type_names());
+    let schema = Folder::new().kailash(&["schema"]).json();
+    let names = type_names();
     let suggested = &schema["$defs"]["NodeType"]["anyOf"][0];
     assert_eq!(suggested["enum"], json!(names));
     for (index, name) in names.iter().enumerate() {

@@ -35,7 +35,8 @@ fn pick<T: Copy>(rng: &mut StdRng, items: &[T]) -> T {
 }
 
 fn node(rng: &mut StdRng, levels: u32) -> Node {
-    let (step, count) = (pick(rng, &STEPS), pick(rng, &[1, 2, 99, 1_000_000]));
+    let step = pick(rng, &STEPS);
+    let count = pick(rng, &[1, 2, 99, 1_000_000]);
     let typed = |kind: &str, config: Value| json!({"type": kind, "config": config});
     match rng.random_range(0..if levels == 0 { 8 } else { 10 }) {
         0..=2 => (typed("Expression", json!({"expression": step})), &["item"], "result"),
@@ -60,10 +61,12 @@ fn node(rng: &mut StdRng, levels: u32) -> Node {
 fn document(rng: &mut StdRng, levels: u32, source: &str) -> (Value, String) {
     let mut nodes = Map::new();
     nodes.insert("n0".to_owned(), json!({"type": "Expression", "config": {"expression": source}}));
-    let (mut connections, mut last) = (Vec::new(), "n0.result".to_owned());
+    let mut connections = Vec::new();
+    let mut last = "n0.result".to_owned();
     for index in 1..rng.random_range(2..4 + 3 * levels) {
         let (node, inputs, output) = node(rng, levels);
-        let (id, previous) = (format!("n{index}"), last);
+        let id = format!("n{index}");
+        let previous = last;
         last = format!("{id}.{output}");
         connections
             .extend(inputs.iter().map(|input| json!({"from": previous, "to": format!("{id}.{input}")})));
@@ -90,14 +93,16 @@ fn env_number(name: &str, default: u64) -> u64 {
 
 #[test]
 fn random_documents_end_within_limits() {
-    let (first, cases) = (env_number("KAILASH_FUZZ_SEED", 1), env_number("KAILASH_FUZZ_CASES", 24));
+    let first = env_number("KAILASH_FUZZ_SEED", 1);
+    let cases = env_number("KAILASH_FUZZ_CASES", 24);
     // Counts by exit code: completed, failed, rejected.
     let mut outcomes = [0_u64; 3];
     for seed in first..first + cases {
         let mut rng = StdRng::seed_from_u64(seed);
         let source = pick(&mut rng, &SOURCES);
         let original = document(&mut rng, 2, source).0.to_string();
-        let (mut text, name) = (original.clone(), pick(&mut rng, &["w.json", "w.yaml"]));
+        let mut text = original.clone();
+        let name = pick(&mut rng, &["w.json", "w.yaml"]);
         if rng.random_ratio(1, 3) {
             damage(&mut rng, &mut text);
         }

@@ -96,7 +96,8 @@ mod needs_redis {
 
     #[tokio::test]
     async fn a_worker_stops() {
-        let (folder, redis) = (Folder::new(), crate::cli::redis::RedisServer::start());
+        let folder = Folder::new();
+        let redis = crate::cli::redis::RedisServer::start();
         let mut worker =
             ChildProcess::start(in_terminal(&folder, &["worker"]).env("KAILASH_REDIS", redis.url()));
         assert!(worker.line("kailash works").await.is_some(), "{}", worker.log());

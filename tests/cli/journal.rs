@@ -53,7 +53,8 @@ fn completed_nodes(folder: &Folder) -> Vec<String> {
 fn run_killed_at_any_point_resumes_and_every_effect_happens_once() {
     // Sixteen rounds have each list of kill points once during nodes, and once between them. `tests/soak` repeats them.
     let rounds = 16 * crate::faults::rounds(1) as usize;
-    let (mut kills_during_node, mut kills) = (0, 0);
+    let mut kills_during_node = 0;
+    let mut kills = 0;
     for round in 0..rounds {
         let sink = EffectSink::default();
         let (address, arrived) = sink.open();
@@ -88,7 +89,8 @@ fn run_killed_at_any_point_resumes_and_every_effect_happens_once() {
                 break;
             }
         }
-        let (journaled, before) = (completed_nodes(&folder), sink.requests());
+        let journaled = completed_nodes(&folder);
+        let before = sink.requests();
         let output = folder.kailash(&["resume", "last", "--journal", "j", "--json"]);
         if output.code == 2 {
             assert_eq!(output.codes(), ["run.ended"], "round {round}: {output:?}");

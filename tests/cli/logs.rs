@@ -50,7 +50,8 @@ mod unwritable {
     #[tokio::test]
     async fn a_host_serves() {
         for output in outputs() {
-            let (folder, address) = (Folder::new(), free_address());
+            let folder = Folder::new();
+            let address = free_address();
             let mut command = folder.command(&["-vvv", "serve", "--listen", &address]);
             let host = ChildProcess::with_stderr(command.stdout(output.try_clone().unwrap()), output);
             let sum = json!({"format": "1.0", "nodes": {"a": {"type": "Expression", "config": {"expression": "1 + 1"}}}});
@@ -66,8 +67,8 @@ mod unwritable {
 
         #[tokio::test]
         async fn a_worker_runs_tasks() {
-            let (folder, redis) =
-                (Folder::with("add.json", crate::cli::support::ADD), crate::cli::redis::RedisServer::start());
+            let folder = Folder::with("add.json", crate::cli::support::ADD);
+            let redis = crate::cli::redis::RedisServer::start();
             for output in outputs() {
                 let address = free_address();
                 let mut command = folder.command(&["-vv", "worker", "--listen", &address]);

@@ -226,7 +226,8 @@ fn flow_is_listed_stopped_and_restarted() {
     let deployed =
         host.folder.kailash(&["flow", "deploy", "ticks.yaml", "--url", &host.url, "--key", "file:all"]);
     assert_eq!(deployed.code, 0, "{deployed:?}");
-    let (mut client, flow) = (host.connect("all"), json!({ "name": "ticks" }));
+    let mut client = host.connect("all");
+    let flow = json!({ "name": "ticks" });
     assert_eq!(column(&client.call("list_flows", &json!({})).unwrap()["flows"], "name"), ["ticks"]);
     for (tool, status) in [("stop_flow", "stopped"), ("restart_flow", "running")] {
         client.call(tool, &flow).unwrap();

@@ -49,8 +49,9 @@ mod needs_redis {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn metrics_report_queues_workers_and_an_unreachable_broker() {
-        let (folder, redis, server) =
-            (Folder::new(), RedisServer::start(), TcpListener::bind("127.0.0.1:0").unwrap());
+        let folder = Folder::new();
+        let redis = RedisServer::start();
+        let server = TcpListener::bind("127.0.0.1:0").unwrap();
         let worker = WorkerProcess::start(&folder, &redis, &["--listen", "127.0.0.1:0"]);
         let workers = || {
             CommandOutput::from_output(
@@ -75,7 +76,8 @@ mod needs_redis {
         let check_metrics = async {
             let accepted = tokio::task::spawn_blocking(move || server.accept().unwrap().0);
             connection = Some(accepted.await.unwrap());
-            let (worker_url, metrics) = (worker.metrics.as_deref().unwrap(), format!("{}/metrics", host.url));
+            let worker_url = worker.metrics.as_deref().unwrap();
+            let metrics = format!("{}/metrics", host.url);
             let samples = scrape(worker_url).await;
             let health = http_client::new()
                 .get(worker_url.replace("/metrics", "/health"))
@@ -118,7 +120,8 @@ mod needs_redis {
                     .find(|line| line.starts_with("cmdstat_xlen"))
                     .map(parse_calls)
             };
-            let (before, started) = (xlen_calls(), Instant::now());
+            let before = xlen_calls();
+            let started = Instant::now();
             for _ in 0..20 {
                 scrape(&metrics).await;
             }

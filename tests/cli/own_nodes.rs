@@ -145,7 +145,8 @@ mod needs_redis {
 
     #[tokio::test]
     async fn worker_offers_the_own_type() {
-        let (project, redis) = (ToolProject::new(), crate::cli::redis::RedisServer::start());
+        let project = ToolProject::new();
+        let redis = crate::cli::redis::RedisServer::start();
         let url = redis.url();
         let mut worker = ChildProcess::start(&mut project.command(&["worker", "--redis", &url]));
         assert!(worker.line("kailash works as ").await.is_some(), "{}", worker.log());

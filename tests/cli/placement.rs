@@ -40,7 +40,9 @@ impl ThreeHosts {
     async fn start() -> Self {
         let folder = Folder::with("counter.yaml", COUNTER);
         let free_address = || reserve_address().to_string();
-        let (first, mut processes, mut urls) = (free_address(), Vec::new(), Vec::new());
+        let first = free_address();
+        let mut processes = Vec::new();
+        let mut urls = Vec::new();
         for (id, zones) in [("edge-1", r#"["gdpr"]"#), ("edge-2", r#"["gdpr"]"#), ("edge-3", "[]")] {
             let mut settings = vec![format!("identity.id={id}"), format!("identity.zones={zones}")];
             settings.extend(
@@ -282,7 +284,8 @@ async fn restricted_key_sees_only_its_flows_and_their_migrations() {
             cluster.succeed(&format!("migrate {workload} --from edge-1 --to edge-2 --plan --json")).json();
         format!("/migrations/{}", plan["id"].as_str().unwrap())
     };
-    let (of_flow, of_data) = (plan("counter/count"), plan("data:readings"));
+    let of_flow = plan("counter/count");
+    let of_data = plan("data:readings");
     let with_key = |workflow: &str| {
         let arguments = [
             "keys",
@@ -297,7 +300,8 @@ async fn restricted_key_sees_only_its_flows_and_their_migrations() {
         ];
         cluster.api.with_key(cluster.folder.kailash(&arguments).out.trim())
     };
-    let (own, other) = (with_key("counter"), with_key("other"));
+    let own = with_key("counter");
+    let other = with_key("other");
     let post =
         async |api: &ApiClient, path: &str, body: Value| api.send(Method::POST, path, Some(body)).await.0;
 
@@ -334,7 +338,8 @@ async fn cluster_map_withholds_the_documents_of_placed_flows() {
         cluster.api.send(Method::PUT, "/cluster/map/valve", Some(json!({ "value": "open" }))).await;
     assert_eq!(status, 200);
 
-    let (mut entries, mut after) = (Vec::new(), Some(String::new()));
+    let mut entries = Vec::new();
+    let mut after = Some(String::new());
     while let Some(key) = after {
         let (_, page) = cluster.api.get(&format!("/cluster/map?limit=2&after={key}")).await;
         entries.extend(page["entries"].as_array().unwrap().clone());
@@ -351,7 +356,8 @@ async fn cluster_map_withholds_the_documents_of_placed_flows() {
 
     let client = http_client::new();
     let url = format!("{}/cluster/watch?from={}", cluster.url, entry["created"]);
-    let (mut stream, mut events) = (client.get(url).send().await.unwrap(), String::new());
+    let mut stream = client.get(url).send().await.unwrap();
+    let mut events = String::new();
     while !events.contains(r#""open""#) {
         events += &String::from_utf8_lossy(&stream.chunk().await.unwrap().expect("more events"));
     }

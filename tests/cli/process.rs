@@ -110,7 +110,8 @@ impl ApiClient {
         let request = self.key.iter().fold(request, |request, key| request.bearer_auth(key));
         let request = body.iter().fold(request, |request, body| request.json(body));
         let Ok(response) = request.send().await else { return (0, Value::Null) };
-        let (status, text) = (response.status().as_u16(), response.text().await.unwrap());
+        let status = response.status().as_u16();
+        let text = response.text().await.unwrap();
         (status, serde_json::from_str(&text).unwrap_or_else(|_| text.into()))
     }
 

@@ -36,7 +36,8 @@ fn segment(folder: &Folder) -> PathBuf {
 
 /// Returns the start and end offsets of each record in the only segment.
 fn records(bytes: &[u8]) -> Vec<(usize, usize)> {
-    let (mut records, mut offset) = (Vec::new(), 32);
+    let mut records = Vec::new();
+    let mut offset = 32;
     while offset < bytes.len() {
         let length = u32::from_le_bytes(bytes[offset + 4..offset + 8].try_into().unwrap()) as usize;
         records.push((offset, offset + 24 + length));
@@ -180,7 +181,8 @@ fn sink() -> (String, Receiver<()>) {
     let (sender, arrived) = channel();
     std::thread::spawn(move || {
         for stream in listener.incoming() {
-            let (mut stream, sender) = (stream.unwrap(), sender.clone());
+            let mut stream = stream.unwrap();
+            let sender = sender.clone();
             std::thread::spawn(move || {
                 let mut reader = BufReader::new(stream.try_clone().unwrap());
                 let mut line = String::new();

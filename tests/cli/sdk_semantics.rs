@@ -14,7 +14,8 @@ fn python(code: &str) -> Value {
 }
 
 fn connection(from: &str, to: &str) -> Value {
-    let (from, to) = (from.split_once('.').unwrap(), to.split_once('.').unwrap());
+    let from = from.split_once('.').unwrap();
+    let to = to.split_once('.').unwrap();
     json!({"from_node": from.0, "from_output": from.1, "to_node": to.0, "to_input": to.1})
 }
 

@@ -113,9 +113,10 @@ async fn the_audit_log_names_key_route_run_and_address_and_no_secret() {
     let add = |arguments: &[&str]| {
         folder.kailash(&[&["keys", "--data", "data", "--json", "add"], arguments].concat()).json()
     };
-    let (admin, shop) =
-        (add(&["admin", "--scopes", "manage"]), add(&["shop", "--workflows", "add", "--expires", "90d"]));
-    let (admin_token, shop_token) = (admin["token"].as_str(), shop["token"].as_str());
+    let admin = add(&["admin", "--scopes", "manage"]);
+    let shop = add(&["shop", "--workflows", "add", "--expires", "90d"]);
+    let admin_token = admin["token"].as_str();
+    let shop_token = shop["token"].as_str();
     let audit = |arguments: &[&str]| -> Vec<Value> {
         let printed = folder.kailash(&[&["audit", "--data", "data", "--json"], arguments].concat());
         printed.out.lines().map(parse).collect()

@@ -148,7 +148,9 @@ async fn under_load(
     let before = count();
     let clients: Vec<_> = (0..CLIENTS)
         .map(|_| {
-            let (client, host, sink) = (server.client.clone(), server.url.clone(), address.to_owned());
+            let client = server.client.clone();
+            let host = server.url.clone();
+            let sink = address.to_owned();
             tokio::spawn(submitted.clone().generate_load(client, host, sink, Arc::clone(next)))
         })
         .collect();
@@ -163,9 +165,12 @@ async fn under_load(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sigterm_under_load_completes_or_suspends_every_run() {
-    let (folder, sink) = (folder(), EffectSink::default());
+    let folder = folder();
+    let sink = EffectSink::default();
     let (address, _arrived) = sink.open();
-    let (submitted, next, client) = (SubmittedRuns::default(), Arc::default(), http_client::new());
+    let submitted = SubmittedRuns::default();
+    let next = Arc::default();
+    let client = http_client::new();
     let mut server = ServeProcess::start(&folder, &client);
     let mut started = Instant::now();
     let stop = |child: &mut Child| {
@@ -191,9 +196,12 @@ async fn sigterm_under_load_completes_or_suspends_every_run() {
 #[tokio::test(flavor = "multi_thread")]
 async fn repeated_kills_under_load_lose_no_run_and_duplicate_no_effect() {
     const ROUNDS: u32 = 8;
-    let (folder, sink) = (folder(), EffectSink::default());
+    let folder = folder();
+    let sink = EffectSink::default();
     let (address, _arrived) = sink.open();
-    let (submitted, next, client) = (SubmittedRuns::default(), Arc::default(), http_client::new());
+    let submitted = SubmittedRuns::default();
+    let next = Arc::default();
+    let client = http_client::new();
     for round in 0..ROUNDS {
         let mut server = ServeProcess::start(&folder, &client);
         under_load(&mut server, (&sink, &address), (&submitted, &next), 40 + 7 * round, |child| {
@@ -211,7 +219,8 @@ async fn repeated_kills_under_load_lose_no_run_and_duplicate_no_effect() {
         assert!(submitted.submit(&client, &server.url, &address, *number).await, "run {number}");
     }
     submitted.assert_all_complete(&server).await;
-    let (effects, submitted) = (sink.effects_by_path(), submitted.runs());
+    let effects = sink.effects_by_path();
+    let submitted = submitted.runs();
     println!("{ROUNDS} kills, {} runs, {} of them submitted twice", submitted.len(), unanswered.len());
     assert!(unanswered.len() as u32 >= ROUNDS, "requests were in flight at the kills");
     assert_eq!(effects.len(), submitted.len(), "every run had its effect");

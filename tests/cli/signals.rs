@@ -86,7 +86,8 @@ fn run_that_waits_for_a_signal_prints_a_note_once() {
     let folder = Folder::with("f.json", document.to_string());
     let mut command = folder.command(&["run", "f.json"]);
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    let (mut stderr, mut first) = (BufReader::new(child.stderr.take().unwrap()), String::new());
+    let mut stderr = BufReader::new(child.stderr.take().unwrap());
+    let mut first = String::new();
     stderr.read_line(&mut first).unwrap();
     assert!(
         ["waits for the signal `approved`", "kailash serve"].iter().all(|part| first.contains(part)),

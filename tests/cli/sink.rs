@@ -33,7 +33,8 @@ impl EffectSink {
         let sink = self.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming() {
-                let (sink, sender) = (sink.clone(), sender.clone());
+                let sink = sink.clone();
+                let sender = sender.clone();
                 std::thread::spawn(move || sink.serve(&stream.unwrap(), &sender));
             }
         });
@@ -46,7 +47,8 @@ impl EffectSink {
         let mut first = String::new();
         reader.read_line(&mut first).ok().filter(|length| *length > 0)?;
         let path = first.split(' ').nth(1)?.to_owned();
-        let (mut key, mut length) = (String::new(), 0);
+        let mut key = String::new();
+        let mut length = 0;
         loop {
             let mut line = String::new();
             reader.read_line(&mut line).ok()?;

@@ -96,7 +96,8 @@ connections:
     let errors = response["errors"].as_array().unwrap();
     assert_eq!((output.code, errors.len()), (1, 5), "{output:?}");
     for error in errors {
-        let (message, hint) = (error["message"].as_str().unwrap(), error["hint"].as_str().unwrap());
+        let message = error["message"].as_str().unwrap();
+        let hint = error["hint"].as_str().unwrap();
         assert!(message.contains("there is no") && message.ends_with("`pirce`"), "{error}");
         assert!(hint.starts_with("did you mean `price`?") && hint.contains(": price, qty"), "{error}");
     }

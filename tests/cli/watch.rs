@@ -119,7 +119,8 @@ impl WatchProcess {
     }
 
     fn wait(mut self) -> CommandOutput {
-        let (mut out, mut err) = (String::new(), String::new());
+        let mut out = String::new();
+        let mut err = String::new();
         self.out.read_to_string(&mut out).unwrap();
         self.err.read_to_string(&mut err).unwrap();
         let status = self.child.wait().unwrap();

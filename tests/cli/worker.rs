@@ -48,10 +48,12 @@ mod needs_redis {
 
     #[test]
     fn run_on_two_workers_matches_a_local_run() {
-        let (folder, redis) = (examples(), RedisServer::start());
+        let folder = examples();
+        let redis = RedisServer::start();
         let workers = [(); 2].map(|()| WorkerProcess::start(&folder, &redis, &["--concurrency", "1"]));
         let file = "examples/many_sensors/workflow.yaml";
-        let (distributed, local) = (run(&folder, &redis, &[file]), folder.kailash(&["run", file, "--json"]));
+        let distributed = run(&folder, &redis, &[file]);
+        let local = folder.kailash(&["run", file, "--json"]);
         assert_eq!((distributed.code, local.code), (0, 0), "{distributed:?}");
         assert_eq!(distributed.json()["results"], local.json()["results"]);
         for worker in workers {
@@ -83,7 +85,8 @@ mod needs_redis {
 
     #[test]
     fn run_on_a_queue_without_workers_is_rejected_and_workers_are_listed() {
-        let (folder, redis) = (Folder::with("f.json", crate::cli::support::ADD), RedisServer::start());
+        let folder = Folder::with("f.json", crate::cli::support::ADD);
+        let redis = RedisServer::start();
         let _worker = WorkerProcess::start(&folder, &redis, &["--queues", "images:2"]);
         while query(&folder, &redis, &["workers", "--json"]).json() == json!([]) {}
         let listed = query(&folder, &redis, &["workers", "--json"]).json();
@@ -96,7 +99,8 @@ mod needs_redis {
 
     #[test]
     fn task_that_loses_three_workers_becomes_a_dead_letter_and_can_be_retried() {
-        let (redis, server) = (RedisServer::start(), TcpListener::bind("127.0.0.1:0").unwrap());
+        let redis = RedisServer::start();
+        let server = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}/", server.local_addr().unwrap());
         let document = json!({"format": "1.0", "nodes": {"get": {"type": "HTTPRequest", "config": {"url": url, "idempotent": true}}}});
         let folder = Folder::with("f.json", document.to_string());

@@ -128,7 +128,8 @@ fn peak_service_answers_requests_and_has_at_most_45_lines() {
     let mut service =
         command.arg(address.to_string()).current_dir(env!("CARGO_MANIFEST_DIR")).spawn().expect("it starts");
     let get = |query: &str| -> std::io::Result<String> {
-        let (mut stream, mut response) = (TcpStream::connect(address)?, String::new());
+        let mut stream = TcpStream::connect(address)?;
+        let mut response = String::new();
         write!(stream, "GET /?{query} HTTP/1.0\r\n\r\n")?;
         stream.read_to_string(&mut response)?;
         Ok(response)
@@ -303,7 +304,8 @@ mod needs_vision {
             .expect("the command line runs");
 
         let fetch_frame = || -> std::io::Result<Vec<u8>> {
-            let (mut gateway, mut response) = (TcpStream::connect(("127.0.0.1", port))?, Vec::new());
+            let mut gateway = TcpStream::connect(("127.0.0.1", port))?;
+            let mut response = Vec::new();
             write!(gateway, "GET /streams/faces HTTP/1.0\r\nhost: 127.0.0.1:{port}\r\n\r\n")?;
             gateway.read_to_end(&mut response)?;
             Ok(response)

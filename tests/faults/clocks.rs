@@ -49,7 +49,8 @@ async fn clock_jumps_and_drift_neither_expire_a_lease_early_nor_grant_it_twice()
     for (name, skew) in [("an hour ahead", "+1h\n"), ("an hour behind", "-1h\n"), ("5 % fast", "+0 x1.05\n")]
     {
         let leader = cluster.leader().await;
-        let (url, other) = (cluster.hosts[leader].url.clone(), cluster.hosts[(leader + 1) % 3].url.clone());
+        let url = cluster.hosts[leader].url.clone();
+        let other = cluster.hosts[(leader + 1) % 3].url.clone();
         let lease = |url: &str| format!("{url}/cluster/leases/clock");
         let acquire = |url: &str, holder: &str| {
             http.post(lease(url)).json(&json!({ "holder": holder, "ttl_s": TTL.as_secs_f64() })).send()

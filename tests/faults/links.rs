@@ -89,7 +89,8 @@ async fn history_stays_linearizable_across_partitions() {
         .await;
 
         let leader = cluster.leader().await;
-        let (follower, bridge) = ((leader + 1) % 3, (leader + 2) % 3);
+        let follower = (leader + 1) % 3;
+        let bridge = (leader + 2) % 3;
         let name = format!("only host {bridge} reaches both others");
         partition(&name, &mut cluster, &clients, between(&[leader], &[follower])).await;
     }

@@ -46,8 +46,8 @@ async fn paused_leader_serves_no_stale_data_and_its_leases_are_fenced() {
         clients.wait_for_responses(100).await;
         let mut resource = FencedResource::default();
         let leader = cluster.leader().await;
-        let (leader_url, other_url) =
-            (cluster.hosts[leader].url.clone(), cluster.hosts[(leader + 1) % 3].url.clone());
+        let leader_url = cluster.hosts[leader].url.clone();
+        let other_url = cluster.hosts[(leader + 1) % 3].url.clone();
         let first = acquire(leader_url.clone(), "old").await;
         let old = first["token"].as_u64().unwrap_or_else(|| panic!("{first}"));
         assert!(resource.write(old));

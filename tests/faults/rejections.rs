@@ -15,10 +15,8 @@ fn token(root: &std::path::Path, name: &str, token: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn host_with_a_wrong_token_or_of_another_cluster_is_rejected() {
     let secrets = tempfile::tempdir().unwrap();
-    let (right, wrong) = (
-        token(secrets.path(), "right", "the token of this cluster"),
-        token(secrets.path(), "wrong", "guessed, and wrongly"),
-    );
+    let right = token(secrets.path(), "right", "the token of this cluster");
+    let wrong = token(secrets.path(), "wrong", "guessed, and wrongly");
     let mut cluster = TestCluster::with(1, |_| Launcher::default(), &[&right]).await;
     let foreign = cluster.prepare(Launcher::default(), &[&wrong]).await;
     cluster.start(foreign);
@@ -38,7 +36,8 @@ async fn host_with_a_wrong_token_or_of_another_cluster_is_rejected() {
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_and_unknown_operations_are_rejected_without_data_loss() {
     let mut cluster = TestCluster::new(1).await;
-    let (http, url) = (http_client::new(), cluster.hosts[0].url.clone());
+    let http = http_client::new();
+    let url = cluster.hosts[0].url.clone();
     let put = |key: &str, value: Json| {
         http.put(format!("{url}/cluster/map/{key}")).json(&json!({ "value": value })).send()
     };

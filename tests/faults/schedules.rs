@@ -123,7 +123,8 @@ async fn a_schedule_and_waits_survive_a_start_in_1970_a_clock_set_back_and_a_res
     })
     .await;
 
-    let (short, started) = (delay(&hosts[0], 2).await, Instant::now());
+    let short = delay(&hosts[0], 2).await;
+    let started = Instant::now();
     set_clock(&clock, "-1h");
     wait_for_status(&hosts[0], &short, "completed").await;
     assert!(started.elapsed() > Duration::from_secs(1));
@@ -156,7 +157,8 @@ async fn a_wait_ends_after_a_restart_in_1970() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wait_without_a_host_ends_although_the_clock_is_set_back() {
     let root = tempfile::tempdir().unwrap();
-    let (clock, document) = (root.path().join("clock"), root.path().join("waits.yaml"));
+    let clock = root.path().join("clock");
+    let document = root.path().join("waits.yaml");
     set_clock(&clock, "+0");
     fs::write(&document, "nodes: { wait: { type: Delay, config: { seconds: 1 } } }").unwrap();
     let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_kailash"));

@@ -46,7 +46,8 @@ async fn lagging_follower_installs_a_snapshot_after_interrupted_transfers() {
     let mut entries = 0;
     for (round, kill) in [(0, false), (1, true)] {
         let leader = cluster.leader().await;
-        let (lagging, other) = ((leader + 1) % 3, (leader + 2) % 3);
+        let lagging = (leader + 1) % 3;
+        let other = (leader + 2) % 3;
         let cut: Vec<_> =
             [leader, other].into_iter().flat_map(|index| [(index, lagging), (lagging, index)]).collect();
         cluster.links.set(LinkFault::CUT, cut.clone());

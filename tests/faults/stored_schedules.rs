@@ -16,7 +16,8 @@ const SCHEDULE: &str = "/schedules/tick";
 
 /// Polls `path` until the response satisfies `condition`, and returns it.
 async fn wait_for(host: &HostProcess, path: &str, condition: impl Fn(&Json) -> bool) -> Json {
-    let (client, started) = (http_client::new(), Instant::now());
+    let client = http_client::new();
+    let started = Instant::now();
     loop {
         let body = match client.get(format!("{}{path}", host.url)).send().await {
             Ok(response) => response.json().await.unwrap(),

@@ -75,7 +75,8 @@ async fn node_that_leaves_during_a_canary_returns_the_others() {
 
 #[tokio::test(start_paused = true)]
 async fn gather_waits_for_room_and_keeps_no_results() {
-    let (mesh, function) = (EdgeMesh::new(), named("f", "sleep_ms"));
+    let mesh = EdgeMesh::new();
+    let function = named("f", "sleep_ms");
     let calls = || (0..250_i64).rev().map(|millis| (function.clone(), Value::list(vec![millis.into()])));
     assert_eq!(mesh.gather(calls()).await.unwrap_err().code(), "fleet.no_node");
     mesh.add_peer("p");

@@ -53,8 +53,10 @@ impl CacheOps {
 
 #[test]
 fn saved_cache_keeps_values_expiry_and_order_of_use() {
-    let (folder, clock) = (tempfile::tempdir().unwrap(), Arc::new(ManualClock::default()));
-    let (file, saved) = (folder.path().join("cache"), cache(3, clock.clone()));
+    let folder = tempfile::tempdir().unwrap();
+    let clock = Arc::new(ManualClock::default());
+    let file = folder.path().join("cache");
+    let saved = cache(3, clock.clone());
     let bytes = kailash::Value::bytes(vec![0, 255]);
     saved.put("read", bytes.clone(), None).unwrap();
     saved.put("unread", 1, None).unwrap();
@@ -73,7 +75,8 @@ fn saved_cache_keeps_values_expiry_and_order_of_use() {
 
 #[test]
 fn failed_save_keeps_the_file_and_failed_load_keeps_the_cache() {
-    let (folder, cache) = (tempfile::tempdir().unwrap(), EdgeCache::default());
+    let folder = tempfile::tempdir().unwrap();
+    let cache = EdgeCache::default();
     let file = folder.path().join("cache");
     cache.put("a", 1, None).unwrap();
     cache.persist_to_disk(&file).unwrap();

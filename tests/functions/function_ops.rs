@@ -9,7 +9,9 @@ use crate::functions::{
 };
 
 pub(crate) async fn run(world: &World, op: &Value) -> Option<Value> {
-    let (cluster, node, id) = (&world.cluster, || text(op, "node"), || text(op, "function"));
+    let cluster = &world.cluster;
+    let node = || text(op, "node");
+    let id = || text(op, "function");
     let runtime = || cluster.runtime(node()).unwrap();
     let metrics = || cluster.metrics().stats(op["function"].as_str(), op["node"].as_str());
     Some(match text(op, "op") {
@@ -45,7 +47,8 @@ fn deployment_record(world: &World, op: &Value) -> Value {
 }
 
 fn deploy(world: &World, op: &Value) -> Value {
-    let (cluster, function) = (&world.cluster, function(op));
+    let cluster = &world.cluster;
+    let function = function(op);
     let deployment = match text(op, "to") {
         "all" => return outcome(cluster.deploy_to_all(&function).map(|count| json!({"count": count}))),
         "least_loaded" => cluster.deploy_least_loaded(&function),
@@ -86,7 +89,8 @@ fn count_numbers(value: &Value) -> usize {
 }
 
 fn record_call(world: &World, op: &Value) -> Value {
-    let (duration_ms, success) = (optional(op, "duration_ms").unwrap(), optional(op, "success").unwrap());
+    let duration_ms = optional(op, "duration_ms").unwrap();
+    let success = optional(op, "success").unwrap();
     let mut record = InvocationRecord::new(
         text(op, "function"),
         text(op, "node"),

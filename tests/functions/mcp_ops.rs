@@ -49,13 +49,14 @@ impl McpOps {
 
     /// Starts a host for each node of the case, and deploys the node's functions to it.
     async fn start(&mut self, world: &World) {
-        let (first, nodes) = (reserve_address(), world.cluster.list_nodes(None));
+        let first = reserve_address();
+        let nodes = world.cluster.list_nodes(None);
         let settings =
             ["identity.id=control", &format!("cluster.listen={first}"), "cluster.bootstrap_wait_ms=0"];
         self.hosts.push(TestHost::with_settings(&[], &settings));
         for node in &nodes {
-            let (id, listen) =
-                (format!("identity.id={}", node.id), format!("cluster.listen={}", reserve_address()));
+            let id = format!("identity.id={}", node.id);
+            let listen = format!("cluster.listen={}", reserve_address());
             let join = format!(r#"cluster.join=["{first}"]"#);
             self.hosts
                 .push(TestHost::with_settings(&[], &[&id, &listen, &join, "identity.labels.role=node"]));

@@ -45,7 +45,8 @@ impl MeshOps {
     }
 
     fn dispatch(&mut self, world: &World, op: &Value) -> Value {
-        let (name, delay) = (text(op, "body"), Duration::from_millis(optional(op, "after_ms").unwrap_or(0)));
+        let name = text(op, "body");
+        let delay = Duration::from_millis(optional(op, "after_ms").unwrap_or(0));
         let function = if op["blocking"] == true {
             assert_eq!(name, "sleep_ms");
             blocking_sleep(Instant::now() + delay)

@@ -69,7 +69,8 @@ fn run_case(case: &Value) {
     let runtime = builder.enable_all().start_paused(!needs_program(case)).build().unwrap();
     let results = runtime.block_on(async {
         let world = World::new(folder.path().to_owned());
-        let (mut interpreter, mut results) = (Interpreter::default(), Map::new());
+        let mut interpreter = Interpreter::default();
+        let mut results = Map::new();
         for op in operations(case) {
             if let Some(seconds) = op["at"].as_f64() {
                 world.set_clock(seconds).await;

@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use crate::functions::world::{World, optional, seconds, text};
 
 pub(crate) fn run(world: &World, op: &Value) -> Option<Value> {
-    let (cluster, id) = (&world.cluster, || text(op, "node"));
+    let cluster = &world.cluster;
+    let id = || text(op, "node");
     Some(match text(op, "op") {
         "advance" => Value::Null,
         "clock" => json!(seconds(world.clock.now())),

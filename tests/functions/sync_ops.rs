@@ -114,7 +114,8 @@ fn b43_pending_changes_are_a_copy() {
 
 #[test]
 fn b48_full_queue_still_rebuilds_the_state_and_a_rejected_update_changes_nothing() {
-    let (sync, remote) = (in_memory(2), in_memory(2));
+    let sync = in_memory(2);
+    let remote = in_memory(2);
     for step in 0..9 {
         sync.update_local(map(&json!({format!("k{step}"): step, "last": step})), step != 4).unwrap();
     }
@@ -137,7 +138,8 @@ fn b48_full_queue_still_rebuilds_the_state_and_a_rejected_update_changes_nothing
 
 #[test]
 fn b49_state_queue_history_and_conflicts_survive_reopening() {
-    let (folder, clock) = (tempfile::tempdir().unwrap(), Arc::new(ManualClock::default()));
+    let folder = tempfile::tempdir().unwrap();
+    let clock = Arc::new(ManualClock::default());
     let open =
         || EdgeSynchronizer::open(folder.path(), SynchronizerSettings::default(), clock.clone()).unwrap();
     let sync = open();

@@ -52,7 +52,8 @@ fn collect_sources(folder: &Path, files: &mut Vec<PathBuf>) {
 
 /// Returns every format version in the code, by `FILE#NAME`.
 fn constants() -> BTreeMap<String, String> {
-    let (mut files, mut constants) = (Vec::new(), BTreeMap::new());
+    let mut files = Vec::new();
+    let mut constants = BTreeMap::new();
     for folder in ["src", "kailash-core", "kailash-runtime", "kailash-edge", "nodes"] {
         collect_sources(&root().join(folder), &mut files);
     }
@@ -93,8 +94,10 @@ fn formats_of(set: &str) -> Value {
 
 #[test]
 fn guide_lists_every_format_version_in_the_code() {
-    let (stored, messages) = (table("## Stored formats"), table("## Messages between processes"));
-    let (mut unlisted, constants) = (constants(), constants());
+    let stored = table("## Stored formats");
+    let messages = table("## Messages between processes");
+    let mut unlisted = constants();
+    let constants = constants();
     for row in stored.iter().chain(&messages) {
         let (number, constant) = parse_version_cell(&row[2]);
         assert_eq!(constants.get(&constant), Some(&number), "the number of `{}` in {constant}", row[0]);
@@ -105,9 +108,11 @@ fn guide_lists_every_format_version_in_the_code() {
 
 #[test]
 fn every_stored_format_has_a_frozen_data_set_of_its_current_version() {
-    let (mut sets, stored) = (BTreeMap::new(), table("## Stored formats"));
+    let mut sets = BTreeMap::new();
+    let stored = table("## Stored formats");
     for row in &stored {
-        let (format, (number, _)) = (&row[0], parse_version_cell(&row[2]));
+        let format = &row[0];
+        let (number, _) = parse_version_cell(&row[2]);
         let mut frozen = Vec::new();
         for set in row[3].split(", ") {
             let formats = sets.entry(set).or_insert_with(|| formats_of(set));

@@ -82,8 +82,8 @@ fn run_guide(guide: &str) {
             assert_eq!(run.status.code(), Some(expected_code), "{location}: {}\n{output}", block.body);
             commands += 1;
         } else if block.info == "text" {
-            let (pattern, actual): (Vec<&str>, Vec<&str>) =
-                (block.body.lines().collect(), output.lines().collect());
+            let pattern: Vec<&str> = block.body.lines().collect();
+            let actual: Vec<&str> = output.lines().collect();
             assert!(
                 matches(&pattern, &actual),
                 "{location} expects\n{}\nbut the command prints\n{output}",

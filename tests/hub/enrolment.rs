@@ -51,8 +51,8 @@ async fn code_enrols_once_and_expires(backend: Backend) {
 
 async fn key_stops_working_when_it_is_revoked_replaced_or_expired(backend: Backend) {
     let hub = TestHub::start(backend, &[]).await;
-    let (mut device, other) =
-        (SimulatedDevice::add(&hub, "pi").await, SimulatedDevice::add(&hub, "other").await);
+    let mut device = SimulatedDevice::add(&hub, "pi").await;
+    let other = SimulatedDevice::add(&hub, "other").await;
     device.run(0..3);
     device.send(&hub, 0..1).await.unwrap();
     assert_eq!(code(hub.authenticate("").await), "hub.key_wrong");

@@ -25,8 +25,8 @@ fn edited(greeting: &str) -> Value {
 
 async fn entries_travel_both_ways_for_one_device_only(backend: Backend) {
     let mut hub = TestHub::start(backend, &[]).await;
-    let (mut device, mut other) =
-        (SimulatedDevice::add(&hub, "pi").await, SimulatedDevice::add(&hub, "other").await);
+    let mut device = SimulatedDevice::add(&hub, "pi").await;
+    let mut other = SimulatedDevice::add(&hub, "other").await;
     other.sync(&hub).await.unwrap();
     device.set("state/door", value!("open")).await;
     for limit in 0..70 {

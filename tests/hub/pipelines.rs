@@ -94,8 +94,8 @@ async fn only_a_tested_version_is_published_and_can_be_rolled_back(backend: Back
 
 async fn devices_get_what_is_assigned_to_them(backend: Backend) {
     let hub = TestHub::start(backend, &[]).await;
-    let (mut north, mut south) =
-        (SimulatedDevice::add(&hub, "north").await, SimulatedDevice::add(&hub, "south").await);
+    let mut north = SimulatedDevice::add(&hub, "north").await;
+    let mut south = SimulatedDevice::add(&hub, "south").await;
     hub.release("greet", "hello").await;
     let assign = async |body| hub.assign("greet", request(&body)).await;
     assert_eq!(code(assign(value!({"devices": ["west"]})).await), "hub.device_unknown");

@@ -83,7 +83,8 @@ async fn restored_device_adds_only_its_new_results_and_gaps_are_counted(backend:
 }
 
 async fn concurrent_uploads_share_transactions_and_stay_apart(backend: Backend) {
-    let (hub, mut devices) = (TestHub::start(backend, &[]).await, Vec::new());
+    let hub = TestHub::start(backend, &[]).await;
+    let mut devices = Vec::new();
     for index in 0..40 {
         let mut device = SimulatedDevice::add(&hub, &format!("pi-{index}")).await;
         // All devices use the same ids.
@@ -180,7 +181,8 @@ async fn contacts_need_no_transaction_and_events_are_bounded(backend: Backend) {
     let mut device = SimulatedDevice::add(&hub, "pi").await;
     let created = hub.device("pi").await.unwrap();
     assert_eq!((created.status, created.last_contact), (DeviceStatus::Offline, None));
-    let (commits, year_ms) = (hub.metric("commits_total").await, 365 * 86_400_000);
+    let commits = hub.metric("commits_total").await;
+    let year_ms = 365 * 86_400_000;
     for number in 0..100 {
         // The hub does not accept this position, and takes the sample all the same.
         let from = LogPosition { next: 9, last: Some(kailash::RunId::from_u128(9)) };

@@ -35,7 +35,8 @@ pub(crate) fn record(number: u64, content: RecordContent) -> Vec<u8> {
 }
 
 pub(crate) fn result(pipeline: &str, status: RunStatus, output: Value) -> RecordContent {
-    let (pipeline, version) = (pipeline.into(), "1".into());
+    let pipeline = pipeline.into();
+    let version = "1".into();
     RecordContent::Result(RunResult { pipeline, version, status, duration_us: 7, output, error: None })
 }
 
@@ -82,7 +83,8 @@ impl SimulatedDevice {
         for _ in 0..100 {
             let pull = self.entries.replica().pull(HUB).encode()?;
             let reply = hub.sync(&self.identity, SyncRequest { pull, batch }).await?;
-            let (incoming, pull) = (Batch::decode(reply.batch)?, Pull::decode(reply.pull)?);
+            let incoming = Batch::decode(reply.batch)?;
+            let pull = Pull::decode(reply.pull)?;
             let is_last = incoming.is_last();
             self.entries.receive(HUB, incoming).await?;
             let has_changes = self.entries.replica().pending(&pull).next().is_some();

@@ -95,7 +95,8 @@ async fn files_are_for_their_owner_only() {
 
     let hub = TestHub::start(Backend::Sqlite, &[]).await;
     SimulatedDevice::add(&hub, "pi").await;
-    let (file, backup) = (hub.sqlite_file(), hub.backup().await.unwrap());
+    let file = hub.sqlite_file();
+    let backup = hub.backup().await.unwrap();
     assert_eq!(backup.path.metadata().unwrap().len(), backup.bytes);
     for path in [file.with_extension("db-wal"), file.with_extension("db-shm"), file, backup.path] {
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600, "{}", path.display());

@@ -139,14 +139,15 @@ impl TestHub {
 
     /// Returns the value of the metric `kailash_hub_NAME`.
     pub(crate) async fn metric(&self, name: &str) -> u64 {
-        let (text, prefix) =
-            (self.host.as_ref().unwrap().metrics.text().await.unwrap(), format!("kailash_hub_{name} "));
+        let text = self.host.as_ref().unwrap().metrics.text().await.unwrap();
+        let prefix = format!("kailash_hub_{name} ");
         text.lines().find_map(|line| line.strip_prefix(&prefix)).unwrap().parse().unwrap()
     }
 
     /// Returns the `n` of each result of `device`, oldest first, and checks the device's count.
     pub(crate) async fn numbers(&self, device: &str) -> Vec<u64> {
-        let (mut query, mut numbers) = (ResultQuery::default(), Vec::new());
+        let mut query = ResultQuery::default();
+        let mut numbers = Vec::new();
         (query.device, query.limit) = (Some(device.into()), Some(700));
         loop {
             let page = self.results(&query).await.unwrap();
@@ -197,7 +198,8 @@ pub(crate) fn code<T: std::fmt::Debug>(result: Result<T>) -> String {
 /// Creates a database on the shared server, and returns its address.
 async fn new_database(template: &str) -> String {
     static DATABASES: AtomicU32 = AtomicU32::new(0);
-    let (server, name) = (TestServer::shared(), format!("hub_{}", DATABASES.fetch_add(1, Ordering::Relaxed)));
+    let server = TestServer::shared();
+    let name = format!("hub_{}", DATABASES.fetch_add(1, Ordering::Relaxed));
     let mut connection = PgConnection::connect(&server.address("postgres")).await.unwrap();
     let sql = format!("CREATE DATABASE {name} TEMPLATE {template}");
     sqlx::raw_sql(AssertSqlSafe(sql)).execute(&mut connection).await.unwrap();

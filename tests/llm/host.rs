@@ -36,7 +36,8 @@ async fn ask(services: &Services, config: Value) -> kailash::Result<kailash::Map
 
 #[tokio::test(flavor = "multi_thread")]
 async fn host_sends_its_key_only_to_its_own_server_and_counts_all_tokens() {
-    let (own, other) = (ScriptedServer::ollama().await, ScriptedServer::ollama().await);
+    let own = ScriptedServer::ollama().await;
+    let other = ScriptedServer::ollama().await;
     let (host, services, _folder) = start(&own, None).await;
     host.language_models.unload().await.unwrap();
     assert!(own.requests().is_empty(), "the start and an idle unload contact no server");
@@ -72,7 +73,8 @@ async fn host_sends_its_key_only_to_its_own_server_and_counts_all_tokens() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_policy_allows_the_configured_server_and_confines_all_others() {
-    let (own, other) = (ScriptedServer::ollama().await, ScriptedServer::ollama().await);
+    let own = ScriptedServer::ollama().await;
+    let other = ScriptedServer::ollama().await;
     let (host, services, folder) = start(&own, Some(PolicySettings::default())).await;
     ask(&services, value!({})).await.unwrap();
     assert_eq!(ask(&services, calling(&other, value!({}))).await.unwrap_err().code(), "policy.host");

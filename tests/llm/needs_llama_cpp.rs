@@ -109,14 +109,16 @@ fn greedy(prompt: &str) -> GenerationRequest {
 #[tokio::test]
 async fn server_with_one_model_tells_the_known_story_through_both_adapters_and_the_nodes() {
     let server = LlamaServer::start(&["--model", "models/stories.gguf", "--alias", MODEL]);
-    let (llama, openai) = (LlamaCpp::new(server.address()), OpenAiCompatible::new(server.address()));
+    let llama = LlamaCpp::new(server.address());
+    let openai = OpenAiCompatible::new(server.address());
     let backends: [&dyn LanguageModel; 2] = [&llama, &openai];
     for backend in backends {
         conformance::check_generation(backend, MODEL).await.unwrap();
         conformance::check_embedding(backend, MODEL).await.unwrap();
         conformance::check_management(backend, MODEL).await.unwrap();
         for raw in [false, true] {
-            let (mut request, mut pieces) = (greedy(PROMPT), 0);
+            let mut request = greedy(PROMPT);
+            let mut pieces = 0;
             request.raw = raw;
             let whole = backend.generate(MODEL, &request).await.unwrap();
             assert!(whole.text.starts_with(STORY), "{}", whole.text);

@@ -61,8 +61,9 @@ async fn stream_that_fails_after_its_first_piece_is_an_error() {
         ("<html>\n", "llm.reply"),
     ] {
         let server = ScriptedServer::replying(vec![chunked(&format!("{FIRST_LINE}{rest}"))]).await;
-        let (ollama, request, mut text) =
-            (Ollama::new(server.address()), GenerationRequest::new("hi"), String::new());
+        let ollama = Ollama::new(server.address());
+        let request = GenerationRequest::new("hi");
+        let mut text = String::new();
         let error = ollama.stream(MODEL, &request, &mut |piece| text.push_str(piece)).await.unwrap_err();
         assert_eq!((error.code(), text.as_str()), (code, "Hel"), "{rest}");
     }
@@ -82,7 +83,8 @@ async fn endless_reply_ends_at_the_size_limit() {
     let chunk = Ok::<_, Infallible>(Bytes::from(vec![b'x'; 1 << 20]));
     let endless = move || Body::from_stream(stream::repeat(chunk.clone())).into_response();
     let server = ScriptedServer::start(move |_| endless()).await;
-    let (ollama, request) = (Ollama::new(server.address()), GenerationRequest::new("hi"));
+    let ollama = Ollama::new(server.address());
+    let request = GenerationRequest::new("hi");
     assert_eq!(ollama.generate(MODEL, &request).await.unwrap_err().code(), "llm.too_large");
     assert_eq!(ollama.pull(MODEL, &mut |_| {}).await.unwrap_err().code(), "llm.too_large");
 }
@@ -141,6 +143,7 @@ async fn connection_that_breaks_inside_an_answer_is_a_truncated_reply() {
     let body =
         Body::from_stream(stream::iter([Ok::<_, std::io::Error>("{\"response\": \"Hel")]).chain(broken));
     let server = ScriptedServer::replying(vec![body.into_response()]).await;
-    let (ollama, request) = (Ollama::new(server.address()), GenerationRequest::new("hi"));
+    let ollama = Ollama::new(server.address());
+    let request = GenerationRequest::new("hi");
     assert_eq!(ollama.generate(MODEL, &request).await.unwrap_err().code(), "llm.truncated");
 }

@@ -21,7 +21,8 @@ async fn stream_is_complete_only_after_its_end_or_a_finish_reason() {
         ("error: {\"code\": 400, \"message\": \"too long\"}\n\ndata: [DONE]\n\n", Err("llm.server")),
     ] {
         let server = ScriptedServer::replying(vec![chunked(&format!("{FIRST_EVENT}{rest}"))]).await;
-        let (api, request) = (OpenAiCompatible::new(server.address()), GenerationRequest::new("hi"));
+        let api = OpenAiCompatible::new(server.address());
+        let request = GenerationRequest::new("hi");
         let mut text = String::new();
         let outcome = api.stream("m", &request, &mut |piece| text.push_str(piece)).await;
         let actual =
@@ -53,7 +54,8 @@ async fn vectors_follow_their_indices_and_must_match_the_texts() {
         vec![vector(0, &[1.0]), vector(1, &[1e300])],
     ];
     let server = ScriptedServer::replying(lists.map(|data| reply(200, json!({"data": data}))).into()).await;
-    let (api, texts) = (OpenAiCompatible::new(server.address()), ["a".to_owned(), "b".to_owned()]);
+    let api = OpenAiCompatible::new(server.address());
+    let texts = ["a".to_owned(), "b".to_owned()];
     assert_eq!(api.embed("m", &texts).await.unwrap().vectors, [[1.0], [2.0]]);
     for _ in 0..4 {
         assert_eq!(api.embed("m", &texts).await.unwrap_err().code(), "llm.reply");
@@ -77,7 +79,8 @@ async fn aborted_or_absent_answer_is_an_error() {
         (json!({}), "llm.reply"),
     ] {
         let server = ScriptedServer::replying(vec![reply(200, json!({"choices": [choice]}))]).await;
-        let (api, request) = (OpenAiCompatible::new(server.address()), GenerationRequest::new("hi"));
+        let api = OpenAiCompatible::new(server.address());
+        let request = GenerationRequest::new("hi");
         assert_eq!(api.generate("m", &request).await.unwrap_err().code(), code);
     }
 }

@@ -12,7 +12,8 @@ use crate::llm::scripted::{ANSWER, MODEL, ScriptedServer, ollama, stalling};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn resumed_run_repeats_only_the_interrupted_request() {
-    let (is_loaded, has_stalled) = (AtomicBool::new(false), AtomicBool::new(false));
+    let is_loaded = AtomicBool::new(false);
+    let has_stalled = AtomicBool::new(false);
     let server = ScriptedServer::start(move |request| {
         let is_second = request.body["messages"][0]["content"] == "second";
         match request.path.as_str() {

@@ -41,7 +41,8 @@ pub(crate) struct ScriptedServer {
 
 impl ScriptedServer {
     pub(crate) async fn start(script: impl Fn(&ReceivedRequest) -> Response + Send + Sync + 'static) -> Self {
-        let (script, requests) = (Arc::new(script), watch::Sender::new(Vec::new()));
+        let script = Arc::new(script);
+        let requests = watch::Sender::new(Vec::new());
         let log = requests.clone();
         let app = Router::new().fallback(move |uri: Uri, headers: HeaderMap, body: Bytes| {
             let request = ReceivedRequest {

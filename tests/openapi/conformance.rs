@@ -71,12 +71,14 @@ mod needs_schemathesis {
     /// streams do not end.
     #[test]
     fn responses_to_generated_requests_match_the_document() {
-        let (host, (examples, seed)) = (TestHost::start(true), examples_and_seed());
+        let host = TestHost::start(true);
+        let (examples, seed) = examples_and_seed();
         define_sample_collections(&host);
         let mut document = host.get("/openapi.json");
         make_strict(&mut document);
         remove_causal_tokens(&mut document);
-        let (file, config) = (host.folder().join("openapi.json"), host.folder().join("schemathesis.toml"));
+        let file = host.folder().join("openapi.json");
+        let config = host.folder().join("schemathesis.toml");
         std::fs::write(&file, document.to_string()).expect("a file");
         std::fs::write(&config, include_str!("schemathesis.toml").replace("[]", &start_sample_runs(&host)))
             .expect("a file");

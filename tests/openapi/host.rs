@@ -107,7 +107,8 @@ impl TestHost {
     fn send(&self, request_line: &str, key: Option<&str>, body: &str) -> TcpStream {
         let mut stream = TcpStream::connect(&self.address).expect("the host listens");
         let key = key.map(|key| format!("X-API-Key: {key}\r\n")).unwrap_or_default();
-        let (address, length) = (&self.address, body.len());
+        let address = &self.address;
+        let length = body.len();
         let head = format!(
             "{request_line}\r\nHost: {address}\r\nConnection: close\r\n{key}\
              Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n"

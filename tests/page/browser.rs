@@ -76,7 +76,8 @@ impl Browser {
         command.args(arguments).arg(format!("--user-data-dir={}", folder.path().display()));
         let piped = command.arg("about:blank").stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = piped.spawn().unwrap();
-        let (stdin, stdout) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
+        let stdin = child.stdin.take().unwrap();
+        let stdout = child.stdout.take().unwrap();
         let inbox = Arc::new(DevToolsInbox::default());
         let reader_inbox = Arc::clone(&inbox);
         std::thread::spawn(move || read_messages(stdout, &reader_inbox));
@@ -336,7 +337,9 @@ fn decode_base64(text: &str) -> Vec<u8> {
         b'/' => Some(63),
         _ => None,
     };
-    let (mut bytes, mut bits, mut count) = (Vec::with_capacity(text.len() / 4 * 3), 0_u32, 0);
+    let mut bytes = Vec::with_capacity(text.len() / 4 * 3);
+    let mut bits = 0_u32;
+    let mut count = 0;
     for sextet in text.bytes().filter_map(digit) {
         bits = bits << 6 | u32::from(sextet);
         count += 6;

@@ -27,13 +27,13 @@ fn put_price(browser: &mut Browser, cents: u32) {
 fn conflict_is_shown_side_by_side_and_settled_with_a_click() {
     let free_address = || reserve_address().to_string();
     let first = free_address();
-    let (shop_listen, van_listen) =
-        (format!("cluster.listen={first}"), format!("cluster.listen={}", free_address()));
+    let shop_listen = format!("cluster.listen={first}");
+    let van_listen = format!("cluster.listen={}", free_address());
     let join = format!(r#"cluster.join=["{first}"]"#);
     let shop_settings = ["identity.id=shop", &shop_listen, "cluster.bootstrap_wait_ms=0"];
     let van_settings = ["identity.id=van", &van_listen, &join];
-    let (mut shop, mut van) =
-        (TestHost::with_settings(&[], &shop_settings), TestHost::with_settings(&[], &van_settings));
+    let mut shop = TestHost::with_settings(&[], &shop_settings);
+    let mut van = TestHost::with_settings(&[], &van_settings);
     let mut browser = Browser::start();
     browser.open(&shop.url(""));
     wait_for_api(

@@ -58,7 +58,8 @@ fn devices_are_shown_with_their_results_as_text_and_a_conflict_is_settled() {
     browser.open(&hub.url(""));
     browser.click("nav a[href='#/devices']");
     browser.wait_for_text("No device is enrolled yet");
-    let (van, shop) = (add_device(&mut browser, "van", MARKUP), add_device(&mut browser, "shop", "north"));
+    let van = add_device(&mut browser, "van", MARKUP);
+    let shop = add_device(&mut browser, "shop", "north");
     for number in 0..21 {
         let result = json!({ "id": number.to_string(), "pipeline_name": MARKUP, "output": [number, MARKUP] });
         send(&mut browser, "POST", "/api/v1/edge/results", Some(&van), &result);

@@ -51,7 +51,8 @@ fn independent_stages_run_at_the_same_time() {
 
 #[test]
 fn stage_reads_earlier_waves_but_not_its_own() {
-    let (a, b) = (set("a", &[], 1), set("b", &[], 2));
+    let a = set("a", &[], 1);
+    let b = set("b", &[], 2);
     assert_eq!(output(&run(&[a.clone(), b, set("c", &["b"], "{{upstream.a.value}}")]))["value"], 1);
     assert_fails_at(&run(&[a, set("c", &[], "{{upstream.a.value}}")]), "c");
 }

@@ -45,7 +45,8 @@ async fn health_responds_while_streams_and_slow_clients_occupy_all_connections()
     let server =
         TestServer::with(&["http.max_connections=20", "http.head_timeout_s=600", "http.body_timeout_s=600"])
             .await;
-    let (mut held, mut statuses) = (Vec::new(), Vec::new());
+    let mut held = Vec::new();
+    let mut statuses = Vec::new();
     for client in 2..14 {
         let (status, connection) = get(&server, client, "/events", None).await;
         statuses.push(status);
@@ -83,7 +84,8 @@ async fn hundreds_of_slow_clients_at_one_address_do_not_block_runs_at_the_defaul
 async fn streams_are_limited_by_address_and_by_key() {
     let server = TestServer::with(&["http.max_streams_per_client=2", "http.trust_loopback=true"]).await;
     let (_, key) = server.host.keys.add("one", Scopes::all()).unwrap();
-    let (mut held, key) = (Vec::new(), Some(key.as_str()));
+    let mut held = Vec::new();
+    let key = Some(key.as_str());
     for (client, key, expected) in [
         (2, None, 200),
         (2, None, 200),

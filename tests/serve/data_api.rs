@@ -254,7 +254,8 @@ async fn each_route_needs_its_scope_and_the_audit_log_has_no_values() {
     };
     let (mut hiding, mut listing) = <(Restrictions, Restrictions)>::default();
     (hiding.hide_entries, listing.workflows) = (true, Some(vec!["count".to_owned()]));
-    let (hiding, listing) = (add_key("hiding", "read", hiding), add_key("listing", "read,execute", listing));
+    let hiding = add_key("hiding", "read", hiding);
+    let listing = add_key("listing", "read,execute", listing);
     let scoped =
         ["read", "execute", "manage"].map(|scope| (scope, add_key(scope, scope, Restrictions::default())));
     for (needed, request, body, status) in [

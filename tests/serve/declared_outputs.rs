@@ -41,7 +41,8 @@ fn assert_outputs(response: &Json, expected: &Json) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_response_about_a_run_has_only_the_declared_outputs() {
-    let (server, expected) = (host().await, json!({ "total": 36, "summary": "36 EUR" }));
+    let server = host().await;
+    let expected = json!({ "total": 36, "summary": "36 EUR" });
     let keyed = async |server: &TestServer| {
         let post = server.request(Method::POST, EXECUTE).header("idempotency-key", "k");
         read_response(post.json(&json!({})).send().await.unwrap()).await.1
@@ -70,7 +71,8 @@ async fn every_response_about_a_run_has_only_the_declared_outputs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_run_has_only_the_declared_part_of_its_results() {
-    let (server, expected) = (host().await, json!({ "total": 120, "summary": null }));
+    let server = host().await;
+    let expected = json!({ "total": 120, "summary": null });
     let (status, problem) = server.post(EXECUTE, &json!({ "inputs": { "price": { "item": 10 } } })).await;
     assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{problem}");
     assert_outputs(&problem, &expected);

@@ -24,7 +24,8 @@ async fn edge_data_documents_share_entries_between_three_hosts() {
 }
 
 async fn start(data: &TempDir) -> [DataSite; 3] {
-    let (first, zone) = (free_address(), || "identity.zones=[\"gdpr\"]".to_owned());
+    let first = free_address();
+    let zone = || "identity.zones=[\"gdpr\"]".to_owned();
     let join = || format!("cluster.join=[\"{first}\"]");
     let sites = [
         DataSite(ClusterMember::start(data, HOSTS[0], &[listen(&first), zone()]).await),

@@ -61,7 +61,8 @@ async fn start_host(folder: &std::path::Path, id: &str, cluster: &[String]) -> A
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_edits_of_a_field_are_shown_as_records_and_settled() {
-    let (data, first) = (tempfile::tempdir().unwrap(), free_address());
+    let data = tempfile::tempdir().unwrap();
+    let first = free_address();
     // The depot writes before it has ever met the shop, so the two writes are concurrent.
     let depot = start_host(data.path(), "depot", &[]).await;
     Model::<Article>::open(&depot).await.unwrap().create(&Article { id: 1, price: 10 }).await.unwrap();
@@ -99,8 +100,9 @@ mod needs_postgres {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn centre_follows_an_edge_through_an_outage_a_new_version_and_a_drop() {
-        let (server, data, first) =
-            (postgres::TestServer::start(), tempfile::tempdir().unwrap(), free_address());
+        let server = postgres::TestServer::start();
+        let data = tempfile::tempdir().unwrap();
+        let first = free_address();
         let secret = data.path().join("database");
         std::fs::write(&secret, server.address("postgres")).unwrap();
         let database = format!("file:{}", secret.display());
@@ -115,8 +117,8 @@ mod needs_postgres {
         let centre = ClusterMember::start(&data, "centre", &settings).await;
         let central = async |query: &str, rows| wait_for_rows(&centre, &database, query, rows).await;
 
-        let (sku, stock) =
-            (json!({"name": "sku", "type": "text"}), json!({"name": "stock", "type": "integer"}));
+        let sku = json!({"name": "sku", "type": "text"});
+        let stock = json!({"name": "stock", "type": "integer"});
         let product = json!({"name": "product", "key": "sku", "edge_enabled": true, "replication_factor": 1, "fields": [sku, stock]});
         let patient = json!({"name": "patient", "key": "sku", "edge_enabled": true, "zones": ["gdpr"], "fields": [sku]});
         operate(&edge, &patient, json!({"operation": "create", "record": {"sku": "ada"}})).await;

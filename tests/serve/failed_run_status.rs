@@ -76,7 +76,8 @@ async fn timeout_of_a_node_is_a_500_and_that_of_the_run_a_504() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cancelled_run_is_a_500_for_the_caller_that_waits() {
-    let (server, empty) = (TestServer::with(AS_500).await, json!({}));
+    let server = TestServer::with(AS_500).await;
+    let empty = json!({});
     let cancel = async {
         server.probe.wait_for_held(1).await;
         let runs = server.get("/runs?workflow=hold").await.1;

@@ -193,7 +193,8 @@ async fn flow_counters_continue_across_restarts_after_a_failure() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn oldest_versions_beyond_a_hundred_are_evicted_unless_a_flow_uses_them() {
-    let (ticks, documents) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let ticks = tempfile::tempdir().unwrap();
+    let documents = tempfile::tempdir().unwrap();
     let version = |number: u32| ticking(&ticks.path().join(number.to_string()).display().to_string());
     let server = TestServer::new().await;
     deploy(&server, &version(1)).await;

@@ -43,8 +43,9 @@ async fn key_grants_only_its_scopes_and_nothing_once_revoked() {
     let server = TestServer::with(&["http.require_key=true"]).await;
     let keys = &server.host.keys;
     let token = |name: &str, scope: Scope| keys.add(name, Scopes::new([scope])).unwrap().1;
-    let (read_key, execute_key, manage_key) =
-        (token("r", Scope::Read), token("e", Scope::Execute), token("m", Scope::Manage));
+    let read_key = token("r", Scope::Read);
+    let execute_key = token("e", Scope::Execute);
+    let manage_key = token("m", Scope::Manage);
     let get = |key: String| server.request(Method::GET, "/runs").bearer_auth(key).send();
     let execute = |key: String| {
         server

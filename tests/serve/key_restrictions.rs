@@ -190,7 +190,8 @@ async fn key_can_hide_outputs_messages_and_entries() {
         read_response(request.bearer_auth(key).json(&inputs(1)).send().await.unwrap()).await.1["run_id"]
             .clone()
     };
-    let (of_admin, own) = (execute(&admin).await, execute(&key).await);
+    let of_admin = execute(&admin).await;
+    let own = execute(&key).await;
     assert!(own != of_admin && own == execute(&key).await, "a key replays only its own requests");
     for path in ["/cluster/map", "/cluster/map/x", "/cluster/leases", "/cluster/watch"] {
         assert_eq!(code(&get(&server, &key, path).await), (403, "key.entries"), "{path}");

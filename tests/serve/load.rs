@@ -31,7 +31,8 @@ async fn many_concurrent_submissions_are_all_accepted_and_complete() {
     body["mode"] = json!("async");
     // Each client sends 20 requests, one after the other.
     let clients = (0..submits / 20).map(|_| {
-        let (server, body) = (&server, &body);
+        let server = &server;
+        let body = &body;
         async move {
             let mut accepted = 0;
             for _ in 0..20 {
@@ -68,7 +69,8 @@ async fn many_pending_runs_survive_a_restart() {
         };
         server.host.runs.submit(request).await.unwrap()
     };
-    let (mut holding, mut waiting) = (Vec::new(), Vec::new());
+    let mut holding = Vec::new();
+    let mut waiting = Vec::new();
     for _ in 0..4 {
         holding.push(submit(&hold, Params::new()).await);
     }

@@ -42,7 +42,8 @@ async fn runs_are_listed_newest_first_with_pages_and_filters() {
 #[tokio::test(flavor = "multi_thread")]
 async fn running_and_suspended_runs_can_be_cancelled() {
     let server = TestServer::new().await;
-    let (running, suspended) = (server.start_run("hold").await, server.start_run("wait").await);
+    let running = server.start_run("hold").await;
+    let suspended = server.start_run("wait").await;
     server.probe.wait_for_held(1).await;
     server.wait_for_status(&suspended, "suspended").await;
     for run in [running, suspended] {

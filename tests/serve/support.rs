@@ -200,7 +200,8 @@ impl TestServer {
             host.workflows.register(host.workflows.build(document).unwrap()).await.unwrap();
         }
         let listener = Listener::bind(Arc::clone(&host)).await.unwrap();
-        let (address, stop) = (listener.address(), CancellationToken::new());
+        let address = listener.address();
+        let stop = CancellationToken::new();
         tokio::spawn(listener.serve(stop.clone(), RESPONSE_GRACE_PERIOD));
         Self { host, address, probe, client: http_client::new(), stop, data }
     }

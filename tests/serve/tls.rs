@@ -50,8 +50,9 @@ mod needs_openssl {
         certificate(folder.path(), "first");
         let host = host(folder.path()).await.unwrap();
         let listener = Listener::bind(Arc::clone(&host)).await.unwrap();
-        let (url, address, stop) =
-            (format!("{}/health", listener.url()), listener.address(), CancellationToken::new());
+        let url = format!("{}/health", listener.url());
+        let address = listener.address();
+        let stop = CancellationToken::new();
         assert!(url.starts_with("https://127.0.0.1:"), "{url}");
         let serving = tokio::spawn(listener.serve(stop.clone(), RESPONSE_GRACE_PERIOD));
 

@@ -151,7 +151,8 @@ async fn node_types_are_listed_with_their_schemas() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_files_with_the_same_workflow_name_are_both_skipped() {
-    let (data, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let data = tempfile::tempdir().unwrap();
+    let folder = tempfile::tempdir().unwrap();
     let document = |value: u32| json!({"format": "1.0", "name": "flow", "nodes": [{"id": "n", "type": "Expression", "config": {"expression": value.to_string()}}]});
     for (file, value) in [("a.json", 1), ("b.json", 2)] {
         std::fs::write(folder.path().join(file), document(value).to_string()).unwrap();

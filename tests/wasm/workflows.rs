@@ -33,7 +33,9 @@ fn run_calls_a_module_file_and_caches_it_on_disk() {
 
 #[test]
 fn worker_calls_its_own_file_sees_it_change_and_applies_its_policy() {
-    let (redis, driver, machine) = (RedisServer::start(), Folder::new(), Folder::new());
+    let redis = RedisServer::start();
+    let driver = Folder::new();
+    let machine = Folder::new();
     std::fs::create_dir(machine.path("modules")).unwrap();
     machine.write("modules/f.wat", FAHRENHEIT);
     machine.write("other.wat", FAHRENHEIT);

@@ -73,7 +73,8 @@ fn handles_close_a_cycle() -> Result<()> {
 
 #[test]
 fn build_reports_all_mistakes_at_once() {
-    let (graph, other) = (Graph::new("one"), Graph::new("other"));
+    let graph = Graph::new("one");
+    let other = Graph::new("other");
     graph.function("Sort", |n: u8| n);
     graph.add("Fliter", ()).input("data", &other.add("Sort", ()));
     let issues = graph.build().expect_err("three mistakes");

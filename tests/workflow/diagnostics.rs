@@ -164,7 +164,8 @@ async fn timeline_has_the_start_and_duration_of_each_node() {
         let entry = timeline.iter().find(|entry| entry.what == "done" && entry.unit == unit).unwrap();
         (entry.started_at.unwrap(), entry.duration.unwrap())
     };
-    let ((wait_start, waited), (after_start, _)) = (time_of("wait"), time_of("after"));
+    let (wait_start, waited) = time_of("wait");
+    let (after_start, _) = time_of("after");
     assert!(waited >= Duration::from_millis(45), "the duration includes the suspension: {timeline:?}");
     assert!(after_start.saturating_since(wait_start) >= Duration::from_millis(45), "{timeline:?}");
 }

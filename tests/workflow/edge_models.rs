@@ -33,7 +33,10 @@ struct Product {
 }
 
 fn product(sku: &str, price: f64) -> Product {
-    let (sku, r#type, image, extra) = (sku.into(), "part".into(), vec![0, 255], value!({"a": [1]}));
+    let sku = sku.into();
+    let r#type = "part".into();
+    let image = vec![0, 255];
+    let extra = value!({"a": [1]});
     Product { sku, r#type, price, stock: 3, checked: None, image, size: Some(Size { width: 4 }), extra }
 }
 

@@ -220,7 +220,8 @@ fn function_is_called_for_each_item_of_a_stream() -> Result<()> {
 
 #[tokio::test]
 async fn functions_run_in_a_flow() -> Result<()> {
-    let (graph, (sender, receiver)) = (Graph::new("flow"), std::sync::mpsc::channel());
+    let graph = Graph::new("flow");
+    let (sender, receiver) = std::sync::mpsc::channel();
     let (source, _folder) = numbers(&graph);
     let odd = source.then_fn("Odd", |n: u32| (n % 2 == 1).then_some(n));
     odd.then_fn("Square", async |n: u32| n * n).then_fn("Collect", move |n: u32| sender.send(n));

@@ -67,7 +67,8 @@ const ELECTION_MS: &str = "500";
 /// Starts the member `config` of the cluster `all`.
 pub(crate) fn start(config: &MemberConfig, all: &[MemberConfig], log: &Path) -> BenchResult<Process> {
     let peers: Vec<_> = all.iter().map(|config| format!("{}=http://{}", config.name, config.peers)).collect();
-    let (clients, peer) = (format!("http://{}", config.clients), format!("http://{}", config.peers));
+    let clients = format!("http://{}", config.clients);
+    let peer = format!("http://{}", config.peers);
     let mut command = Command::new("etcd");
     command
         .args(["--name", &config.name, "--heartbeat-interval", "100", "--election-timeout", ELECTION_MS])
@@ -95,7 +96,8 @@ impl EtcdClient {
     }
 
     pub(crate) async fn put(&mut self, key: &str, value: &str) -> BenchResult {
-        let (key, value) = (Bytes::copy_from_slice(key.as_bytes()), Bytes::copy_from_slice(value.as_bytes()));
+        let key = Bytes::copy_from_slice(key.as_bytes());
+        let value = Bytes::copy_from_slice(value.as_bytes());
         let request = PutRequest { key, value };
         let _: PutResponse =
             grpc::call(&mut self.sender, &self.host, "/etcdserverpb.KV/Put", &request).await?;

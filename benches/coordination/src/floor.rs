@@ -13,7 +13,8 @@ const TIME: Duration = Duration::from_secs(1);
 /// Measures synced appends per second.
 pub(crate) fn syncs(folder: &Path) -> BenchResult<f64> {
     let mut file = tempfile::tempfile_in(folder)?;
-    let (started, mut count) = (Instant::now(), 0.0);
+    let started = Instant::now();
+    let mut count = 0.0;
     while started.elapsed() < TIME {
         file.write_all(&[7; 256])?;
         file.sync_data()?;

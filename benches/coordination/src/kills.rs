@@ -59,7 +59,8 @@ pub(crate) async fn measure(systems: &[System], options: &Options) -> BenchResul
 
 async fn kill(system: &System, options: &Options) -> BenchResult<FailoverStats> {
     let mut cluster = Cluster::start(system, options).await?;
-    let (mut gaps, mut acknowledged) = (Vec::new(), Vec::new());
+    let mut gaps = Vec::new();
+    let mut acknowledged = Vec::new();
     for round in 0..options.kills {
         eprint!("\rkill {} {:<8}", round + 1, system.name());
         let leader = cluster.ready().await?;
@@ -120,7 +121,8 @@ async fn write(
     last: Arc<watch::Sender<Option<Ack>>>,
     stopped: watch::Receiver<bool>,
 ) -> Vec<u64> {
-    let (mut connection, mut acknowledged) = (None, Vec::new());
+    let mut connection = None;
+    let mut acknowledged = Vec::new();
     for number in numbers {
         if *stopped.borrow() {
             break;

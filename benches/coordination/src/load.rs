@@ -51,7 +51,8 @@ pub(crate) async fn put(cluster: &Cluster, row: &Row, time: Duration) -> BenchRe
     }
     times.sort_by(f64::total_cmp);
     let count = times.len() as f64;
-    let (p50, p99) = (percentile(&times, 0.5), percentile(&times, 0.99));
+    let p50 = percentile(&times, 0.5);
+    let p99 = percentile(&times, 0.99);
     Ok(Load { rate: count / time.as_secs_f64(), p50, p99, cpu: cpu.as_secs_f64() * 1e6 / count })
 }
 

@@ -39,7 +39,8 @@ pub(crate) async fn measure(systems: &[System], options: &Options) -> BenchResul
         }
     }
     eprintln!();
-    let (rounds, seconds) = (options.rounds, options.time.as_secs());
+    let rounds = options.rounds;
+    let seconds = options.time.as_secs();
     println!(
         "\nputs of {VALUE} bytes over {KEYS} keys; medians of {rounds} rounds of {seconds} s, ratios within a round"
     );
@@ -57,7 +58,8 @@ fn print(measured: &Measurements, systems: &[System], rows: &[Row]) {
         "\n| clients | to | measure | Kailash | etcd | ratio | min .. max |\n|---|---|---|---|---|---|---|"
     );
     for (index, row) in rows.iter().enumerate() {
-        let (kailash, etcd) = (of("kailash", index), of("etcd", index));
+        let kailash = of("kailash", index);
+        let etcd = of("etcd", index);
         for (name, digits, measure) in FIGURES {
             let [ours, theirs] =
                 [kailash, etcd].map(|loads| figure(median(loads.iter().map(measure)), digits));

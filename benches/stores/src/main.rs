@@ -36,7 +36,8 @@ fn rate(append: impl Fn(u128, u64, Bytes) + Sync) -> f64 {
     let total: u64 = std::thread::scope(|scope| {
         let writers: Vec<_> = (0..RUNS)
             .map(|run| {
-                let (append, body) = (&append, &body);
+                let append = &append;
+                let body = &body;
                 scope.spawn(move || {
                     let mut seq = 0;
                     while started.elapsed() < TIME {

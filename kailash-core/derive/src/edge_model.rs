@@ -8,12 +8,15 @@ use crate::model_attributes::{FieldDefault, ModelField, ModelStruct};
 
 pub(crate) fn expand(input: &DeriveInput) -> Result<TokenStream> {
     let ModelStruct { name, settings, fields, key } = ModelStruct::parse(input)?;
-    let (model, key) = (&input.ident, &fields[key]);
-    let (key_name, key_type) = (&key.name, &key.ty);
+    let model = &input.ident;
+    let key = &fields[key];
+    let key_name = &key.name;
+    let key_type = &key.ty;
     let idents: Vec<_> = fields.iter().map(|field| &field.ident).collect();
     let names: Vec<_> = fields.iter().map(|field| &field.name).collect();
     let codecs: Vec<_> = fields.iter().map(codec).collect();
-    let (schemas, constants) = (fields.iter().map(field_schema), fields.iter().map(constant));
+    let schemas = fields.iter().map(field_schema);
+    let constants = fields.iter().map(constant);
     Ok(quote! {
         #[automatically_derived]
         impl ::kailash::model::EdgeModel for #model {
@@ -57,7 +60,9 @@ fn codec(field: &ModelField) -> TokenStream {
 }
 
 fn field_schema(field: &ModelField) -> TokenStream {
-    let (ModelField { name, ty, index, .. }, codec, codec_type) = (field, codec(field), codec_type(field));
+    let ModelField { name, ty, index, .. } = field;
+    let codec = codec(field);
+    let codec_type = codec_type(field);
     let optional =
         if field.is_json && field.is_option() { quote!(true) } else { quote!(#codec::IS_OPTIONAL) };
     let default = field.default.iter().map(|default| match default {
@@ -78,7 +83,8 @@ fn field_schema(field: &ModelField) -> TokenStream {
 }
 
 fn constant(field: &ModelField) -> TokenStream {
-    let (ModelField { name, visibility, .. }, codec) = (field, codec_type(field));
+    let ModelField { name, visibility, .. } = field;
+    let codec = codec_type(field);
     let ident = format_ident!("{}", field.ident.unraw().to_string().to_uppercase());
     let doc = format!("The field `{name}`, for filters and orders.");
     quote! {

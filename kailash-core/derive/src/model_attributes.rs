@@ -73,7 +73,10 @@ impl ModelStruct {
 }
 
 fn parse_settings(attributes: &[Attribute]) -> Result<(Option<String>, Vec<TokenStream>)> {
-    let (mut name, mut settings, mut is_enabled, mut needs_edge) = (None, Vec::new(), false, None);
+    let mut name = None;
+    let mut settings = Vec::new();
+    let mut is_enabled = false;
+    let mut needs_edge = None;
     for_each_option(attributes, |option, meta| {
         let setting = &meta.path;
         if matches!(option, "near" | "zones" | "regions") {

@@ -29,7 +29,9 @@ impl HashedFile {
     pub fn read(path: impl Into<PathBuf>, mut inspect: impl FnMut(&[u8])) -> io::Result<Self> {
         let path = path.into();
         let mut file = File::open(&path)?;
-        let (mut hasher, mut len, mut buffer) = (ArtifactHasher::default(), 0, vec![0; BUFFER_BYTES]);
+        let mut hasher = ArtifactHasher::default();
+        let mut len = 0;
+        let mut buffer = vec![0; BUFFER_BYTES];
         loop {
             let count = match file.read(&mut buffer) {
                 Ok(0) => break,

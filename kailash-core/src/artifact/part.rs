@@ -102,7 +102,8 @@ impl ArtifactPart for FolderPart {
     }
 
     fn finish(mut self: Box<Self>) -> Result<ArtifactInfo> {
-        let (store, PartInfo { hash, len, .. }) = (self.store.clone(), self.durable);
+        let store = self.store.clone();
+        let PartInfo { hash, len, .. } = self.durable;
         let io_error = |error| store.error(&error);
         if self.offset < len {
             return Err(self.length_error(self.offset));

@@ -119,7 +119,8 @@ pub trait ArtifactStore: Send + Sync {
     /// # Errors
     /// Those of [`ArtifactStore::open_part`].
     fn put(&self, content: &[u8]) -> Result<ArtifactInfo> {
-        let (hash, len) = (ArtifactHash::of(content), content.len() as u64);
+        let hash = ArtifactHash::of(content);
+        let len = content.len() as u64;
         if let Some(info) = self.info(&hash)?.filter(|info| info.len == len && self.verify(&hash).is_ok()) {
             return Ok(info);
         }

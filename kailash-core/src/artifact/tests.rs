@@ -85,7 +85,8 @@ fn open_part_checkpoints_while_it_is_written() {
 #[test]
 #[cfg(target_os = "linux")]
 fn part_continues_after_a_full_disk() {
-    let (folder, hash) = (TestFolder::new("full"), ArtifactHash::of(CONTENT));
+    let folder = TestFolder::new("full");
+    let hash = ArtifactHash::of(CONTENT);
     let store = folder.open();
     let mut part = Box::new(store.open_folder_part(&hash, 10).unwrap());
     part.append(&CONTENT[..4]).unwrap();

@@ -147,7 +147,9 @@ impl Column {
 
 /// Packs text cells into one buffer. An empty range means either empty text or null, so a column cannot hold both.
 fn pack_texts(cells: &[Cell<'_>]) -> Option<ColumnData> {
-    let (mut bytes, mut has_empty, mut has_null) = (0, false, false);
+    let mut bytes = 0;
+    let mut has_empty = false;
+    let mut has_null = false;
     for cell in cells {
         match cell {
             Cell::Text(text) => {
@@ -161,7 +163,8 @@ fn pack_texts(cells: &[Cell<'_>]) -> Option<ColumnData> {
     if (has_empty && has_null) || u32::try_from(bytes).is_err() {
         return None;
     }
-    let (mut text, mut offsets) = (String::with_capacity(bytes), Vec::with_capacity(cells.len() + 1));
+    let mut text = String::with_capacity(bytes);
+    let mut offsets = Vec::with_capacity(cells.len() + 1);
     offsets.push(0);
     offsets.extend(cells.iter().map(|cell| {
         if let Cell::Text(cell) = cell {
@@ -173,7 +176,8 @@ fn pack_texts(cells: &[Cell<'_>]) -> Option<ColumnData> {
 }
 
 fn pack_scalars(cells: &[Cell<'_>]) -> Option<ColumnData> {
-    let (mut tags, mut bits) = (Vec::with_capacity(cells.len()), Vec::with_capacity(cells.len()));
+    let mut tags = Vec::with_capacity(cells.len());
+    let mut bits = Vec::with_capacity(cells.len());
     for cell in cells {
         let (tag, value) = match *cell {
             Cell::Null => (ScalarTag::Null, 0),

@@ -33,7 +33,8 @@ pub fn key_numbers(keys: &[&Column], rows: &[u32]) -> Vec<u32> {
     }
     // Open addressing, at most half full. A slot holds a key number; `firsts` holds the hash and first row of each key.
     let mask = (2 * rows.len()).next_power_of_two() - 1;
-    let (mut slots, mut firsts) = (vec![EMPTY_SLOT; mask + 1], Vec::<(u64, u32)>::new());
+    let mut slots = vec![EMPTY_SLOT; mask + 1];
+    let mut firsts = Vec::<(u64, u32)>::new();
     let number = |(&hash, &row): (&u64, &u32)| {
         let mut slot = hash as usize & mask;
         while let Some(&(first_hash, first_row)) = firsts.get(slots[slot] as usize) {

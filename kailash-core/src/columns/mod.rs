@@ -60,7 +60,8 @@ impl Columns {
                 "a batch needs one or more columns of equal length",
             ));
         };
-        let (mut names, mut columns) = (Map::with_capacity(named.len()), Vec::with_capacity(named.len()));
+        let mut names = Map::with_capacity(named.len());
+        let mut columns = Vec::with_capacity(named.len());
         for (name, column) in named {
             match names.position(&name) {
                 Some(position) => columns[position] = column,

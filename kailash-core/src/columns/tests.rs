@@ -116,7 +116,8 @@ fn decimal_parse_rejects_other_notations() {
 
 #[test]
 fn segments_split_a_list_at_batch_boundaries() {
-    let (first, second) = (shared(&numbers(20)), shared(&numbers(10)));
+    let first = shared(&numbers(20));
+    let second = shared(&numbers(10));
     let list = [&[value!(1)], &first[5..], &second[..2], &first[..1], &second[..]].concat();
     let actual = segments(&list).map(|part| (part.items.len(), part.batch.map(|(_, rows)| rows[0])));
     assert_eq!(actual.collect::<Vec<_>>(), [(1, None), (15, Some(5)), (3, None), (10, Some(0))]);
@@ -125,7 +126,8 @@ fn segments_split_a_list_at_batch_boundaries() {
 #[test]
 fn one_shared_row_counts_as_the_memory_of_its_batch() {
     let columns = numbers(10_000);
-    let (list, copies) = (shared(&columns), Item::values(columns.items().flatten().collect()));
+    let list = shared(&columns);
+    let copies = Item::values(columns.items().flatten().collect());
     assert_eq!(memory_of(&list[..1], u64::MAX), 90_000);
     assert_eq!(memory_of(&list, u64::MAX), memory_of(&copies, u64::MAX));
 }

@@ -107,7 +107,8 @@ mod tests {
     #[test]
     fn replica_options_require_replicas() {
         let code = |options: FlowOptions| options.validate().err().map(|error| error.code().to_owned());
-        let (none, in_order) = (FlowOptions::default(), true);
+        let none = FlowOptions::default();
+        let in_order = true;
         assert_eq!(code(none.clone()), None);
         assert_eq!(code(FlowOptions { replicas: Some(65), ..none.clone() }).unwrap(), "replicas.count");
         assert_eq!(code(FlowOptions { in_order, ..none.clone() }).unwrap(), "replicas.none");

@@ -65,7 +65,8 @@ impl SourceGenerator {
             let words = if self.is_template && self.below(2) == 0 { VARIABLES } else { ATOMS };
             return self.pick(words).to_owned();
         };
-        let (first, other) = (self.expression(depth), self.below(depth + 1));
+        let first = self.expression(depth);
+        let other = self.below(depth + 1);
         let second = self.expression(other);
         match self.below(16) {
             0..=3 => format!("({first} {} {second})", self.pick(OPERATORS)),
@@ -99,7 +100,8 @@ impl SourceGenerator {
     fn source(&mut self) -> String {
         let depth = self.below(4);
         let mut source = if self.is_template {
-            let (first, body) = (self.pick(ATOMS), self.statement(depth.min(2)) + &self.statement(0));
+            let first = self.pick(ATOMS);
+            let body = self.statement(depth.min(2)) + &self.statement(0);
             let start = format!("{{% set a, b = [1], 'x' %}}{{% set ns = namespace(v={first}, w=[0]) %}}");
             format!("{start}{{% for i in range(300) %}}{body}{{% endfor %}}{{{{ ns.v }}}}")
         } else {
@@ -121,7 +123,8 @@ impl SourceGenerator {
 fn inputs() -> Map {
     let rows: Value = (0..100).map(|n| value!({"id": n, "a": (format!("{n:03}")), "b": null})).collect();
     let deep = (0..120).fold(value!(1), |inner, _| Value::list(vec![inner]));
-    let (samples, raw) = (Array::new(Numbers::F32(vec![0.5; 300].into())), Value::bytes(vec![200; 400]));
+    let samples = Array::new(Numbers::F32(vec![0.5; 300].into()));
+    let raw = Value::bytes(vec![200; 400]);
     let text = "a ü\n".repeat(500);
     let all =
         value!({"rows": rows, "text": text, "deep": deep, "samples": samples, "raw": raw, "nan": (f64::NAN)});
@@ -135,10 +138,13 @@ fn env_number(name: &str, default: u64) -> u64 {
 fn run_cases(first: u64, cases: u64) {
     // A small budget is exhausted sooner, and makes a missing charge easier to detect.
     budget::shrink(300_000, 4 << 20);
-    let (inputs, mut results, mut limits) = (inputs(), 0, 0);
+    let inputs = inputs();
+    let mut results = 0;
+    let mut limits = 0;
     for seed in first..first + cases {
         let mut generator = SourceGenerator { state: seed, is_template: seed % 2 == 0 };
-        let (source, start) = (generator.source(), Instant::now());
+        let source = generator.source();
+        let start = Instant::now();
         println!("seed {seed}");
         let outcome = match generator.is_template {
             true => Template::compile(&source).and_then(|template| template.render(inputs.clone())).map(drop),
@@ -161,7 +167,8 @@ fn run_cases(first: u64, cases: u64) {
 #[test]
 #[cfg(target_os = "linux")]
 fn random_sources_end_within_limits() {
-    let (first, cases) = (env_number("KAILASH_FUZZ_SEED", 1), env_number("KAILASH_FUZZ_CASES", 400));
+    let first = env_number("KAILASH_FUZZ_SEED", 1);
+    let cases = env_number("KAILASH_FUZZ_CASES", 400);
     if std::env::var_os(CHILD_ENV).is_some() {
         return run_cases(first, cases);
     }
@@ -173,7 +180,8 @@ fn random_sources_end_within_limits() {
         .env(CHILD_ENV, "1")
         .output()
         .unwrap();
-    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     let last = out.lines().rfind(|line| line.contains("seed ")).unwrap_or_default();
     assert!(output.status.success() && !err.contains("panicked"), "{} at {last}: {err}", output.status);
     println!("{}", out.lines().find(|line| line.contains(" cases: ")).expect("the child ran its cases"));

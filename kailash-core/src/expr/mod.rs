@@ -406,7 +406,8 @@ mod tests {
         #[test]
         fn operators_agree_with_the_comparison_rule(a in "-?[0-9]{1,3}(\\.[0-9])?|[a-c1-3]{0,3}", n in -50_i64..50, x in -9.0_f64..9.0) {
             use crate::comparison::Comparison;
-            let (values, comparison) = ([Value::from(a.as_str()), value!(n), value!(x), value!("7")], Comparison::default());
+            let values = [Value::from(a.as_str()), value!(n), value!(x), value!("7")];
+            let comparison = Comparison::default();
             for (a, b) in values.iter().flat_map(|a| values.iter().map(move |b| (a, b))) {
                 let names = map(value!({"a": (a.clone()), "b": (b.clone())}));
                 let holds = |source: &str| Expr::compile(source).unwrap().holds(names.clone()).unwrap();

@@ -41,9 +41,12 @@ impl BracketDepth {
 /// # Errors
 /// Kind `Limit`, code `expression.nesting`.
 pub(super) fn check(source: &str, is_expression: bool) -> Result<()> {
-    let (mut open, mut current) = (Vec::new(), BracketDepth::default());
+    let mut open = Vec::new();
+    let mut current = BracketDepth::default();
     // The `elif` branches of each open `if`.
-    let (mut branches, mut tags, mut starts_tag) = (Vec::<usize>::new(), 0, false);
+    let mut branches = Vec::<usize>::new();
+    let mut tags = 0;
+    let mut starts_tag = false;
     for (token, _) in tokenize(source, is_expression, SyntaxConfig::default()).map_while(Result::ok) {
         let is_keyword = std::mem::replace(&mut starts_tag, matches!(token, Token::BlockStart));
         match token {

@@ -169,7 +169,8 @@ fn coerce_number(value: Value) -> Result<Value, Error> {
 fn add(a: Value, b: Value) -> Result<Value, Error> {
     match (a.kind(), b.kind()) {
         (ValueKind::String, ValueKind::String) => {
-            let (left, right) = (a.as_str().unwrap_or_default(), b.as_str().unwrap_or_default());
+            let left = a.as_str().unwrap_or_default();
+            let right = b.as_str().unwrap_or_default();
             if number(&a).is_some() && number(&b).is_some() {
                 let message = format!(
                     "`{left}` + `{right}` are texts that hold numbers: write `a|float + b|float` to add them, `a ~ b` to join them"

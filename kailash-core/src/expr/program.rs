@@ -97,7 +97,8 @@ mod tests {
 
     #[test]
     fn infrequent_uses_do_not_accumulate() {
-        let (program, start) = (LazyProgram::new("a".into(), Ok).unwrap(), Instant::now());
+        let program = LazyProgram::new("a".into(), Ok).unwrap();
+        let start = Instant::now();
         assert!((1..100).all(|n| program.count_use(start + 2 * n * USAGE_WINDOW) == 1));
     }
 

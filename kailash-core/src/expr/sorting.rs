@@ -124,7 +124,8 @@ fn flag(options: &Kwargs, name: &str) -> Result<bool, Error> {
 
 #[expect(clippy::needless_pass_by_value, reason = "the engine passes options by value")]
 pub(super) fn sort(list: &Value, options: Kwargs) -> Result<Value, Error> {
-    let (case_sensitive, reverse) = (flag(&options, "case_sensitive")?, flag(&options, "reverse")?);
+    let case_sensitive = flag(&options, "case_sensitive")?;
+    let reverse = flag(&options, "reverse")?;
     let attribute = options.get::<Option<&str>>("attribute")?;
     let keyed = items(list)?.into_iter().map(|item| (keys(&item, attribute, case_sensitive), item));
     let sorted = sorted(keyed.collect(), reverse);
@@ -146,7 +147,8 @@ pub(super) fn dictsort(map: &Value, options: Kwargs) -> Result<Value, Error> {
         return Err(invalid_operation(format!("dictsort needs a map, not {}", map.kind())));
     }
     let by_value = options.get::<Option<&str>>("by")? == Some("value");
-    let (case_sensitive, reverse) = (flag(&options, "case_sensitive")?, flag(&options, "reverse")?);
+    let case_sensitive = flag(&options, "case_sensitive")?;
+    let reverse = flag(&options, "reverse")?;
     options.assert_all_used()?;
     let mut keyed = Vec::new();
     for key in items(map)? {
@@ -170,8 +172,8 @@ pub(super) fn max(list: &Value, options: Kwargs) -> Result<Value, Error> {
 /// Returns the first minimum or the last maximum, or undefined for an empty list. Items without a value count only if
 /// no item has one.
 fn extreme(list: &Value, options: &Kwargs, better: fn(Ordering) -> bool) -> Result<Value, Error> {
-    let (attribute, case_sensitive) =
-        (options.get::<Option<&str>>("attribute")?, flag(options, "case_sensitive")?);
+    let attribute = options.get::<Option<&str>>("attribute")?;
+    let case_sensitive = flag(options, "case_sensitive")?;
     options.assert_all_used()?;
     let items = items(list)?.into_iter().map(|item| (keys(&item, attribute, case_sensitive), item));
     let (present, absent): (Vec<_>, Vec<_>) =
@@ -227,8 +229,8 @@ fn group_key(value: Value, case_sensitive: bool) -> FilterSortKey {
 /// Returns the first of each set of equal items, in list order.
 #[expect(clippy::needless_pass_by_value, reason = "the engine passes options by value")]
 pub(super) fn unique(list: &Value, options: Kwargs) -> Result<Value, Error> {
-    let (attribute, case_sensitive) =
-        (options.get::<Option<&str>>("attribute")?, flag(&options, "case_sensitive")?);
+    let attribute = options.get::<Option<&str>>("attribute")?;
+    let case_sensitive = flag(&options, "case_sensitive")?;
     options.assert_all_used()?;
     let items = items(list)?;
     let compared = |item: &Value| attribute.map_or_else(|| item.clone(), |name| lookup_path(item, name));

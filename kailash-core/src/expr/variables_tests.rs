@@ -130,7 +130,8 @@ fn check_required(source: &str, variables: &[Variable], succeeds: impl Fn(Map) -
 #[test]
 fn evaluation_fails_without_a_required_variable() {
     let mut runner = TestRunner::deterministic();
-    let (expressions, templates) = (expressions(), templates());
+    let expressions = expressions();
+    let templates = templates();
     let mut checked = 0;
     for _ in 0..500 {
         let source = expressions.new_tree(&mut runner).unwrap().current();

@@ -65,7 +65,9 @@ fn read_native(
 ) -> Result<ConnectionDraft> {
     let mut draft = ConnectionDraft::default();
     let mut preserved = PreservedFields::default();
-    let (mut from, mut to, mut extra) = (None, None, None);
+    let mut from = None;
+    let mut to = None;
+    let mut extra = None;
     for (field, value) in fields {
         match &*field {
             "from" => from = Some(value),
@@ -105,7 +107,8 @@ fn read_sdk(
 ) -> ConnectionDraft {
     let mut draft = ConnectionDraft::default();
     let mut preserved = PreservedFields::default();
-    let (mut from, mut to) = (EndpointFields::default(), EndpointFields::default());
+    let mut from = EndpointFields::default();
+    let mut to = EndpointFields::default();
     let mut cycle = None;
     let mut cycle_fields: [Option<Value>; CYCLE_FIELDS.len()] = Default::default();
     for (field, value) in fields {

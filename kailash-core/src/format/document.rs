@@ -54,7 +54,9 @@ fn read_fields(
 ) -> Result<()> {
     let at = DocumentLocation::Top;
     let mut preserved = PreservedFields::default();
-    let (mut format, mut name, mut extra) = (None, None, None);
+    let mut format = None;
+    let mut name = None;
+    let mut extra = None;
     for (field, value) in raw.fields {
         match &*field {
             "format" => format = Some(value),

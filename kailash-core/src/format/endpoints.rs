@@ -196,7 +196,8 @@ pub(super) fn read_sdk(
         }
         None => None,
     };
-    let (node, port) = (part(node, node_field), part(port, port_field));
+    let node = part(node, node_field);
+    let port = part(port, port_field);
     let port = port.unwrap_or_else(|| parse_shorthand(&text, side, ids).1);
     let node = node.unwrap_or_else(|| text.clone());
     if !is_consistent(&text, &node, &port) {

@@ -69,7 +69,11 @@ fn read_node(
     };
     let mut draft = NodeDraft { id: key.cloned().unwrap_or_default(), ..NodeDraft::default() };
     let mut preserved = PreservedFields::default();
-    let (mut id, mut type_name, mut config, mut parameters, mut extra) = (None, None, None, None, None);
+    let mut id = None;
+    let mut type_name = None;
+    let mut config = None;
+    let mut parameters = None;
+    let mut extra = None;
     for (field, value) in fields {
         match &*field {
             name if name == spec.id_field => id = Some(value),
@@ -276,8 +280,8 @@ fn write_node(node: &NodeDraft, as_list: bool, spec: &DialectSpec) -> Result<Val
         let is_unset = name.is_none();
         out.field(field, name.clone().map(Value::from), false, |original| is_unset && original.is_null());
     }
-    let (priority_value, is_unset) =
-        (options.priority.map(|priority| priority.as_str().into()), options.priority.is_none());
+    let priority_value = options.priority.map(|priority| priority.as_str().into());
+    let is_unset = options.priority.is_none();
     out.field("priority", priority_value, false, |original| is_unset && original.is_null());
     let is_equivalent = |original: &Value| typed::decode(original).is_some_and(|flow| flow == options.flow);
     out.field("flow", encode_policy(options.flow.as_ref())?, false, is_equivalent);

@@ -54,7 +54,8 @@ pub(super) fn decode(value: &Value) -> Option<PlaceSection> {
 }
 
 fn read_rules(node: &Text, value: &Value, issues: &mut IssueCollector) -> PlaceRules {
-    let (at, location) = (DocumentLocation::Top, format!("{PLACE}.{node}"));
+    let at = DocumentLocation::Top;
+    let location = format!("{PLACE}.{node}");
     let Some(fields) = value.as_map() else {
         if !value.is_null() {
             let hint = if RULES.contains(&node.as_str()) {

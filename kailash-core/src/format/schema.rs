@@ -248,7 +248,8 @@ mod tests {
 
     #[test]
     fn schema_and_reader_have_the_same_fields() {
-        let (schema, spec) = (schema(), DialectSpec::for_dialect(Dialect::Own));
+        let schema = schema();
+        let spec = DialectSpec::for_dialect(Dialect::Own);
         assert_eq!(properties(&schema), sorted(spec.document_fields));
         assert_eq!(properties(&schema["$defs"]["Node"]), sorted(spec.node_fields));
         assert_eq!(properties(&schema["$defs"]["Connection"]), sorted(spec.connection_fields));

@@ -59,7 +59,8 @@ impl Workflow {
         params: &Params,
         translated: &mut Params,
     ) -> bool {
-        let (mut is_accepted, mut is_translated) = (false, false);
+        let mut is_accepted = false;
+        let mut is_translated = false;
         for (index, node) in self.nodes().iter().enumerate() {
             match self.map_param(index, name, value) {
                 ParamMapping::Same => is_accepted = true,

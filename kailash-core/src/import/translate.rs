@@ -35,7 +35,9 @@ pub fn translate(document: &mut Document, registry: &Registry) -> Vec<Issue> {
             sdk_nodes.entry(node.type_name.clone()).or_insert_with(|| registered.sdk_node(&node.type_name));
         }
     }
-    let (mut issues, mut types, mut sharing) = (Vec::new(), inputs::NodeTypesById::new(), HashSet::new());
+    let mut issues = Vec::new();
+    let mut types = inputs::NodeTypesById::new();
+    let mut sharing = HashSet::new();
     let mut stateful = Vec::new();
     for index in 0..document.nodes.len() {
         let node = &mut document.nodes[index];
@@ -52,7 +54,8 @@ pub fn translate(document: &mut Document, registry: &Registry) -> Vec<Issue> {
             types.insert(node.id.clone(), (sdk, &**registered));
         }
         if !result.issues.is_empty() {
-            let (id, location) = (document.nodes[index].id.clone(), document.node_place(index));
+            let id = document.nodes[index].id.clone();
+            let location = document.node_place(index);
             issues.extend(result.issues.into_iter().map(|issue| issue.in_node(&id, &location)));
         }
     }
@@ -78,7 +81,8 @@ fn translate_node(
     registry: &Registry,
     connected: &[(bool, Text)],
 ) -> NodeTranslation {
-    let (before, type_name) = (node.config.clone(), node.type_name.clone());
+    let before = node.config.clone();
+    let type_name = node.type_name.clone();
     if let Ok(registered) = registry.get(&type_name) {
         unwrap_config(&mut node.config, registered);
         node.config.retain(|key, _| {

@@ -86,7 +86,8 @@ mod tests {
 
     /// Returns a disk and a log whose writer only runs when `step` is called.
     fn log_with_manual_runner(settings: LogSettings) -> (SimulatedDisk, SegmentLog, PendingWork) {
-        let (disk, pending) = (SimulatedDisk::default(), PendingWork::default());
+        let disk = SimulatedDisk::default();
+        let pending = PendingWork::default();
         let runner: Runner = Arc::new({
             let pending = pending.clone();
             move |delay, work| pending.lock().unwrap().push_back((delay, work))

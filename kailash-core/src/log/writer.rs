@@ -54,7 +54,8 @@ impl LogWriter {
         while let Some(jobs) =
             self.shared.queue.take(MAX_BATCH_BYTES, self.last_batch.0, self.last_batch.1.min(max_delay))
         {
-            let (count, started) = (jobs.len(), Instant::now());
+            let count = jobs.len();
+            let started = Instant::now();
             let mut blocked = self.process(jobs, self.shared.settings.wait_for_room);
             while !blocked.is_empty() {
                 let block_when_full = self.shared.queue.pause(DISK_FULL_RETRY);

@@ -196,7 +196,9 @@ fn configure_body_only(
     let mut issues = field_issues::<EmptyConfig>(registered, fields.collect());
     let inputs = ports.inputs.iter().map(|input| input_value(input, config, &mut issues)).collect();
     let node = registered.body_only_node.clone().filter(|_| issues.is_empty()).ok_or(issues)?;
-    let (ports, effect, honours_key) = (ports.clone(), registered.spec.effect, registered.spec.honours_key);
+    let ports = ports.clone();
+    let effect = registered.spec.effect;
+    let honours_key = registered.spec.honours_key;
     Ok(NodeConfig { node, ports, effect, honours_key, inputs, warnings: Vec::new() })
 }
 
@@ -215,8 +217,9 @@ fn configure<T: NodeType>(
         inputs.for_each(|input| drop(input_value(input, config, &mut issues)));
         issues
     })?;
-    let (ports, effect, honours_key) =
-        (spec_ports.clone(), registered.spec.effect, registered.spec.honours_key);
+    let ports = spec_ports.clone();
+    let effect = registered.spec.effect;
+    let honours_key = registered.spec.honours_key;
     let mut setup =
         Setup { registry, config, ports, effect, honours_key, issues: Vec::new(), nesting: nesting.clone() };
     if let Err(error) = node.configure(&mut setup) {

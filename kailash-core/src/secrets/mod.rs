@@ -40,7 +40,8 @@ fn is_literal(text: &str) -> bool {
 
 /// Returns the ranges of the passwords and secret query parameters of the URLs in `text`, in order.
 fn url_secret_ranges(text: &str) -> Vec<Range<usize>> {
-    let (mut ranges, mut from) = (Vec::new(), 0);
+    let mut ranges = Vec::new();
+    let mut from = 0;
     while let Some(scheme) = text[from..].find("://") {
         let start = from + scheme + 3;
         // Another URL may follow without a space: in a list, or as a parameter.
@@ -97,7 +98,8 @@ fn field_secret_ranges(key: &str, text: &str) -> Vec<Range<usize>> {
 }
 
 fn mask_ranges(text: &str, secrets: &[Range<usize>]) -> String {
-    let (mut result, mut from) = (String::with_capacity(text.len()), 0);
+    let mut result = String::with_capacity(text.len());
+    let mut from = 0;
     for secret in secrets {
         result.extend([&text[from..secret.start], MASK]);
         from = secret.end;
@@ -120,7 +122,8 @@ pub fn mask_line(line: &str) -> String {
 
 fn mask_entries(line: &str, is_secret: fn(&str) -> bool) -> String {
     let line = mask_urls(line.to_owned());
-    let (mut secrets, mut from) = (Vec::new(), 0);
+    let mut secrets = Vec::new();
+    let mut from = 0;
     while let Some(colon) = line[from..].find(':').map(|colon| from + colon) {
         let key = line[from..colon].trim_end().trim_end_matches(['"', '\'']);
         let name = key.rsplit(|c: char| !c.is_alphanumeric() && !"-_".contains(c)).next().unwrap_or(key);
@@ -144,7 +147,8 @@ pub(crate) fn mask_text(text: &str) -> String {
 }
 
 fn mask_assignments(line: &str) -> String {
-    let (mut secrets, mut from) = (Vec::new(), 0);
+    let mut secrets = Vec::new();
+    let mut from = 0;
     while let Some(equals) = line[from..].find('=').map(|equals| from + equals) {
         let key = line[from..equals].trim_end();
         let name = key.rsplit(|c: char| !c.is_alphanumeric() && !"-_".contains(c)).next().unwrap_or(key);

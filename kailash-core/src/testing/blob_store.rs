@@ -84,7 +84,8 @@ async fn unknown_blob_is_missing(store: SharedBlobStore) {
 }
 
 async fn shared_blob_is_retained_for_each_holder(store: SharedBlobStore) {
-    let (first, second) = (put(&store, "one", b"shared").await, put(&store, "two", b"shared").await);
+    let first = put(&store, "one", b"shared").await;
+    let second = put(&store, "two", b"shared").await;
     assert_eq!(first, second, "the same content has the same reference");
     store.release("one").await.expect("releasing succeeds");
     assert_content(&store, &second, b"shared", "a blob is retained while it has a holder").await;
@@ -93,7 +94,8 @@ async fn shared_blob_is_retained_for_each_holder(store: SharedBlobStore) {
 }
 
 async fn release_affects_only_its_holder(store: SharedBlobStore) {
-    let (mine, yours) = (put(&store, "run-1", b"mine").await, put(&store, "run-10", b"yours").await);
+    let mine = put(&store, "run-1", b"mine").await;
+    let yours = put(&store, "run-10", b"yours").await;
     store.release("run-1").await.expect("releasing succeeds");
     assert_missing(&store, &mine, "a released blob is missing").await;
     assert_content(&store, &yours, b"yours", "a holder with a longer name is a different holder").await;

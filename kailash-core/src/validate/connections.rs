@@ -143,8 +143,10 @@ impl Validator<'_> {
             expr.map_err(|error| Issue::from_error(&error))
         };
         let id = cycle.id.clone().unwrap_or_else(|| format!("{}->{}", draft.from, draft.to).into());
-        let (convergence, condition) = (compile(&cycle.convergence)?, compile(&cycle.condition)?);
-        let (max_iterations, parent) = (cycle.max_iterations, cycle.parent.clone());
+        let convergence = compile(&cycle.convergence)?;
+        let condition = compile(&cycle.condition)?;
+        let max_iterations = cycle.max_iterations;
+        let parent = cycle.parent.clone();
         let next = self.cycles.len();
         let index = *self.cycle_positions.entry(id.clone()).or_insert(next);
         if index == next {
@@ -224,8 +226,10 @@ fn check_compatible(
     let Some(link) = draft.stream else {
         return match input_port {
             Some(input_port) if !has_path && !input_port.kind.accepts_kind(output_port.kind) => {
-                let (from, to) = (&draft.from, &draft.to);
-                let (actual, expected) = (output_port.kind, input_port.kind);
+                let from = &draft.from;
+                let to = &draft.to;
+                let actual = output_port.kind;
+                let expected = input_port.kind;
                 let message = format!(
                     "`{from}.{}` produces {actual}, but `{to}.{}` expects {expected}",
                     draft.output, draft.input

@@ -29,7 +29,8 @@ impl Validator<'_> {
         let drafts = self.document.inputs.as_deref()?;
         let (back, forward): (Vec<_>, Vec<_>) = edges.iter().partition(|edge| edge.cycle.is_some());
         let targets_of = |edges: Vec<&Edge>| edges.iter().map(|edge| (edge.to, edge.input)).collect();
-        let (connected, back_edges) = (targets_of(forward), targets_of(back));
+        let connected = targets_of(forward);
+        let back_edges = targets_of(back);
         let mut targets = InputTargets { nodes, connected, back_edges, claimed: HashMap::new() };
         let mut names = HashSet::new();
         let declared = drafts.iter().map(|draft| {
@@ -39,7 +40,8 @@ impl Validator<'_> {
                 issues.push(Issue::error("input.duplicate", message));
             }
             let mut resolved = Vec::with_capacity(draft.to.len());
-            let (mut needed, mut configured) = (false, true);
+            let mut needed = false;
+            let mut configured = true;
             for to in &draft.to {
                 match self.resolve_target(draft, to, &mut targets) {
                     Ok(Some(end)) => {
@@ -105,7 +107,8 @@ impl Validator<'_> {
         }
         let expected = node.config.ports.inputs.get(index).map_or(Kind::Any, |port| port.kind);
         if !expected.accepts_kind(draft.kind.kind()) {
-            let (kind, name) = (draft.kind.as_str(), &draft.name);
+            let kind = draft.kind.as_str();
+            let name = &draft.name;
             let message = format!("`{name}` has the type {kind}, but `{id}.{input}` expects {expected}");
             let matching = InputType::ALL.into_iter().find(|kind| kind.kind() == expected);
             let hint = match matching {

@@ -28,7 +28,8 @@ impl Validator<'_> {
     ) -> Option<Vec<DeclaredOutput>> {
         let drafts = self.document.outputs.as_deref()?;
         let kinds = ResultKinds::new(edges);
-        let (mut declared, mut names) = (Vec::with_capacity(drafts.len()), HashSet::new());
+        let mut declared = Vec::with_capacity(drafts.len());
+        let mut names = HashSet::new();
         for draft in drafts {
             let mut issues: Vec<Issue> = check_name(&draft.name).into_iter().collect();
             if !names.insert(&draft.name) {
@@ -58,7 +59,8 @@ impl Validator<'_> {
     ) -> Result<Option<OutputSource<'n>>, Issue> {
         // An id may contain dots, so it can end at each of them.
         let ends = from.match_indices('.').map(|(dot, _)| dot).chain([from.len()]);
-        let (mut sources, mut mismatch) = (Vec::new(), None);
+        let mut sources = Vec::new();
+        let mut mismatch = None;
         for end in ends.take_while(|end| *end <= MAX_ID_BYTES) {
             let Some(&index) = self.positions.get(&from[..end]) else { continue };
             let Some(Some(node)) = nodes.get(index) else { return Ok(None) };
@@ -154,7 +156,8 @@ fn declare(
     let declared = draft.kind.kind();
     // A declaration may narrow the kind of the port, for example from number to integer.
     if !declared.accepts_kind(actual) && !actual.accepts_kind(declared) {
-        let (name, kind) = (&draft.name, draft.kind.as_str());
+        let name = &draft.name;
+        let kind = draft.kind.as_str();
         let message = format!("`{name}` has the type {kind}, but `{port}` produces {actual}");
         let hint = match InputType::ALL.into_iter().find(|kind| kind.kind() == actual) {
             Some(matching) => format!("write `type: {}`, or remove `type`", matching.as_str()),

@@ -159,7 +159,8 @@ impl<'d> Validator<'d> {
                 let warnings = std::mem::take(&mut config.warnings);
                 self.issues.extend(warnings.into_iter().map(|issue| issue.in_node(&draft.id, &location())));
                 let inputs = config.ports.inputs.iter().map(|input| input.name.clone()).collect();
-                let (registered, options) = (Arc::clone(registered), draft.options.clone());
+                let registered = Arc::clone(registered);
+                let options = draft.options.clone();
                 Some(Node { id: draft.id.clone(), registered, config, options, inputs })
             }
             Err(issues) => {

@@ -270,7 +270,8 @@ mod tests {
 
     #[test]
     fn long_ids_keep_every_digit() {
-        let (a, b) = (value!("1234567890123456789012"), value!("1234567890123456789013"));
+        let a = value!("1234567890123456789012");
+        let b = value!("1234567890123456789013");
         assert_eq!(NUMBER.order(&a, &b), Some(Ordering::Less));
         assert!(NUMBER.equal(&value!("18446744073709551615"), &value!(u64::MAX)));
         assert!(!NUMBER.equal(&value!("9007199254740993"), &value!(9_007_199_254_740_992.0)));

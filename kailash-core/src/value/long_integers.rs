@@ -6,7 +6,9 @@ pub(super) fn quote(json: &[u8]) -> Option<Vec<u8>> {
     if !json.as_chunks::<10>().0.iter().any(|chunk| chunk.iter().all(u8::is_ascii_digit)) {
         return None;
     }
-    let (mut quoted, mut copied, mut offset) = (Vec::new(), 0, 0);
+    let mut quoted = Vec::new();
+    let mut copied = 0;
+    let mut offset = 0;
     while let Some(byte) = json.get(offset) {
         let start = offset;
         offset += 1;

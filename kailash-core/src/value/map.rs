@@ -295,7 +295,8 @@ mod tests {
     proptest! {
         #[test]
         fn a_map_of_any_size_behaves_as_an_index_map(steps in prop::collection::vec((0_u8..8, 0_i64..40), 0..120)) {
-            let (mut map, mut model) = (Map::new(), IndexMap::<Text, Value>::new());
+            let mut map = Map::new();
+            let mut model = IndexMap::<Text, Value>::new();
             for (at, (step, n)) in steps.into_iter().enumerate() {
                 let key = Text::from(n.to_string());
                 match step {

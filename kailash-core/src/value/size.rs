@@ -186,7 +186,8 @@ impl SizeVisitor<'_> {
         if level >= Size::MAX_DEPTH {
             return 1;
         }
-        let (bytes, values) = (self.bytes, self.values);
+        let bytes = self.bytes;
+        let values = self.values;
         self.add(SLOT_BYTES + own_bytes(value), 1);
         let mut depth = 1;
         for part in parts {
@@ -238,7 +239,8 @@ fn map_bytes(map: &Map) -> u64 {
 /// its columns. For each batch, `credits` holds the bytes of its columns that its rows have not yet used up.
 fn shared_row_bytes(value: &Value, credits: &mut HashMap<usize, u64>) -> Option<u64> {
     let (columns, row) = value.as_map()?.as_row()?;
-    let (bytes, mut batch) = (columns.flat_row_bytes(row)?, 0);
+    let bytes = columns.flat_row_bytes(row)?;
+    let mut batch = 0;
     let credit = credits.entry(columns.address()).or_insert_with(|| {
         batch = columns.memory();
         batch
@@ -250,7 +252,9 @@ fn shared_row_bytes(value: &Value, credits: &mut HashMap<usize, u64>) -> Option<
 
 /// Estimates the total bytes of `values`, counting every shared part once. Counting stops soon after `max_bytes`.
 pub fn memory_of<'v>(values: impl IntoIterator<Item = &'v Value>, max_bytes: u64) -> u64 {
-    let (mut seen, mut pending, mut total) = (HashSet::new(), Vec::new(), 0_u64);
+    let mut seen = HashSet::new();
+    let mut pending = Vec::new();
+    let mut total = 0_u64;
     let mut credits = HashMap::new();
     let mut count = |value: &'v Value, pending: &mut Vec<&'v Value>| {
         let shared = match value {
@@ -315,7 +319,8 @@ mod tests {
 
     #[test]
     fn a_cached_list_is_not_new_until_it_changes() {
-        let (mut cache, mut list) = (SizeCache::default(), Value::list(vec![value!(1); 100]));
+        let mut cache = SizeCache::default();
+        let mut list = Value::list(vec![value!(1); 100]);
         let (size, new) = cache.measure(&list, u64::MAX);
         assert_eq!((new, cache.measure(&list.clone(), u64::MAX)), (size.bytes, (size, 0)));
         if let Value::List(items) = &mut list {

@@ -51,7 +51,8 @@ impl WorkflowBuilder {
         id: impl Into<Text>,
         config: impl Into<Value>,
     ) -> &mut Self {
-        let (type_name, id) = (type_name.into(), id.into());
+        let type_name = type_name.into();
+        let id = id.into();
         let config = match config.into() {
             Value::Null => Map::new(),
             other => other.into_map().unwrap_or_else(|other| {
@@ -105,7 +106,10 @@ impl WorkflowBuilder {
         to: impl Into<Text>,
         input: impl Into<Text>,
     ) -> &mut Self {
-        let (from, output, to, input) = (from.into(), output.into(), to.into(), input.into());
+        let from = from.into();
+        let output = output.into();
+        let to = to.into();
+        let input = input.into();
         self.document_mut().connections.push(ConnectionDraft {
             from,
             output,
@@ -127,7 +131,8 @@ impl WorkflowBuilder {
             Some((node, port)) => (Text::from(node), Text::from(port)),
             None => (Text::from(end), Text::default()),
         };
-        let ((from, output), (to, input)) = (split_end(from), split_end(to));
+        let (from, output) = split_end(from);
+        let (to, input) = split_end(to);
         self.add_connection(from, output, to, input)
     }
 

@@ -49,10 +49,12 @@ impl Workflow {
         variables: &[UnconnectedVariable],
         is_shown: impl Fn(usize, &str) -> bool,
     ) -> (Map<String, Json>, Vec<Json>) {
-        let (mut properties, mut required_nodes) = (Map::new(), Vec::new());
+        let mut properties = Map::new();
+        let mut required_nodes = Vec::new();
         let mut variables = variables.iter().peekable();
         for (node_index, node) in self.nodes().iter().enumerate() {
-            let (mut inputs, mut required) = (Map::new(), Vec::<Json>::new());
+            let mut inputs = Map::new();
+            let mut required = Vec::<Json>::new();
             let ports = node.config.ports.inputs.iter().enumerate();
             for (input, port) in ports.filter(|(_, port)| is_shown(node_index, &port.name)) {
                 let connected = self.edges().iter().any(|edge| edge.to == node_index && edge.input == input);

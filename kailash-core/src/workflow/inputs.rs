@@ -124,7 +124,8 @@ impl InputDraft {
     /// Kind `Invalid`, codes `param.kind` and `param.enum`.
     pub fn check(&self, value: &Value) -> Result<()> {
         if !self.kind.kind().accepts(value) {
-            let (expected, actual) = (self.kind.as_str(), InputType::type_name(value));
+            let expected = self.kind.as_str();
+            let actual = InputType::type_name(value);
             let message =
                 format!("`{}` has the type {expected}, but the value is of type {actual}", self.name);
             let hint = format!("pass a value of type {expected}");
@@ -212,7 +213,8 @@ impl Workflow {
     /// One issue for each of the first undeclared names: code `param.closed` (kind `Denied`) if a node has such an input,
     /// otherwise code `param.unknown`.
     pub fn declared_params(&self, map: Map) -> Result<Params, Issues> {
-        let (mut params, mut issues) = (Params::new(), Vec::new());
+        let mut params = Params::new();
+        let mut issues = Vec::new();
         for (name, value) in map {
             if self.input(&name).is_some() {
                 params.set_everywhere(name, value);

@@ -62,7 +62,8 @@ impl Workflow {
     /// Marks the nodes that a completed run may have skipped: all descendants of a branch.
     fn conditional_nodes(&self) -> Vec<bool> {
         let count = self.nodes().len();
-        let (mut successors, mut conditional) = (vec![Vec::new(); count], vec![false; count]);
+        let mut successors = vec![Vec::new(); count];
+        let mut conditional = vec![false; count];
         for edge in self.edges().iter().filter(|edge| edge.cycle.is_none()) {
             successors[edge.from].push(edge.to);
             conditional[edge.to] |= self.is_branch(edge.from, edge.output);

@@ -79,7 +79,8 @@ fn keep_only_frees_blobs_of_other_holders() {
     let put = |holder: &str, content: &'static [u8]| {
         block_on(store.put(holder, bytes::Bytes::from_static(content), "x/y")).expect("put")
     };
-    let (retained, orphaned) = (put("lives", b"of both"), put("gone", b"of one"));
+    let retained = put("lives", b"of both");
+    let orphaned = put("gone", b"of one");
     put("gone", b"of both");
     let content = folder.join("content");
     let unfinished = content.join(orphaned.hash.as_str()).with_extension("new");

@@ -8,7 +8,8 @@ use kailash_core::{
 fn nested(depth: usize) -> String {
     // The document, its nodes and the node account for three levels.
     let lists = depth - 3;
-    let (open, close) = ("[".repeat(lists), "]".repeat(lists));
+    let open = "[".repeat(lists);
+    let close = "]".repeat(lists);
     format!("{{\"nodes\": {{\"a\": {{\"type\": \"T\", \"x\": {open}{close}}}}}}}")
 }
 

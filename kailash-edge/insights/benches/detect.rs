@@ -27,7 +27,8 @@ fn main() {
 
 fn bench_detector(name: &str, quality: DetectorQuality, streams: usize) {
     let mut detectors: Vec<Detector> = (0..streams).map(|_| Detector::new(quality)).collect();
-    let (mut noise, mut elapsed) = (XorshiftRng(7), 0.0);
+    let mut noise = XorshiftRng(7);
+    let mut elapsed = 0.0;
     for index in 0..WARMUP_READINGS + TIMED_READINGS {
         let wave = (index as f64 / 288.0 * std::f64::consts::TAU).sin() * 10.0;
         let values: Vec<f64> = (0..streams).map(|_| 50.0 + wave + noise.next()).collect();

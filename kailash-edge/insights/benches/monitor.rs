@@ -115,7 +115,8 @@ fn main() {
         }
     });
     let status = monitor.store().status();
-    let (reported, actual) = (status.bytes / status.series, (resident_bytes() - before) / status.series);
+    let reported = status.bytes / status.series;
+    let actual = (resident_bytes() - before) / status.series;
     println!(
         "memory of an idle series: {reported} bytes reported, {actual} resident ({} series)",
         status.series

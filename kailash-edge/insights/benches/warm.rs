@@ -42,7 +42,8 @@ fn main() {
     let Ok(mut policy) = Policy::new(Config::default()) else {
         unreachable!("the default settings are valid")
     };
-    let (mut started, mut decisions) = (0.0, 0);
+    let mut started = 0.0;
+    let mut decisions = 0;
     for (minute, keys) in (0..).zip(&minutes) {
         if minute == WARMUP_MINUTES {
             (started, decisions) = (cpu_nanos(), 0);

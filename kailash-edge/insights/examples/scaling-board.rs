@@ -140,7 +140,8 @@ fn evaluate(series: &[(i64, f64)], options: &BenchmarkOptions) -> Result<SeriesR
             else {
                 continue;
             };
-            let (mixed, naive) = (forecaster.forecast(horizon), forecaster.seasonal_naive(horizon));
+            let mixed = forecaster.forecast(horizon);
+            let naive = forecaster.seasonal_naive(horizon);
             let plain = (now + ahead).checked_sub(288).map_or(demand[now], |same_time| demand[same_time]);
             for (level, losses) in SCORED_LEVELS.into_iter().zip(&mut losses[index]) {
                 let quantiles = [mixed.quantile(level), naive.quantile(level), plain];

@@ -16,7 +16,8 @@ use serde::{Serialize, de::DeserializeOwned};
 /// # Errors
 /// A storage failure. The previous file stays intact.
 pub(crate) fn write<S: Serialize>(folder: &Path, name: &str, state: &S) -> Result<()> {
-    let (path, temp_path) = (folder.join(name), folder.join(format!("{name}.new")));
+    let path = folder.join(name);
+    let temp_path = folder.join(format!("{name}.new"));
     let state = rmp_serde::to_vec_named(state)
         .map_err(|error| Error::internal(format!("cannot encode the state `{name}`: {error}")))?;
     let write_atomically = || -> io::Result<()> {
@@ -80,7 +81,8 @@ mod tests {
     #[test]
     fn damaged_file_is_renamed() {
         let folder = tempfile::tempdir().unwrap();
-        let (path, damaged_path) = (folder.path().join("state"), folder.path().join("state.damaged"));
+        let path = folder.path().join("state");
+        let damaged_path = folder.path().join("state.damaged");
         assert_eq!(load(folder.path()), None);
         write(folder.path(), "state", &7_u64).unwrap();
         assert_eq!(load(folder.path()), Some(7));

@@ -127,7 +127,8 @@ fn put_number(out: &mut Vec<u8>, mut number: u64) {
 }
 
 pub(crate) fn decode_deltas(body: &[u8]) -> Result<Vec<Delta>> {
-    let (mut reader, mut deltas) = (Reader(body), Vec::new());
+    let mut reader = Reader(body);
+    let mut deltas = Vec::new();
     while !reader.0.is_empty() {
         let delta =
             reader.delta().ok_or_else(|| damaged(format!("delta {} is malformed", deltas.len() + 1)))?;

@@ -130,7 +130,8 @@ impl Replica {
         writers.retain(|writer| !self.lineage.contains(writer.session));
         keyed.0.retain(|write| self.keyed.is_news(write));
         let mut is_known = self.known_sessions(&writers)?;
-        let (horizon, mut clock) = (self.settings.horizon(unix_millis(now)), self.clock);
+        let horizon = self.settings.horizon(unix_millis(now));
+        let mut clock = self.clock;
         for delta in &deltas {
             let is_sound = delta.field.belongs_to(self.settings.merge)
                 // The write that superseded all others may be forgotten.
@@ -195,8 +196,8 @@ impl Replica {
     /// Returns the key of each cell that the sender of `pull` lacked or that has changed since, oldest change first.
     /// However often a cell changed, it is pending once.
     pub fn pending<'a>(&'a self, pull: &'a Pull) -> impl Iterator<Item = &'a Text> {
-        let (from, mut is_lacking) =
-            (self.validated(pull.cursor).unwrap_or_default(), self.lacking(&pull.merged));
+        let from = self.validated(pull.cursor).unwrap_or_default();
+        let mut is_lacking = self.lacking(&pull.merged);
         self.table
             .changed_after(from.sequence)
             .filter(move |slot| is_lacking(slot))
@@ -207,7 +208,8 @@ impl Replica {
     #[must_use]
     pub fn changed_keys(&self, cursor: Cursor, limit: usize) -> ChangedKeys {
         let from = self.validated(cursor).filter(|cursor| !self.table.horizon.has_passed(*cursor));
-        let (mut keys, mut to) = (IndexSet::new(), self.head());
+        let mut keys = IndexSet::new();
+        let mut to = self.head();
         let mut passed = from.unwrap_or_default().sequence;
         for (sequence, key) in self.table.keys_changed_after(passed) {
             if keys.len() >= limit && !keys.contains(key) {
@@ -255,7 +257,8 @@ impl Replica {
 
     /// Returns a test for whether a replica that has `merged` lacks something in a cell.
     fn lacking<'a>(&'a self, merged: &'a VersionVector) -> impl FnMut(&Slot) -> bool + 'a {
-        let (mut counts, mut recent) = (HashMap::new(), None);
+        let mut counts = HashMap::new();
+        let mut recent = None;
         move |slot| {
             slot.cell.dots().any(|Dot { session, counter }| {
                 // Neighbours in the queue usually come from one session.

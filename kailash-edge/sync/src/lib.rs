@@ -22,7 +22,8 @@
 //!     let settings = Settings::new(host, MergeType::Counter);
 //!     Store::open(settings, MemoryStorage::default(), Arc::new(SystemClock::default()))
 //! };
-//! let (mut shop, depot) = (open("shop")?, open("depot")?);
+//! let mut shop = open("shop")?;
+//! let depot = open("depot")?;
 //! pollster::block_on(async {
 //!     shop.write(Write::new("bolts", Change::Add(-3))).await?;
 //!     depot.write(Write::new("bolts", Change::Add(10))).await?;

@@ -239,7 +239,8 @@ mod tests {
 
     #[test]
     fn a_vector_keeps_one_dot_for_each_line() {
-        let (lineage, mut vector) = (forked(), VersionVector::default());
+        let lineage = forked();
+        let mut vector = VersionVector::default();
         for next in [dot(1, 7), dot(5, 2), dot(2, 1), dot(4, 3), dot(3, 2), dot(1, 8)] {
             lineage.insert(&mut vector, next);
         }

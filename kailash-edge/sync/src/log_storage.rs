@@ -79,7 +79,9 @@ impl LogStorage {
 
 impl Storage for LogStorage {
     fn load(&mut self) -> Result<Vec<Bytes>> {
-        let (mut records, mut pieces, mut replacement) = (Vec::new(), Vec::new(), None);
+        let mut records = Vec::new();
+        let mut pieces = Vec::new();
+        let mut replacement = None;
         // Segments are deleted only after a replacement, so a log that does not start at 0 must contain one.
         let mut is_whole = self.log.first() == 0;
         self.end = self.log.first();

@@ -177,7 +177,8 @@ impl Replica {
             let Some(slot) = self.table.join(delta, self.sequence + 1, &self.lineage) else { continue };
             self.sequence += 1;
             applied.changed += 1;
-            let (key, is_member) = (slot.key, matches!(slot.field, Field::Member(_)));
+            let key = slot.key;
+            let is_member = matches!(slot.field, Field::Member(_));
             if slot.cell.current().nth(1).is_some() && slot.cell.is_contested(self.settings.merge) {
                 applied.conflicts.push(self.table.key_at(key).clone());
             }
@@ -200,13 +201,15 @@ impl Replica {
     /// # Errors
     /// The error of the merge function; code `sync.overflow` or `sync.damaged`.
     pub fn get(&self, key: &str) -> Result<Option<Entry>> {
-        let (view, (version, cells)) = (self.view(), self.table.entry(key));
+        let view = self.view();
+        let (version, cells) = self.table.entry(key);
         let cells: Cells<'_> = cells.collect();
         let (Some(value), Some(shown)) = (view.value(&cells)?, view.representative(&cells)) else {
             return Ok(None);
         };
         let has_conflict = cells.iter().any(|(_, cell)| cell.is_contested(self.settings.merge));
-        let (timestamp, host) = (timestamp(shown.stamp), self.lineage.host(shown.dot));
+        let timestamp = timestamp(shown.stamp);
+        let host = self.lineage.host(shown.dot);
         Ok(Some(Entry { key: key.into(), value, version, timestamp, host, has_conflict }))
     }
 
@@ -308,7 +311,8 @@ impl Replica {
     /// garbage and version numbers, which depend on the order of events.
     #[must_use]
     pub fn digest(&self) -> blake3::Hash {
-        let (mut hasher, mut bytes) = (blake3::Hasher::new(), Vec::new());
+        let mut hasher = blake3::Hasher::new();
+        let mut bytes = Vec::new();
         self.table.with_sorted_keys("", "", |keys| {
             for key in keys {
                 bytes.clear();
@@ -368,7 +372,8 @@ impl Replica {
 
     /// Checks that the memory, with `extra` bytes, is below `factor` times its limit.
     pub(crate) fn check_memory(&self, extra: u64, factor: u64) -> Result<()> {
-        let (used, limit) = (self.table.memory_bytes() + extra, self.settings.max_bytes);
+        let used = self.table.memory_bytes() + extra;
+        let limit = self.settings.max_bytes;
         if used < limit.saturating_mul(factor) {
             return Ok(());
         }

@@ -48,9 +48,12 @@ impl Replica {
         };
         let writers = self.lineage.writers(0).cloned().collect();
         let first = record(writers, self.keyed.clone(), Origin::Snapshot(Box::new(head)), &[]);
-        let (mut slots, mut sequence) = (self.table.changed_after(0), 0);
+        let mut slots = self.table.changed_after(0);
+        let mut sequence = 0;
         let cells = std::iter::from_fn(move || {
-            let (after, mut steps, mut body) = (sequence, Vec::new(), Vec::new());
+            let after = sequence;
+            let mut steps = Vec::new();
+            let mut body = Vec::new();
             while body.len() < RECORD_BYTES
                 && let Some(slot) = slots.next()
             {

@@ -210,7 +210,8 @@ impl Table {
     /// Merges `delta`. If that changes its cell, gives it the number `sequence` and returns it.
     pub(crate) fn join(&mut self, delta: Delta, sequence: u64, lineage: &Lineage) -> Option<&Slot> {
         let Delta { key, field, cell } = delta;
-        let (key_bytes, next) = (key.len(), self.slots.len() as u32);
+        let key_bytes = key.len();
+        let next = self.slots.len() as u32;
         let entry = self.keys.entry(key);
         let key = entry.index() as u32;
         let slots = entry.or_default();

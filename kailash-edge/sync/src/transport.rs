@@ -51,7 +51,8 @@ impl Store {
     /// # Errors
     /// The errors of `transport` and of [`Store::receive`].
     pub async fn pull_from(&self, peer: &str, transport: &mut dyn Transport) -> Result<Round> {
-        let (mut round, mut pull) = (Round::default(), self.replica().pull(peer));
+        let mut round = Round::default();
+        let mut pull = self.replica().pull(peer);
         let mut fetched = self.fetch(transport, &pull).await?;
         let mut catch_up = None;
         while !fetched.0.is_last() {
@@ -91,7 +92,8 @@ impl Store {
 
     async fn merge(&self, peer: &str, (batch, requested_at): Fetched, round: &mut Round) -> Result<()> {
         let offset = batch.header.sent_millis.checked_signed_diff(unix_millis(self.shared.clock.now()));
-        let (received, is_last) = (batch.len(), batch.is_last());
+        let received = batch.len();
+        let is_last = batch.is_last();
         let applied = self.receive(peer, batch).await?;
         round.received += received;
         round.changed += applied.changed;

@@ -79,7 +79,8 @@ impl StoreWriter {
 
     /// Commits the writes that wait in the queue as one record. Returns the job after them, if it has taken one.
     fn write_group(&mut self, first: Job, queue: &mpsc::Receiver<Job>) -> Option<Job> {
-        let (mut next, mut replies) = (Some(first), Vec::new());
+        let mut next = Some(first);
+        let mut replies = Vec::new();
         let record = {
             let replica = self.replica();
             let mut transaction = replica.transaction(self.shared.clock.now());
@@ -163,8 +164,8 @@ impl StoreWriter {
 
     /// Replaces the records with a snapshot once most of them are outdated. Reads continue meanwhile.
     fn compact(&mut self) {
-        let (replica, bytes) =
-            (self.shared.replica.read().unwrap_or_else(PoisonError::into_inner), self.storage.bytes());
+        let replica = self.shared.replica.read().unwrap_or_else(PoisonError::into_inner);
+        let bytes = self.storage.bytes();
         if bytes < self.snapshot_after || !replica.needs_snapshot(bytes) {
             return;
         }

@@ -31,7 +31,8 @@ pub(crate) async fn measure(redis: &RedisProcess, count: usize, batch: usize) ->
     }
     // Without batching, fewer entries give a long enough measurement.
     let count = if batch == 1 { count / 10 } else { count };
-    let (started, before) = (Instant::now(), redis.cpu()? + cpu(std::process::id())?);
+    let started = Instant::now();
+    let before = redis.cpu()? + cpu(std::process::id())?;
     for _ in 0..count / batch {
         for stream in streams {
             round_trip(&mut connection, stream, batch).await?;

@@ -51,7 +51,8 @@ pub(crate) async fn fan_out(
         let workers = workers.iter().map(WorkerProcess::cpu).sum::<BenchResult<f64>>()?;
         Ok(workers + redis.cpu()? + cpu(std::process::id())?)
     };
-    let (started, before) = (Instant::now(), total_cpu()?);
+    let started = Instant::now();
+    let before = total_cpu()?;
     runtime.execute_async(&workflow, Params::new()).await.map_err(|error| error.to_string())?;
     #[expect(clippy::cast_precision_loss, reason = "few tasks")]
     let count = count as f64;

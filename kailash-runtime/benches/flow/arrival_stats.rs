@@ -28,7 +28,8 @@ pub(super) struct ArrivalRecorder {
 
 impl ArrivalRecorder {
     pub(super) fn new(load: Workload) -> Self {
-        let (started, clock) = (Instant::now(), SystemClock::default());
+        let started = Instant::now();
+        let clock = SystemClock::default();
         Self { started, clock, is_paced: !load.pause.is_zero(), items: 0, ages: Vec::new() }
     }
 

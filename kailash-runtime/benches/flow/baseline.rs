@@ -31,7 +31,8 @@ pub(super) fn receive(
     mut receive_batch: impl FnMut(&mut ArrivalRecorder) -> BenchResult,
 ) -> BenchResult<ArrivalStats> {
     let mut receive_for = |time: Duration| -> BenchResult<ArrivalStats> {
-        let (started, mut recorder) = (Instant::now(), ArrivalRecorder::new(load));
+        let started = Instant::now();
+        let mut recorder = ArrivalRecorder::new(load);
         while started.elapsed() < time {
             receive_batch(&mut recorder)?;
         }

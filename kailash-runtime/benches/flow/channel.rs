@@ -33,7 +33,8 @@ async fn flood<M: Send + 'static>(
 ) -> BenchResult<usize> {
     let (sender, mut receiver) = channel::<M>(capacity);
     let sending = tokio::spawn(async move { while sender.send(make()).await.is_ok() {} });
-    let (started, mut count) = (Instant::now(), 0);
+    let started = Instant::now();
+    let mut count = 0;
     while count % 256 != 0 || started.elapsed() < time {
         count += usize::from(receiver.recv().await.is_some());
     }
@@ -54,7 +55,8 @@ pub(super) async fn ages(load: Workload, time: Duration) -> BenchResult<[f64; 2]
             }
         }
     });
-    let (started, mut ages) = (Instant::now(), Vec::new());
+    let started = Instant::now();
+    let mut ages = Vec::new();
     while started.elapsed() < time
         && let Some((sent, _)) = receiver.recv().await
     {

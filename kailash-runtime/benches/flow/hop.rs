@@ -53,7 +53,8 @@ impl HopConfig {
         time: Duration,
     ) -> BenchResult<ArrivalStats> {
         let recorder = RecordingStage(Arc::new(Mutex::new(ArrivalRecorder::new(self.load))));
-        let (mut registry, stage) = (Registry::new(), recorder.clone());
+        let mut registry = Registry::new();
+        let stage = recorder.clone();
         nodes::register_with(&mut registry, self.load, move || Box::new(stage.clone()))?;
         let flow = split_flow::start(&nodes::hop(self.qos).build(&registry)?, &["to"], peers, folder)?;
         tokio::time::sleep(WARM_UP).await;

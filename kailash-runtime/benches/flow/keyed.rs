@@ -94,7 +94,8 @@ async fn receive(sender: SenderProcess, folder: &Path, time: Duration) -> BenchR
     let control = flow.control();
     let received = || control.stats().first().map_or(0, |changes| changes.taken);
     tokio::time::sleep(WARM_UP).await;
-    let (started, before) = (Instant::now(), received());
+    let started = Instant::now();
+    let before = received();
     tokio::time::sleep(time).await;
     #[expect(clippy::cast_precision_loss, reason = "the rate is only displayed")]
     let rate = (received() - before) as f64 / started.elapsed().as_secs_f64();
@@ -104,7 +105,8 @@ async fn receive(sender: SenderProcess, folder: &Path, time: Duration) -> BenchR
 
 /// Runs the sender process: emits readings until the process is terminated.
 pub(super) fn send(folder: &str) -> BenchResult {
-    let (workflow, connection) = (monitor()?, RawConnection::accept(SocketKind::Unix, folder)?);
+    let workflow = monitor()?;
+    let connection = RawConnection::accept(SocketKind::Unix, folder)?;
     let folder = Path::new(folder);
     Runtime::new()?.block_on(async {
         split_flow::send(&workflow, "machines", connection.into_transport()?, folder).await

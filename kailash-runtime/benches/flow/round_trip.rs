@@ -42,7 +42,8 @@ const RAW: &str = "raw";
 /// Runs the benchmark and prints the results.
 pub(super) fn measure(options: &BenchOptions) -> BenchResult {
     let [p50, p99, raw_p50, raw_p99] = medians(options, || {
-        let ([p50, p99], [raw_p50, raw_p99]) = (measure_trips(FLOW, options)?, measure_trips(RAW, options)?);
+        let [p50, p99] = measure_trips(FLOW, options)?;
+        let [raw_p50, raw_p99] = measure_trips(RAW, options)?;
         Ok([p50, p99, raw_p50, raw_p99])
     })?;
     println!("\n| round trip between two processes | p50, µs | p99, µs | raw p50 | raw p99 |");
@@ -95,7 +96,9 @@ fn raw(address: &str, time: Duration) -> BenchResult<Vec<Duration>> {
     let RawConnection::Unix(mut socket) = peer.connect()? else {
         return Err("expected a Unix socket".into());
     };
-    let (mut item, mut trips, started) = ([7; ITEM_BYTES], Vec::new(), Instant::now());
+    let mut item = [7; ITEM_BYTES];
+    let mut trips = Vec::new();
+    let started = Instant::now();
     while started.elapsed() < WARM_UP + time {
         let sent_at = Instant::now();
         socket.write_all(&item)?;
@@ -129,7 +132,8 @@ fn start_nodes(
     let runtime = FlowRuntime::new(Services::default()).only(nodes, Arc::new(sockets.clone()));
     let flow = runtime.start(&build_workflow(trips)?, &Params::new())?;
     for node in local_nodes {
-        let (listener, control) = (sockets.listen(node)?, flow.control());
+        let listener = sockets.listen(node)?;
+        let control = flow.control();
         tokio::spawn(async move {
             while let Ok(transport) = SocketFolder::accept(&listener).await {
                 let control = control.clone();
@@ -141,7 +145,9 @@ fn start_nodes(
 }
 
 fn build_workflow(trips: &RoundTripProbe) -> BenchResult<Workflow> {
-    let (mut registry, ping, pong) = (Registry::new(), trips.clone(), trips.clone());
+    let mut registry = Registry::new();
+    let ping = trips.clone();
+    let pong = trips.clone();
     let output = || [Output::new("out", Kind::Any, "").streaming()];
     let input = || [Input::required("items", Kind::Any, "").streaming()];
     registry.register_body(Spec::new("Ping", "bench", "").outputs(output()), move |_| {

@@ -40,7 +40,8 @@ impl InvocationRecord {
         success: bool,
         timestamp: Timestamp,
     ) -> Self {
-        let (function_id, node_id) = (function_id.into(), node_id.into());
+        let function_id = function_id.into();
+        let node_id = node_id.into();
         Self { function_id, node_id, duration_ms, success, timestamp, error: Text::default() }
     }
 }

@@ -92,7 +92,9 @@ where
         };
         let cancelled = Arc::new(AtomicBool::new(false));
         let _guard = CancelOnDrop(Arc::clone(&cancelled));
-        let (body, spec, log) = (Arc::clone(&self.body), Arc::clone(call.spec), call.function_log().clone());
+        let body = Arc::clone(&self.body);
+        let spec = Arc::clone(call.spec);
+        let log = call.function_log().clone();
         let thread = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             let mut call = CallContext::new(&spec, &log);

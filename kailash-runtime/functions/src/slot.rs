@@ -102,7 +102,8 @@ impl DeployedFunction {
         log: FunctionLog,
     ) -> Self {
         let limits = function.spec.limits();
-        let (active_calls, is_warm) = (AtomicU32::new(0), AtomicBool::new(false));
+        let active_calls = AtomicU32::new(0);
+        let is_warm = AtomicBool::new(false);
         Self { function, limits, clock, stats, log, active_calls, waiting_calls: Mutex::default(), is_warm }
     }
 
@@ -164,7 +165,8 @@ impl DeployedFunction {
             return Err(errors::busy(id, self.limits.instances));
         }
         let _active = ActiveCall(&self.active_calls);
-        let (is_cold, start) = (!self.is_warm(), self.clock.monotonic());
+        let is_cold = !self.is_warm();
+        let start = self.clock.monotonic();
         let context = CallContext::new(&self.function.spec, &self.log);
         let inline = catch_unwind(AssertUnwindSafe(|| self.function.body.call_inline(&mut input, &context)));
         let inline = inline.unwrap_or_else(|panic| Some(Err(Error::panicked(&*panic))));

@@ -120,14 +120,16 @@ mod tests {
     proptest! {
         #[test]
         fn bucket_contains_its_duration(bits: u32, shift in 0..32_u32) {
-            let (micros, index) = (u64::from(bits >> shift), bucket_of(bits >> shift));
+            let micros = u64::from(bits >> shift);
+            let index = bucket_of(bits >> shift);
             prop_assert!((lower_bound(index)..lower_bound(index + 1)).contains(&micros));
             prop_assert!(lower_bound(index + 1) <= micros + micros / 8 + 1);
         }
 
         #[test]
         fn merged_stats_equal_stats_of_all_calls(calls: Vec<(u32, bool, bool)>) {
-            let (mut all, mut halves) = (CallStats::default(), [CallStats::default(), CallStats::default()]);
+            let mut all = CallStats::default();
+            let mut halves = [CallStats::default(), CallStats::default()];
             for (micros, is_success, half) in calls {
                 all.record(Duration::from_micros(micros.into()), is_success);
                 halves[usize::from(half)].record(Duration::from_micros(micros.into()), is_success);

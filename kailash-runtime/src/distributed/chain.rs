@@ -99,7 +99,8 @@ impl NodeChains {
         let replaceable = workflow.document().is_translated();
         let can_chain = |index: usize| {
             let node = &nodes[index];
-            let (config, options) = (&node.config, &node.options);
+            let config = &node.config;
+            let options = &node.options;
             let host_local = node.registered.spec().stays || config.ports.open_inputs;
             config.effect == Effect::Pure
                 && options.is_default()

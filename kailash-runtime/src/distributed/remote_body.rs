@@ -72,7 +72,8 @@ impl RemoteExecutor {
 impl RemoteExecution for RemoteExecutor {
     fn remote_body(&self, workflow: &Workflow, node: usize) -> Arc<dyn RunAsync> {
         let planned = &workflow.nodes()[node];
-        let (config, queue_name) = (&planned.config, planned.options.requested_queue());
+        let config = &planned.config;
+        let queue_name = planned.options.requested_queue();
         let queue = queue_name.map(|name| streams(&self.dispatcher, &name));
         Arc::new(RemoteBody(Arc::new(Inner {
             dispatcher: self.dispatcher.clone(),
@@ -155,7 +156,8 @@ impl RunAsync for RemoteBody {
                 format: current_format(),
             };
             let priority = options.priority.unwrap_or_else(|| cx.priority());
-            let (workflow, queue) = (this.workflow.clone(), Arc::clone(&this.queue[priority as usize]));
+            let workflow = this.workflow.clone();
+            let queue = Arc::clone(&this.queue[priority as usize]);
             this.dispatcher.call(CallRequest { queue, task, chain, workflow, cx }).await
         })
     }

@@ -60,7 +60,8 @@ impl DistributedRuntime {
     /// Fails if the run cannot start, or if the journal or the broker rejects it.
     pub async fn submit(&self, workflow: &Workflow, params: Params) -> Result<RunId, RunError> {
         let mut handle = Runtime::start(self, workflow, params)?;
-        let (run, events) = (handle.id(), handle.events());
+        let run = handle.id();
+        let events = handle.events();
         let publisher =
             RunPublisher { broker: self.broker().clone(), key: self.broker().key("run", &run.to_string()) };
         let registered = async {

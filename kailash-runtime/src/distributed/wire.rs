@@ -118,7 +118,8 @@ impl NodeDefinition {
             .config
             .clone();
         let spec = planned.registered.spec();
-        let (node, inputs) = (planned.id.clone(), planned.inputs.clone());
+        let node = planned.id.clone();
+        let inputs = planned.inputs.clone();
         Ok(Self { type_name: spec.name.into(), version: spec.version, node, config, inputs })
     }
 

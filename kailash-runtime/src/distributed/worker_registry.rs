@@ -120,7 +120,8 @@ fn incompatibility(worker: &WorkerInfo, node: &RemoteNode, queue: &str) -> Optio
         return Some(format!("{name} does not serve the queue"));
     }
     if worker.format.check(current_format()).is_err() {
-        let (theirs, ours) = (worker.format, current_format());
+        let theirs = worker.format;
+        let ours = current_format();
         return Some(format!("{name} runs another release: it reads tasks of format {theirs}, not {ours}"));
     }
     match worker.types.get(node.type_name) {

@@ -48,7 +48,8 @@ impl FlowCompletion {
         if LedgerStore::ledger_folders(folder)?.is_empty() {
             return Ok(None);
         }
-        let (lock, record_dir) = (Folder::open(folder)?, record_folder(folder));
+        let lock = Folder::open(folder)?;
+        let record_dir = record_folder(folder);
         let mut bytes = Vec::new();
         codec::encode(&mut bytes, &(identity(workflow, params), results))?;
         let write = || {

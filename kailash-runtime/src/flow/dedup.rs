@@ -43,7 +43,8 @@ impl Deduplicator {
             Distinct::Number(true) => None,
             Distinct::Key(key) => Some((key.clone(), Path::parse(key))),
         };
-        let (mut saved, mut window) = (saved.collect::<Vec<_>>(), FingerprintWindow::default());
+        let mut saved = saved.collect::<Vec<_>>();
+        let mut window = FingerprintWindow::default();
         saved.sort_unstable();
         for (sequence, fingerprint) in &saved[saved.len().saturating_sub(DEDUP_WINDOW)..] {
             window.insert(*fingerprint);
@@ -60,7 +61,8 @@ impl Deduplicator {
         items: &mut Vec<Item>,
         mut admit: impl FnMut(DedupEntry),
     ) -> u64 {
-        let (before, mut window) = (items.len(), self.window.lock().unwrap_or_else(PoisonError::into_inner));
+        let before = items.len();
+        let mut window = self.window.lock().unwrap_or_else(PoisonError::into_inner);
         let mut bytes = Vec::new();
         items.retain(|item| match self.fingerprint(input, item, &mut bytes) {
             Some(fingerprint) => window.insert(fingerprint).map(&mut admit).is_some(),
@@ -120,7 +122,8 @@ mod tests {
             ..Item::from(value!({"order": {"id": order}}))
         };
         let deduplicate = |distinct, items: &[Item]| {
-            let (dedup, mut items) = (Deduplicator::new(Some(&distinct), empty()).unwrap(), items.to_vec());
+            let dedup = Deduplicator::new(Some(&distinct), empty()).unwrap();
+            let mut items = items.to_vec();
             let dropped = dedup.retain_new(0, &mut items, drop);
             (dropped, items.iter().map(|item| item.origin.unwrap().id).collect::<Vec<_>>())
         };

@@ -31,7 +31,8 @@ impl NodeTask {
     /// Calls an adapted body with each item, and again at the time that the body requests.
     pub(super) async fn run_suspending(&mut self, adapted: &AdaptedBody<'_>) -> Result<NodeExit> {
         self.cx = self.cx.clone().for_stream();
-        let (flow, plan) = (Arc::clone(&self.flow), adapted.plan);
+        let flow = Arc::clone(&self.flow);
+        let plan = adapted.plan;
         let mut queue =
             DelayQueue::restore(self.checkpoints.as_mut().map(CheckpointWriter::state), flow.clock.now())?;
         let mut joiner = (plan.ports.len() > 1).then(|| InputJoiner::new(&plan.ports, plan.flow.join));

@@ -88,7 +88,8 @@ impl DelayQueue {
     pub(super) fn push(&mut self, delayed: DelayedItem, due: Timestamp, now: Timestamp) -> Result<()> {
         let wait = due.saturating_since(now);
         if let Some(state) = &mut self.state {
-            let (DelayedItem { item, joined }, mut bytes) = (&delayed, Vec::new());
+            let DelayedItem { item, joined } = &delayed;
+            let mut bytes = Vec::new();
             let micros = u64::try_from(wait.as_micros()).unwrap_or(u64::MAX);
             codec::encode(
                 &mut bytes,
@@ -184,7 +185,8 @@ mod tests {
 
     #[tokio::test]
     async fn large_items_fill_the_queue() {
-        let (mut queue, value) = (DelayQueue::default(), Value::bytes(vec![0_u8; MAX_BYTES / 2]));
+        let mut queue = DelayQueue::default();
+        let value = Value::bytes(vec![0_u8; MAX_BYTES / 2]);
         for _ in 0..2 {
             assert!(!queue.is_full());
             queue

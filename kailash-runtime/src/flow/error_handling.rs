@@ -83,7 +83,8 @@ pub(super) fn backoff_delay(error: &Error, attempt: u32, random: f64) -> Option<
     {
         return Some(wait);
     }
-    let (backoff, jitter) = (Backoff::Exponential, Jitter::Equal);
+    let backoff = Backoff::Exponential;
+    let jitter = Jitter::Equal;
     let max_attempts = attempt.saturating_add(1);
     RetryPolicy { max_attempts, delay_ms, max_delay_ms, backoff, jitter }.next_delay(attempt, error, random)
 }

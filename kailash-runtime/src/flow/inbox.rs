@@ -110,7 +110,8 @@ pub(super) struct Inbox {
 impl Inbox {
     /// Creates an inbox for `links`, which notify `wakeup`.
     pub(super) fn new(links: Vec<(usize, InputLink)>, wakeup: &Arc<Notify>) -> Self {
-        let (wakeup, reload) = (Arc::clone(wakeup), Arc::default());
+        let wakeup = Arc::clone(wakeup);
+        let reload = Arc::default();
         Self {
             links,
             wakeup,
@@ -172,7 +173,8 @@ impl Inbox {
                 return Ok(None);
             }
             let is_congested = self.cycle.as_ref().is_some_and(CycleMember::mark_active);
-            let (mut ended, mut open) = (0, 0);
+            let mut ended = 0;
+            let mut open = 0;
             for _ in 0..self.links.len() {
                 let index = self.next_link;
                 self.next_link = (index + 1) % self.links.len();
@@ -317,7 +319,8 @@ mod tests {
                 }
             };
             let receive = async {
-                let (mut received, mut dropped) = (Vec::new(), 0);
+                let mut received = Vec::new();
+                let mut dropped = 0;
                 while let Some(batch) = inbox.recv(max).await.unwrap() {
                     assert!(batch.items.len() <= max);
                     dropped += batch.dropped;

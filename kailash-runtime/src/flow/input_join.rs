@@ -46,7 +46,8 @@ impl InputJoiner {
             self.pending.push_back(PendingJoin { origin, values: vec![None; self.ports.len()], bytes: 0 });
             self.pending.len() - 1
         });
-        let (pending, bytes) = (&mut self.pending[index], estimate_bytes(&item.value));
+        let pending = &mut self.pending[index];
+        let bytes = estimate_bytes(&item.value);
         let mut dropped = 0;
         for (input, value) in self.ports.iter().zip(pending.values.iter_mut()) {
             if *input == port {

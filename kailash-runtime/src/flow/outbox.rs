@@ -54,7 +54,8 @@ impl Outbox {
         // Ids exceed those of the same node before the last restart, and differ from those of the next 8192 nodes.
         let now = u64::try_from(clock.now().unix_millis()).unwrap_or(0);
         let next_id = ((slot as u64) << 51).wrapping_add(now * 1000);
-        let (errors, clock) = (Arc::clone(errors), Arc::clone(clock));
+        let errors = Arc::clone(errors);
+        let clock = Arc::clone(clock);
         Self {
             links,
             durable,

@@ -23,7 +23,8 @@ use super::{batch_sizer::MAX_BATCH_ITEMS, codec, inbox::MemoryReceiver};
 /// Returns which of `count` replicas receives `value`, by its part at `key`. The result is stable across processes and
 /// restarts.
 pub(super) fn partition_of(key: &Path, value: &Value, count: usize) -> usize {
-    let (mut bytes, key) = (Vec::new(), key.resolve(value).unwrap_or_default());
+    let mut bytes = Vec::new();
+    let key = key.resolve(value).unwrap_or_default();
     // A key that cannot be encoded maps to the first replica. A missing key counts as null.
     if codec::encode(&mut bytes, &key).is_err() {
         return 0;
@@ -58,7 +59,8 @@ impl Partitioner {
         wakeup: &Arc<Notify>,
     ) -> Arc<Self> {
         let partitions = Mutex::new((0..count).map(|_| Partition::default()).collect());
-        let (capacity, is_blocking) = (config.holds(), config.qos.waits());
+        let capacity = config.holds();
+        let is_blocking = config.qos.waits();
         Arc::new(Self {
             link,
             key: key.clone(),
@@ -89,7 +91,8 @@ impl Partitioner {
             return None;
         }
         let partition = &mut partitions[replica];
-        let (was_full, max) = (partition.items.len() >= self.capacity, max.min(partition.items.len()));
+        let was_full = partition.items.len() >= self.capacity;
+        let max = max.min(partition.items.len());
         let batch = (partition.items.drain(..max).collect(), std::mem::take(&mut partition.dropped));
         if was_full {
             self.wakeup.notify_waiters();
@@ -136,10 +139,11 @@ mod tests {
 
     #[tokio::test]
     async fn items_with_the_same_key_reach_the_same_replica_in_order() {
-        let (config, wakeup) = (LinkConfig { qos: Qos::Reliable, capacity: Some(100) }, Arc::default());
+        let config = LinkConfig { qos: Qos::Reliable, capacity: Some(100) };
+        let wakeup = Arc::default();
         let link = MemoryLink::new(config, false, &wakeup);
-        let (producer, receiver) =
-            (LinkProducer::new(&link), MemoryReceiver::Local(LinkConsumer::new(&link)));
+        let producer = LinkProducer::new(&link);
+        let receiver = MemoryReceiver::Local(LinkConsumer::new(&link));
         let partitioner = Partitioner::new((receiver, config), &Path::new(["k"]), 3, &wakeup);
         let items = (0..60).map(|n| Item::from(value!({"k": (n % 7), "n": n}))).collect();
         producer.send(items).await.unwrap();
@@ -163,10 +167,11 @@ mod tests {
     #[tokio::test]
     async fn full_partition_blocks_the_others_only_on_a_reliable_link() {
         for (qos, others) in [(Qos::Reliable, 0), (Qos::Balanced, 1)] {
-            let (config, wakeup) = (LinkConfig { qos, capacity: Some(2) }, Arc::default());
+            let config = LinkConfig { qos, capacity: Some(2) };
+            let wakeup = Arc::default();
             let link = MemoryLink::new(config, false, &wakeup);
-            let (producer, receiver) =
-                (LinkProducer::new(&link), MemoryReceiver::Local(LinkConsumer::new(&link)));
+            let producer = LinkProducer::new(&link);
+            let receiver = MemoryReceiver::Local(LinkConsumer::new(&link));
             let partitioner = Partitioner::new((receiver, config), &Path::new([]), 2, &wakeup);
             let [slow, quick] =
                 [0, 1].map(|replica| (0..).find(|n| partition_of(&Path::new([]), &value!(*n), 2) == replica));

@@ -37,7 +37,8 @@ const RELOAD_TIMEOUT: Duration = Duration::from_secs(5);
 /// # #[tokio::main]
 /// # async fn main() -> kailash_core::Result<()> {
 /// # let mut system = System::new("numbers", Registry::new());
-/// # let (numbers, sink) = (system.source("numbers", || 0_u64..), system.sink("sink", |_: u64| ()));
+/// # let numbers = system.source("numbers", || 0_u64..);
+/// # let sink = system.sink("sink", |_: u64| ());
 /// # system.link(&numbers).to(&sink);
 /// # let workflow = system.workflow()?;
 /// let flow = FlowRuntime::new(Services::default()).start(&workflow, &Params::new())?;
@@ -244,12 +245,14 @@ impl FlowRuntime {
         // Replicas are counted together.
         counters.dedup_by_key(|(index, _)| *index);
         let servers = Arc::new(servers);
-        let (mut tasks, mut links) = (JoinSet::new(), JoinSet::new());
+        let mut tasks = JoinSet::new();
+        let mut links = JoinSet::new();
         for (client, part) in clients.into_iter().zip(self.part.iter().cycle()) {
             links.spawn(client.run(Arc::clone(&part.peers)));
         }
         for task in nodes {
-            let (index, name) = (task.node_index, scope.names[task.slot].clone());
+            let index = task.node_index;
+            let name = scope.names[task.slot].clone();
             if let Some(cost) = task.cost.clone() {
                 tasks.spawn(async move { (index, name.clone(), run_bounded(name, task, cost).await) });
             } else if members[index].has_thread {
@@ -259,7 +262,9 @@ impl FlowRuntime {
                 tasks.spawn(async move { (index, name, task.run().await) });
             }
         }
-        let (gauges, counters, reloaders) = (gauges.into(), counters.into(), reloaders.into());
+        let gauges = gauges.into();
+        let counters = counters.into();
+        let reloaders = reloaders.into();
         let control = FlowControl { scope, gauges, counters, servers, reloaders };
         Ok(Flow { control, tasks, store: None, retains_ledgers: self.retains_ledgers, link_clients: links })
     }

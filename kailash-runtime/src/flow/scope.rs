@@ -82,7 +82,8 @@ impl FlowScope {
 
     /// Returns the index in the plan of the node that `unit` belongs to.
     fn node_index(&self, unit: UnitKey) -> usize {
-        let (slot, mut slots) = (unit.node as usize % self.names.len(), 0);
+        let slot = unit.node as usize % self.names.len();
+        let mut slots = 0;
         let before = self.plan.members.iter().take_while(|member| {
             slots += member.replicas;
             slots <= slot
@@ -129,7 +130,8 @@ impl RunScope for FlowScope {
     /// after 2^32 calls. An item of a durable link has the same key when it is redelivered after a crash.
     fn unit_id(&self, unit: UnitKey) -> UnitId {
         let nodes = u32::try_from(self.names.len()).unwrap_or(u32::MAX).max(1);
-        let (node, item) = (self.name(unit).clone(), unit.node / nodes);
+        let node = self.name(unit).clone();
+        let item = unit.node / nodes;
         let run = self.origin(unit).and_then(|origin| origin.flow.or(self.durable_id)).unwrap_or(self.id);
         UnitId { run, path: vec![Step { node, iteration: unit.frame, item }] }
     }

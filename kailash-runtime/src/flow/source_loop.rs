@@ -34,7 +34,8 @@ impl NodeTask {
         plan: &FlowMember,
         factory: &dyn SourceFactory,
     ) -> Result<NodeExit> {
-        let (flow, mut attempt) = (Arc::clone(&self.flow), 0);
+        let flow = Arc::clone(&self.flow);
+        let mut attempt = 0;
         loop {
             let mut source = tokio::select! {
                 opened = self.open_with_retry(|cx| factory.open(plan.inputs.clone(), cx)) => opened?,

@@ -106,7 +106,8 @@ impl NodeTask {
         (port, items): (usize, Vec<Item>),
         mut error: Error,
     ) -> Result<()> {
-        let (mut remaining, mut attempt) = (VecDeque::from([items]), 1);
+        let mut remaining = VecDeque::from([items]);
+        let mut attempt = 1;
         while !remaining.is_empty() {
             if error.kind() == ErrorKind::Cancelled {
                 return Err(error);

@@ -191,7 +191,8 @@ fn upper_bound(bucket: usize) -> u64 {
     if bucket < 4 {
         return bucket as u64;
     }
-    let (exponent, sub_bucket) = ((bucket >> 2) + 1, (bucket & 3) as u64);
+    let exponent = (bucket >> 2) + 1;
+    let sub_bucket = (bucket & 3) as u64;
     ((4 + sub_bucket + 1) << (exponent - 2)) - 1
 }
 

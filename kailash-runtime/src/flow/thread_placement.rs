@@ -84,7 +84,8 @@ pub(super) async fn run_bounded(name: Text, task: NodeTask, cost: Arc<CallCost>)
             return result;
         }
         // Send the future only once the thread exists, so that a failed spawn does not lose the node.
-        let ((sender, receiver), slow) = (oneshot::channel::<NodeFuture>(), Arc::clone(&cost));
+        let (sender, receiver) = oneshot::channel::<NodeFuture>();
+        let slow = Arc::clone(&cost);
         let thread = spawn_on_thread(&name, async move {
             let mut future = receiver.await.map_err(|_| thread_ended())?;
             Ok((slow.run_while(true, &mut future).await, future))
@@ -116,7 +117,8 @@ where
     T: Send + 'static,
     F: Future<Output = Result<T>> + Send + 'static,
 {
-    let (executor, (sender, receiver)) = (Handle::current(), oneshot::channel());
+    let executor = Handle::current();
+    let (sender, receiver) = oneshot::channel();
     let run = move || drop(sender.send(executor.block_on(future)));
     let thread = std::thread::Builder::new().name(format!("flow-{node}").chars().take(15).collect());
     let spawn_error =

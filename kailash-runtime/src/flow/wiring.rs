@@ -86,7 +86,8 @@ impl FlowWiring {
     /// # Errors
     /// A durable link cannot be read.
     pub(super) fn new(flow: &Arc<FlowScope>, store: Option<&dyn CheckpointStore>) -> Result<Self> {
-        let (plan, mut wiring) = (&flow.plan, Self::default());
+        let plan = &flow.plan;
+        let mut wiring = Self::default();
         let endpoints = (0..plan.members.len()).map(|index| {
             let replica = |number| {
                 let checkpoints =
@@ -175,7 +176,8 @@ impl FlowWiring {
         endpoints: &mut [NodeEndpoints],
     ) {
         let wakeup = Arc::clone(&endpoints[link.to].wakeup);
-        let (is_upstream_local, is_downstream_local) = (flow.is_local[link.from], flow.is_local[link.to]);
+        let is_upstream_local = flow.is_local[link.from];
+        let is_downstream_local = flow.is_local[link.to];
         let buffer = (!is_upstream_local).then(|| RemoteLinkBuffer::new(link.link, &wakeup));
         let cycle = flow.plan.members[link.from]
             .cycle
@@ -187,7 +189,8 @@ impl FlowWiring {
             cycle.add_link(move || link.len());
         }
         for replica in endpoints[link.from].replicas.iter_mut().filter(|_| is_upstream_local) {
-            let (output, path) = (link.output, link.path.clone());
+            let output = link.output;
+            let path = link.path.clone();
             replica.outputs.push(OutputLink { output, path, producer: LinkProducer::new(&queue) });
         }
         if !is_downstream_local {
@@ -237,7 +240,9 @@ impl FlowWiring {
         link: &FlowLink,
         endpoints: &mut [NodeEndpoints],
     ) -> Result<()> {
-        let (plan, output, capacity) = (&flow.plan, link.output, link.link.holds());
+        let plan = &flow.plan;
+        let output = link.output;
+        let capacity = link.link.holds();
         for upstream in 0..endpoints[link.from].replicas.len() {
             let ledger = endpoints[link.from].replicas[upstream]
                 .checkpoints
@@ -341,7 +346,8 @@ fn open_checkpoints(
     replica: usize,
     store: Option<&dyn CheckpointStore>,
 ) -> Result<Option<CheckpointWriter>> {
-    let (plan, member) = (&flow.plan, &flow.plan.members[index]);
+    let plan = &flow.plan;
+    let member = &flow.plan.members[index];
     match store {
         Some(store) if flow.is_movable || has_ledger(plan, index) => {
             let inputs = if is_source(plan, index) { member.inputs_debug() } else { String::new() };
@@ -363,7 +369,9 @@ fn durable_outputs(plan: &FlowPlan, index: usize) -> Vec<bool> {
 
 /// Returns the id of a durable link from replica `upstream`. It is stable across processes.
 fn link_id(plan: &FlowPlan, link: &FlowLink, upstream: usize) -> DurableLinkId {
-    let (from, to) = (&plan.members[link.from], &plan.members[link.to]);
-    let (output, input) = (from.outputs[link.output].clone(), to.input_names[link.input].clone());
+    let from = &plan.members[link.from];
+    let to = &plan.members[link.to];
+    let output = from.outputs[link.output].clone();
+    let input = to.input_names[link.input].clone();
     DurableLinkId { from: from.name(upstream), output, input }
 }

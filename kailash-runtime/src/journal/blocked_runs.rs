@@ -46,9 +46,11 @@ mod tests {
 
     #[test]
     fn journal_is_blocked_until_the_last_guard_is_dropped() {
-        let (blocked, full) = (Arc::new(BlockedRuns::default()), Error::internal("full"));
+        let blocked = Arc::new(BlockedRuns::default());
+        let full = Error::internal("full");
         assert!(!blocked.any());
-        let (first, second) = (blocked.enter(&full), blocked.enter(&full));
+        let first = blocked.enter(&full);
+        let second = blocked.enter(&full);
         drop(first);
         assert!(blocked.any());
         drop(second);

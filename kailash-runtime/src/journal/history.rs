@@ -69,7 +69,8 @@ impl TimedHistoryEntry {
 }
 
 pub(super) async fn read(journal: &Journal, run: RunId) -> Result<Vec<HistoryEntry>> {
-    let (mut records, mut history) = (RecordReader::new(journal, run), Vec::new());
+    let mut records = RecordReader::new(journal, run);
+    let mut history = Vec::new();
     while let Some(page) = records.next_page().await? {
         let visible = page.into_iter().filter(|(_, record)| is_visible(record));
         history.extend(visible.map(|(seq, record)| to_entry(run, seq, record)));

@@ -170,8 +170,10 @@ impl JournaledRun {
     pub(crate) async fn read(journal: &Journal, run: RunId) -> Result<Self> {
         let mut records = RecordReader::new(journal, run);
         let mut numbering = EventNumbering::From(0);
-        let (mut first, mut units, mut signals, mut end) =
-            (None, RecordedUnits::default(), SignalBuffer::default(), None);
+        let mut first = None;
+        let mut units = RecordedUnits::default();
+        let mut signals = SignalBuffer::default();
+        let mut end = None;
         while let Some(page) = records.next_page().await? {
             for (_, record) in page {
                 match record {
@@ -301,7 +303,8 @@ impl JournaledRun {
     #[must_use]
     pub fn failures(&self) -> Vec<NodeError> {
         let failed = self.units.results.iter().filter_map(|(path, result)| {
-            let (mut path, error) = (path.clone(), result.outputs.as_ref().err()?);
+            let mut path = path.clone();
+            let error = result.outputs.as_ref().err()?;
             set_failed_member(&mut path, result.member.clone());
             Some(NodeError::from_unit(UnitId { run: self.run, path }, error.clone()))
         });

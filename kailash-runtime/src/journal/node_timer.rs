@@ -64,9 +64,11 @@ mod tests {
 
     #[test]
     fn queued_unit_is_timed_from_its_last_start() {
-        let (clock, mut timer) = (ManualClock::default(), NodeTimer::default());
+        let clock = ManualClock::default();
+        let mut timer = NodeTimer::default();
         let [first, second] = [0, 1].map(|node| UnitKey { frame: 0, node });
-        let (origin, tick) = (clock.now(), Duration::from_millis(5));
+        let origin = clock.now();
+        let tick = Duration::from_millis(5);
         timer.start(first, &clock);
         timer.start(second, &clock);
         clock.advance(tick);

@@ -30,7 +30,8 @@ pub(crate) fn replay_results(
         Schedule::new(Arc::clone(&plan), bound, Arc::clone(&lineage), policy, Vec::new(), false);
     // Values from a journal share nothing, so those of a completed run may exceed the limit that it met.
     schedule.limit_values(if completed { u64::MAX } else { max_value_bytes });
-    let (mut failed, mut unrecorded) = (Vec::new(), Vec::new());
+    let mut failed = Vec::new();
+    let mut unrecorded = Vec::new();
     loop {
         while let Some(ready) = schedule.next() {
             match units.take(&lineage.unit_id(run, &plan, ready.unit).path) {

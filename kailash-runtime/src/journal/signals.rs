@@ -138,7 +138,8 @@ mod tests {
 
     #[test]
     fn byte_limit_rejects_signals_until_some_are_taken() {
-        let (mut signals, large) = (SignalBuffer::default(), Value::bytes(vec![7_u8; 3 << 20]));
+        let mut signals = SignalBuffer::default();
+        let large = Value::bytes(vec![7_u8; 3 << 20]);
         for _ in 0..5 {
             signals.try_push("large".into(), large.clone()).unwrap();
         }
@@ -152,7 +153,8 @@ mod tests {
 
     #[test]
     fn force_push_ignores_the_limits() {
-        let (mut signals, huge) = (SignalBuffer::default(), Value::bytes(vec![7_u8; 17 << 20]));
+        let mut signals = SignalBuffer::default();
+        let huge = Value::bytes(vec![7_u8; 17 << 20]);
         assert_eq!(push_error(&mut signals, huge.clone()).0, ErrorKind::Limit);
         signals.force_push("go".into(), huge.clone());
         assert_eq!(signals.take(&"go".into()), Some(huge));

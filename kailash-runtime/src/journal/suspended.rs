@@ -21,7 +21,8 @@ pub(super) async fn buffer_signal(journal: &Journal, run: RunId, name: &Text, va
         return Ok(false);
     }
     let buffered = Some(buffered.checked_add(name, value)?);
-    let (holder, mut bodies) = (run.to_string(), Vec::with_capacity(2));
+    let holder = run.to_string();
+    let mut bodies = Vec::with_capacity(2);
     for record in [
         JournalRecord::Signalled { name: name.clone(), value: Payload::Inline(value.clone()) },
         JournalRecord::RunSuspended { at, wait, buffered, events },

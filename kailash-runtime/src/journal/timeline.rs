@@ -23,7 +23,8 @@ pub struct TimelineEntry {
 }
 
 pub(super) async fn read(journal: &Journal, run: RunId) -> Result<Vec<TimelineEntry>> {
-    let (mut records, mut timeline) = (RecordReader::new(journal, run), Vec::new());
+    let mut records = RecordReader::new(journal, run);
+    let mut timeline = Vec::new();
     // A suspended node may continue in another process, so only the journal knows its first start.
     let mut first_starts: HashMap<UnitPath, Timestamp> = HashMap::new();
     while let Some(page) = records.next_page().await? {
@@ -41,7 +42,8 @@ pub(super) async fn read(journal: &Journal, run: RunId) -> Result<Vec<TimelineEn
                 }
                 _ => (None, None),
             };
-            let (entry, (started_at, duration)) = (history::to_entry(run, seq, record), time.unzip());
+            let entry = history::to_entry(run, seq, record);
+            let (started_at, duration) = time.unzip();
             let what = entry.what;
             timeline.extend(entry.unit.map(|unit| TimelineEntry { what, unit, started_at, duration, error }));
         }

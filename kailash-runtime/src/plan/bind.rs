@@ -74,7 +74,8 @@ impl Plan {
 
     fn resolve(&self, params: &Params) -> (BoundParams, Vec<Issue>) {
         if params.is_empty() {
-            let (values, extra) = (Arc::clone(&self.template), self.extra.clone());
+            let values = Arc::clone(&self.template);
+            let extra = self.extra.clone();
             return (BoundParams { values, extra, overrides: Vec::new() }, Vec::new());
         }
         let mut values = self.template.to_vec();
@@ -181,7 +182,8 @@ impl<'p> ParamBinder<'p> {
             .enumerate()
             .map(|(node_index, node)| (node.id.as_str(), node_index))
             .collect();
-        let (extra, issues) = (HashMap::new(), Vec::new());
+        let extra = HashMap::new();
+        let issues = Vec::new();
         Self {
             workflow,
             input_offsets,

@@ -197,7 +197,8 @@ impl PlanCompiler<'_> {
             let input = nodes[node].inputs.iter().position(|name| *name == feed.input)?;
             Some(((node, input), position(feed.outer)))
         });
-        let (outermost, feeds) = (scope_index == 0, feeds.collect());
+        let outermost = scope_index == 0;
+        let feeds = feeds.collect();
         let whole_outputs = whole_outputs(workflow, taps);
         let mut source = WorkflowSource { workflow, bodies, input_offsets, outermost, feeds, whole_outputs };
         let all: Vec<usize> = (0..nodes.len()).collect();

@@ -59,7 +59,8 @@ pub(super) fn group(count: usize, nodes: &[usize], edges: &[&Edge]) -> Result<Ve
     }
     let mut groups = Vec::new();
     for node in nodes {
-        let (root, stream_root) = (component[*node], pipeline[*node]);
+        let root = component[*node];
+        let stream_root = pipeline[*node];
         if looped[root] {
             if members[root].first() == Some(node) {
                 groups.push(NodeGroup::Cycle(members[root].clone()));
@@ -90,8 +91,11 @@ pub(super) fn components(count: usize, nodes: &[usize], edges: &[&Edge]) -> Vec<
         successors[edge.from].push(edge.to);
     }
     let mut component = identity(count);
-    let (mut index, mut low) = (vec![UNVISITED; count], vec![UNVISITED; count]);
-    let (mut on_stack, mut stack, mut next) = (vec![false; count], Vec::new(), 0);
+    let mut index = vec![UNVISITED; count];
+    let mut low = vec![UNVISITED; count];
+    let mut on_stack = vec![false; count];
+    let mut stack = Vec::new();
+    let mut next = 0;
     for start in nodes.iter().copied() {
         if index[start] != UNVISITED {
             continue;
@@ -147,7 +151,8 @@ fn pipelines(count: usize, edges: &[&Edge]) -> Vec<usize> {
         node
     }
     for edge in edges.iter().filter(|edge| edge.stream.is_some()) {
-        let (a, b) = (find(&mut root, edge.from), find(&mut root, edge.to));
+        let a = find(&mut root, edge.from);
+        let b = find(&mut root, edge.to);
         root[a.max(b)] = a.min(b);
     }
     (0..count).map(|node| find(&mut root, node)).collect()

@@ -104,7 +104,8 @@ fn stream_form(
 
 /// Sorts the members so that each consumer follows its producers. Streams never form a cycle.
 fn topological_order(count: usize, links: &[PipelineLink]) -> Vec<usize> {
-    let (mut in_degree, mut successors) = (vec![0_usize; count], vec![Vec::new(); count]);
+    let mut in_degree = vec![0_usize; count];
+    let mut successors = vec![Vec::new(); count];
     for link in links {
         in_degree[link.to] += 1;
         successors[link.from].push(link.to);

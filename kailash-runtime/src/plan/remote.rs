@@ -32,7 +32,8 @@ pub(crate) struct RemoteNode {
 impl RemoteNode {
     pub(super) fn from_node(node: &Node) -> Self {
         let spec = node.registered.spec();
-        let (type_name, version) = (spec.name, spec.version);
+        let type_name = spec.name;
+        let version = spec.version;
         Self { node: node.id.clone(), type_name, version, queue: node.options.requested_queue() }
     }
 }

@@ -82,7 +82,8 @@ impl PlanCompiler<'_> {
         scoped_edges: &[ScopedEdge],
     ) -> Result<ScopePlan> {
         let workflow = source.workflow;
-        let (count, edges) = (workflow.nodes().len(), workflow.edges());
+        let count = workflow.nodes().len();
+        let edges = workflow.edges();
         let inner: Vec<&Edge> = scoped_edges
             .iter()
             .filter(|(_, role)| *role == EdgeRole::Forward)
@@ -134,7 +135,9 @@ impl PlanCompiler<'_> {
         let first_input = position(builder.plan.inputs.len());
         let member_start = position(builder.plan.members.len());
         let slot_start = builder.plan.slots;
-        let (mut open, mut suspends, mut options) = (false, false, None);
+        let mut open = false;
+        let mut suspends = false;
+        let mut options = None;
         let (effect, keyed) = combined_effect(source.workflow, group.nodes());
         let work = match group {
             NodeGroup::Single(node) => {
@@ -259,7 +262,8 @@ impl PlanCompiler<'_> {
             if let Some((_, check)) = checks.iter_mut().find(|(existing, _)| *existing == number) {
                 check.members.push(member);
             } else if cycle.convergence.is_some() || cycle.condition.is_some() {
-                let (convergence, condition) = (cycle.convergence.clone(), cycle.condition.clone());
+                let convergence = cycle.convergence.clone();
+                let condition = cycle.condition.clone();
                 checks.push((number, CycleCheck { convergence, condition, members: vec![member] }));
             }
         }
@@ -308,7 +312,8 @@ fn add_inputs(source: &WorkflowSource<'_>, builder: &mut ScopeBuilder, node: usi
     for (index, role) in incoming {
         let edge = &source.workflow.edges()[*index];
         if edge.to == node {
-            let (from, path) = (role.wire_source(), edge.path.clone());
+            let from = role.wire_source();
+            let path = edge.path.clone();
             wires[edge.input].push(PendingWire { from, node: edge.from, output: edge.output, path });
         }
     }

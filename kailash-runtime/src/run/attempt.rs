@@ -150,7 +150,8 @@ async fn run_attempt(
     match &outcome {
         Ok(Outcome::Done(_)) => emit_finished(run, unit, attempt, now),
         Ok(Outcome::Suspend(wake)) => {
-            let (until, signal) = (wake.at(), wake.signal().cloned());
+            let until = wake.at();
+            let signal = wake.signal().cloned();
             run.shared.emit_unit(unit, Some(attempt), EventKind::NodeSuspended { until, signal });
         }
         Err(_) => {}

@@ -53,7 +53,8 @@ impl Engine {
             ComputeMode::Pool { threads, .. } => *threads,
         };
         let timeout_pool = TimeoutPool::new(threads, settings.max_stuck);
-        let (breakers, plans) = (Mutex::default(), Mutex::default());
+        let breakers = Mutex::default();
+        let plans = Mutex::default();
         let process = RandomState::new().hash_one(std::process::id());
         Ok(Self {
             services,
@@ -102,7 +103,8 @@ impl Engine {
         if let Some((_, plan)) = lock().iter().find(|(cached, _)| *cached == number) {
             return Ok(Arc::clone(plan));
         }
-        let (remote, interceptor) = (self.remote.as_deref(), self.interceptor.as_deref());
+        let remote = self.remote.as_deref();
+        let interceptor = self.interceptor.as_deref();
         let plan = Arc::new(Plan::with_remote(workflow, &self.services, remote, interceptor)?);
         let mut plans = lock();
         if plans.len() == MAX_PLANS {

@@ -59,7 +59,8 @@ impl Prepared {
     /// Spawns the run as a task on the tokio executor that it was prepared on.
     #[must_use]
     pub fn start(mut self) -> RunHandle {
-        let (control, events) = (self.control(), self.events());
+        let control = self.control();
+        let events = self.events();
         let task = control.0.shared.tokio.spawn(self.drive());
         RunHandle { control, events, task }
     }

@@ -149,7 +149,8 @@ impl Run {
         if let Some(error) = &encode_error
             && first + bodies.len() as u64 > 0
         {
-            let (at, error) = (self.shared.clock.now(), Some(error.into()));
+            let at = self.shared.clock.now();
+            let error = Some(error.into());
             let ended = JournalRecord::Ended { at, status: RunStatus::Failed, error };
             bodies.push(self.encode(&ended, &holder, &mut backoff).await?);
         }
@@ -209,7 +210,8 @@ impl Run {
         error: Option<&Error>,
         results: &Results,
     ) -> Result<()> {
-        let (run, at) = (self.shared.run, *self.shared.ended_at.get_or_init(|| self.shared.clock.now()));
+        let run = self.shared.run;
+        let at = *self.shared.ended_at.get_or_init(|| self.shared.clock.now());
         let began = self.shared.started_at.unwrap_or(at);
         let has_records = self.lock().journal_writer.as_mut().is_some_and(JournalWriter::close_superseded);
         self.journal_notify.notify_one();
@@ -245,8 +247,8 @@ impl Run {
     /// Adds the `RunSuspended` record and waits until all records are durable.
     pub(crate) async fn suspend_journal(self: &Arc<Self>, wait: ResumeCondition) -> Result<()> {
         let at = self.shared.clock.now();
-        let (buffered, events) =
-            (Some(self.lock().suspended.signal_usage()), Some(self.shared.seal_events()));
+        let buffered = Some(self.lock().suspended.signal_usage());
+        let events = Some(self.shared.seal_events());
         self.close_journal(Some(JournalRecord::RunSuspended { at, wait, buffered, events }));
         self.flush_journal().await
     }

@@ -94,8 +94,10 @@ pub(crate) fn prepare_resumed(
         return Err(run_ended_error(journaled.run()).into());
     }
     journaled.versions().check(&engine.plan(workflow)?.versions)?;
-    let (run, record_count, prior, priority) =
-        (journaled.run(), journaled.record_count, journaled.prior_run(), priority_of(journaled.labels()));
+    let run = journaled.run();
+    let record_count = journaled.record_count;
+    let prior = journaled.prior_run();
+    let priority = priority_of(journaled.labels());
     let (params, units, signals) = journaled.into_parts();
     let awaited = start.signal.as_ref().is_some_and(|(name, _)| units.awaits_signal(name));
     let mut writer = JournalWriter::resume(units, record_count);
@@ -170,7 +172,8 @@ fn build_run(
     let node_spans = spans.clone().filter(|_| has_node_spans == Some(true));
     let has_listeners = start.listened || !settings.hooks.is_empty() || node_spans.is_some();
     let (hub, events) = if has_listeners {
-        let (clock, mut hooks) = (Arc::clone(&settings.clock), settings.hooks.clone());
+        let clock = Arc::clone(&settings.clock);
+        let mut hooks = settings.hooks.clone();
         if let Some(spans) = node_spans {
             hooks.push(Arc::new(move |event| spans.on_event(event)));
         }
@@ -194,7 +197,8 @@ fn build_run(
     let limit = limits.into_iter().flatten().min();
     let clock = Arc::clone(&settings.clock);
     let deadline = limit.map(|limit| clock.monotonic().after(limit));
-    let (cancelled, suspend_requested) = (AtomicBool::new(false), AtomicBool::new(false));
+    let cancelled = AtomicBool::new(false);
+    let suspend_requested = AtomicBool::new(false);
     let cancel = Notify::new();
     let shared = Arc::new(SharedRunState {
         run: id,
@@ -254,7 +258,8 @@ pub(super) async fn run_to_end(run: &Arc<Run>, admission: Option<BoxFuture<'stat
     };
     let guard = RunGuard { run, started: shared.clock.monotonic() };
     if let Some(events) = &shared.events {
-        let (workflow, nodes) = (shared.plan.workflow.name().clone(), shared.plan.workflow.nodes().len());
+        let workflow = shared.plan.workflow.name().clone();
+        let nodes = shared.plan.workflow.nodes().len();
         let first = if shared.prior.is_some() {
             // Boxed, as below, because most runs are not resumed.
             Box::pin(run.persist_resume()).await;

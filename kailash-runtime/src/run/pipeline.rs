@@ -101,7 +101,8 @@ fn connect(run: &Arc<Run>, plan: &Arc<PipelinePlan>, args: Vec<Option<MemberArgs
             size: CollectedSize::new(args.cx.clone()),
         };
         let span = run.shared.node_span(args.cx.key());
-        let (run, plan) = (Arc::clone(run), Arc::clone(plan));
+        let run = Arc::clone(run);
+        let plan = Arc::clone(plan);
         let future = async move {
             let whole = {
                 let member = pin!(run_member(&run, &plan.members[index], args, receiver, &mut emitter));
@@ -236,8 +237,10 @@ impl AdaptedBody<'_> {
         else {
             return Ok(None);
         };
-        let (body, columns, inputs, cx) =
-            (Arc::clone(body), columns.clone(), self.inputs.clone(), self.cx.clone());
+        let body = Arc::clone(body);
+        let columns = columns.clone();
+        let inputs = self.inputs.clone();
+        let cx = self.cx.clone();
         let job = move || {
             let _ceiling = MemoryCeiling::set(cx.max_value_bytes());
             Ok(body.run_columns(&columns, inputs, &cx))
@@ -274,7 +277,9 @@ async fn call_all(
     let call_each = move |body: &dyn NodeRun, calls: Vec<Inputs>, cx: &Context| {
         let limit = cx.max_value_bytes();
         let _ceiling = MemoryCeiling::set(limit);
-        let (mut results, mut bytes, is_batch) = (Vec::with_capacity(calls.len()), 0_u64, calls.len() > 1);
+        let mut results = Vec::with_capacity(calls.len());
+        let mut bytes = 0_u64;
+        let is_batch = calls.len() > 1;
         for inputs in calls {
             cx.check()?;
             let item = item_of(&inputs);
@@ -292,7 +297,8 @@ async fn call_all(
         Whole::Inline(body) => call_each(&**body, calls, cx),
         Whole::Compute(body) => {
             // Runs on a thread that can be abandoned, so that the run returns in time.
-            let (body, cx) = (Arc::clone(body), cx.clone());
+            let body = Arc::clone(body);
+            let cx = cx.clone();
             let permit = run.engine.timeout_pool.acquire().await?;
             run.engine.timeout_pool.run_job(permit, move || call_each(&*body, calls, &cx)).await
         }

@@ -65,7 +65,8 @@ impl Results {
 
     fn value_at(&self, place: &ResolvedPlace) -> Result<Value> {
         let node = &self.workflow().nodes()[place.node];
-        let (id, output) = (&node.id, &node.config.ports.outputs[place.output].name);
+        let id = &node.id;
+        let output = &node.config.ports.outputs[place.output].name;
         let value = self.get(id, output).ok_or_else(|| self.absence(place))?;
         let Some(path) = &place.path else { return Ok(value.clone()) };
         path.resolve(value).map_err(|segment| {
@@ -84,8 +85,10 @@ impl Results {
 
     /// Explains why the output of `place` has no value.
     fn absence(&self, place: &ResolvedPlace) -> Error {
-        let (index, node) = (place.node, &self.workflow().nodes()[place.node]);
-        let (id, output) = (&node.id, &node.config.ports.outputs[place.output].name);
+        let index = place.node;
+        let node = &self.workflow().nodes()[place.node];
+        let id = &node.id;
+        let output = &node.config.ports.outputs[place.output].name;
         let mut declared = self.workflow().outputs().into_iter().flatten();
         let is_retained = self.retention() == OutputRetention::All
             || declared.any(|declared| (declared.node, declared.output) == (index, place.output));
@@ -132,7 +135,8 @@ fn resolve(workflow: &Workflow, place: &str) -> Result<ResolvedPlace> {
         let id = place.split('.').next().unwrap_or(place);
         return Err(unknown(workflow, place, None, format!("there is no node `{id}`")));
     };
-    let (id, ports) = (&workflow.nodes()[node].id, &workflow.nodes()[node].config.ports);
+    let id = &workflow.nodes()[node].id;
+    let ports = &workflow.nodes()[node].config.ports;
     let whole = if rest.is_empty() { ports.default_output() } else { ports.output(rest) };
     if let Some(output) = whole {
         return Ok(ResolvedPlace { node, output, path: None });

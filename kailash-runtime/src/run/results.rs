@@ -68,7 +68,8 @@ impl Results {
     /// Kind `Limit`, code `run.outputs`, if the written outputs would exceed
     /// [`Settings::max_value_bytes`](crate::Settings::max_value_bytes), or both 64 MiB and 64 times their memory.
     pub fn check_written_size(&self) -> Result<(), Error> {
-        let (values, limit) = (|| self.0.slots.iter().flatten(), self.0.max_value_bytes);
+        let values = || self.0.slots.iter().flatten();
+        let limit = self.0.max_value_bytes;
         let mut cache = SizeCache::default();
         let sizes = values().map(|value| cache.measure(value, limit).0);
         let bytes = sizes.fold(0_u64, |sum, size: Size| sum.saturating_add(size.bytes));
@@ -151,7 +152,8 @@ impl Results {
 
     /// Returns every node of the workflow with its position among the plan's members, in document order.
     fn members(&self) -> impl Iterator<Item = (usize, &Node, NodeStatus)> {
-        let (members, order) = (&self.0.plan.scopes[0].members, &self.0.plan.document_order);
+        let members = &self.0.plan.scopes[0].members;
+        let order = &self.0.plan.document_order;
         let count = self.0.status.len();
         order.iter().map(|member| *member as usize).filter(move |member| *member < count).map(|member| {
             let node = &self.0.plan.workflow.nodes()[members[member].node as usize];

@@ -11,7 +11,8 @@ const FIRST_WARNING_BYTES: u64 = 64 << 20;
 /// Logs the warning that a node deferred to the end of its stream.
 pub(crate) fn log_deferred_warning(cx: &Context) {
     if let Some(warning) = cx.stream().and_then(StreamProgress::take_warning) {
-        let (unit, hint) = (cx.unit(), warning.hint().unwrap_or_default());
+        let unit = cx.unit();
+        let hint = warning.hint().unwrap_or_default();
         tracing::warn!(target: "kailash::data", %unit, hint, "{}", warning.message());
     }
 }

@@ -77,7 +77,8 @@ impl TimeoutPool {
             state: Arc::default(),
             permit: Some(permit.0),
         };
-        let (stuck, state) = (Arc::clone(&self.stuck), Arc::clone(&guard.state));
+        let stuck = Arc::clone(&self.stuck);
+        let state = Arc::clone(&guard.state);
         let span = tracing::Span::current();
         let thread = tokio::task::spawn_blocking(move || {
             let outcome = in_span(span, || body_guard::catch_panic(job));

@@ -78,7 +78,9 @@ impl SteadyTime {
     /// Reads `clock`, which must be the same each time.
     pub fn read(&mut self, clock: &dyn Clock) -> ClockReading {
         // The thread may be descheduled between two clocks; that must not count as a jump.
-        let (before, wall, after) = (clock.monotonic(), clock.now(), clock.monotonic());
+        let before = clock.monotonic();
+        let wall = clock.now();
+        let after = clock.monotonic();
         let origin = wall.unix_micros() - micros(before.saturating_since(Monotonic::default()));
         let uncertainty = micros(after.saturating_since(before));
         if let Some((last, last_uncertainty)) = self.origin.replace((origin, uncertainty))
@@ -126,7 +128,8 @@ mod tests {
 
     #[test]
     fn steady_time_ignores_jumps_and_follows_drift() {
-        let (clock, mut time) = (SettableClock::default(), SteadyTime::default());
+        let clock = SettableClock::default();
+        let mut time = SteadyTime::default();
         let errors = [0, 3_600_000, 0, -3_600_000, 1_800_000_000_000, 1_800_000_000_020];
         let steady = errors.map(|error| {
             clock.1.store(error, Ordering::SeqCst);

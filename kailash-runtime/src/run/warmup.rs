@@ -37,7 +37,8 @@ pub struct WarmupReport {
 /// Compiles the plan of `workflow` and runs the warmups of its bodies.
 pub(crate) async fn warm(engine: &Arc<Engine>, workflow: &Workflow) -> Result<Vec<WarmupReport>, Issues> {
     let tokio = current_executor()?;
-    let (planner, planned) = (Arc::clone(engine), workflow.clone());
+    let planner = Arc::clone(engine);
+    let planned = workflow.clone();
     // Bodies may read files when they are built.
     let plan = tokio.spawn_blocking(move || planner.plan(&planned)).await;
     let plan = plan.map_err(|error| Error::internal(format!("the planning task failed: {error}")))??;
@@ -47,7 +48,8 @@ pub(crate) async fn warm(engine: &Arc<Engine>, workflow: &Workflow) -> Result<Ve
 
 /// Runs each distinct warmup in `warmups` within [`WARMUP_TIMEOUT`].
 pub(crate) async fn run_warmups(warmups: &[Arc<Warmup>], scope: WarmupScope) -> Vec<WarmupReport> {
-    let (until, deadline) = (Instant::now() + WARMUP_TIMEOUT, scope.clock.monotonic().after(WARMUP_TIMEOUT));
+    let until = Instant::now() + WARMUP_TIMEOUT;
+    let deadline = scope.clock.monotonic().after(WARMUP_TIMEOUT);
     let scope: Arc<dyn RunScope> = Arc::new(scope);
     let context = |warmup: &Warmup| {
         Context::new(Arc::clone(&scope), UnitKey::default(), 1, (!warmup.is_long()).then_some(deadline))

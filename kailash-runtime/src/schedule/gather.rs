@@ -68,7 +68,8 @@ pub(super) fn gather_any(
     bound: &BoundParams,
     inputs: &mut Inputs,
 ) -> Result<GatherResult> {
-    let (mut alive, mut missing_required) = (false, false);
+    let mut alive = false;
+    let mut missing_required = false;
     for (input, name) in plan.named_inputs(range) {
         let wired = match &input.sources {
             InputSources::None => None,

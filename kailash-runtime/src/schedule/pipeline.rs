@@ -19,7 +19,8 @@ impl Schedule {
         let plan = &self.plan.scopes[frame.scope as usize];
         let planned = &plan.units[unit.node as usize];
         let UnitWork::Pipeline(pipeline) = &planned.work else { return None };
-        let (first, scope) = (planned.members.start, frame.scope);
+        let first = planned.members.start;
+        let scope = frame.scope;
         let mut inputs = Inputs::new();
         let gathered = gather_members(frame, plan, planned, pipeline, &self.bound, &mut inputs);
         let key = |index: usize| UnitKey { node: plan.member_number(first + position(index)), ..unit };

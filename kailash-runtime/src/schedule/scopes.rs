@@ -75,7 +75,8 @@ impl Schedule {
                 Ok(items) => {
                     self.meter.grow(2 * size_of_val(items.as_slice()) as u64);
                     let results = vec![Value::Null; items.len()];
-                    let (items, outer) = (items.into_iter(), outer(&mut inputs));
+                    let items = items.into_iter();
+                    let outer = outer(&mut inputs);
                     self.each.insert(unit, ForEachState { items, started: 0, in_flight: 0, results, outer });
                     self.start_items(unit, each, &plan.scopes[each.scope as usize]);
                 }

@@ -46,7 +46,8 @@ fn spawn_iterator<I>(open: &Arc<impl Fn() -> I + Send + Sync + 'static>) -> Resu
 where
     I: IntoIterator<Item: Serialize>,
 {
-    let ((sender, receiver), open) = (channel(MAX_BATCH_ITEMS), Arc::clone(open));
+    let (sender, receiver) = channel(MAX_BATCH_ITEMS);
+    let open = Arc::clone(open);
     let thread = std::thread::Builder::new().name("flow-iterator".into());
     let drain = move || {
         let result = catch_unwind(AssertUnwindSafe(|| {
@@ -240,8 +241,11 @@ where
 {
     let functions = Arc::new((move |item: &T| key(item).into(), function));
     let open = move |_: Inputs, _: &Context| {
-        let (states, dirty) = (HashMap::new(), HashSet::new());
-        let (functions, initial, saved) = (Arc::clone(&functions), state.clone(), StageState::default());
+        let states = HashMap::new();
+        let dirty = HashSet::new();
+        let functions = Arc::clone(&functions);
+        let initial = state.clone();
+        let saved = StageState::default();
         let input_type = PhantomData::<fn(T)>;
         Ok(Box::new(KeyedStage { functions, initial, states, dirty, saved, input_type }) as Box<dyn Stage>)
     };

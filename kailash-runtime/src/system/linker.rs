@@ -23,7 +23,8 @@ impl<'s> Linker<'s> {
     /// Adds a reliable link to `node`, which becomes the start of the next link.
     pub fn to(self, node: &NodeRef) -> Self {
         let Self { system, from } = self;
-        let (output, input) = (output_of(system, &from), input_of(system, node));
+        let output = output_of(system, &from);
+        let input = input_of(system, node);
         system.builder.add_connection(from.id, output, node.id.clone(), input).link(Link::default());
         Self { system, from: NodeRef { port: None, ..node.clone() } }
     }

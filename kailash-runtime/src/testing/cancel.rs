@@ -17,9 +17,11 @@ use crate::RunError;
 
 /// Returns a node that opens `started`, waits forever, and opens `dropped` when it is dropped.
 fn endless(started: &Gate, dropped: &Gate) -> TestNode {
-    let (started, dropped) = (started.clone(), dropped.clone());
+    let started = started.clone();
+    let dropped = dropped.clone();
     TestNode::future(move |_, _| {
-        let (started, guard) = (started.clone(), dropped.on_drop());
+        let started = started.clone();
+        let guard = dropped.on_drop();
         async move {
             started.open(1);
             std::future::pending::<()>().await;
@@ -32,7 +34,8 @@ fn endless(started: &Gate, dropped: &Gate) -> TestNode {
 
 pub(super) async fn cancelled_run_returns_at_once_and_drops_its_bodies(make: RuntimeFactory) {
     let mut harness = Harness::new(&make);
-    let (started, dropped) = (Gate::default(), Gate::default());
+    let started = Gate::default();
+    let dropped = Gate::default();
     harness
         .node("first", TestNode::constant(1))
         .node("endless", endless(&started, &dropped))
@@ -79,10 +82,13 @@ pub(super) async fn cancelled_run_of_tiny_nodes_returns(make: RuntimeFactory) {
 
 pub(super) async fn body_that_polls_sees_the_cancellation(make: RuntimeFactory) {
     let mut harness = Harness::new(&make);
-    let (started, seen) = (Gate::default(), Gate::default());
-    let (opened, saw) = (started.clone(), seen.clone());
+    let started = Gate::default();
+    let seen = Gate::default();
+    let opened = started.clone();
+    let saw = seen.clone();
     let node = TestNode::future(move |_, cx| {
-        let (opened, saw) = (opened.clone(), saw.clone());
+        let opened = opened.clone();
+        let saw = saw.clone();
         async move {
             let context = cx.clone();
             cx.blocking(move || {
@@ -112,7 +118,8 @@ pub(super) async fn body_that_polls_sees_the_cancellation(make: RuntimeFactory) 
 /// Returns a compute node that opens `started`, polls for cancellation, and then opens `stopped`. Its long time limit
 /// gives it a separate thread in every runtime.
 fn polling_node(started: &Gate, stopped: &Gate) -> TestNode {
-    let (started, stopped) = (started.clone(), stopped.clone());
+    let started = started.clone();
+    let stopped = stopped.clone();
     TestNode::compute(move |_, cx| {
         started.open(1);
         loop {
@@ -128,7 +135,8 @@ fn polling_node(started: &Gate, stopped: &Gate) -> TestNode {
 
 pub(super) async fn running_compute_node_is_cancelled_when_its_run_fails(make: RuntimeFactory) {
     let mut harness = Harness::new(&make);
-    let (started, stopped) = (Gate::default(), Gate::default());
+    let started = Gate::default();
+    let stopped = Gate::default();
     harness.node("asks", polling_node(&started, &stopped));
     harness.node(
         "fails",
@@ -146,7 +154,9 @@ pub(super) async fn running_compute_node_is_cancelled_when_its_run_fails(make: R
 
 pub(super) async fn run_stops_when_its_future_is_dropped(make: RuntimeFactory) {
     let mut harness = Harness::new(&make);
-    let (started, stopped, calls) = (Gate::default(), Gate::default(), Counter::default());
+    let started = Gate::default();
+    let stopped = Gate::default();
+    let calls = Counter::default();
     let counted = calls.clone();
     harness.node("asks", polling_node(&started, &stopped));
     harness.node(
@@ -169,12 +179,15 @@ pub(super) async fn run_stops_when_its_future_is_dropped(make: RuntimeFactory) {
 
 pub(super) async fn run_continues_when_its_handle_is_dropped(make: RuntimeFactory) {
     let mut harness = Harness::new(&make);
-    let (go, done) = (Gate::default(), Gate::default());
-    let (node_go, opened) = (go.clone(), done.clone());
+    let go = Gate::default();
+    let done = Gate::default();
+    let node_go = go.clone();
+    let opened = done.clone();
     harness.node(
         "node",
         TestNode::future(move |_, _| {
-            let (go, done) = (node_go.clone(), opened.clone());
+            let go = node_go.clone();
+            let done = opened.clone();
             async move {
                 go.pass().await;
                 done.open(1);

@@ -70,8 +70,11 @@ pub(super) async fn error_output_is_an_untaken_branch_without_a_failure(make: Ru
 
 pub(super) async fn independent_inner_nodes_finish_before_the_failure_is_returned(make: RuntimeFactory) {
     for policy in POLICIES {
-        let (failed, calls) = (Gate::default(), Counter::default());
-        let (fail, waited, counted) = (failed.clone(), failed, calls.clone());
+        let failed = Gate::default();
+        let calls = Counter::default();
+        let fail = failed.clone();
+        let waited = failed;
+        let counted = calls.clone();
         let mut inner = TestWorkflow::new();
         inner.node(
             "fails",
@@ -219,14 +222,18 @@ pub(super) async fn failure_outside_the_nested_workflow_fails_the_run(make: Runt
 }
 
 pub(super) async fn cancellation_is_not_caught(make: RuntimeFactory) {
-    let (start, calls) = (Gate::default(), Counter::default());
+    let start = Gate::default();
+    let calls = Counter::default();
     let control = Arc::new(OnceLock::<RunControl>::new());
-    let (node_control, gate, counted) = (Arc::clone(&control), start.clone(), calls.clone());
+    let node_control = Arc::clone(&control);
+    let gate = start.clone();
+    let counted = calls.clone();
     let mut inner = TestWorkflow::new();
     inner.node(
         "asks",
         TestNode::future(move |_, cx| {
-            let (node_control, gate) = (Arc::clone(&node_control), gate.clone());
+            let node_control = Arc::clone(&node_control);
+            let gate = gate.clone();
             async move {
                 gate.pass().await;
                 node_control.get().expect("the control is set").cancel();

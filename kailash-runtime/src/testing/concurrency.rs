@@ -108,7 +108,8 @@ pub(super) async fn every_node_runs_once_in_a_wide_and_deep_workflow(make: Runti
     for flavour in FLAVOURS {
         let mut harness = Harness::new(&make);
         let calls = Counter::default();
-        let (width, depth) = (20, 20);
+        let width = 20;
+        let depth = 20;
         for level in 0..depth {
             for n in 0..width {
                 let counted = calls.clone();
@@ -132,10 +133,12 @@ pub(super) async fn every_node_runs_once_in_a_wide_and_deep_workflow(make: Runti
 
 pub(super) async fn endless_compute_run_does_not_starve_another_run(make: RuntimeFactory) {
     let mut harness = Harness::new(&make);
-    let (stop, iterations) = (Arc::new(AtomicBool::new(false)), Counter::default());
+    let stop = Arc::new(AtomicBool::new(false));
+    let iterations = Counter::default();
     for lane in 0..4 {
         let id = format!("lane{lane}");
-        let (stopped, counted) = (Arc::clone(&stop), iterations.clone());
+        let stopped = Arc::clone(&stop);
+        let counted = iterations.clone();
         let step = TestNode::compute(move |inputs, _| {
             counted.hit();
             let until = Instant::now() + Duration::from_millis(1);

@@ -26,7 +26,8 @@ fn step(flavour: Flavour, calls: &Counter) -> TestNode {
 
 pub(super) async fn cycle_stops_when_it_converges(make: RuntimeFactory) {
     for flavour in FLAVOURS {
-        let (mut harness, calls) = (Harness::new(&make), Counter::default());
+        let mut harness = Harness::new(&make);
+        let calls = Counter::default();
         harness
             .node("step", step(flavour, &calls))
             .node("after", TestNode::pass())
@@ -38,7 +39,8 @@ pub(super) async fn cycle_stops_when_it_converges(make: RuntimeFactory) {
 }
 
 pub(super) async fn cycle_stops_at_max_iterations(make: RuntimeFactory) {
-    let (mut harness, calls) = (Harness::new(&make), Counter::default());
+    let mut harness = Harness::new(&make);
+    let calls = Counter::default();
     harness.node("step", step(Flavour::Inline, &calls));
     harness.back("step.out", "step.x", CycleDraft::new(7).until("out > 1000"));
     assert_eq!(*out(&harness.ok().await, "step"), value!(7));
@@ -53,7 +55,8 @@ pub(super) async fn value_that_grows_deeper_each_iteration_fails_the_cycle(make:
 }
 
 pub(super) async fn cycle_stops_when_its_condition_no_longer_holds(make: RuntimeFactory) {
-    let (mut harness, calls) = (Harness::new(&make), Counter::default());
+    let mut harness = Harness::new(&make);
+    let calls = Counter::default();
     harness.node("step", step(Flavour::Compute, &calls));
     let cycle = CycleDraft { condition: Some("out < 3 and iteration < 50".into()), ..CycleDraft::new(100) };
     harness.back("step.out", "step.x", cycle);
@@ -61,7 +64,8 @@ pub(super) async fn cycle_stops_when_its_condition_no_longer_holds(make: Runtime
 }
 
 pub(super) async fn cycle_stops_when_its_back_edge_has_no_value(make: RuntimeFactory) {
-    let (mut harness, calls) = (Harness::new(&make), Counter::default());
+    let mut harness = Harness::new(&make);
+    let calls = Counter::default();
     harness.node("step", step(Flavour::Inline, &calls));
     let switch = TestNode::inline(|inputs, _| {
         let n = inputs.int(0)?.unwrap_or(0);
@@ -79,7 +83,8 @@ pub(super) async fn cycle_stops_when_its_back_edge_has_no_value(make: RuntimeFac
 }
 
 pub(super) async fn cycle_stops_when_its_switch_takes_another_branch(make: RuntimeFactory) {
-    let (mut harness, calls) = (Harness::new(&make), Counter::default());
+    let mut harness = Harness::new(&make);
+    let calls = Counter::default();
     let switch = TestNode::inline(|inputs, _| {
         let n = inputs.int(0)?.unwrap_or(0);
         only(usize::from(n >= 4), n)
@@ -95,7 +100,8 @@ pub(super) async fn cycle_stops_when_its_switch_takes_another_branch(make: Runti
 /// Builds the nodes `a` and `b` of a cycle, and an untaken branch for the input `z` of `b`. No other connection enters
 /// the cycle.
 fn cycle_with_untaken_branch(make: &RuntimeFactory, required: bool) -> Harness {
-    let (mut harness, b) = (Harness::new(make), TestNode::add());
+    let mut harness = Harness::new(make);
+    let b = TestNode::add();
     harness.node("dead", TestNode::inline(|_, _| Ok(kailash_core::node::Outputs::none(1).into())));
     let names: &[&str] = if required { &["z"] } else { &[] };
     harness.node("a", TestNode::add()).node("b", b.required(names).optional(&["x", "z"][..2 - names.len()]));
@@ -119,7 +125,8 @@ pub(super) async fn cycle_on_an_untaken_branch_is_skipped(make: RuntimeFactory) 
 }
 
 pub(super) async fn conditions_see_the_outputs_of_every_node_of_the_cycle(make: RuntimeFactory) {
-    let (mut harness, calls) = (Harness::new(&make), Counter::default());
+    let mut harness = Harness::new(&make);
+    let calls = Counter::default();
     let report = TestNode::inline(|inputs, _| {
         let n = inputs.int(0)?.unwrap_or(0);
         one(value!({"error": (10 - n), "n": n}))
@@ -132,7 +139,8 @@ pub(super) async fn conditions_see_the_outputs_of_every_node_of_the_cycle(make: 
 
 pub(super) async fn two_connections_with_one_id_close_one_cycle(make: RuntimeFactory) {
     for (first, second) in [(Some("error < 1"), None), (None, Some("error < 1"))] {
-        let (mut harness, calls) = (Harness::new(&make), Counter::default());
+        let mut harness = Harness::new(&make);
+        let calls = Counter::default();
         let error = TestNode::inline(|inputs, _| one(5 - inputs.int(0)?.unwrap_or(0)))
             .optional(&["x"])
             .outputs(&["error"]);
@@ -165,7 +173,8 @@ pub(super) async fn outside_value_is_available_in_every_iteration(make: RuntimeF
 }
 
 pub(super) async fn back_edge_overrides_the_entry_edge(make: RuntimeFactory) {
-    let (mut harness, calls) = (Harness::new(&make), Counter::default());
+    let mut harness = Harness::new(&make);
+    let calls = Counter::default();
     harness.node("start", TestNode::constant(100)).node("step", step(Flavour::Inline, &calls));
     harness.back("step.out", "step.x", CycleDraft::new(3)).wire("start.out", "step.x");
     assert_eq!(*out(&harness.ok().await, "step"), value!(103));
@@ -215,7 +224,8 @@ pub(super) async fn failure_in_a_cycle_names_node_and_iteration_and_retains_its_
     make: RuntimeFactory,
 ) {
     let mut harness = Harness::new(&make);
-    let (calls, fails) = (Counter::default(), Counter::default());
+    let calls = Counter::default();
+    let fails = Counter::default();
     harness.node("step", step(Flavour::Inline, &calls));
     let fail = TestNode::inline(move |mut inputs, _| {
         if fails.hit() == 3 {
@@ -238,7 +248,8 @@ pub(super) async fn failure_in_a_cycle_names_node_and_iteration_and_retains_its_
 }
 
 pub(super) async fn condition_that_cannot_be_evaluated_fails_the_run(make: RuntimeFactory) {
-    let (mut harness, calls) = (Harness::new(&make), Counter::default());
+    let mut harness = Harness::new(&make);
+    let calls = Counter::default();
     harness.node("step", step(Flavour::Inline, &calls)).back(
         "step.out",
         "step.x",

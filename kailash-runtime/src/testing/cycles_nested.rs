@@ -18,7 +18,8 @@ fn cycle(id: &str, parent: Option<&str>, max_iterations: u32) -> CycleDraft {
 pub(super) async fn inner_cycle_runs_fully_in_each_outer_iteration(make: RuntimeFactory) {
     let mut harness = Harness::new(&make);
     let inner_calls = Counter::default();
-    let (counted, seen) = (inner_calls.clone(), Arc::new(Mutex::new(Vec::new())));
+    let counted = inner_calls.clone();
+    let seen = Arc::new(Mutex::new(Vec::new()));
     let recorded = Arc::clone(&seen);
     let inner = TestNode::inline(move |inputs, cx| {
         counted.hit();

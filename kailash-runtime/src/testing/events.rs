@@ -143,10 +143,8 @@ pub(super) async fn scope_starts_before_and_ends_after_its_inner_nodes(make: Run
             events.iter().position(|event| event.unit.as_deref() == Some(unit) && is_kind(&event.what));
         found.unwrap_or_else(|| panic!("no such event for `{unit}`: {events:#?}"))
     };
-    let (started, finished) = (
-        |kind: &EventKind| matches!(kind, EventKind::NodeStarted),
-        |kind: &EventKind| matches!(kind, EventKind::NodeFinished { .. }),
-    );
+    let started = |kind: &EventKind| matches!(kind, EventKind::NodeStarted);
+    let finished = |kind: &EventKind| matches!(kind, EventKind::NodeFinished { .. });
     assert!(position("each", started) < position("each/item", started));
     assert!(position("each/item", finished) < position("each/item[1]", started), "one item at a time");
     assert!(position("each/item[1]", finished) < position("each", finished));
@@ -200,12 +198,14 @@ pub(super) async fn hooks_receive_every_event_with_or_without_a_listener(make: R
 
 pub(super) async fn no_event_is_emitted_after_the_run_ends(make: RuntimeFactory) {
     let mut harness = Harness::new(&make);
-    let (started, ended) = (super::Gate::default(), super::Gate::default());
+    let started = super::Gate::default();
+    let ended = super::Gate::default();
     let hooked = Arc::new(Mutex::new(Vec::<EventKind>::new()));
     let hook = Arc::clone(&hooked);
     harness.settings.hooks =
         vec![Arc::new(move |event| hook.lock().expect("no panic").push(event.what.clone()))];
-    let (opened, finished) = (started.clone(), ended.clone());
+    let opened = started.clone();
+    let finished = ended.clone();
     let emitter = TestNode::compute(move |_, cx| {
         opened.open(1);
         while cx.check().is_ok() {

@@ -17,8 +17,11 @@ use crate::NodeStatus;
 
 pub(super) async fn fail_fast_cancels_running_nodes_and_starts_no_more(make: RuntimeFactory) {
     let mut harness = Harness::new(&make);
-    let (dropped, after) = (Gate::default(), Counter::default());
-    let (on_drop, counted, started) = (dropped.clone(), after.clone(), Gate::default());
+    let dropped = Gate::default();
+    let after = Counter::default();
+    let on_drop = dropped.clone();
+    let counted = after.clone();
+    let started = Gate::default();
     let node_started = started.clone();
     harness.node("first", TestNode::constant(1));
     harness.node(

@@ -70,7 +70,8 @@ pub(super) async fn items_in_flight_stay_within_the_limit(make: RuntimeFactory) 
     let gauge = Gauge::default();
     let watched = gauge.clone();
     let inner = TestNode::future(move |_, _| {
-        let (inside, watched) = (watched.enter(), watched.clone());
+        let inside = watched.enter();
+        let watched = watched.clone();
         async move {
             // Some runtimes start items one by one, so the first items wait until the limit is reached.
             let mut yields = 0;

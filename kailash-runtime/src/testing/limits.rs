@@ -85,7 +85,8 @@ pub(super) async fn async_node_past_its_limit_is_cancelled(make: RuntimeFactory)
 }
 
 pub(super) async fn busy_compute_node_past_its_limit_is_abandoned(make: RuntimeFactory) {
-    let (mut harness, spin) = (Harness::new(&make), Spinner::default());
+    let mut harness = Harness::new(&make);
+    let spin = Spinner::default();
     harness.node("busy", spin.node().timeout_ms(200));
     let ended = expect_timeout(&harness, Duration::from_millis(200), "node.timeout").await;
     assert_eq!(failures(&ended), [("busy", "node.timeout")]);
@@ -93,7 +94,8 @@ pub(super) async fn busy_compute_node_past_its_limit_is_abandoned(make: RuntimeF
 }
 
 pub(super) async fn busy_inline_node_past_its_limit_is_abandoned(make: RuntimeFactory) {
-    let (mut harness, spin) = (Harness::new(&make), Spinner::default());
+    let mut harness = Harness::new(&make);
+    let spin = Spinner::default();
     let stop = Arc::clone(&spin.0);
     let busy = TestNode::inline(move |_, _| {
         while !stop.load(Ordering::Acquire) {
@@ -108,7 +110,8 @@ pub(super) async fn busy_inline_node_past_its_limit_is_abandoned(make: RuntimeFa
 }
 
 pub(super) async fn busy_stream_adapted_node_does_not_delay_the_run_timeout(make: RuntimeFactory) {
-    let (mut harness, spin) = (Harness::new(&make), Spinner::default());
+    let mut harness = Harness::new(&make);
+    let spin = Spinner::default();
     harness.node("count", count_to().set("to", 3)).node("busy", spin.node().lifted(StreamAdapter::PerItem));
     harness.stream("count.out", "busy.x");
     let mut document = harness.builder.document().clone();
@@ -175,7 +178,8 @@ pub(super) async fn limit_applies_to_each_attempt(make: RuntimeFactory) {
 pub(super) async fn waiting_for_a_thread_does_not_count_against_the_limit(make: RuntimeFactory) {
     let mut harness = Harness::new(&make);
     // Each node fits within the limit, but all of them together take far longer on the available cores.
-    let (each, limit) = (Duration::from_millis(60), 400);
+    let each = Duration::from_millis(60);
+    let limit = 400;
     let nodes = 16 * std::thread::available_parallelism().map_or(1, usize::from);
     for n in 0..nodes {
         let node = TestNode::compute(move |_, _| {
@@ -194,7 +198,8 @@ pub(super) async fn waiting_for_a_thread_does_not_count_against_the_limit(make: 
 }
 
 pub(super) async fn stuck_threads_are_counted_up_to_a_cap_and_down_again(make: RuntimeFactory) {
-    let (mut harness, spin) = (Harness::new(&make), Spinner::default());
+    let mut harness = Harness::new(&make);
+    let spin = Spinner::default();
     harness.settings.max_stuck = 1;
     harness.settings.on_failure = FailurePolicy::Continue;
     harness.node("busy", spin.node().timeout_ms(50));
@@ -226,7 +231,8 @@ pub(super) async fn stuck_threads_are_counted_up_to_a_cap_and_down_again(make: R
 
 pub(super) async fn run_returns_at_its_limit(make: RuntimeFactory) {
     for flavour in [Flavour::Later, Flavour::Compute] {
-        let (mut harness, spin) = (Harness::new(&make), Spinner::default());
+        let mut harness = Harness::new(&make);
+        let spin = Spinner::default();
         let slow = || match flavour {
             Flavour::Compute => spin.node(),
             _ => TestNode::future(|_, _| async {

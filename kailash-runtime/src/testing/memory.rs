@@ -17,9 +17,11 @@ pub(super) async fn consumed_outputs_are_dropped_when_only_leaves_are_retained(m
         let alive = Gauge::default();
         let tracked = alive.clone();
         harness.node("n0", TestNode::with(flavour, move |_, _| one(watched_bytes(&tracked, 10))));
-        let (tracked, watched) = (alive.clone(), alive.clone());
+        let tracked = alive.clone();
+        let watched = alive.clone();
         for n in 1..50 {
-            let (tracked, watched) = (tracked.clone(), watched.clone());
+            let tracked = tracked.clone();
+            let watched = watched.clone();
             let node = TestNode::with(flavour, move |mut inputs, _| {
                 let before = inputs.value(0)?;
                 assert_eq!(watched.current(), 1, "only the input is alive");
@@ -62,7 +64,8 @@ pub(super) async fn output_with_several_readers_lives_until_the_last(make: Runti
     let mut harness = Harness::new(&make);
     harness.settings.keep = OutputRetention::Leaves;
     let alive = Gauge::default();
-    let (tracked, watched) = (alive.clone(), alive.clone());
+    let tracked = alive.clone();
+    let watched = alive.clone();
     harness.node("payload", TestNode::inline(move |_, _| one(watched_bytes(&tracked, 10))));
     let size = |n: Value| {
         TestNode::inline(move |mut inputs, _| {

@@ -70,10 +70,13 @@ pub(super) async fn blocking_code_returns_its_result(make: RuntimeFactory) {
 
 pub(super) async fn panic_does_not_affect_other_runs(make: RuntimeFactory) {
     let mut harness = Harness::new(&make);
-    let (started, go) = (Gate::default(), Gate::default());
-    let (node_started, node_go) = (started.clone(), go.clone());
+    let started = Gate::default();
+    let go = Gate::default();
+    let node_started = started.clone();
+    let node_go = go.clone();
     let waits = TestNode::future(move |inputs, _| {
-        let (started, go) = (node_started.clone(), node_go.clone());
+        let started = node_started.clone();
+        let go = node_go.clone();
         async move {
             let n = inputs.int(0)?.unwrap_or(0);
             if n == 0 {

@@ -29,7 +29,8 @@ pub(super) async fn node_is_retried_until_it_succeeds(make: RuntimeFactory) {
     for flavour in FLAVOURS {
         let mut harness = Harness::new(&make);
         let calls = Counter::default();
-        let (counted, seen) = (calls.clone(), Arc::new(Mutex::new(Vec::new())));
+        let counted = calls.clone();
+        let seen = Arc::new(Mutex::new(Vec::new()));
         let recorded = Arc::clone(&seen);
         let node = TestNode::with(flavour, move |inputs, cx| {
             recorded.lock().expect("no panic").push((

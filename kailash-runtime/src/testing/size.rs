@@ -87,7 +87,8 @@ pub(super) async fn deeply_nested_cycles_are_rejected(make: RuntimeFactory) {
     let mut harness = Harness::new(&make);
     harness.node("node", TestNode::add());
     for n in 0..1000 {
-        let (id, parent) = (Some(format!("c{n}").into()), Some(format!("c{}", n + 1).into()));
+        let id = Some(format!("c{n}").into());
+        let parent = Some(format!("c{}", n + 1).into());
         harness.back("node.out", "node.a", CycleDraft { id, parent, ..CycleDraft::new(2) });
     }
     harness.back("node.out", "node.a", CycleDraft { id: Some("c1000".into()), ..CycleDraft::new(2) });

@@ -65,10 +65,13 @@ pub(super) async fn failed_stream_adapted_body_is_named(make: RuntimeFactory) {
 
 pub(super) async fn stream_can_be_cancelled_midway(make: RuntimeFactory) {
     let mut harness = Harness::new(&make);
-    let (started, dropped) = (Gate::default(), Gate::default());
-    let (opened, on_drop) = (started.clone(), dropped.clone());
+    let started = Gate::default();
+    let dropped = Gate::default();
+    let opened = started.clone();
+    let on_drop = dropped.clone();
     let each = move || {
-        let (opened, guard) = (opened.clone(), on_drop.on_drop());
+        let opened = opened.clone();
+        let guard = on_drop.on_drop();
         move |_: usize, _| {
             let _held = &guard;
             opened.open(1);

@@ -199,7 +199,8 @@ pub(super) async fn slow_consumer_applies_backpressure_to_its_producer(make: Run
     for capacity in [1, 4] {
         let mut harness = Harness::new(&make);
         harness.settings.link_capacity = capacity;
-        let (sent, gate) = (Counter::default(), Gate::default());
+        let sent = Counter::default();
+        let gate = Gate::default();
         harness.node("count", counted(&sent).set("to", 50)).node("slow", summing(Some(gate.clone())));
         harness.stream("count.out", "slow.items");
         let (runtime, workflow) = harness.ready();

@@ -40,7 +40,8 @@ fn expect_suspended(outcome: crate::Outcome) -> ResumeCondition {
 pub(super) async fn suspended_run_resumes_where_it_stopped(make: RuntimeFactory) {
     for flavour in FLAVOURS {
         let (mut harness, journal) = suspending_harness(&make);
-        let (before, calls) = (Counter::default(), Counter::default());
+        let before = Counter::default();
+        let calls = Counter::default();
         let counted = before.clone();
         harness.node(
             "before",
@@ -52,7 +53,8 @@ pub(super) async fn suspended_run_resumes_where_it_stopped(make: RuntimeFactory)
         harness.node("waits", waiting_node(flavour, &calls, on_go_signal)).wire("before.out", "waits.x");
         let (runtime, workflow) = harness.ready();
         let handle = runtime.start(&workflow, Params::new()).expect("it starts");
-        let (run, late) = (handle.id(), handle.control());
+        let run = handle.id();
+        let late = handle.control();
         let wait = expect_suspended(handle.await);
         assert_eq!(wait, ResumeCondition { until: None, signals: vec!["go".into()] });
         assert_eq!(late.signal("go", 0).await.expect_err("the run is suspended").code(), "run.over");
@@ -88,7 +90,8 @@ pub(super) async fn suspended_run_wakes_for_a_timer_that_expired_meanwhile(make:
 
 pub(super) async fn signal_sent_before_suspension_is_not_lost(make: RuntimeFactory) {
     let (mut harness, journal) = suspending_harness(&make);
-    let (calls, signalled) = (Counter::default(), Gate::default());
+    let calls = Counter::default();
+    let signalled = Gate::default();
     let gate = signalled.clone();
     // The run cannot be suspended until this node has finished.
     harness.node(
@@ -135,7 +138,8 @@ pub(super) async fn run_with_a_full_signal_buffer_accepts_the_awaited_signal(mak
     harness.node("waits", waiting_node(Flavour::Inline, &Counter::default(), on_go_signal));
     let (runtime, workflow) = harness.ready();
     let handle = runtime.start(&workflow, Params::new()).expect("it starts");
-    let (run, control) = (handle.id(), handle.control());
+    let run = handle.id();
+    let control = handle.control();
     while control.signal("other", 0).await.is_ok() {}
     full.open(1);
     assert_eq!(expect_suspended(handle.await).signals, ["go"]);
@@ -162,7 +166,8 @@ pub(super) async fn unawaited_signal_is_stored_without_resuming_the_run(make: Ru
     let run = handle.id();
     let wait = expect_suspended(handle.await);
     let store_signal = |name: &str, value: Value| {
-        let (name, journal) = (name.into(), journal.clone());
+        let name = name.into();
+        let journal = journal.clone();
         async move { journal.buffer_signal(run, &name, &value).await }
     };
     assert!(store_signal("later", value!(2)).await.expect("the signal is stored"));
@@ -187,8 +192,8 @@ pub(super) async fn event_numbers_continue_after_suspension(make: RuntimeFactory
     harness.wire("waits.out", "sleeps.x");
     let (runtime, workflow) = harness.ready();
     let mut handle = runtime.start(&workflow, Params::new()).expect("it starts");
-    let (run, mut events) =
-        (handle.id(), collect_events(handle.events().expect("the events are available")).await);
+    let run = handle.id();
+    let mut events = collect_events(handle.events().expect("the events are available")).await;
     let mut wait = expect_suspended(handle.await);
     let mut signal = Some((Text::from("go"), value!(5)));
     let outcome = loop {
@@ -225,7 +230,8 @@ pub(super) async fn event_numbers_are_not_reused_after_an_interruption(make: Run
         (harness, journal)
     };
     let (runtime, workflow) = harness.ready();
-    let (run, mut last) = (RunId::from_u128(7), None);
+    let run = RunId::from_u128(7);
+    let mut last = None;
     for part in 0..3 {
         let start = StartOptions { id: Some(run), ..StartOptions::with_events() };
         let mut prepared = match part {
@@ -235,8 +241,8 @@ pub(super) async fn event_numbers_are_not_reused_after_an_interruption(make: Run
                 runtime.prepare_resumed(&workflow, journaled, start).expect("the run resumes")
             }
         };
-        let (control, mut events) =
-            (prepared.control(), prepared.events().expect("the events are available"));
+        let control = prepared.control();
+        let mut events = prepared.events().expect("the events are available");
         let mut drive = Box::pin(prepared.drive());
         loop {
             let event = tokio::select! {
@@ -259,10 +265,16 @@ pub(super) async fn event_numbers_are_not_reused_after_an_interruption(make: Run
 
 pub(super) async fn suspend_finishes_running_nodes_and_the_run_resumes_later(make: RuntimeFactory) {
     let (mut harness, journal) = suspending_harness(&make);
-    let (started, go, calls) = (Gate::default(), Gate::default(), Counter::default());
-    let (opened, passed, counted) = (started.clone(), go.clone(), calls.clone());
+    let started = Gate::default();
+    let go = Gate::default();
+    let calls = Counter::default();
+    let opened = started.clone();
+    let passed = go.clone();
+    let counted = calls.clone();
     let slow = TestNode::future(move |_, _| {
-        let (opened, passed, counted) = (opened.clone(), passed.clone(), counted.clone());
+        let opened = opened.clone();
+        let passed = passed.clone();
+        let counted = counted.clone();
         async move {
             counted.hit();
             opened.open(1);
@@ -304,7 +316,9 @@ pub(super) async fn run_without_a_journal_cannot_be_suspended(make: RuntimeFacto
 
 pub(super) async fn run_is_recorded_before_admission_and_holds_its_permit_to_the_end(make: RuntimeFactory) {
     let (mut harness, journal) = suspending_harness(&make);
-    let (go, calls, released) = (Gate::default(), Counter::default(), Gate::default());
+    let go = Gate::default();
+    let calls = Counter::default();
+    let released = Gate::default();
     let counted = calls.clone();
     harness.node(
         "node",
@@ -314,7 +328,8 @@ pub(super) async fn run_is_recorded_before_admission_and_holds_its_permit_to_the
         }),
     );
     let (runtime, workflow) = harness.ready();
-    let (admitted, permit) = (go.clone(), released.clone());
+    let admitted = go.clone();
+    let permit = released.clone();
     let start = StartOptions {
         id: Some(RunId::from_u128(7)),
         labels: [("who".into(), value!("me"))].into_iter().collect(),

@@ -20,7 +20,8 @@ pub(super) async fn warming_opens_the_resources_of_bodies_and_a_run_does_not(mak
         });
         node
     };
-    let (mut harness, mut inner) = (Harness::new(&make), TestWorkflow::new());
+    let mut harness = Harness::new(&make);
+    let mut inner = TestWorkflow::new();
     inner.node("within", opens("a window"));
     harness
         .node("first", opens("a door"))

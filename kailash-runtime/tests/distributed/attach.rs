@@ -16,7 +16,8 @@ async fn driver_with_worker(server: &RedisServer, flow: &TestWorkflow) -> Distri
     let settings = WorkerSettings::default();
     let worker = Worker::connect(&server.url(), settings, Arc::new(registry()), flow.services()).await;
     tokio::spawn(worker.expect("a worker").run(CancellationToken::new()));
-    let (route, settings) = (Route::default(), Settings::default());
+    let route = Route::default();
+    let settings = Settings::default();
     let runtime = DistributedRuntime::with_settings(&server.url(), &route, flow.services(), settings).await;
     runtime.expect("a runtime")
 }

@@ -30,7 +30,8 @@ async fn resumed_run_retains_its_priority_and_a_node_can_override_it() {
     let journal = Journal::new(Arc::new(MemoryRunLog::default()), Arc::new(MemoryBlobStore::default()));
     let driver = async || {
         let settings = Settings { journal: Some(journal.clone()), ..Settings::default() };
-        let (url, route) = (server.url(), Route::default());
+        let url = server.url();
+        let route = Route::default();
         let connecting = DistributedRuntime::with_settings(&url, &route, flow.services(), settings);
         connecting.await.expect("the broker is reachable")
     };

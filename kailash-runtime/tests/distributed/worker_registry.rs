@@ -17,11 +17,14 @@ async fn run_is_rejected_until_a_suitable_worker_joins() {
     let server = RedisServer::start();
     let mut flow = TestWorkflow::new();
     flow.node("far", TestNode::compute(|_, _| one(7)));
-    let (workflow, services, stop) = (flow.workflow(), flow.services(), CancellationToken::new());
+    let workflow = flow.workflow();
+    let services = flow.services();
+    let stop = CancellationToken::new();
     let runtime = DistributedRuntime::connect(&server.url(), services.clone()).await.expect("a driver");
     let mut workers = JoinSet::new();
     let connect = async |registry: Registry| {
-        let (url, settings) = (server.url(), WorkerSettings::default());
+        let url = server.url();
+        let settings = WorkerSettings::default();
         let worker = Worker::connect(&url, settings, Arc::new(registry), services.clone());
         worker.await.expect("a worker")
     };

@@ -35,8 +35,10 @@ async fn stopped_worker_waits_once_and_releases_tasks_it_never_received() {
     };
     let runtime = DistributedRuntime::connect(&server.url(), flow.services()).await.expect("a driver");
     let _running = runtime.start(&flow.workflow(), Params::new()).expect("it waits for a worker");
-    let (worker, stop) = (connect().await, CancellationToken::new());
-    let (name, stats) = (worker.name().to_owned(), worker.stats());
+    let worker = connect().await;
+    let stop = CancellationToken::new();
+    let name = worker.name().to_owned();
+    let stats = worker.stats();
     let working = tokio::spawn(worker.run(stop.clone()));
     while stats.queues().iter().any(|queue| queue.under_way == 0) {
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -61,7 +63,8 @@ async fn stopped_worker_waits_once_and_releases_tasks_it_never_received() {
     let held: Vec<(String, String, u64, u64)> = server.query(&command);
     assert_eq!((&*held[0].1, held[0].3), ("nobody", 0), "the task is released, and no worker counts as lost");
 
-    let (next, stop) = (connect().await, CancellationToken::new());
+    let next = connect().await;
+    let stop = CancellationToken::new();
     let stats = next.stats();
     let working = tokio::spawn(next.run(stop.clone()));
     while stats.queues()[0].declined == 0 {

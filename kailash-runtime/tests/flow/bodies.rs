@@ -143,7 +143,8 @@ async fn list_node_filters_and_splits_a_stream() {
 
 #[tokio::test]
 async fn nodes_support_fan_out_and_fan_in_but_not_mixed_link_kinds() {
-    let (all, tens) = (ItemLog::default(), ItemLog::default());
+    let all = ItemLog::default();
+    let tens = ItemLog::default();
     let mut flow = TestWorkflow::new();
     flow.node("count", count(50, Duration::ZERO))
         .node(
@@ -196,7 +197,8 @@ async fn origin_join_matches_items_across_paths_of_different_latency() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn latest_join_combines_the_newest_items_of_several_sources() {
-    let (seen, latest) = (ItemLog::default(), FlowOptions { join: Join::Latest, ..FlowOptions::default() });
+    let seen = ItemLog::default();
+    let latest = FlowOptions { join: Join::Latest, ..FlowOptions::default() };
     let mut flow = TestWorkflow::new();
     flow.node("once", count(1, Duration::ZERO))
         .node("often", count(50, Duration::from_millis(5)))

@@ -31,7 +31,8 @@ fn delay(millis: fn(u64) -> u64) -> TestNode {
 }
 
 async fn run_through(node: TestNode, items: i64) -> Vec<i64> {
-    let (seen, mut flow) = (ItemLog::default(), TestWorkflow::new());
+    let seen = ItemLog::default();
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(items, Duration::ZERO))
         .node("delay", node)
         .node("see", record_items(&seen, Duration::ZERO));
@@ -57,7 +58,8 @@ async fn a_shorter_wait_overtakes_a_longer_one_unless_replicas_keep_the_order() 
 
 #[tokio::test(start_paused = true)]
 async fn a_cycle_does_not_end_while_items_wait_on_it() {
-    let (seen, mut flow) = (ItemLog::default(), TestWorkflow::new());
+    let seen = ItemLog::default();
+    let mut flow = TestWorkflow::new();
     let halve = TestNode::inline(|inputs: Inputs, _| match inputs.int(0)?.unwrap_or(0) {
         number if number % 2 == 0 => only(1, number / 2),
         number => only(0, number),
@@ -73,8 +75,9 @@ async fn a_cycle_does_not_end_while_items_wait_on_it() {
 
 #[tokio::test]
 async fn a_flow_stops_without_waiting_for_items_that_are_on_disk() {
-    let (folder, seen, mut flow) =
-        (tempfile::tempdir().expect("a folder"), ItemLog::default(), TestWorkflow::new());
+    let folder = tempfile::tempdir().expect("a folder");
+    let seen = ItemLog::default();
+    let mut flow = TestWorkflow::new();
     flow.node("steps", steps(10))
         .node("delay", delay(|_| 3_600_000))
         .node("see", record_items(&seen, Duration::ZERO));

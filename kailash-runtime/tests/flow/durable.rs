@@ -150,7 +150,8 @@ fn spawn_child(folder: &Path) -> Child {
 async fn each_item_takes_effect_exactly_once_despite_repeated_kills() {
     let folder = tempfile::tempdir().expect("a folder");
     let started = Instant::now();
-    let (mut kills, mut wait) = (0, Duration::from_millis(60));
+    let mut kills = 0;
+    let mut wait = Duration::from_millis(60);
     let results = loop {
         let mut process = spawn_child(folder.path());
         tokio::time::sleep(wait).await;
@@ -329,7 +330,8 @@ impl Stage for StuckStage {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stuck_consumer_blocks_only_its_producer_and_loses_no_items() {
-    let (folder, [beside, other, late]) = (tempfile::tempdir().expect("a folder"), <[ItemLog; 3]>::default());
+    let folder = tempfile::tempdir().expect("a folder");
+    let [beside, other, late] = <[ItemLog; 3]>::default();
     let flow = |last: TestNode| {
         let mut flow = TestWorkflow::new();
         flow.node("steps", steps(500))
@@ -352,7 +354,8 @@ async fn stuck_consumer_blocks_only_its_producer_and_loses_no_items() {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     assert_eq!(other.numbers().len(), 500);
-    let (emitted, waiting) = (control.stats()[0].given, control.stats()[1].waiting);
+    let emitted = control.stats()[0].given;
+    let waiting = control.stats()[1].waiting;
     assert!((10..=12).contains(&emitted) && waiting <= 10, "{emitted} emitted, {waiting} queued");
     assert!(beside.numbers().len() <= 12);
     control.stop();

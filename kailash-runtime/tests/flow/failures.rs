@@ -47,8 +47,10 @@ async fn failed_items_are_dropped_and_counted() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transient_error_is_retried_with_the_same_idempotency_key() {
-    let (seen, keys) = (ItemLog::default(), Arc::new(Mutex::new(BTreeSet::new())));
-    let (calls, recorded) = (AtomicUsize::new(0), Arc::clone(&keys));
+    let seen = ItemLog::default();
+    let keys = Arc::new(Mutex::new(BTreeSet::new()));
+    let calls = AtomicUsize::new(0);
+    let recorded = Arc::clone(&keys);
     let flaky = move |inputs: Inputs, cx: &Context| {
         recorded.lock().expect("no panic").insert(cx.idempotency_key());
         // Every third call fails with a transient error.
@@ -109,7 +111,8 @@ impl Source for FlakySource {
 
 #[tokio::test]
 async fn failed_source_is_reopened_unless_the_error_is_permanent() {
-    let (seen, pulls) = (ItemLog::default(), Arc::new(AtomicUsize::new(0)));
+    let seen = ItemLog::default();
+    let pulls = Arc::new(AtomicUsize::new(0));
     let source = TestNode::source(move |_: Inputs, _: &Context| {
         Ok(Box::new(FlakySource(Arc::clone(&pulls))) as Box<dyn Source>)
     });

@@ -41,7 +41,8 @@ fn start(flow: &TestWorkflow, node: &str, folder: &Path, sockets: &RedisSockets)
     let runtime = FlowRuntime::new(flow.services()).in_folder(folder.join(node));
     let runtime = runtime.only([node.into()], Arc::new(sockets.clone())).standalone();
     let started = runtime.start(&flow.workflow(), &Params::new()).expect("it starts");
-    let (mut listener, control) = (sockets.listen(node), started.control());
+    let mut listener = sockets.listen(node);
+    let control = started.control();
     tokio::spawn(async move {
         while let Ok(transport) = listener.accept().await {
             let control = control.clone();
@@ -108,7 +109,8 @@ async fn picture_is_sent_without_delay() {
             peer.flush().await.expect("the peer is connected");
         }
     });
-    let (mut picture, mut times) = (vec![7; 50_000], Vec::new());
+    let mut picture = vec![7; 50_000];
+    let mut times = Vec::new();
     for _ in 0..200 {
         let started = Instant::now();
         client.write_all(&picture).await.expect("the peer is connected");
@@ -127,7 +129,8 @@ async fn durable_link_processes_each_item_exactly_once_despite_redis_data_loss()
     let mut flow = TestWorkflow::new();
     flow.node("steps", steps(20_000)).node("sums", sums(-1));
     flow.builder.connect("steps.out", "sums.items").link(Link { qos: Qos::Durable, capacity: Some(1000) });
-    let (mut server, folder) = (RedisServer::start(), tempfile::tempdir().expect("a folder"));
+    let mut server = RedisServer::start();
+    let folder = tempfile::tempdir().expect("a folder");
     let sockets = RedisSockets::connect(&server.url(), None, "test").await.expect("it runs");
     let [steps, sums] = ["steps", "sums"].map(|node| start(&flow, node, folder.path(), &sockets));
     for items in [1000, 4000, 8000] {
@@ -148,7 +151,8 @@ async fn realtime_link_resumes_after_a_redis_restart_and_counts_dropped_items() 
     flow.node("count", count(2000, Duration::from_micros(100)))
         .node("see", record_items(&seen, Duration::from_millis(3)));
     flow.builder.connect("count.out", "see.items").link(Qos::Realtime);
-    let (control_server, mut payload_server) = (RedisServer::start(), RedisServer::start());
+    let control_server = RedisServer::start();
+    let mut payload_server = RedisServer::start();
     let folder = tempfile::tempdir().expect("a folder");
     let sockets = RedisSockets::connect(&control_server.url(), Some(&payload_server.url()), "test")
         .await

@@ -64,7 +64,8 @@ fn failing() -> TestNode {
 
 #[tokio::test]
 async fn failed_items_are_sent_to_the_error_output() {
-    let (seen, failed) = (ItemLog::default(), ItemLog::default());
+    let seen = ItemLog::default();
+    let failed = ItemLog::default();
     let mut flow = TestWorkflow::new();
     flow.node("count", count(9, Duration::ZERO))
         .node("picky", failing().flow(FlowOptions { on_error: OnError::Output, ..options() }))

@@ -11,7 +11,9 @@ use super::bodies::{ItemLog, count, record_items, start};
 async fn slow_consumer_gets_the_newest_items_while_a_reliable_one_gets_all() {
     /// The source emits every 10 ms, and a slow consumer needs 100 ms for each item.
     const PERIODS: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
-    let (newest, last, all) = (ItemLog::default(), ItemLog::default(), ItemLog::default());
+    let newest = ItemLog::default();
+    let last = ItemLog::default();
+    let all = ItemLog::default();
     let mut flow = TestWorkflow::new();
     flow.node("count", count(200, PERIODS[0]))
         .node("newest", record_items(&newest, PERIODS[1]))

@@ -63,7 +63,8 @@ async fn reload_loses_no_items() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reload_preserves_the_saved_state() {
     let summing = |delay_ms| {
-        let (mut flow, retry) = (TestWorkflow::new(), RetryPolicy { delay_ms, ..RetryPolicy::default() });
+        let mut flow = TestWorkflow::new();
+        let retry = RetryPolicy { delay_ms, ..RetryPolicy::default() };
         flow.node("steps", steps(20_000)).node("sums", sums(-1).retry(retry));
         flow.builder.connect("steps.out", "sums.items").link(Qos::Durable);
         flow
@@ -88,9 +89,11 @@ async fn reload_preserves_the_saved_state() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_with_unsaved_state_is_not_reloaded() {
-    let (seen, slow) = (ItemLog::default(), Duration::from_millis(1));
+    let seen = ItemLog::default();
+    let slow = Duration::from_millis(1);
     let flow = |delay_ms| {
-        let (mut flow, retry) = (TestWorkflow::new(), RetryPolicy { delay_ms, ..RetryPolicy::default() });
+        let mut flow = TestWorkflow::new();
+        let retry = RetryPolicy { delay_ms, ..RetryPolicy::default() };
         // Sums without a ledger, and numbers that wait for a join.
         flow.node("count", count(500, slow))
             .node("sums", sums(-1).retry(retry.clone()))
@@ -114,9 +117,11 @@ async fn node_with_unsaved_state_is_not_reloaded() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn flow_restarts_after_its_reloaded_source_has_ended() {
-    let (folder, seen) = (tempfile::tempdir().expect("a folder"), ItemLog::default());
+    let folder = tempfile::tempdir().expect("a folder");
+    let seen = ItemLog::default();
     let flow = |delay_ms, time| {
-        let (mut flow, retry) = (TestWorkflow::new(), RetryPolicy { delay_ms, ..RetryPolicy::default() });
+        let mut flow = TestWorkflow::new();
+        let retry = RetryPolicy { delay_ms, ..RetryPolicy::default() };
         flow.node("steps", steps(2000).retry(retry))
             .node("sums", sums(-1))
             .node("see", record_items(&seen, time));

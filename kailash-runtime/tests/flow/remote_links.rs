@@ -196,7 +196,8 @@ async fn realtime_link_counts_dropped_items() {
     let folder = tempfile::tempdir().expect("a folder");
     let peers: Arc<dyn PeerConnector> = Arc::new(SocketFolder::new(folder.path()));
     let [first, second] = ["count", "see"].map(|node| start(&flow, node, folder.path(), Arc::clone(&peers)));
-    let (control, _serves) = (second.control(), first.control());
+    let control = second.control();
+    let _serves = first.control();
     first.wait().await.expect("it runs");
     second.wait().await.expect("it runs");
     let see = &control.stats()[0];
@@ -229,7 +230,8 @@ async fn standalone_parts_process_each_durable_item_exactly_once_across_restarts
     let folder = tempfile::tempdir().expect("a folder");
     let start_part = |node| start_standalone(&flow, node, folder.path());
 
-    let (steps, sums) = (start_part("steps"), start_part("sums"));
+    let steps = start_part("steps");
+    let sums = start_part("sums");
     wait_for_items(&sums, 2000).await;
     stop(sums).await;
     let sums = start_part("sums");
@@ -241,7 +243,8 @@ async fn standalone_parts_process_each_durable_item_exactly_once_across_restarts
     stop(sums).await;
     let sums = start_part("sums");
 
-    let (steps_control, sums_control) = (steps.control(), sums.control());
+    let steps_control = steps.control();
+    let sums_control = sums.control();
     let ended =
         tokio::time::timeout(Duration::from_secs(60), async { tokio::join!(steps.wait(), sums.wait()) });
     let (steps, sums) = ended.await.expect("they end");

@@ -63,9 +63,11 @@ impl Stage for KeyCountingStage {
 }
 
 fn key_counter(log: &ReplicaLog, pause: Duration, replicas: u32, partition_by: Option<&str>) -> TestNode {
-    let (log, next) = (Arc::clone(log), AtomicUsize::new(0));
+    let log = Arc::clone(log);
+    let next = AtomicUsize::new(0);
     let node = TestNode::stage(move |_: Inputs, _: &Context| {
-        let (replica, log) = (next.fetch_add(1, Relaxed), Arc::clone(&log));
+        let replica = next.fetch_add(1, Relaxed);
+        let log = Arc::clone(&log);
         Ok(Box::new(KeyCountingStage { replica, log, pause, state: StageState::default() }) as Box<dyn Stage>)
     });
     let partition_by = partition_by.map(str::to_owned);
@@ -82,7 +84,8 @@ fn numbers(log: &ReplicaLog) -> Vec<i64> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_without_a_key_share_the_items() {
     for qos in [Qos::Reliable, Qos::Durable] {
-        let (log, folder) = (ReplicaLog::default(), tempfile::tempdir().expect("a folder"));
+        let log = ReplicaLog::default();
+        let folder = tempfile::tempdir().expect("a folder");
         let mut flow = TestWorkflow::new();
         flow.node("count", count(200, Duration::ZERO))
             .node("notes", key_counter(&log, Duration::from_millis(5), 4, None));
@@ -101,7 +104,8 @@ async fn replicas_without_a_key_share_the_items() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn items_with_the_same_key_stay_with_one_replica_and_its_state() {
     for qos in [Qos::Reliable, Qos::Durable] {
-        let (log, folder) = (ReplicaLog::default(), tempfile::tempdir().expect("a folder"));
+        let log = ReplicaLog::default();
+        let folder = tempfile::tempdir().expect("a folder");
         let mut flow = TestWorkflow::new();
         let keyed = |inputs: Inputs, _: &Context| {
             let number = inputs.int(0)?.unwrap_or(0);

@@ -84,7 +84,8 @@ impl CancellingSink {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_compute_node_skips_the_rest_of_its_batch() {
-    let (canceller, mut flow) = (Arc::<CancellingSink>::default(), TestWorkflow::new());
+    let canceller = Arc::<CancellingSink>::default();
+    let mut flow = TestWorkflow::new();
     let sink = Arc::clone(&canceller);
     let sink = TestNode::compute(move |_, _| {
         sink.call();
@@ -98,18 +99,19 @@ async fn cancelled_compute_node_skips_the_rest_of_its_batch() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_function_skips_the_rest_of_its_batch() {
-    let (canceller, mut system) =
-        (Arc::<CancellingSink>::default(), System::new("cancelled", Registry::new()));
+    let canceller = Arc::<CancellingSink>::default();
+    let mut system = System::new("cancelled", Registry::new());
     let sink = Arc::clone(&canceller);
-    let (numbers, sink) =
-        (system.source("numbers", || 0_u64..), system.sink("sink", move |_: u64| sink.call()));
+    let numbers = system.source("numbers", || 0_u64..);
+    let sink = system.sink("sink", move |_: u64| sink.call());
     system.link(&numbers).to(&sink);
     assert_eq!(canceller.count_calls(system.start(Services::default()).expect("it starts")).await, 2);
 }
 
 #[tokio::test]
 async fn final_outputs_of_a_stage_are_sent_over_their_links() {
-    let (total, mut flow) = (ItemLog::default(), TestWorkflow::new());
+    let total = ItemLog::default();
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(7, Duration::ZERO))
         .node("counts", record_items(&ItemLog::default(), Duration::ZERO));
     flow.node("total", record_items(&total, Duration::ZERO));

@@ -48,7 +48,8 @@ async fn an_unreadable_item_is_counted_and_blocks_no_other() {
 
 #[tokio::test]
 async fn unreadable_item_goes_to_the_error_output_or_stops_the_flow() {
-    let (seen, failed) = (ItemLog::default(), ItemLog::default());
+    let seen = ItemLog::default();
+    let failed = ItemLog::default();
     let mut flow = garbled(OnError::Output, &seen);
     flow.node("failed", record_items(&failed, Duration::ZERO)).stream("in.error", "failed.items");
     run(&flow).await.expect("it runs");

@@ -62,7 +62,8 @@ fn monitor(log: &ChangeLog) -> System {
 
 /// Computes the same result without a flow.
 fn expected() -> BTreeMap<String, Vec<HeatLevel>> {
-    let (mut last, mut changes) = (BTreeMap::new(), BTreeMap::<String, Vec<HeatLevel>>::new());
+    let mut last = BTreeMap::new();
+    let mut changes = BTreeMap::<String, Vec<HeatLevel>>::new();
     for (machine, heat) in readings().filter_map(|reading| categorised(reading).ok().flatten()) {
         if let Some((machine, heat)) = changed(last.entry(machine.clone()).or_default(), (machine, heat)) {
             changes.entry(machine).or_default().push(heat);
@@ -107,12 +108,14 @@ async fn functions_are_ordinary_node_types() {
 #[tokio::test]
 async fn source_function_feeds_two_links_with_different_qos() {
     let mut system = System::new("both", testing::registry());
-    let (all, newest) = (Arc::new(Mutex::new(Vec::new())), Arc::new(Mutex::new(Vec::new())));
+    let all = Arc::new(Mutex::new(Vec::new()));
+    let newest = Arc::new(Mutex::new(Vec::new()));
     let numbers = system.source_from("numbers", 0, |last: &mut i64| {
         *last += 1;
         (*last <= 100).then_some(*last)
     });
-    let (seen, last) = (Arc::clone(&all), Arc::clone(&newest));
+    let seen = Arc::clone(&all);
+    let last = Arc::clone(&newest);
     let every = system.sink("every", move |n: i64| seen.lock().expect("no panic").push(n));
     let some = system.sink("some", move |n: i64| last.lock().expect("no panic").push(n));
     system.link(&numbers).to(&every);
@@ -130,7 +133,8 @@ async fn systems_share_a_source_and_reject_duplicate_ids() {
     let seen = Arc::new(Mutex::new([0; 2]));
     shown.share(&camera);
     for (index, name) in ["faces", "plates"].into_iter().enumerate() {
-        let (mut finder, seen) = (System::new(name, Registry::new()), Arc::clone(&seen));
+        let mut finder = System::new(name, Registry::new());
+        let seen = Arc::clone(&seen);
         let found = finder.sink(name, move |_: i64| seen.lock().expect("no panic")[index] += 1);
         shown.share(&finder);
         shown.link(&frames).to(&found);

@@ -13,9 +13,11 @@ use super::bodies::{ItemLog, count, record_items, run};
 /// Returns, for each number from 1 to `to`, whether `body` processed it on the executor. The numbers 101 to 110 are
 /// slow.
 async fn on_the_executor(to: i64, body: fn(Body) -> Body) -> Vec<bool> {
-    let (seen, executor) = (ItemLog::default(), thread::current().id());
+    let seen = ItemLog::default();
+    let executor = thread::current().id();
     let compute = Body::compute(move |inputs: Inputs, _: &Context| {
-        let (number, started) = (inputs.int(0)?.unwrap_or(0), Instant::now());
+        let number = inputs.int(0)?.unwrap_or(0);
+        let started = Instant::now();
         while (101..=110).contains(&number) && started.elapsed() < Duration::from_millis(6) {}
         one(if thread::current().id() == executor { number } else { -number })
     });

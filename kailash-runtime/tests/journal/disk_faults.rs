@@ -33,7 +33,8 @@ const FINAL_OUTPUT: i64 = 9;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn completed_run_is_recorded_in_the_journal() {
     for runtime_index in 0..2 {
-        let (effects, disk) = (EffectLog::default(), SimulatedDisk::default());
+        let effects = EffectLog::default();
+        let disk = SimulatedDisk::default();
         let journal = journal(&disk);
         let runtime = &runtimes(&effects, &journal, false)[runtime_index];
         let (results, run) =
@@ -49,7 +50,8 @@ async fn completed_run_is_recorded_in_the_journal() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failure_is_stored_and_read_back() {
-    let (effects, disk) = (EffectLog::default(), SimulatedDisk::default());
+    let effects = EffectLog::default();
+    let disk = SimulatedDisk::default();
     let journal = journal(&disk);
     let mut builder = WorkflowBuilder::new("broken");
     builder.add_node("Broken", "broken", Value::Null).on_failure(FailurePolicy::Continue);
@@ -170,7 +172,8 @@ async fn effect_in_doubt_is_never_repeated() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn run_waits_on_a_full_disk_and_continues_when_space_is_free() {
     for runtime_index in 0..2 {
-        let (effects, disk) = (EffectLog::default(), SimulatedDisk::default());
+        let effects = EffectLog::default();
+        let disk = SimulatedDisk::default();
         let journal = journal(&disk);
         let runtime = &runtimes(&effects, &journal, false)[runtime_index];
         disk.set_capacity(Some(64));
@@ -193,7 +196,8 @@ async fn run_waits_on_a_full_disk_and_continues_when_space_is_free() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn broken_journal_fails_its_runs() {
-    let (effects, disk) = (EffectLog::default(), SimulatedDisk::default());
+    let effects = EffectLog::default();
+    let disk = SimulatedDisk::default();
     let journal = journal(&disk);
     disk.set_sync_fails(true);
     let runtime = &runtimes(&effects, &journal, false)[0];

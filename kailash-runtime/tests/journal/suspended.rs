@@ -19,13 +19,16 @@ async fn signalled_with_power_losses(
     let mut builder = WorkflowBuilder::new("signalled");
     builder.add_node("Count", "first", Value::Null).add_node("Pause", "pause", Value::Null);
     let workflow = builder.connect("first.out", "pause.x").build(&registry()).expect("the workflow is valid");
-    let (effects, mut disk) = (EffectLog::default(), SimulatedDisk::default());
+    let effects = EffectLog::default();
+    let mut disk = SimulatedDisk::default();
     let mut current_journal = journal(&disk);
     let mut handle = runtimes(&effects, &current_journal, true)[runtime_index]
         .start(&workflow, Params::new())
         .expect("the run starts");
     let run = handle.id();
-    let (mut sync_counts, mut losses, mut acknowledged) = (sync_counts.iter(), 0, false);
+    let mut sync_counts = sync_counts.iter();
+    let mut losses = 0;
+    let mut acknowledged = false;
     let mut until = sync_counts.next().map(|sync_count| disk.syncs() + sync_count);
     loop {
         let mut events = handle.events().expect("the events are available");
@@ -33,7 +36,8 @@ async fn signalled_with_power_losses(
         let skip_signal = acknowledged;
         let signal =
             async { if skip_signal { std::future::pending().await } else { control.signal("go", 7).await } };
-        let (mut outcome, mut signal) = (std::pin::pin!(handle.into_future()), std::pin::pin!(signal));
+        let mut outcome = std::pin::pin!(handle.into_future());
+        let mut signal = std::pin::pin!(signal);
         let mut sending = true;
         let ended = loop {
             if until.is_some_and(|until| disk.syncs() >= until) {

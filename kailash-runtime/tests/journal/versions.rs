@@ -43,9 +43,11 @@ fn waiting_workflow(registry: &Registry) -> Workflow {
 
 #[tokio::test]
 async fn resume_rejects_another_type_version_and_accepts_the_original() {
-    let (first, second) = (registry_with::<1>(), registry_with::<2>());
+    let first = registry_with::<1>();
+    let second = registry_with::<2>();
     for (runtime_index, original, other) in [(0, &first, &second), (1, &second, &first)] {
-        let (effects, disk) = (EffectLog::default(), SimulatedDisk::default());
+        let effects = EffectLog::default();
+        let disk = SimulatedDisk::default();
         let run_journal = journal(&disk);
         let runtime = &runtimes(&effects, &run_journal, true)[runtime_index];
         let handle = runtime.start(&waiting_workflow(original), Params::new()).expect("the run starts");

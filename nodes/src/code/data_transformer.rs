@@ -70,7 +70,8 @@ impl NodeType for DataTransformer {
         let code = serde_json::to_string(&self.transformations)
             .map_err(|error| Error::internal(format!("transformations as JSON: {error}")))?;
         let timeout = self.timeout.and_then(|seconds| std::time::Duration::try_from_secs_f64(seconds).ok());
-        let (variables, fixed_data) = (self.variables.clone(), self.fixed_data);
+        let variables = self.variables.clone();
+        let fixed_data = self.fixed_data;
         let environment = ScriptEnvironment { variables, fixed_data, ..ScriptEnvironment::default() };
         Script { code: code.into(), mode: Mode::Transform, sandbox: self.sandbox_mode, timeout, environment }
             .body(cx)

@@ -96,10 +96,13 @@ impl Script {
         }
         let pool = pool(cx.services)?.clone();
         let names: Arc<[Text]> = cx.inputs.into();
-        let (idle, sandbox) = (pool.clone(), self.sandbox);
+        let idle = pool.clone();
+        let sandbox = self.sandbox;
         let script = Arc::new(self);
         let body = Body::future(move |inputs: Inputs, cx| {
-            let (pool, names, script) = (pool.clone(), Arc::clone(&names), Arc::clone(&script));
+            let pool = pool.clone();
+            let names = Arc::clone(&names);
+            let script = Arc::clone(&script);
             async move {
                 let globals = script.environment.worker_inputs(variables::from_inputs(&names, &inputs));
                 drop(inputs);

@@ -165,7 +165,8 @@ mod tests {
     #[test]
     fn commit_follows_a_symlink() {
         let dir = tempfile::tempdir().unwrap();
-        let (real, link) = (dir.path().join("real"), dir.path().join("link"));
+        let real = dir.path().join("real");
+        let link = dir.path().join("link");
         fs::write(&real, "old").unwrap();
         std::os::unix::fs::symlink(&real, &link).unwrap();
         let mut file = AtomicFile::create(&link).unwrap();

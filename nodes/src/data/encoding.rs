@@ -160,7 +160,9 @@ impl Encoding {
     }
 
     fn first_invalid_offset(self, bytes: &[u8]) -> usize {
-        let (mut decoder, mut text, mut offset) = (self.decoder(), [0; 1024], 0);
+        let mut decoder = self.decoder();
+        let mut text = [0; 1024];
+        let mut offset = 0;
         loop {
             let (result, read, _) = decoder.decode_to_utf8_without_replacement(
                 bytes.get(offset..).unwrap_or_default(),
@@ -204,7 +206,9 @@ fn has_symbols_within_words(bytes: &[u8]) -> bool {
 fn detect_utf_16(bytes: &[u8]) -> Option<&'static Codec> {
     let head = bytes.get(..bytes.len().min(1024)).unwrap_or_default();
     let zeros = |from: usize| head.iter().skip(from).step_by(2).filter(|byte| **byte == 0).count();
-    let (even, odd, pairs) = (zeros(0), zeros(1), head.len() / 2);
+    let even = zeros(0);
+    let odd = zeros(1);
+    let pairs = head.len() / 2;
     match pairs > 0 {
         true if odd * 2 > pairs && even == 0 => Some(UTF_16LE),
         true if even * 2 > pairs && odd == 0 => Some(UTF_16BE),

@@ -92,7 +92,9 @@ impl Field {
     /// Logs a warning that no item of the stream has had the field so far.
     pub(crate) fn warn(&self, items: &[Value], cx: &Context) {
         let error = self.missing_error(items);
-        let (reason, unit, hint) = (error.message(), cx.unit(), error.hint().unwrap_or_default());
+        let reason = error.message();
+        let unit = cx.unit();
+        let hint = error.hint().unwrap_or_default();
         tracing::warn!(target: "kailash::data", reason, %unit, hint, "a field is missing from all items so far");
     }
 

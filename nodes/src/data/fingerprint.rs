@@ -103,7 +103,8 @@ fn parts(length: u64) -> [Range<u64>; 2] {
 /// Hashes the bytes of `part` that exist in the file.
 fn hash_at(file: &File, part: Range<u64>) -> io::Result<u64> {
     let mut buffer = [0; PART_BYTES];
-    let (wanted, mut filled) = ((part.end - part.start) as usize, 0);
+    let wanted = (part.end - part.start) as usize;
+    let mut filled = 0;
     while filled < wanted {
         match file.read_at(&mut buffer[filled..wanted], part.start + filled as u64) {
             Ok(0) => break,
@@ -157,8 +158,8 @@ mod tests {
 
     #[test]
     fn load_rejects_a_later_major_version() {
-        let (mut state, fingerprint) =
-            (StageState::default(), Fingerprint::from_file(&file(b"a\n"), 2).unwrap());
+        let mut state = StageState::default();
+        let fingerprint = Fingerprint::from_file(&file(b"a\n"), 2).unwrap();
         assert_eq!(Fingerprint::load(&state).unwrap(), None);
         fingerprint.store(&mut state);
         assert_eq!(Fingerprint::load(&state).unwrap(), Some(fingerprint));

@@ -199,7 +199,8 @@ impl<R: RowReader> FileSource<R> {
 #[async_trait]
 impl<R: RowReader> Source for FileSource<R> {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
-        let (wants_columns, limit) = (out.carries_columns(), out.room());
+        let wants_columns = out.carries_columns();
+        let limit = out.room();
         let chunk = self.rows.with(cx, move |rows| rows.read_chunk(wants_columns, limit)).await?;
         if chunk.len() == 0 {
             return Ok(Progress::End);
@@ -226,7 +227,8 @@ impl<S: RowWriter> Stage for FileStage<S> {
         cx: &Context,
         _out: &mut dyn Emit,
     ) -> Result<()> {
-        let (rows, task_cx) = (Item::values(items), cx.clone());
+        let rows = Item::values(items);
+        let task_cx = cx.clone();
         self.sink.with(cx, move |sink| sink.write_all(&rows, &task_cx)).await
     }
 

@@ -124,7 +124,8 @@ fn sweep(folder: &Path, is_wanted: fn(&FileType) -> bool, remove: fn(&Path) -> i
             continue;
         }
         // In a shared folder, another user may have replaced the entry with a symlink or a pipe since the listing.
-        let (path, flags) = (entry.path(), libc::O_NOFOLLOW | libc::O_NONBLOCK);
+        let path = entry.path();
+        let flags = libc::O_NOFOLLOW | libc::O_NONBLOCK;
         let Ok(file) = File::options().read(true).custom_flags(flags).open(&path) else { continue };
         if file.try_lock_shared().is_ok() {
             let bytes = file.metadata().map_or(0, |metadata| metadata.size());

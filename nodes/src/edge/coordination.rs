@@ -136,9 +136,11 @@ impl NodeType for EdgeCoordination {
         let coordination = cx.services.get::<Coordination>().cloned();
         let coordination = coordination
             .ok_or_else(|| Error::missing("coordination.absent", "no coordination service is available"))?;
-        let (ports, form) = (Self::spec().ports, self.outputs);
+        let ports = Self::spec().ports;
+        let form = self.outputs;
         Ok(Body::future(move |inputs, cx| {
-            let (coordination, ports) = (coordination.clone(), ports.clone());
+            let coordination = coordination.clone();
+            let ports = ports.clone();
             async move { unread_failure::outcome(&ports, run(&coordination, form, inputs, &cx).await?, &cx) }
         }))
     }
@@ -299,7 +301,8 @@ async fn propose(
     let CommandResponse::Accepted { index, at, .. } = answer else {
         return Err(Error::internal("unexpected response to a proposal"));
     };
-    let (log_index, term) = (Some(index), Some(term));
+    let log_index = Some(index);
+    let term = Some(term);
     Ok(CoordinationOutputs {
         success: true,
         accepted: Some(true),

@@ -42,7 +42,8 @@ impl OperationSet {
     {
         let service = cx.services.require::<S>(self.service)?.clone();
         Ok(Body::future(move |inputs, cx| {
-            let (service, ports) = (service.clone(), ports.clone());
+            let service = service.clone();
+            let ports = ports.clone();
             async move {
                 let inputs = OperationInputs::new(&ports, form, self.codes, inputs)?;
                 self.validate(&inputs.operation)?;

@@ -67,7 +67,8 @@ pub(super) fn warming_metrics(metrics: &Value) -> Value {
     let successful = reference.map_or(0.0, |strategy| (number(strategy, "came_true") * evaluated).round());
     let missed = number(metrics, "cold_uses");
     let ratio = |part: f64, rest: f64| if part + rest > 0.0 { part / (part + rest) } else { 0.0 };
-    let (precision, recall) = (ratio(successful, evaluated - successful), ratio(successful, missed));
+    let precision = ratio(successful, evaluated - successful);
+    let recall = ratio(successful, missed);
     let f1 = if precision + recall > 0.0 { 2.0 * precision * recall / (precision + recall) } else { 0.0 };
     value!({
         "predictions_made": evaluated,

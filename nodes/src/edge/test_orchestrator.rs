@@ -28,7 +28,8 @@ pub(super) struct TestOrchestrator {
 impl TestOrchestrator {
     /// Returns services that reach the orchestrator for as long as it lives.
     pub(super) fn services(self: &Arc<Self>) -> Services {
-        let (orchestration, orchestrator) = (Orchestration::default(), Arc::downgrade(self));
+        let orchestration = Orchestration::default();
+        let orchestrator = Arc::downgrade(self);
         orchestration.attach(orchestrator);
         Services::builder().with(orchestration).unwrap().build()
     }
@@ -83,7 +84,8 @@ impl Orchestrator for TestOrchestrator {
     }
 
     async fn wait(&self, id: &str) -> Result<Migration> {
-        let (mut migration, view) = (self.load(id)?, self.snapshot());
+        let mut migration = self.load(id)?;
+        let view = self.snapshot();
         for now in (10..).map(at_second) {
             let hosts = [&migration.request.source, &migration.request.target];
             let step = hosts.iter().find_map(|host| migration.step(host, &view));

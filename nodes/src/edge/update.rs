@@ -31,7 +31,8 @@ impl UpdateFunction {
         } else {
             return Expr::compile(source).map(Self::Expression).map_err(|error| error.at("update_fn"));
         };
-        let (mode, sandbox) = (Mode::Exec, SandboxMode::Restricted);
+        let mode = Mode::Exec;
+        let sandbox = SandboxMode::Restricted;
         Ok(Self::Python(Script {
             code: Arc::from(code),
             mode,

@@ -90,7 +90,8 @@ impl NodeType for Gateway {
         let registry = cx.services.get::<GatewayInterfaces>().cloned().unwrap_or_default();
         let factories = self.interfaces.iter().map(|name| Ok((name.clone(), registry.get(name)?)));
         let factories = factories.collect::<Result<Vec<_>>>()?;
-        let (gateway, node) = (self.clone(), cx.node.clone());
+        let gateway = self.clone();
+        let node = cx.node.clone();
         Ok(Body::stage(move |_: Inputs, _: &Context| {
             let tasks = factories.iter().map(|(name, factory)| {
                 let interface = factory(&gateway)?;

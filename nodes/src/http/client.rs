@@ -140,7 +140,8 @@ impl HttpClient {
         upgrades: bool,
         cx: &Context,
     ) -> Result<policy_client::PolicyClient> {
-        let (clients, file) = (Arc::clone(&self.clients), Arc::clone(file));
+        let clients = Arc::clone(&self.clients);
+        let file = Arc::clone(file);
         let policy = self.policy.clone();
         cx.blocking(move || {
             Ok(policy_client::PolicyClient { inner: clients.for_ca_file(&file, upgrades, &policy)?, policy })

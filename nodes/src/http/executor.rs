@@ -37,11 +37,13 @@ impl RequestExecutor {
         if !self.log {
             return self.send_authenticated(request, cx).await;
         }
-        let (method, location) = (request.method.clone(), redacted_url(&request.url));
+        let method = request.method.clone();
+        let location = redacted_url(&request.url);
         let response = self.send_authenticated(request, cx).await;
         match &response {
             Ok(response) => {
-                let (status, elapsed) = (response.status.as_u16(), response.elapsed);
+                let status = response.status.as_u16();
+                let elapsed = response.elapsed;
                 tracing::info!(unit = %cx.unit(), %method, url = location, status, ?elapsed, "HTTP request completed");
             }
             Err(error) => {

@@ -174,9 +174,11 @@ impl RequestSender {
         if let Some(next) = self.follow_redirects.then(|| next_url(&response)).flatten() {
             return next.map(|next| HopOutcome::Redirect(status, next));
         }
-        let (headers, url) = (response.headers().clone(), response.url().clone());
+        let headers = response.headers().clone();
+        let url = response.url().clone();
         let body = read_body(response, self.max_response_bytes, request.idempotent).await?;
-        let (elapsed, waited) = (Duration::ZERO, Duration::ZERO);
+        let elapsed = Duration::ZERO;
+        let waited = Duration::ZERO;
         let encoding = self.encoding;
         Ok(HopOutcome::Final(BufferedResponse {
             status,

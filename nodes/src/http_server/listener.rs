@@ -64,7 +64,8 @@ impl RequestListener {
         let (address, listener) = server::bind(config.listen)?;
         tracing::info!(url = %format_args!("http://{address}{}", config.path), "HTTPRequests is listening");
         let max_waiting = usize::from(config.max_waiting);
-        let (pending, shutdown) = (Arc::new(PendingRequests::new(max_waiting)), CancellationToken::new());
+        let pending = Arc::new(PendingRequests::new(max_waiting));
+        let shutdown = CancellationToken::new();
         let (sender, queue) = mpsc::channel(QUEUE_CAPACITY);
         let app = ListenerState {
             config: Arc::clone(config),

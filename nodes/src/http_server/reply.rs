@@ -103,7 +103,8 @@ impl ReplyStage {
 #[async_trait]
 impl Stage for ReplyStage {
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
-        let (client, status) = (self.client.loopback(cx).await?, self.status);
+        let client = self.client.loopback(cx).await?;
+        let status = self.status;
         let replies = items.into_iter().map(|item| reply(&client, status, item));
         let results: Vec<(Item, Result<bool>)> =
             stream::iter(replies).buffer_unordered(MAX_CONCURRENT_REPLIES).collect().await;

@@ -53,7 +53,9 @@ fn chunk(mut inputs: Inputs, _: &Context) -> Result<Outcome> {
                     .at(format!("documents[{index}]"))
             })
         };
-        let (id, title, content) = (field("id")?, field("title")?, field("content")?);
+        let id = field("id")?;
+        let title = field("title")?;
+        let content = field("content")?;
         let Some(text) = content.as_str() else {
             let message = format!("the content of a document must be text, not {}", content.kind());
             return Err(Error::invalid("chunker.document", message).at(format!("documents[{index}].content")));

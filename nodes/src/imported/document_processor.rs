@@ -66,11 +66,13 @@ impl NodeType for DocumentProcessor {
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let dir = FileAccess::of(cx);
-        let (counts, structure) = (self.extract_metadata, self.preserve_structure);
+        let counts = self.extract_metadata;
+        let structure = self.preserve_structure;
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
-                let (file_path, encoding) = (inputs.text(0)?, inputs.text(1)?);
+                let file_path = inputs.text(0)?;
+                let encoding = inputs.text(1)?;
                 if !["utf-8", "utf8"].contains(&encoding.to_lowercase().as_str()) {
                     let message = format!("unsupported document encoding `{encoding}`");
                     return Err(Error::invalid("document.encoding", message)

@@ -84,7 +84,8 @@ impl NodeType for MultiCriteriaConvergence {
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        let (criteria, require_all) = (self.parsed.clone(), self.require_all);
+        let criteria = self.parsed.clone();
+        let require_all = self.require_all;
         Ok(Body::compute(move |mut inputs: Inputs, _: &Context| {
             evaluate(&criteria, require_all, &mut inputs)
         }))
@@ -115,7 +116,9 @@ fn evaluate(
         let surplus = values.len().saturating_sub(MAX_HISTORY);
         values.drain(..surplus);
     }
-    let (mut met, mut failed, mut details) = (Vec::new(), Vec::new(), Map::new());
+    let mut met = Vec::new();
+    let mut failed = Vec::new();
+    let mut details = Map::new();
     for (name, criterion) in criteria {
         let Some(value) = metrics.get(name) else {
             let reason = format!("Metric '{name}' not provided");

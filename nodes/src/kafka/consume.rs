@@ -175,7 +175,8 @@ impl NodeType for KafkaConsumer {
             max_messages: Some(self.max_messages.unwrap_or(DEFAULT_MAX_MESSAGES)),
             ..request.clone()
         };
-        let (collecting, streamed) = (Arc::new(collecting), Arc::new(request));
+        let collecting = Arc::new(collecting);
+        let streamed = Arc::new(request);
         let body = Body::future(move |inputs: Inputs, cx: Context| {
             let source = topics(&inputs).map(|topics| KafkaSource::new(Arc::clone(&collecting), topics));
             async move { source?.collect(&cx).await.map(Outcome::Done) }

@@ -83,7 +83,8 @@ impl KafkaSettings {
         if self.policy.settings().is_none() {
             return Ok(brokers.into_iter().map(str::to_owned).collect());
         }
-        let (mut addresses, mut unresolved) = (Vec::new(), None);
+        let mut addresses = Vec::new();
+        let mut unresolved = None;
         for broker in brokers {
             match self.policy.resolve_endpoint(broker, 9092).await {
                 Ok(resolved) => addresses.extend(resolved.iter().map(ToString::to_string)),

@@ -93,7 +93,8 @@ impl KafkaSource {
     }
 
     async fn open(&mut self, cx: &Context) -> Result<()> {
-        let (join_deadline, callbacks) = (Instant::now() + self.request.timeout, ClientCallbacks::default());
+        let join_deadline = Instant::now() + self.request.timeout;
+        let callbacks = ClientCallbacks::default();
         let member =
             GroupMember::subscribe(Arc::clone(&self.request), &self.topics, callbacks.clone(), cx).await?;
         self.session =
@@ -121,7 +122,8 @@ impl KafkaSource {
         let deadline = until.map_or(deadline, |until| until.min(deadline));
         let remaining = self.request.max_messages.map_or(u64::MAX, |max| max - self.count);
         let max_batch = usize::try_from(remaining).unwrap_or(usize::MAX).min(limit);
-        let (mut batch, mut received) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut received = 0;
         let polled = tokio::select! {
             biased;
             polled = member.poll() => Some(polled?),

@@ -112,9 +112,11 @@ impl NodeType for LlmAgent {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (models, server) = (LanguageModels::of(cx.services), self.server()?);
+        let models = LanguageModels::of(cx.services);
+        let server = self.server()?;
         Ok(Body::future(move |inputs, _| {
-            let (models, choice) = (models.clone(), node_config::choice(&server, &inputs));
+            let models = models.clone();
+            let choice = node_config::choice(&server, &inputs);
             async move { answer(&models, &choice, &inputs).await.map(Into::into) }
         }))
     }
@@ -135,7 +137,8 @@ async fn answer(models: &LanguageModels, choice: &ModelChoice, inputs: &Inputs) 
         "completion_tokens": (result.tokens_generated),
         "total_tokens": (result.tokens_prompt.saturating_add(result.tokens_generated)),
     });
-    let (content, model) = (Value::from(result.text), result.model.as_str());
+    let content = Value::from(result.text);
+    let model = result.model.as_str();
     let response = value!({
         "content": (content.clone()),
         "role": "assistant",
@@ -143,7 +146,8 @@ async fn answer(models: &LanguageModels, choice: &ModelChoice, inputs: &Inputs) 
         "finish_reason": (result.finish_reason),
         "usage": (usage.clone()),
     });
-    let (provider, latency_ms) = (selected.backend.name(), result.latency.as_secs_f64() * 1e3);
+    let provider = selected.backend.name();
+    let latency_ms = result.latency.as_secs_f64() * 1e3;
     let metadata = value!({"provider": provider, "model": model, "latency_ms": latency_ms});
     Ok([content, response, usage, metadata, true.into()].into_iter().map(Some).collect())
 }

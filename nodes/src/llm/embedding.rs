@@ -189,7 +189,8 @@ impl EmbeddingRunner {
                 return Err(missing(input));
             }
             let [first, second] = ports.map(|(index, input)| numbers(&inputs.list(index)?, input));
-            let (first, second) = (first?, second?);
+            let first = first?;
+            let second = second?;
             let similarity = self.metric.compare(&first, &second)?;
             return Ok(outputs(
                 [None, None, Some(similarity.into())],

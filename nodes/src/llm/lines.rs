@@ -45,7 +45,8 @@ mod tests {
     fn lines_do_not_depend_on_the_size_of_the_chunks() {
         let text = "größe\r\n\r\n\n{\"a\": \"✓\"}\nrest".as_bytes();
         for size in 1..=text.len() {
-            let (mut buffer, mut lines) = (LineBuffer::default(), Vec::new());
+            let mut buffer = LineBuffer::default();
+            let mut lines = Vec::new();
             for chunk in text.chunks(size) {
                 buffer.extend(chunk);
                 while let Some(line) = buffer.next_line() {

@@ -168,8 +168,10 @@ impl LanguageModel for Ollama {
         request: &GenerationRequest,
         on_text: TextListener<'_>,
     ) -> Result<GenerationResult> {
-        let (body, start) = (generate_body(model, request, true)?, Instant::now());
-        let (mut text, mut last) = (String::new(), None);
+        let body = generate_body(model, request, true)?;
+        let start = Instant::now();
+        let mut text = String::new();
+        let mut last = None;
         self.0
             .stream("api/generate", &body, MAX_REPLY_BYTES, |call, line| {
                 let mut answer: OllamaAnswer = call.decode(line)?;

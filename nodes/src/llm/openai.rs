@@ -196,7 +196,8 @@ impl LanguageModel for OpenAiCompatible {
         let (path, mut body) = self.generate_body(model, request)?;
         body["stream"] = json!(true);
         body["stream_options"] = json!({"include_usage": true});
-        let (mut result, start) = (empty_result(model), Instant::now());
+        let mut result = empty_result(model);
+        let start = Instant::now();
         let ended = self
             .0
             .stream(path, &body, MAX_REPLY_BYTES, |call, line| {

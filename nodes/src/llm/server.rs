@@ -125,7 +125,8 @@ impl ModelServer {
     ) -> Result<()> {
         let call = self.prepare(path).boxed().await?;
         let mut response = call.within_timeout(call.send(Some(body)).boxed()).await?;
-        let (mut lines, mut received) = (LineBuffer::default(), 0_usize);
+        let mut lines = LineBuffer::default();
+        let mut received = 0_usize;
         loop {
             let next = async { response.chunk().await.map_err(|_| call.truncated()) };
             let Some(chunk) = call.within_timeout(next).await? else { break };
@@ -219,7 +220,8 @@ impl ServerCall<'_> {
         if response.status().is_success() {
             return Ok(response);
         }
-        let (status, headers) = (response.status(), response.headers().clone());
+        let status = response.status();
+        let headers = response.headers().clone();
         // The status alone is enough if its body cannot be read.
         let body = read_body(response, MAX_ERROR_BYTES, true).await.unwrap_or_default();
         Err(failure::from_status(status, &headers, &body, &self.url, self.key.as_deref()))

@@ -310,7 +310,8 @@ impl SelectedModel {
             max_delay_ms: 60_000,
             ..RetryPolicy::default()
         };
-        let (start, mut attempt) = (Instant::now(), 0);
+        let start = Instant::now();
+        let mut attempt = 0;
         loop {
             let error = match call().await {
                 Ok(result) => return Ok(result),

@@ -27,7 +27,8 @@ impl SimilarityMetric {
         }
         let measure = match self {
             Self::Cosine => {
-                let (mut first, mut second) = (first.to_vec(), second.to_vec());
+                let mut first = first.to_vec();
+                let mut second = second.to_vec();
                 normalize(&mut first);
                 normalize(&mut second);
                 dot(&first, &second).clamp(-1.0, 1.0)

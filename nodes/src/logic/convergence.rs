@@ -190,7 +190,8 @@ impl Iteration {
             ConvergenceMode::Stability => self.stability(),
             ConvergenceMode::Improvement => self.improvement(),
             ConvergenceMode::Combined => {
-                let ((reached, first), (stable, second)) = (self.threshold(), self.stability());
+                let (reached, first) = self.threshold();
+                let (stable, second) = self.stability();
                 (reached && stable, format!("{first}; {second}"))
             }
             ConvergenceMode::Expression => {

@@ -216,7 +216,8 @@ pub(super) fn map_input(
     location: &str,
     setup: &mut Setup<'_>,
 ) -> (Input, Vec<Feed>) {
-    let (mut port, mut feeds) = (None, Vec::with_capacity(mapped.ends.len()));
+    let mut port = None;
+    let mut feeds = Vec::with_capacity(mapped.ends.len());
     for (id, name) in &mapped.ends {
         let Some((position, node)) = nested.node(id, location, setup) else { continue };
         let Some(index) = node.inputs.iter().position(|input| input == name) else {

@@ -113,7 +113,8 @@ mod tests {
 
     #[tokio::test]
     async fn item_passes_unless_the_condition_holds() {
-        let (when, message) = ("item > limit", "{{ item }} exceeds {{ limit }}");
+        let when = "item > limit";
+        let message = "{{ item }} exceeds {{ limit }}";
         assert_eq!(check(when, message, value!({"item": 2, "limit": 3})).await.unwrap(), value!(2));
         let error = check(when, message, value!({"item": 4, "limit": 3})).await.unwrap_err();
         assert_eq!((error.code(), error.message()), ("input.rejected", "4 exceeds 3"));

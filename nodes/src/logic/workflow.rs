@@ -71,7 +71,8 @@ impl NodeType for Workflow {
         if self.input_mapping.is_none() {
             mapped = nested::all_inputs(&index);
         }
-        let (mut inputs, mut feeds) = (Vec::with_capacity(mapped.len()), Vec::with_capacity(mapped.len()));
+        let mut inputs = Vec::with_capacity(mapped.len());
+        let mut feeds = Vec::with_capacity(mapped.len());
         for (outer, mapped) in mapped.iter().enumerate() {
             let location = format!("config.input_mapping.{}", mapped.name);
             let (input, fed) = nested::map_input(&index, mapped, outer, &location, setup);

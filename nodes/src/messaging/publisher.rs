@@ -92,7 +92,8 @@ impl<P: MessagePublisher> PublishStage<P> {
 #[async_trait]
 impl<P: MessagePublisher> Stage for PublishStage<P> {
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
-        let (mut messages, mut sent) = (Vec::with_capacity(items.len()), Vec::with_capacity(items.len()));
+        let mut messages = Vec::with_capacity(items.len());
+        let mut sent = Vec::with_capacity(items.len());
         let mut failed = Vec::new();
         for item in items {
             match P::from_item(&self.defaults, &item) {

@@ -77,7 +77,8 @@ impl ModelColumn {
 
     /// Takes over `field` from a newer version.
     fn upgrade(&mut self, field: &FieldSchema) -> Result<(), Refusal> {
-        let (name, old) = (&field.name, &self.field);
+        let name = &field.name;
+        let old = &self.field;
         if *name != old.name && !field.renamed_from.as_ref().is_some_and(|name| self.names.contains(name)) {
             return Err(Refusal::name_in_use(name, &old.name));
         }
@@ -174,7 +175,8 @@ impl ModelDefinition {
     /// # Errors
     /// Kind `Conflict`: `model.change` for an impossible change, `model.version` for one without a new version.
     pub(super) fn evolve(&self, schema: &ModelSchema) -> Result<Self> {
-        let (name, version) = (&schema.name, schema.version);
+        let name = &schema.name;
+        let version = schema.version;
         let next = self.merge(schema, schema.key_field()?).map_err(|Refusal { reason, hint }| {
             let message =
                 format!("version {version} of the model `{name}` does not fit its stored data: {reason}");
@@ -194,7 +196,8 @@ impl ModelDefinition {
     fn merge(&self, schema: &ModelSchema, key: &FieldSchema) -> Result<Self, Refusal> {
         let is_older = schema.version < self.version;
         if !self.key.matches(key) || self.key.field.field_type != key.field_type {
-            let (name, field_type) = (&self.key.field.name, self.key.field.field_type);
+            let name = &self.key.field.name;
+            let field_type = self.key.field.field_type;
             let reason = format!("the key is `{name}` of the type {field_type}, and cannot become another");
             return Err(Refusal { reason, hint: "create another model, and copy the records".into() });
         }

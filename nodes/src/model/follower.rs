@@ -24,7 +24,8 @@ impl ModelService {
     /// cannot be written is retried, and does not hold up the others.
     pub async fn follow_all(&self) -> Infallible {
         let mut changes = self.data.watch_collections();
-        let (mut followed, mut followers) = (BTreeSet::new(), FuturesUnordered::new());
+        let mut followed = BTreeSet::new();
+        let mut followers = FuturesUnordered::new();
         loop {
             for collection in self.data.collections() {
                 if let Some(name) = collection.name.strip_prefix(COLLECTION_PREFIX).map(Text::from)
@@ -45,7 +46,8 @@ impl ModelService {
 
     /// Erases the table of each model that is dropped, or that this host may no longer see.
     pub async fn erase_withdrawn(&self) -> Infallible {
-        let (mut changes, mut failures) = (self.data.watch_collections(), FailureStreak::default());
+        let mut changes = self.data.watch_collections();
+        let mut failures = FailureStreak::default();
         loop {
             match boxed(self.erase_once()).await {
                 Ok(()) => {
@@ -77,7 +79,8 @@ impl ModelService {
 
     /// Follows the model `name` until it is withdrawn, and returns the name.
     async fn follow(&self, name: Text) -> Text {
-        let (mut changes, mut failures) = (self.data.watch_collections(), FailureStreak::default());
+        let mut changes = self.data.watch_collections();
+        let mut failures = FailureStreak::default();
         while !is_withdrawn(&self.data, &name) {
             match boxed(self.catch_up(&name)).await {
                 Ok(Some((store, head))) => {

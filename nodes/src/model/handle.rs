@@ -286,6 +286,7 @@ fn describe_conflict(codec: RecordCodec<'_>, conflict: Conflict) -> RecordConfli
         timestamp: version.timestamp,
         is_shown: version.is_shown,
     });
-    let (versions, fields) = (versions.collect(), conflict.fields.into_iter().map(field_name).collect());
+    let versions = versions.collect();
+    let fields = conflict.fields.into_iter().map(field_name).collect();
     RecordConflict { key: conflict.key, id: conflict.id, fields, versions }
 }

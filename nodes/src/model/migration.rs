@@ -38,7 +38,8 @@ impl ModelTable {
     pub(super) async fn migrate(&mut self, old: &ModelDefinition, new: &ModelDefinition) -> Result<()> {
         self.rename(&old.key.field.name, &new.key.field.name).await?;
         for column in &new.columns {
-            let (field, before) = (&column.field, old.member(&column.member).map(|column| &column.field));
+            let field = &column.field;
+            let before = old.member(&column.member).map(|column| &column.field);
             match before {
                 Some(before) if before == field => continue,
                 Some(before) => {
@@ -52,7 +53,8 @@ impl ModelTable {
                 None => self.add(&field.name, field.field_type).await?,
             }
             if !field.default.is_null() && before.is_none_or(|before| before.optional && !field.optional) {
-                let (name, value) = (quote(&field.name), field.field_type.placeholder(self.dialect()));
+                let name = quote(&field.name);
+                let value = field.field_type.placeholder(self.dialect());
                 let sql = format!("UPDATE {} SET {name} = {value} WHERE {name} IS NULL", quote(&self.name));
                 let default = field.normalize(None).map_err(Error::internal)?;
                 self.run_for(new, &sql, vec![field.field_type.to_sql(&default)?]).await?;
@@ -82,7 +84,9 @@ impl ModelTable {
     }
 
     async fn widen(&mut self, from: FieldType, field: &FieldSchema) -> Result<()> {
-        let (table, name, dialect) = (quote(&self.name), quote(&field.name), self.dialect());
+        let table = quote(&self.name);
+        let name = quote(&field.name);
+        let dialect = self.dialect();
         if field.field_type == FieldType::Float {
             self.check_exact(&field.name).await?;
         }
@@ -108,10 +112,13 @@ impl ModelTable {
 
     /// Checks that no integer of the column `name` would lose digits as a float.
     async fn check_exact(&mut self, name: &str) -> Result<()> {
-        let (table, column, max) = (quote(&self.name), quote(name), MAX_EXACT_INTEGER);
+        let table = quote(&self.name);
+        let column = quote(name);
+        let max = MAX_EXACT_INTEGER;
         let sql = format!("SELECT {column} FROM {table} WHERE {column} NOT BETWEEN -{max} AND {max} LIMIT 1");
         let Some(value) = self.run(&sql, Vec::new()).await?.concat().pop() else { return Ok(()) };
-        let (model, value) = (&self.name, describe(&value));
+        let model = &self.name;
+        let value = describe(&value);
         let message =
             format!("the field `{name}` of the model `{model}` holds {value}, which a float would round");
         Err(Error::new(ErrorKind::Conflict, "model.change", message)
@@ -125,8 +132,9 @@ impl ModelTable {
         // A B-tree of PostgreSQL rejects long text, so one record could block the projection.
         let is_long = (self.dialect(), column.field.field_type) == (SqlDialect::Postgres, FieldType::Text);
         let method = if is_long { "USING spgist " } else { "" };
-        let (index, table, name) =
-            (self.index_name(&column.member), quote(&self.name), quote(&column.field.name));
+        let index = self.index_name(&column.member);
+        let table = quote(&self.name);
+        let name = quote(&column.field.name);
         self.execute(&format!("CREATE INDEX {index} ON {table} {method}({name})")).await
     }
 

@@ -111,7 +111,8 @@ async fn update_row(
     key: &RecordKey,
     changed: &Map,
 ) -> Result<()> {
-    let (mut assignments, mut values) = (Vec::new(), Vec::new());
+    let mut assignments = Vec::new();
+    let mut values = Vec::new();
     for column in &definition.columns {
         if let Some(value) = changed.get(&column.member) {
             let field_type = column.field.field_type;
@@ -127,7 +128,8 @@ async fn update_row(
         return Ok(());
     }
     values.push(key.value.clone());
-    let (name, key) = (quote(&table.name), quote(&definition.key.field.name));
+    let name = quote(&table.name);
+    let key = quote(&definition.key.field.name);
     let sql = format!("UPDATE {name} SET {} WHERE {key} = ?", assignments.join(", "));
     table.run_for(definition, &sql, values).await.map(drop)
 }

@@ -166,9 +166,12 @@ async fn project(
     if keys.is_empty() {
         return Ok(());
     }
-    let (mut rows, mut absent, mut rejected) = (Vec::new(), Vec::new(), Vec::<(&Text, Error)>::new());
+    let mut rows = Vec::new();
+    let mut absent = Vec::new();
+    let mut rejected = Vec::<(&Text, Error)>::new();
     for text in keys {
-        let (key, entry) = (RecordKey::parse(&definition.key.field, text), store.get(text));
+        let key = RecordKey::parse(&definition.key.field, text);
+        let entry = store.get(text);
         let row = entry.transpose().map(|entry| {
             let members = entry?.value.into_map().unwrap_or_default();
             to_row(definition, key.as_ref().map_err(Error::clone)?, &members)

@@ -53,7 +53,8 @@ pub(super) async fn select(
         return Err(invalid(message, "read the records in pages"));
     }
     let mut builder = QueryBuilder::new(codec, table.dialect());
-    let (condition, order) = (builder.all(&query.filter, 0)?, builder.order(&query.order_by)?);
+    let condition = builder.all(&query.filter, 0)?;
+    let order = builder.order(&query.order_by)?;
     let counts = [query.limit.unwrap_or(MAX_ROWS + 1), query.offset];
     builder.values.extend(counts.map(|count| Value::Int(i64::try_from(count).unwrap_or(i64::MAX))));
     let clauses = format!("WHERE {condition} ORDER BY {order} LIMIT ? OFFSET ?");
@@ -146,7 +147,8 @@ impl<'a> QueryBuilder<'a> {
     fn compare(&mut self, name: &str, operator: &str, operand: &Value) -> Result<String> {
         self.count_term()?;
         let field = self.column(name)?;
-        let (column, is_text) = (quote(&field.name), field.field_type == FieldType::Text);
+        let column = quote(&field.name);
+        let is_text = field.field_type == FieldType::Text;
         let sql = match (operator, operand) {
             ("eq", Value::Null) => return Ok(format!("{column} IS NULL")),
             ("ne", Value::Null) => return Ok(format!("{column} IS NOT NULL")),

@@ -104,7 +104,8 @@ impl RecordCodec<'_> {
     }
 
     fn locate(self, error: Error, key: &Value) -> Error {
-        let (own, stored) = (self.schema.version, self.definition.version);
+        let own = self.schema.version;
+        let stored = self.definition.version;
         let hint = match own < stored {
             true => format!(
                 "this program has version {own} of the model: use version {stored}, or update the record"

@@ -80,7 +80,8 @@ pub(super) struct ReplicatedModel<'a> {
 impl ReplicatedModel<'_> {
     /// Returns the definition to work with. Creates the collection, or publishes a newer version, if necessary.
     pub(super) async fn definition(&self) -> Result<Arc<ModelDefinition>> {
-        let (name, data) = (&self.schema.name, self.data);
+        let name = &self.schema.name;
+        let data = self.data;
         let mut collection = match projection::accessible(data, name) {
             Ok(collection) => collection,
             Err(error) if error.kind() == ErrorKind::Missing => self.create_collection().await?,
@@ -107,8 +108,8 @@ impl ReplicatedModel<'_> {
         }
         let is_published =
             old.as_ref() == Some(&definition) || self.publish(&collection, old, &definition).await?;
-        let (definition, retry_at) =
-            (Arc::new(definition), (!is_published).then(|| Instant::now() + PUBLISH_INTERVAL));
+        let definition = Arc::new(definition);
+        let retry_at = (!is_published).then(|| Instant::now() + PUBLISH_INTERVAL);
         let stored = collection.spec.model;
         *self.cache.lock() = Some(CachedDefinition { stored, definition: Arc::clone(&definition), retry_at });
         Ok(definition)
@@ -161,7 +162,8 @@ impl ReplicatedModel<'_> {
     ) -> Result<bool> {
         let spec =
             updated_spec(collection.spec.clone(), &old.map(|old| old.placement).unwrap_or_default(), new)?;
-        let (before, after) = (&collection.spec.place, &spec.place);
+        let before = &collection.spec.place;
+        let after = &spec.place;
         let replace = |current: &mut CollectionSpec| {
             if *current != collection.spec && *current != spec {
                 let message = format!("another host has changed the model `{}` just now", self.schema.name);
@@ -181,7 +183,8 @@ impl ReplicatedModel<'_> {
                 Err(error)
             }
             _ => {
-                let (model, version) = (&self.schema.name, new.version);
+                let model = &self.schema.name;
+                let version = new.version;
                 tracing::warn!(%model, version, "no majority is reachable; only this host knows the version of the model");
                 Ok(false)
             }

@@ -235,7 +235,8 @@ impl ModelTable {
     /// Inserts or replaces rows with distinct keys.
     pub(super) async fn upsert(&mut self, definition: &ModelDefinition, rows: &[Vec<Value>]) -> Result<()> {
         let name = |column: &ModelColumn| quote(&column.field.name);
-        let (names, dialect) = (join(definition.all_columns(), name), self.dialect());
+        let names = join(definition.all_columns(), name);
+        let dialect = self.dialect();
         let tuple =
             join(definition.all_columns(), |column| column.field.field_type.placeholder(dialect).into());
         let action = match join(&definition.columns, |column| format!("{0} = excluded.{0}", name(column))) {
@@ -243,8 +244,9 @@ impl ModelTable {
             assignments => format!("UPDATE SET {assignments}"),
         };
         for chunk in rows.chunks(MAX_PARAMETERS / (definition.columns.len() + 1)) {
-            let (table, key, tuples) =
-                (quote(&self.name), name(&definition.key), join(chunk, |_| format!("({tuple})")));
+            let table = quote(&self.name);
+            let key = name(&definition.key);
+            let tuples = join(chunk, |_| format!("({tuple})"));
             let sql =
                 format!("INSERT INTO {table} ({names}) VALUES {tuples} ON CONFLICT ({key}) DO {action}");
             let mut values = Vec::new();
@@ -263,7 +265,8 @@ impl ModelTable {
         if keys.is_empty() {
             return Ok(0);
         }
-        let (table, key) = (quote(&self.name), quote(&definition.key.field.name));
+        let table = quote(&self.name);
+        let key = quote(&definition.key.field.name);
         let sql = format!("DELETE FROM {table} WHERE {key} IN ({}) RETURNING 1", placeholders(keys.len()));
         Ok(self.run_for(definition, &sql, keys).await?.len())
     }

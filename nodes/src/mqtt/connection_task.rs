@@ -114,7 +114,9 @@ impl ConnectionTask {
 
     /// Handles `first`, and the other events of its batch.
     fn handle_batch(&mut self, first: Event) -> Result<()> {
-        let (mut next, mut messages, mut has_request) = (Some(first), 0_u32, false);
+        let mut next = Some(first);
+        let mut messages = 0_u32;
+        let mut has_request = false;
         while let Some(event) = next {
             if let Event::Incoming(Packet::Publish(message)) = &event {
                 messages += 1;
@@ -142,7 +144,8 @@ impl ConnectionTask {
                 self.events.options.set_clean_start(false);
                 self.events.options.clear_session_store();
                 let capabilities = broker_capabilities(&ack);
-                let (broker, session_present) = (&self.broker, ack.session_present);
+                let broker = &self.broker;
+                let session_present = ack.session_present;
                 if self.attempts > 0 {
                     tracing::info!(broker, session_present, "reconnected to an MQTT broker");
                 } else {
@@ -198,7 +201,8 @@ impl ConnectionTask {
             return Err(error.with_retry(Retry::Never));
         };
         if uptime.is_some() || self.attempts.is_power_of_two() {
-            let (client_id, hint) = (self.events.options.client_id(), error.hint());
+            let client_id = self.events.options.client_id();
+            let hint = error.hint();
             tracing::warn!(client_id, %error, hint, ?wait, "not connected to an MQTT broker; retrying");
         }
         self.pending_capabilities = None;
@@ -237,7 +241,8 @@ impl ConnectionTask {
         if self.connected_at.is_some() {
             self.socket.begin_closing();
         }
-        let (mut events, socket) = (self.events, self.socket);
+        let mut events = self.events;
+        let socket = self.socket;
         let closed = async move {
             while let Ok(event) = events.poll().await {
                 if event == Event::Outgoing(Outgoing::Disconnect) {

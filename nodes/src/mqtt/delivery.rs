@@ -106,7 +106,8 @@ async fn send_window<'m>(
         }
     }
     let all_sent = notices.len() == messages.len();
-    let (mut resend, mut transient) = (Vec::new(), None);
+    let mut resend = Vec::new();
+    let mut transient = None;
     for ((index, message), notice) in notices {
         match await_outcome(connection, message, notice, deadline).await? {
             DeliveryOutcome::Accepted => progress.confirmed += 1,

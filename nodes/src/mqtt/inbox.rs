@@ -64,7 +64,8 @@ impl SubscriptionInbox {
         socket: Arc<SocketControl>,
         cx: Context,
     ) -> Self {
-        let (state, changed) = (Mutex::default(), Notify::new());
+        let state = Mutex::default();
+        let changed = Notify::new();
         Self { filters, qos, receive_maximum, linger_ms: 0, socket, cx, state, changed }
     }
 

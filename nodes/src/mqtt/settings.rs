@@ -65,7 +65,8 @@ impl MqttSettings {
             (None, None) => {}
         }
         if self.address.tls {
-            let (ca_file, location) = (self.ca_file.clone(), broker.clone());
+            let ca_file = self.ca_file.clone();
+            let location = broker.clone();
             let tls = cx.blocking(move || tls_config(ca_file, &location)).await?;
             options.set_transport(Transport::tls_with_config(tls));
         }
@@ -74,7 +75,8 @@ impl MqttSettings {
 
     /// Checks the secret, the CA file and the broker address against the node policy.
     async fn check_policy(&self) -> Result<()> {
-        let (policy, BrokerAddress { host, port, .. }) = (&self.policy, &self.address);
+        let policy = &self.policy;
+        let BrokerAddress { host, port, .. } = &self.address;
         self.password.iter().try_for_each(|password| policy.check_secret(password))?;
         self.ca_file.iter().try_for_each(|file| policy.check_read(file))?;
         // The connection retries a name that does not resolve now.
@@ -89,9 +91,11 @@ impl MqttSettings {
     /// Makes every connection attempt use a [`CoalescingSocket`] and an address that the policy allows.
     fn set_connector(&self, options: &mut MqttOptions) -> Arc<SocketControl> {
         let control = Arc::<SocketControl>::default();
-        let (policy, shared) = (self.policy.clone(), Arc::clone(&control));
+        let policy = self.policy.clone();
+        let shared = Arc::clone(&control);
         options.set_socket_connector(move |endpoint, network| {
-            let (policy, control) = (policy.clone(), Arc::clone(&shared));
+            let policy = policy.clone();
+            let control = Arc::clone(&shared);
             async move {
                 let stream = if policy.settings().is_some() {
                     policy.connect(&endpoint, 0).await.map_err(io::Error::other)??
@@ -125,7 +129,8 @@ mod tests {
 
     #[test]
     fn generated_client_id_is_unique_and_short_enough_for_every_broker() {
-        let (first, second) = (unique_id(), unique_id());
+        let first = unique_id();
+        let second = unique_id();
         assert_ne!(first, second);
         assert!(first.len() <= 23 && first.chars().all(|c| c.is_ascii_alphanumeric() || c == '-'), "{first}");
     }

@@ -96,7 +96,8 @@ impl MqttSource {
         let max_messages = self.request.max_messages.unwrap_or_default();
         self.receive_maximum = u16::try_from(max_messages).unwrap_or(u16::MAX).max(RECEIVE_MAXIMUM);
         self.open(end, cx).await?;
-        let (mut messages, mut held) = (Vec::<Value>::new(), Vec::<PendingMessage>::new());
+        let mut messages = Vec::<Value>::new();
+        let mut held = Vec::<PendingMessage>::new();
         while !self.is_finished() && Instant::now() < end {
             cx.check()?;
             if held.len() >= usize::from(self.receive_maximum) {
@@ -121,7 +122,9 @@ impl MqttSource {
         let mut connect = self.request.settings.connect_options(cx).await?;
         connect.options.set_receive_maximum(Some(self.receive_maximum));
         connect.options.set_max_packet_size(Some(self.request.max_message_bytes));
-        let (filters, qos, socket) = (self.filters.clone(), self.request.qos, Arc::clone(&connect.socket));
+        let filters = self.filters.clone();
+        let qos = self.request.qos;
+        let socket = Arc::clone(&connect.socket);
         let mut inbox = SubscriptionInbox::new(filters, qos, self.receive_maximum, socket, cx.clone());
         inbox.linger_ms = self.request.linger_ms;
         let inbox = Arc::new(inbox);
@@ -161,7 +164,8 @@ impl MqttSource {
         };
         let mut batch = Vec::with_capacity(received.len());
         for mut inbound in received {
-            let (mut message, mut invalid) = (None, None);
+            let mut message = None;
+            let mut invalid = None;
             match self.request.format.decode(inbound.message.payload.clone(), ERROR_CODE) {
                 Ok(payload) => {
                     self.count += 1;
@@ -192,7 +196,8 @@ impl MqttSource {
         if redelivered.is_empty() {
             return;
         }
-        let (count, skipped) = (&mut self.count, &mut self.skipped);
+        let count = &mut self.count;
+        let skipped = &mut self.skipped;
         held.retain(|PendingMessage { message, inbound, .. }| {
             let is_redelivered =
                 inbound.message.qos != QoS::AtMostOnce && redelivered.contains(&inbound.connection);

@@ -125,7 +125,8 @@ fn split_in_order(
 impl BatchProcessor {
     fn by_bytes(&self, items: Vec<Value>, cx: &Context) -> Result<Vec<Vec<Value>>> {
         let max_bytes = self.max_bytes.unwrap_or(usize::MAX);
-        let (mut bytes, mut count) = (0_usize, 0_usize);
+        let mut bytes = 0_usize;
+        let mut count = 0_usize;
         let is_full = |index: usize, item: &Value| {
             let item_bytes = item.to_json().map_err(|error| error.at(format!("items[{index}]")))?.len();
             if item_bytes > max_bytes {
@@ -202,7 +203,8 @@ mod tests {
     async fn by_key_groups_items_up_to_the_batch_size() {
         let config = value!({"strategy": "by_key", "key_field": "at.site", "batch_size": 2});
         let item = |site: Value, n: i64| value!({"at": {"site": site}, "n": n});
-        let (a, b) = (|n| item(value!("a"), n), |n| item(value!(1), n));
+        let a = |n| item(value!("a"), n);
+        let b = |n| item(value!(1), n);
         let items = value!([(a(1)), (b(2)), (a(3)), (a(4)), (item(value!("1"), 5))]);
         let expected = value!([[(a(1)), (a(3))], [(a(4))], [(b(2))], [(item(value!("1"), 5))]]);
         assert_eq!(batches(config.clone(), items).await, expected);

@@ -181,7 +181,8 @@ fn router(call: &ComponentCall, expression: Option<&Condition>) -> Result<Map> {
 fn early_return(call: &ComponentCall, expression: Option<&Condition>) -> Result<Map> {
     let fields = Fields::new(&call.settings);
     let condition = fields.or::<bool>("condition", true)?;
-    let (value, message) = (fields.optional::<Value>("return_value")?, fields.optional::<Text>("message")?);
+    let value = fields.optional::<Value>("return_value")?;
+    let message = fields.optional::<Text>("message")?;
     let status = fields.or::<Text>("status", "completed".into())?;
     let returns = expression.map_or(Ok(condition), |expression| expression.holds(&call.inputs))?;
     Ok(record([

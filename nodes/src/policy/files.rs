@@ -22,7 +22,8 @@ pub(super) enum AccessKind {
 /// dangling symlink, or for `..` after a missing component. Blocks.
 pub(super) fn resolve(path: &Path) -> Option<PathBuf> {
     let absolute: PathBuf = std::path::absolute(path).ok()?.components().collect();
-    let (mut existing, mut missing) = (absolute.as_path(), Vec::new());
+    let mut existing = absolute.as_path();
+    let mut missing = Vec::new();
     loop {
         // A symlink counts as existing, even if it dangles.
         match fs::symlink_metadata(existing).map_err(|error| error.kind()) {

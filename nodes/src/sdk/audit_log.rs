@@ -162,7 +162,8 @@ fn run(mut inputs: Inputs, log_fields: &Map, cx: &Context) -> Result<Outputs> {
     let line = if text(&inputs, 6).is_none_or(|format| format == "json") {
         logged.entry(time.as_deref()).to_json()?
     } else {
-        let (user, data) = (logged.user.as_deref().unwrap_or("none"), logged.data.to_json()?);
+        let user = logged.user.as_deref().unwrap_or("none");
+        let data = logged.data.to_json()?;
         format!("[{}] {} - User: {user} - Data: {data}", logged.kind, logged.message)
     };
     write_log(&logged.kind, &text(&inputs, 4).unwrap_or("INFO".into()), &line);

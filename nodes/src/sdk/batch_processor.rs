@@ -149,8 +149,10 @@ async fn run(pool: &PythonPool, mut inputs: Inputs, cx: &Context) -> Result<Outp
     };
     let code = text(&inputs, 2).filter(|code| !code.trim().is_empty());
     let code = code.map(|code| Arc::<str>::from(format!("{PRELUDE}{code}")));
-    let (start, started) = (unix_seconds(cx), cx.clock().monotonic());
-    let (mut results, mut details) = (Vec::new(), Vec::new());
+    let start = unix_seconds(cx);
+    let started = cx.clock().monotonic();
+    let mut results = Vec::new();
+    let mut details = Vec::new();
     for (index, batch) in items.chunks(size).enumerate() {
         cx.check()?;
         if index > 0 && !pause.is_zero() {
@@ -176,7 +178,9 @@ async fn run(pool: &PythonPool, mut inputs: Inputs, cx: &Context) -> Result<Outp
         }));
     }
     let elapsed = cx.clock().monotonic().saturating_since(started).as_secs_f64();
-    let (count, batches, rate) = (items.len(), details.len(), per_second(items.len(), elapsed));
+    let count = items.len();
+    let batches = details.len();
+    let rate = per_second(items.len(), elapsed);
     let counts = value!({
         "total_items": count, "processed_items": count, "failed_items": 0, "total_batches": batches,
         "successful_batches": batches, "failed_batches": 0, "processing_rate": rate, "start_time": start,
@@ -203,7 +207,8 @@ async fn run(pool: &PythonPool, mut inputs: Inputs, cx: &Context) -> Result<Outp
 impl BatchRetryPolicy {
     /// Runs `code` on `batch`, and retries failures with exponential backoff.
     async fn run(&self, pool: &PythonPool, code: &Arc<str>, batch: Value, cx: &Context) -> Result<Value> {
-        let (mode, sandbox) = (Mode::Exec, SandboxMode::Restricted);
+        let mode = Mode::Exec;
+        let sandbox = SandboxMode::Restricted;
         let script = Script {
             code: Arc::clone(code),
             mode,

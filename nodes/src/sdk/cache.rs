@@ -233,7 +233,8 @@ fn execute(state: &mut NodeCache, inputs: &mut Inputs, now: Timestamp) -> Result
             value!({"exists": (state.entries.contains_key(&key)), "key": key})
         }
         "clear" => {
-            let (before, prefix) = (state.entries.len(), full_key(""));
+            let before = state.entries.len();
+            let prefix = full_key("");
             state.entries.retain(|key, _| !key.starts_with(prefix.as_str()));
             value!({"cleared_count": (before - state.entries.len())})
         }

@@ -33,7 +33,8 @@ fn labels(metric: &Value, format_label: fn(&str, &str) -> String) -> Vec<String>
 }
 
 fn prometheus(metric: &Value) -> String {
-    let (name, kind) = (field(metric, "name"), field(metric, "type"));
+    let name = field(metric, "name");
+    let kind = field(metric, "type");
     let head =
         if ["counter", "gauge"].contains(&kind) { format!("# TYPE {name} {kind}\n") } else { String::new() };
     let labels = labels(metric, |name, value| {

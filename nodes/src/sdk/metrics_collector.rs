@@ -77,7 +77,8 @@ async fn run(mut inputs: Inputs, cx: &Context) -> Result<Outputs> {
     if boolean(&inputs, 6, false) {
         metrics = aggregate(&metrics, time);
     }
-    let (count, metrics) = (metrics.len(), format(&name, metrics)?);
+    let count = metrics.len();
+    let metrics = format(&name, metrics)?;
     let elapsed = cx.clock().monotonic().saturating_since(started).as_secs_f64();
     let outputs = [metrics, count.into(), elapsed.into(), cx.clock().now().to_string().into(), name.into()];
     Ok(outputs.into_iter().map(Some).collect())

@@ -39,7 +39,8 @@ pub(super) fn cpu_times() -> Result<Vec<(u64, u64)>> {
 pub(super) fn cpu_usage(before: &[(u64, u64)]) -> Result<Vec<MetricSample>> {
     let now = cpu_times()?;
     let used = before.iter().zip(now).map(|((all, idle), (later, idle_later))| {
-        let (all, idle) = (later.saturating_sub(*all), idle_later.saturating_sub(*idle));
+        let all = later.saturating_sub(*all);
+        let idle = idle_later.saturating_sub(*idle);
         if all == 0 { 0.0 } else { round_to_tenths(100.0 * all.saturating_sub(idle) as f64 / all as f64) }
     });
     let used: Vec<f64> = used.collect();
@@ -61,7 +62,8 @@ pub(super) fn memory() -> Result<Vec<MetricSample>> {
         let number = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
         number.unwrap_or(0) * 1024
     };
-    let (total, available) = (field("MemTotal"), field("MemAvailable"));
+    let total = field("MemTotal");
+    let available = field("MemAvailable");
     let used = total.saturating_sub(available);
     let percent = if total == 0 { 0.0 } else { round_to_tenths(100.0 * used as f64 / total as f64) };
     let gauge = |name, value: Value| (name, "gauge", value, Map::new());
@@ -83,8 +85,10 @@ pub(super) fn disks() -> Result<Vec<MetricSample>> {
             continue;
         }
         let Ok(stat) = statvfs(Path::new(mountpoint)) else { continue };
-        let (total, free) = (stat.f_blocks * stat.f_frsize, stat.f_bfree * stat.f_frsize);
-        let (used, available) = (total.saturating_sub(free), stat.f_bavail * stat.f_frsize);
+        let total = stat.f_blocks * stat.f_frsize;
+        let free = stat.f_bfree * stat.f_frsize;
+        let used = total.saturating_sub(free);
+        let available = stat.f_bavail * stat.f_frsize;
         let percent = if used + available == 0 {
             0.0
         } else {

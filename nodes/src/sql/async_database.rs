@@ -211,9 +211,11 @@ impl NodeType for AsyncSqlDatabase {
             format,
             form: OutputForm::Sdk,
         };
-        let (this, executor) = (Arc::new(self.clone()), Arc::new(executor));
+        let this = Arc::new(self.clone());
+        let executor = Arc::new(executor);
         Ok(Body::future(move |inputs, cx| {
-            let (this, executor) = (Arc::clone(&this), Arc::clone(&executor));
+            let this = Arc::clone(&this);
+            let executor = Arc::clone(&executor);
             async move { this.run(&executor, inputs, &cx).await.map(|result| Outputs::one(result).into()) }
         }))
     }
@@ -289,7 +291,8 @@ impl AsyncSqlDatabase {
             FetchMode::Many => rows.truncate(self.fetch_size.unwrap_or(usize::MAX)),
             FetchMode::One => rows.truncate(1),
         }
-        let (count, mut rows) = (rows.len(), rows.into_iter().map(encode_bytes));
+        let count = rows.len();
+        let mut rows = rows.into_iter().map(encode_bytes);
         let data = match self.fetch_mode {
             FetchMode::One if count == 1 => rows.next().unwrap_or_default(),
             _ => rows.collect(),

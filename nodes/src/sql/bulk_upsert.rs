@@ -136,7 +136,8 @@ impl NodeType for SqlBulkUpsert {
             idempotent: self.is_idempotent(),
             timeout: seconds(self.timeout_s)?,
         });
-        let (shared, staged) = (Arc::clone(&settings), Arc::clone(&settings));
+        let shared = Arc::clone(&settings);
+        let staged = Arc::clone(&settings);
         let write_list = move |mut inputs: Inputs, cx: Context| {
             let mut writer = UpsertWriter::new(Arc::clone(&settings));
             async move {
@@ -224,7 +225,8 @@ impl UpsertWriter {
 
     async fn write(&mut self, batch: &[Value], cx: &Context) -> Result<()> {
         cx.check()?;
-        let (settings, first) = (Arc::clone(&self.settings), self.received + 1);
+        let settings = Arc::clone(&self.settings);
+        let first = self.received + 1;
         let pool = match &self.pool {
             Some(pool) => Arc::clone(pool),
             None => Arc::clone(self.pool.insert(settings.pools.get(&settings.pool_config, cx).await?)),

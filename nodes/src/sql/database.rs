@@ -159,7 +159,8 @@ impl NodeType for SqlDatabase {
             format: self.result_format,
             form: self.outputs,
         });
-        let (shared, streamed) = (Arc::clone(&executor), Arc::clone(&executor));
+        let shared = Arc::clone(&executor);
+        let streamed = Arc::clone(&executor);
         let run_collecting = move |inputs, cx| {
             let executor = Arc::clone(&executor);
             async move { executor.collect(inputs, &cx).await.map(Into::into) }

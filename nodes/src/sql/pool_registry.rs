@@ -53,7 +53,8 @@ impl SqlPools {
         if let Some(pool) = self.find(key) {
             return Ok(pool);
         }
-        let (read_only, policy) = (config.read_only, config.files.policy.clone());
+        let read_only = config.read_only;
+        let policy = config.files.policy.clone();
         let target = cx.blocking(move || DatabaseTarget::new(&location, path, read_only, policy)).await?;
         self.insert(key, target, config.size)
     }
@@ -89,9 +90,11 @@ impl SqlPools {
 
     /// Adds a warm-up to `body` that opens a connection before the first statement.
     pub(super) fn with_warmup(&self, config: &PoolConfig, body: Body) -> Body {
-        let (pools, config) = (self.clone(), config.clone());
+        let pools = self.clone();
+        let config = config.clone();
         body.with_warmup(config.warmup_label(), move |cx| {
-            let (pools, config) = (pools.clone(), config.clone());
+            let pools = pools.clone();
+            let config = config.clone();
             async move { pools.get(&config, &cx).await?.warm(&cx).await }
         })
     }

@@ -218,7 +218,8 @@ impl RowSource {
 #[async_trait]
 impl Source for RowSource {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
-        let (started, limit) = (cx.clock().monotonic(), self.next_timeout);
+        let started = cx.clock().monotonic();
+        let limit = self.next_timeout;
         let Ok(next) = timeout(limit, self.next()).await else {
             return Err(in_doubt(error::timeout(self.batch_timeout), self.read_only));
         };

@@ -195,7 +195,9 @@ fn bind_named(
         )
         .with_hint("write every placeholder as `:name`, or pass the parameters as a list"));
     }
-    let (mut placeholders, mut names, mut values) = (Vec::new(), Vec::<&str>::new(), Vec::new());
+    let mut placeholders = Vec::new();
+    let mut names = Vec::<&str>::new();
+    let mut values = Vec::new();
     for (_, span) in tokens.iter().filter(|(token, _)| *token == SqlToken::Named) {
         let name = &text[span.start + 1..span.end];
         let index = match names.iter().position(|seen| *seen == name) {

@@ -24,7 +24,8 @@ pub(super) fn check_single(text: &str, tokens: &[(SqlToken, Range<usize>)]) -> R
     }
     // The body of a trigger or function contains statements between BEGIN and END.
     let creates = starts_with("create");
-    let (mut depth, mut ended) = (0_usize, false);
+    let mut depth = 0_usize;
+    let mut ended = false;
     for (token, span) in tokens {
         match token {
             SqlToken::Semicolon => ended |= depth == 0 && span.start > 0,

@@ -69,9 +69,11 @@ impl NodeType for Counter {
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        let (for_lists, for_streams) = (self.clone(), self.clone());
+        let for_lists = self.clone();
+        let for_streams = self.clone();
         let count_list = move |mut inputs: Inputs, cx: &Context| {
-            let (mut counter, values) = (CounterStage::new(&for_lists), inputs.list(0)?);
+            let mut counter = CounterStage::new(&for_lists);
+            let values = inputs.list(0)?;
             if let Some(key) = &counter.key {
                 key.check_present(&values, cx)?;
             }
@@ -224,7 +226,8 @@ mod tests {
 
     #[tokio::test]
     async fn counter_without_a_key_numbers_all_items_and_keeps_their_metadata() {
-        let (cx, mut sink) = (crate::testing::context(1), RecordingSink::default());
+        let cx = crate::testing::context(1);
+        let mut sink = RecordingSink::default();
         let item = Item::from("a").with_meta("topic", "t");
         stage(&value!({})).process(0, vec![item.clone(), Item::from("b")], &cx, &mut sink).await.unwrap();
         assert_eq!(sink.counts(), [1, 2]);
@@ -233,8 +236,10 @@ mod tests {
 
     #[tokio::test]
     async fn counter_continues_from_its_saved_state_and_saves_only_changed_keys() {
-        let (cx, mut sink) = (crate::testing::context(1), RecordingSink::default());
-        let (mut first, mut second) = (stage(&value!({"key": "k"})), stage(&value!({"key": "k"})));
+        let cx = crate::testing::context(1);
+        let mut sink = RecordingSink::default();
+        let mut first = stage(&value!({"key": "k"}));
+        let mut second = stage(&value!({"key": "k"}));
         first.process(0, keyed(&["a", "b", "a"]), &cx, &mut sink).await.unwrap();
         let saved = first.state().unwrap().take_changes();
         *second.state().unwrap() = saved.into_iter().map(|(key, count)| (key, count.unwrap())).collect();
@@ -246,7 +251,8 @@ mod tests {
 
     #[tokio::test]
     async fn counter_at_its_limit_rejects_new_keys_and_counts_the_others() {
-        let (cx, mut sink) = (crate::testing::context(1), RecordingSink::default());
+        let cx = crate::testing::context(1);
+        let mut sink = RecordingSink::default();
         let mut counter = stage(&value!({"key": "k", "max_keys": 2}));
         counter.process(0, keyed(&["a", "b", "c", "a"]), &cx, &mut sink).await.unwrap();
         assert_eq!(sink.counts(), [1, 1, 2]);

@@ -75,7 +75,8 @@ impl NodeType for Fuse {
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        let (fuse, slop) = (self.clone(), seconds(self.slop)?);
+        let fuse = self.clone();
+        let slop = seconds(self.slop)?;
         Ok(Body::stage(move |_: Inputs, _: &Context| {
             let waiting = vec![VecDeque::new(); fuse.streams.len()];
             Ok(Box::new(FuseStage {

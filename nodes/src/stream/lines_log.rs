@@ -72,7 +72,8 @@ impl NodeType for JsonLinesLog {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, settings) = (FileAccess::of(cx), *self);
+        let dir = FileAccess::of(cx);
+        let settings = *self;
         Ok(Body::stage(move |mut inputs: Inputs, _: &Context| {
             let name = inputs.text(1)?;
             let files = RotatingFiles::new(dir.writable(&name)?, settings);
@@ -128,7 +129,8 @@ impl Stage for LinesLogStage {
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
         let (mut files, checkpoint) = self.take_files()?;
         let fingerprint = if files.file.is_none() { Fingerprint::load(&self.state)? } else { None };
-        let (mut lines, mut rows) = (Vec::new(), self.stored(POSITION_KEYS[2]).unwrap_or(0));
+        let mut lines = Vec::new();
+        let mut rows = self.stored(POSITION_KEYS[2]).unwrap_or(0);
         for item in items {
             match item.value.to_json() {
                 Ok(line) => {

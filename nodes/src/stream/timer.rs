@@ -44,7 +44,8 @@ impl NodeType for Timer {
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        let (period, count) = (seconds(self.every)?, self.count);
+        let period = seconds(self.every)?;
+        let count = self.count;
         Ok(Body::source(move |_: Inputs, _: &Context| {
             Ok(Box::new(TimerSource { period, count, ticker: None, state: StageState::default() })
                 as Box<dyn Source>)

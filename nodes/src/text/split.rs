@@ -84,7 +84,8 @@ pub(super) fn chunks(
     text: &IndexedText<'_>,
     options: SplitOptions<'_>,
 ) -> impl Iterator<Item = Range<usize>> {
-    let (mut start, mut covered) = (0, 0);
+    let mut start = 0;
+    let mut covered = 0;
     std::iter::from_fn(move || {
         if covered >= text.len() {
             return None;
@@ -160,7 +161,8 @@ mod tests {
             let overlap = overlap.min(size - 1);
             let text = IndexedText::new(&text);
             let chunks: Vec<_> = chunks(&text, SplitOptions { size, overlap, separators: &SEPARATORS }).collect();
-            let (mut covered, mut last_start) = (0, None);
+            let mut covered = 0;
+            let mut last_start = None;
             let mut restored = String::new();
             for chunk in &chunks {
                 prop_assert!(chunk.len() <= size && !chunk.is_empty());

@@ -72,7 +72,8 @@ fn split(mut inputs: Inputs, cx: &Context) -> Result<Outcome> {
     });
     let separators = separators.collect::<Result<Vec<_>>>()?;
     let text = IndexedText::new(&text);
-    let (mut spans, mut bytes) = (Vec::new(), 0_u64);
+    let mut spans = Vec::new();
+    let mut bytes = 0_u64;
     for span in chunks(&text, SplitOptions { size, overlap, separators: &separators }) {
         // With a large overlap, each character appears in many chunks.
         bytes += CHUNK_OVERHEAD_BYTES + text.slice(&span).len() as u64;

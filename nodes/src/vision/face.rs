@@ -59,7 +59,9 @@ mod tests {
     #[test]
     fn best_of_overlapping_faces_is_selected() {
         let face = |score, x0| FaceBox { score, x0, y0: 0.0, x1: x0 + 0.4, y1: 0.5 };
-        let (good, shifted, beside) = (face(0.9, 0.1), face(0.8, 0.2), face(0.7, 0.5));
+        let good = face(0.9, 0.1);
+        let shifted = face(0.8, 0.2);
+        let beside = face(0.7, 0.5);
         // The first two have an intersection over union of 3/5.
         assert_eq!(suppress_overlaps(vec![beside, shifted, good], 0.5), [good, beside]);
         assert_eq!(suppress_overlaps(vec![beside, shifted, good], 0.7), [good, shifted, beside]);

@@ -61,8 +61,10 @@ pub(super) fn draw_box(picture: &mut RgbImage, face: &FaceBox) {
     let (width, height) = picture.dimensions();
     let thickness = 1 + width.min(height) / 200;
     let pixel = |fraction: f32, count: u32| (fraction * count.saturating_sub(1) as f32) as u32;
-    let (left, right) = (pixel(face.x0, width), pixel(face.x1, width));
-    let (top, bottom) = (pixel(face.y0, height), pixel(face.y1, height));
+    let left = pixel(face.x0, width);
+    let right = pixel(face.x1, width);
+    let top = pixel(face.y0, height);
+    let bottom = pixel(face.y1, height);
     for y in top..=bottom {
         for x in left..=right {
             let to_edge = (x - left).min(right - x).min(y - top).min(bottom - y);

@@ -72,7 +72,8 @@ impl NodeType for VideoReader {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, repeat) = (FileAccess::of(cx), self.repeat);
+        let dir = FileAccess::of(cx);
+        let repeat = self.repeat;
         let frame_time = match self.fps {
             Some(0.0) => Some(Duration::ZERO),
             Some(fps) => Some(seconds(1.0 / fps)?),
@@ -167,7 +168,8 @@ impl Source for VideoSource {
         let mut avi = match self.avi.take() {
             Some(avi) => avi,
             None => {
-                let (path, fingerprint) = (self.path.clone(), Fingerprint::load(&self.state)?);
+                let path = self.path.clone();
+                let fingerprint = Fingerprint::load(&self.state)?;
                 cx.blocking(move || resume(&path, byte, fingerprint)).await?
             }
         };
@@ -243,7 +245,8 @@ mod tests {
         let all = pull(&mut source(Duration::ZERO), 63).await.unwrap();
         let numbers = all.iter().map(|frame| frame.meta.as_ref()?.get("frame")?.as_u64());
         assert!(numbers.eq((0..63).map(Some)));
-        let (mut first, mut second) = (source(Duration::ZERO), source(Duration::ZERO));
+        let mut first = source(Duration::ZERO);
+        let mut second = source(Duration::ZERO);
         assert_eq!(pull(&mut first, 40).await.unwrap(), all[..40]);
         second.state = first.state;
         assert_eq!(pull(&mut second, 63).await.unwrap(), all[40..]);
@@ -254,8 +257,8 @@ mod tests {
         let mut first = source(Duration::ZERO);
         let frames = pull(&mut first, 40).await.unwrap();
         // The same frames at another rate.
-        let (mut content, other) =
-            (std::fs::read(&first.path).unwrap(), tempfile::NamedTempFile::new().unwrap());
+        let mut content = std::fs::read(&first.path).unwrap();
+        let other = tempfile::NamedTempFile::new().unwrap();
         let header = content.windows(4).position(|id| id == b"avih").unwrap();
         content[header + 8] ^= 1;
         std::fs::write(other.path(), content).unwrap();

@@ -15,7 +15,8 @@ pub(super) fn example(name: &str) -> String {
 
 /// Pulls from `source` until it has emitted `count` items or ends.
 pub(super) async fn pull(source: &mut dyn Source, count: usize) -> Result<Vec<Item>> {
-    let (cx, mut collector) = (context(1), ItemCollector(Vec::new()));
+    let cx = context(1);
+    let mut collector = ItemCollector(Vec::new());
     while collector.0.len() < count && source.pull(&cx, &mut collector).await? == Progress::More {}
     Ok(collector.0)
 }

@@ -36,7 +36,9 @@ impl UltraFace {
         let file = fs::read(path).map_err(|error| Error::io(path, error))?;
         let model = Model::load(file).map_err(model_error)?;
         let node = |name| model.node_id(name).map_err(model_error);
-        let (input, scores, boxes) = (node("input")?, node("scores")?, node("boxes")?);
+        let input = node("input")?;
+        let scores = node("scores")?;
+        let boxes = node("boxes")?;
         Ok(Self { model, input, scores, boxes, threads: Arc::new(ThreadPool::with_num_threads(THREADS)) })
     }
 
@@ -67,7 +69,8 @@ impl UltraFace {
 /// not preserved.
 fn to_planar_input(picture: &RgbImage) -> Vec<f32> {
     let resized = RgbImage::from_fn(WIDTH, HEIGHT, |x, y| {
-        let (u, v) = ((x as f32 + 0.5) / WIDTH as f32, (y as f32 + 0.5) / HEIGHT as f32);
+        let u = (x as f32 + 0.5) / WIDTH as f32;
+        let v = (y as f32 + 0.5) / HEIGHT as f32;
         // Sampling fails only for an empty image.
         sample_bilinear(picture, u, v).unwrap_or(Rgb([0; 3]))
     });

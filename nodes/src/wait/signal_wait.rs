@@ -83,7 +83,8 @@ impl NodeType for SignalWait {
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        let (name, on_timeout) = (Text::from(self.signal_name.as_str()), self.on_timeout);
+        let name = Text::from(self.signal_name.as_str());
+        let on_timeout = self.on_timeout;
         let timeout = self.timeout_s.map(seconds).transpose()?;
         let body = Body::inline(move |mut inputs, cx| match inputs.woken() {
             None => {

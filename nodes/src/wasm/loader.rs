@@ -148,7 +148,8 @@ impl ModuleLoader {
                 self.services.get::<ModuleArtifacts>().cloned().unwrap_or_default().fetch(*hash).await?
             }
             ModuleSource::File(path) => {
-                let (files, path) = (self.files.clone(), path.clone());
+                let files = self.files.clone();
+                let path = path.clone();
                 cx.blocking(move || data::read_file(&files.readable(&path)?, MAX_FILE_BYTES)).await?
             }
         };

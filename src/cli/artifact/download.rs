@@ -67,7 +67,8 @@ pub(super) async fn verify(
 
 /// Checks the content of `info` against its hash. Returns it if it is small enough for a manifest, and else nothing.
 pub(super) async fn check(client: &mut ArtifactClient, info: &ArtifactInfo) -> Result<Vec<u8>, ClientError> {
-    let (mut hasher, mut content) = (ArtifactHasher::default(), Vec::new());
+    let mut hasher = ArtifactHasher::default();
+    let mut content = Vec::new();
     let sink = |bytes: &[u8]| {
         hasher.update(bytes);
         if info.len <= MAX_MANIFEST_BYTES {
@@ -212,7 +213,8 @@ impl DownloadFolder {
         manifest.folders.iter().try_for_each(|folder| fs::create_dir(tree.join(folder)))?;
         let mut linked = HashSet::new();
         for file in &manifest.files {
-            let (content, path) = (self.store.content_path(&file.hash), tree.join(&file.path));
+            let content = self.store.content_path(&file.hash);
+            let path = tree.join(&file.path);
             // Equal files are copied, so that changing one does not change the other. Some file systems have no links.
             if !(linked.insert(file.hash) && fs::hard_link(&content, &path).is_ok()) {
                 // `create_new` detects names that collide where the file system ignores case.

@@ -31,7 +31,8 @@ struct ArtifactPage {
 }
 
 async fn list(client: &HostClient) -> Result<(Vec<ArtifactInfo>, Vec<PartInfo>), ClientError> {
-    let (mut artifacts, mut after) = (Vec::new(), None::<ArtifactHash>);
+    let mut artifacts = Vec::new();
+    let mut after = None::<ArtifactHash>;
     loop {
         let mut query = vec![("limit", PAGE_SIZE.to_string())];
         query.extend(after.map(|hash| ("after", hash.to_string())));

@@ -42,12 +42,15 @@ pub(super) struct DatasetFile {
 impl DatasetManifest {
     /// Lists the folder `root`, and hashes its files.
     pub(super) fn scan(root: &Path) -> Result<Self> {
-        let (mut folders, mut files, mut pending) = (BTreeSet::new(), Vec::new(), vec![String::new()]);
+        let mut folders = BTreeSet::new();
+        let mut files = Vec::new();
+        let mut pending = vec![String::new()];
         while let Some(prefix) = pending.pop() {
             let folder = root.join(&prefix);
             for entry in fs::read_dir(&folder).map_err(|error| Error::io(&folder, error))? {
                 let entry = entry.map_err(|error| Error::io(&folder, error))?;
-                let (source, name) = (entry.path(), entry.file_name());
+                let source = entry.path();
+                let name = entry.file_name();
                 let path = name.to_str().map(|name| format!("{prefix}{name}"));
                 let path = path.filter(|path| path.len() <= MAX_PATH_BYTES).ok_or_else(|| {
                     unsupported(
@@ -165,7 +168,8 @@ mod tests {
 
     fn decode(folders: &[&str], files: &[&str]) -> Result<Option<DatasetManifest>> {
         let file = |path: &&str| json!({ "path": path, "hash": ArtifactHash::of(b""), "len": 0 });
-        let (folders, files) = (json!(folders), json!(files.iter().map(file).collect::<Vec<_>>()));
+        let folders = json!(folders);
+        let files = json!(files.iter().map(file).collect::<Vec<_>>());
         DatasetManifest::decode(
             format!(r#"{{"kailash_dataset":"1.0","folders":{folders},"files":{files}}}"#).as_bytes(),
         )

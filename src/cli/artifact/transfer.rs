@@ -119,11 +119,13 @@ impl ArtifactClient {
         source: &UploadSource<'_>,
     ) -> Result<(), ClientError> {
         // Asking for the offset of a small artifact would cost as much as sending it.
-        let (mut offset, mut furthest) = ((info.len <= MIN_CHUNK_BYTES).then_some(0), 0);
+        let mut offset = (info.len <= MIN_CHUNK_BYTES).then_some(0);
+        let mut furthest = 0;
         let mut may_restart = true;
         loop {
             let bytes = offset.map(|start: u64| start..info.len.min(start.saturating_add(self.chunk_bytes)));
-            let (is_query, started) = (bytes.is_none(), Instant::now());
+            let is_query = bytes.is_none();
+            let started = Instant::now();
             let range = ContentRange { bytes: bytes.filter(|bytes| !bytes.is_empty()), len: info.len };
             match self.put(info, &range, source).await {
                 Ok(None) => break,
@@ -178,7 +180,8 @@ impl ArtifactClient {
             .header(CONTENT_RANGE, range.to_string())
             .body(body.unwrap_or_default());
         let response = self.host.execute(request).await?;
-        let (status, body) = (response.status(), self.host.read_body(response).await?);
+        let status = response.status();
+        let body = self.host.read_body(response).await?;
         let unexpected = || self.stranger("its response does not match the upload");
         if status != StatusCode::ACCEPTED {
             let stored = serde_json::from_slice::<ArtifactInfo>(&body).ok();

@@ -191,7 +191,8 @@ fn write_status(
             Some(silent) => format!("{} ago", format_age(silent)),
         };
         let mark = if is_self { "*" } else { " " };
-        let (host, address) = (padded(host, host_width), padded(address, address_width));
+        let host = padded(host, host_width);
+        let address = padded(address, address_width);
         let line = format!("{mark} {host}  {role}  {lifecycle}  {address}  {lag:>8}  {last_seen}");
         writeln!(out, "{}", line.trim_end())?;
     }

@@ -104,7 +104,8 @@ impl DataClient {
         path: &str,
         prefix: &str,
     ) -> Result<Vec<T>, Refusal> {
-        let (mut items, mut next) = (Vec::new(), Some(String::new()));
+        let mut items = Vec::new();
+        let mut next = Some(String::new());
         while let Some(after) = next {
             let query =
                 [("prefix", prefix.to_owned()), ("after", after), ("limit", KeyRange::MAX_LIMIT.to_string())];
@@ -169,7 +170,8 @@ impl CommandLines {
 
     fn line(&self, subcommand: &str, operands: &[&str], options: &[&str]) -> String {
         let host_options: Vec<&str> = self.host_options.iter().map(String::as_str).collect();
-        let (command, separator) = ([self.program.as_str(), self.command, subcommand], ["--"]);
+        let command = [self.program.as_str(), self.command, subcommand];
+        let separator = ["--"];
         let words = match operands.iter().any(|operand| operand.starts_with('-')) {
             true => [&command[..], options, &host_options[..], &separator[..], operands].concat(),
             false => [&command[..], operands, options, &host_options[..]].concat(),

@@ -133,7 +133,9 @@ pub(super) async fn sync(client: &DataClient, collection: Option<&str>) -> Resul
     if names.is_empty() {
         writeln!(err(), "the host has no replica of any collection")?;
     }
-    let (mut responses, mut lines, mut is_complete) = (Vec::new(), Vec::new(), true);
+    let mut responses = Vec::new();
+    let mut lines = Vec::new();
+    let mut is_complete = true;
     for name in &names {
         let path = format!("{}/sync", collection_path(name)?);
         let response: Value = match client.host.call(Method::POST, &path).await.map_err(Refusal::from) {
@@ -157,7 +159,8 @@ fn sync_lines(name: &str, transfer: &TransferResponse) -> Vec<String> {
         return vec![format!("{name}: nothing to exchange")];
     }
     let line = |(host, round): (&String, &HostTransfer)| {
-        let (changes, conflicts) = (plural(round.changed, "new change"), plural(round.conflicts, "conflict"));
+        let changes = plural(round.changed, "new change");
+        let conflicts = plural(round.conflicts, "conflict");
         escaped(&format!("{name}: in sync with {host} ({changes}, {conflicts})"))
     };
     transfer.successes().map(line).collect()

@@ -33,7 +33,8 @@ pub(super) async fn show(client: &DataClient, collection: Option<&str>) -> Resul
         Some(name) => vec![name.to_owned()],
         None => client.names(|_| true).await?,
     };
-    let (mut found, mut code) = (Vec::new(), ExitCode::SUCCESS);
+    let mut found = Vec::new();
+    let mut code = ExitCode::SUCCESS;
     for name in names {
         match client.all_pages(&name, "conflicts", "").await {
             Ok(conflicts) => found.extend(

@@ -27,7 +27,8 @@ struct WriteEntryResponse {
 }
 
 pub(super) async fn get(client: &DataClient, entry: &EntryArgs, consistency: &str) -> Result<ExitCode> {
-    let (path, query) = (entry_path(entry, "entries")?, [("consistency", consistency.to_owned())]);
+    let path = entry_path(entry, "entries")?;
+    let query = [("consistency", consistency.to_owned())];
     let response: Value = client.host.get_json(&path, &query).await.map_err(Refusal::from)?;
     let ReadEntryResponse { value, conflict } = client.decode(&response)?;
     if let Some(Conflict { key, versions, .. }) = conflict {

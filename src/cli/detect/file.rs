@@ -64,10 +64,13 @@ fn render_json(scored: &[ScoredPoint]) -> String {
 }
 
 fn render_table(scored: &[ScoredPoint]) -> String {
-    let (paint, mut text, mut count) = (TermPainter::stdout(), String::new(), 0);
+    let paint = TermPainter::stdout();
+    let mut text = String::new();
+    let mut count = 0;
     for (point, judgement) in alarms(scored) {
         count += 1;
-        let (time, score) = (format_time(point.at), format!("{:.3}", judgement.score));
+        let time = format_time(point.at);
+        let score = format!("{:.3}", judgement.score);
         // Writing to a `String` cannot fail.
         let _written = writeln!(text, "{}  {}  {}", time, paint.red(score), reason(judgement));
     }

@@ -40,7 +40,8 @@ pub(super) async fn add(args: &CacheArgs, device: &DeviceClient, output: EdgeOut
 }
 
 pub(super) async fn clear(args: &ClearArgs, device: &DeviceClient, output: EdgeOutput) -> Result<ExitCode> {
-    let (mut removed, mut lines) = (json!({}), Vec::new());
+    let mut removed = json!({});
+    let mut lines = Vec::new();
     if args.pipelines || !args.models {
         let CachedPipelineList { pipelines } = decode(&device.get("/pipelines").await?)?;
         for pipeline in &pipelines {

@@ -96,7 +96,8 @@ fn set(settings: &DeviceSettings, name: &str, text: &str) -> kailash_core::Resul
 }
 
 fn unset(settings: &DeviceSettings, name: &str) -> kailash_core::Result<bool> {
-    let (key, mut file) = (host_key(name)?, read(&settings.file())?);
+    let key = host_key(name)?;
+    let mut file = read(&settings.file())?;
     let was_set = remove(&mut file, &key.split('.').collect::<Vec<_>>());
     if was_set {
         write(settings, &file)?;

@@ -18,7 +18,8 @@ pub(super) async fn main(
     let mut download = ModelDownload::new(&args.repository, &args.file);
     (download.name, download.sha256) = (args.name.clone(), args.sha256.clone());
     download.revision.clone_from(&args.revision);
-    let (mut progress, mut announced) = (TransferProgress::new(!output.is_json), 0);
+    let mut progress = TransferProgress::new(!output.is_json);
+    let mut announced = 0;
     let on_progress = |DownloadProgress { received_bytes, total_bytes, .. }| {
         progress.add_to_total(total_bytes.saturating_sub(announced));
         announced = total_bytes;

@@ -150,7 +150,8 @@ fn model_row(model: ModelRow) -> [String; 5] {
 }
 
 fn result_row(result: ResultRow) -> [String; 6] {
-    let (status, ended) = (result.status.as_str().to_owned(), time_text(result.completed_at));
+    let status = result.status.as_str().to_owned();
+    let ended = time_text(result.completed_at);
     let error = one_line(&result.error.unwrap_or_default(), MESSAGE_WIDTH);
     [result.run_id.to_string(), result.pipeline_name, status, ended, result.delivery, error]
 }

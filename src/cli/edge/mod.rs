@@ -35,7 +35,8 @@ use crate::host::HostPurpose::{self, Access, Run};
 
 /// Runs the command.
 pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
-    let (settings, output) = (DeviceSettings::of(args).map_err(Refusal::from), EdgeOutput::new(args.json));
+    let settings = DeviceSettings::of(args).map_err(Refusal::from);
+    let output = EdgeOutput::new(args.json);
     let result = settings.map_err(anyhow::Error::from).and_then(|settings| match &args.command {
         EdgeCommand::Start(start) | EdgeCommand::Serve(start) => {
             start::main(start, &settings, args.json, verbose)

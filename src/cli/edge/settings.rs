@@ -114,7 +114,8 @@ impl DeviceSettings {
 
     /// Returns the effective config.
     pub(super) fn config(&self) -> Result<Config> {
-        let (mut layers, file) = (Self::defaults()?, self.file());
+        let mut layers = Self::defaults()?;
+        let file = self.file();
         if file.exists() {
             layers = layers.file(&file)?;
         }

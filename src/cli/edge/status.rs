@@ -24,7 +24,8 @@ struct ModelStatus {
 
 pub(super) async fn main(device: &DeviceClient, output: EdgeOutput) -> Result<ExitCode> {
     let response = device.get("/status").await?;
-    let (status, models): (DeviceStatus, ModelStatus) = (decode(&response)?, decode(&response)?);
+    let status: DeviceStatus = decode(&response)?;
+    let models: ModelStatus = decode(&response)?;
     let data = path_text::encode(&device.config.host.data).into_owned();
     let mut json = response.into_map().unwrap_or_default();
     json.insert("data_dir", data.as_str());
@@ -52,8 +53,8 @@ pub(super) async fn main(device: &DeviceClient, output: EdgeOutput) -> Result<Ex
 fn result_rows(status: &DeviceStatus) -> Vec<(&'static str, String)> {
     let oldest = status.oldest_pending.filter(|_| status.pending_results > 0);
     let oldest = oldest.map(|at| format!(" since {}", time_text(at))).unwrap_or_default();
-    let (used, limit) =
-        (format_bytes(status.outbox_bytes as f64), format_bytes(status.outbox_max_bytes as f64));
+    let used = format_bytes(status.outbox_bytes as f64);
+    let limit = format_bytes(status.outbox_max_bytes as f64);
     let full = if status.is_disk_full { "; the disk is full, so runs wait" } else { "" };
     let mut rows = vec![
         ("results", format!("{} stored, {} pending{oldest}", status.stored_results, status.pending_results)),

@@ -85,7 +85,9 @@ async fn fetch_all(fleet: Fleet) -> kailash_core::Result<Vec<DeadLetter>> {
 fn write_list(out: &mut dyn Write, letters: &[DeadLetter]) -> io::Result<()> {
     let paint = TermPainter::stdout();
     for DeadLetter { id, queue, run, unit, node_type, at, error, .. } in letters {
-        let (id, unit, error) = (paint.bold(id), sanitize(unit), sanitize(error));
+        let id = paint.bold(id);
+        let unit = sanitize(unit);
+        let error = sanitize(error);
         if run.is_empty() {
             writeln!(out, "{id}  {at}  cannot be read\n    {error}")?;
             continue;

@@ -71,7 +71,8 @@ impl BrokerCommand {
 
 /// Prints a value as JSON.
 fn print_json<T: Serialize + ?Sized>(value: &T) -> Result<ExitCode> {
-    let (mut out, text) = (out(), serde_json::to_string_pretty(value)?);
+    let mut out = out();
+    let text = serde_json::to_string_pretty(value)?;
     let written = writeln!(out, "{text}").and_then(|()| out.flush());
     exit_with(written.map_err(Into::into), ExitCode::SUCCESS)
 }

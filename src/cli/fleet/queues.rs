@@ -117,8 +117,8 @@ fn write_table(out: &mut dyn Write, queues: &[QueueState], paint: TermPainter) -
     for row in queues.iter().flat_map(rows) {
         let name =
             if row.is_priority_row { format!("  {}", row.name) } else { sanitize(row.name).into_owned() };
-        let (name, oldest) =
-            (padded(&name, name_width), row.oldest_ms.map_or_else(|| "-".to_owned(), format_duration));
+        let name = padded(&name, name_width);
+        let oldest = row.oldest_ms.map_or_else(|| "-".to_owned(), format_duration);
         let [waiting, in_flight, redelivered] = row.counts;
         let counts = format!("{waiting:>9}  {in_flight:>9}  {redelivered:>11}  {oldest:>8}");
         match (row.is_priority_row, row.limit) {

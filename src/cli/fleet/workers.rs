@@ -20,15 +20,18 @@ pub(in crate::cli) struct Args {
 /// Runs the command.
 pub(in crate::cli) fn main(Args { broker }: &Args) -> Result<ExitCode> {
     let workers = broker.execute(|fleet| async move { fleet.workers().await })?;
-    let (paint, now) = (TermPainter::stdout(), SystemClock::default().now());
+    let paint = TermPainter::stdout();
+    let now = SystemClock::default().now();
     broker.print_list(&workers, "no live workers: `kailash worker` starts one", |out, workers| {
         for worker in workers {
             let queues = worker.queues.iter().map(|queue| format!("{} ({})", queue.name, queue.concurrency));
             let queues = queues.collect::<Vec<_>>().join(", ");
             let uptime_ms = now.saturating_since(worker.since).as_millis();
             let uptime = format_duration(u64::try_from(uptime_ms).unwrap_or(u64::MAX));
-            let (name, types) = (paint.bold(sanitize(&worker.name)), worker.types.len());
-            let (queues, held_tasks) = (sanitize(&queues), worker.holds);
+            let name = paint.bold(sanitize(&worker.name));
+            let types = worker.types.len();
+            let queues = sanitize(&queues);
+            let held_tasks = worker.holds;
             writeln!(out, "{name}  {queues}  {held_tasks} tasks, up {uptime}, {types} node types")?;
         }
         Ok(())

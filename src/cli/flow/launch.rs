@@ -30,8 +30,10 @@ impl RunningFlow {
         params: &Params,
     ) -> Result<Self, Issues> {
         let flow = runtime.start(workflow, params)?;
-        let (stats_control, stop_control) = (flow.control(), flow.control());
-        let (stats, stop) = (Arc::new(move || stats_control.stats()), Arc::new(move || stop_control.stop()));
+        let stats_control = flow.control();
+        let stop_control = flow.control();
+        let stats = Arc::new(move || stats_control.stats());
+        let stop = Arc::new(move || stop_control.stop());
         let control = flow.control();
         let has_ended = Box::new(move || control.has_ended());
         Ok(Self { finished: Box::pin(flow.wait()), stats, stop, has_ended })
@@ -54,8 +56,10 @@ impl RunningFlow {
             command
         };
         let flow = IsolatedRuntime::new(runtime, command).start(workflow, params, sockets.path())?;
-        let (stats_control, stop_control) = (flow.control(), flow.control());
-        let (stats, stop) = (Arc::new(move || stats_control.stats()), Arc::new(move || stop_control.stop()));
+        let stats_control = flow.control();
+        let stop_control = flow.control();
+        let stats = Arc::new(move || stats_control.stats());
+        let stop = Arc::new(move || stop_control.stop());
         let control = flow.control();
         let has_ended = Box::new(move || control.has_ended());
         let finished = Box::pin(async move {

@@ -208,7 +208,8 @@ fn print(result: &kailash_core::Result<Map>, stats: &[NodeStats], elapsed: Durat
 }
 
 fn print_error(error: &Error) -> std::io::Result<()> {
-    let (mut err, paint) = (err(), TermPainter::stderr());
+    let mut err = err();
+    let paint = TermPainter::stderr();
     let place = error.place().map(|place| format!("{place}: ")).unwrap_or_default();
     let text = format!("{place}{}", error.message());
     writeln!(err, "{}: {}", paint.red(format!("error[{}]", error.code())), sanitize(&text))?;

@@ -64,7 +64,8 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
     if !is_source {
         check(&code, &manifest)?;
     }
-    let (size, hash) = (format_bytes(code.len() as f64), ArtifactHash::of(&code));
+    let size = format_bytes(code.len() as f64);
+    let hash = ArtifactHash::of(&code);
     let mut out = out();
     writeln!(out, "built {} ({size}, hash {hash})", sanitize(&module.to_string_lossy()))?;
     out.flush()?;

@@ -23,7 +23,8 @@ pub(super) fn is_python(file: &Path) -> bool {
 /// Any other file is refused here, because each host would refuse it only after its rollout has started.
 pub(super) fn read_source(file: &Path) -> Result<Option<String>> {
     let failed = |error| Error::io(file, error);
-    let (mut reader, mut start) = (File::open(file).map_err(failed)?, Vec::new());
+    let mut reader = File::open(file).map_err(failed)?;
+    let mut start = Vec::new();
     (&mut reader).take(WASM_MAGIC.len() as u64).read_to_end(&mut start).map_err(failed)?;
     if start == WASM_MAGIC {
         return Ok(None);
@@ -67,7 +68,8 @@ mod tests {
 
     #[test]
     fn text_is_the_same_in_each_encoding() {
-        let (text, marked) = ("# 25 °C\r\n", "\u{feff}# 25 °C\r\n");
+        let text = "# 25 °C\r\n";
+        let marked = "\u{feff}# 25 °C\r\n";
         let little: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let big: Vec<u8> = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
         for bytes in [text.as_bytes(), marked.as_bytes(), little.as_slice(), big.as_slice()] {

@@ -173,7 +173,8 @@ pub(super) fn run(args: &DeployFunctionArgs) -> Result<ExitCode> {
         "hash": hash, "language": language, "spec": spec,
         "selector": args.rollout.selector(), "rollout": args.rollout.options(),
     });
-    let (client, name) = (args.host.client()?, spec.id.as_str());
+    let client = args.host.client()?;
+    let name = spec.id.as_str();
     block_on(async {
         let path = format!("functions/{name}");
         let started: Json = client.send_json(Method::PUT, &path, &request).await.map_err(Refusal::from)?;

@@ -98,7 +98,8 @@ pub(super) fn run(args: &Args) -> Result<ExitCode> {
         names.push(*file);
     }
 
-    let (mut out, paint) = (out(), TermPainter::stdout());
+    let mut out = out();
+    let paint = TermPainter::stdout();
     let folder_text = sanitize(&folder.to_string_lossy()).into_owned();
     let quoted = shell_quote(&folder_text);
     writeln!(out, "created {} with {}", paint.bold(&folder_text), names.join(", "))?;

@@ -98,7 +98,8 @@ pub(super) fn list(output: &FunctionOutputFlags) -> Result<ExitCode> {
 }
 
 pub(super) fn logs(name: &str, output: &FunctionOutputFlags) -> Result<ExitCode> {
-    let (client, path) = (output.host.client()?, format!("functions/{name}/logs"));
+    let client = output.host.client()?;
+    let path = format!("functions/{name}/logs");
     let log: Json = block_on(client.get_json(&path, &[]))?.map_err(Refusal::from)?;
     let rows =
         items(&log["lines"]).iter().map(|line| ["time", "host", "text"].map(|field| text(&line[field])));
@@ -106,7 +107,8 @@ pub(super) fn logs(name: &str, output: &FunctionOutputFlags) -> Result<ExitCode>
 }
 
 pub(super) fn remove(name: &str, host: &HostOptions) -> Result<ExitCode> {
-    let (client, path) = (host.client()?, format!("functions/{name}"));
+    let client = host.client()?;
+    let path = format!("functions/{name}");
     block_on(client.send_empty(Method::DELETE, &path))?.map_err(Refusal::from)?;
     writeln!(err(), "removed the function {name}")?;
     Ok(ExitCode::SUCCESS)

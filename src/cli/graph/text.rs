@@ -25,7 +25,8 @@ pub(super) fn draw(picture: &Picture) -> String {
                 (None, false) => "--->",
             };
             let back = line.back.as_ref().map(|ending| format!("   back, {ending}")).unwrap_or_default();
-            let (to, input) = (&picture.nodes[line.to].id, &line.input);
+            let to = &picture.nodes[line.to].id;
+            let input = &line.input;
             let row = format!("    {} {arrow} {to}.{input}{back}", padded(&line.output, longest));
             text.push_str(&format!("{}\n", sanitize(&row)));
         }

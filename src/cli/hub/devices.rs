@@ -34,7 +34,8 @@ pub(super) async fn create_code(
     let response = client.send(Method::POST, "devices/codes", &to_value(&request)?).await?;
     let EnrolmentCode { code, expires_at, .. } = client.decode(&response)?;
     if !client.prints_json {
-        let (url, until) = (client.host.url(), seconds(expires_at));
+        let url = client.host.url();
+        let until = seconds(expires_at);
         writeln!(err(), "valid once, until {until}; on the device, run `kailash edge enrol {url} CODE`")?;
     }
     client.print(&response, [escaped(&code)])
@@ -72,7 +73,8 @@ pub(super) async fn show(client: &DataClient, name: &str) -> Result<ExitCode> {
 }
 
 pub(super) async fn list(client: &DataClient, labels: &[(Text, Text)]) -> Result<ExitCode> {
-    let (mut devices, mut after) = (Vec::new(), None::<Text>);
+    let mut devices = Vec::new();
+    let mut after = None::<Text>;
     loop {
         let mut query: Vec<_> =
             labels.iter().map(|(key, value)| ("label", format!("{key}={value}"))).collect();

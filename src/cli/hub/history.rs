@@ -83,7 +83,9 @@ async fn fetch(
     filters: &[(&str, Option<&str>)],
     page: &HistoryPageArgs,
 ) -> Result<HistoryPageResponse, Refusal> {
-    let (wanted, mut items, mut next) = (page.limit as usize, Vec::new(), page.before);
+    let wanted = page.limit as usize;
+    let mut items = Vec::new();
+    let mut next = page.before;
     loop {
         let mut query: Vec<_> =
             filters.iter().filter_map(|&(name, value)| Some((name, value?.to_owned()))).collect();

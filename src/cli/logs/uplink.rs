@@ -59,7 +59,8 @@ impl<S: Subscriber> Layer<S> for UplinkLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let mut fields = LineFields(Map::new());
         event.record(&mut fields);
-        let (metadata, message) = (event.metadata(), fields.0.remove("message").unwrap_or(Value::Null));
+        let metadata = event.metadata();
+        let message = fields.0.remove("message").unwrap_or(Value::Null);
         let level = metadata.level().as_str().to_ascii_lowercase();
         let line =
             value!({"level": level, "target": (metadata.target()), "message": message, "fields": (fields.0)});

@@ -178,7 +178,8 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
             (&migration.client, migration.command("resume", !no_wait))
         }
         Some(MigrateCommand::Rollback { proceed: ProceedArgs { migration, no_wait }, checkpoint }) => {
-            let (call, body) = (migration.command("rollback", !no_wait), json!({ "checkpoint": checkpoint }));
+            let call = migration.command("rollback", !no_wait);
+            let body = json!({ "checkpoint": checkpoint });
             (&migration.client, MigrationCall { body: Some(body), wants_rollback: true, ..call })
         }
     };

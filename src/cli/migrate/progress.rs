@@ -35,7 +35,8 @@ pub(super) async fn follow(
     shows_progress: bool,
 ) -> Result<MigrationResponse> {
     let path = format!("migrations/{}", encode_segment(&migration.id));
-    let (mut display, mut answered_at) = (shows_progress.then(ProgressDisplay::new), Instant::now());
+    let mut display = shows_progress.then(ProgressDisplay::new);
+    let mut answered_at = Instant::now();
     while !migration.has_ended() {
         if let Some(display) = &mut display {
             display.show(&migration)?;
@@ -71,7 +72,8 @@ impl ProgressDisplay {
     }
 
     fn show(&mut self, migration: &MigrationResponse) -> std::io::Result<()> {
-        let (now, state) = (Instant::now(), migration.state());
+        let now = Instant::now();
+        let state = migration.state();
         let rate = self.rate.update(now, migration.transferred_bytes);
         let rate = rate.map(|rate| format!(", {}/s", format_bytes(rate))).unwrap_or_default();
         let line = format!("{}{rate}", report::progress(migration));
@@ -116,7 +118,8 @@ mod tests {
 
     #[test]
     fn rate_covers_only_recent_samples() {
-        let (start, mut rate) = (Instant::now(), TransferRate::default());
+        let start = Instant::now();
+        let mut rate = TransferRate::default();
         let samples = [(0, 500), (1, 1500), (2, 4500), (4, 4500), (6, 4500), (7, 0)];
         let rates = samples.map(|(seconds, bytes)| rate.update(start + Duration::from_secs(seconds), bytes));
         assert_eq!(rates, [None, Some(1000.0), Some(2000.0), Some(1000.0), None, None]);

@@ -26,8 +26,8 @@ pub(super) fn plan(migration: &MigrationResponse) -> String {
 /// Describes the phase and the bytes of an active migration.
 pub(super) fn progress(migration: &MigrationResponse) -> String {
     // A workload that runs grows beyond its estimate.
-    let (sent, total) =
-        (migration.transferred_bytes, migration.size_estimate.max(migration.transferred_bytes));
+    let sent = migration.transferred_bytes;
+    let total = migration.size_estimate.max(migration.transferred_bytes);
     format!("{}: {} of {}", sanitize(&migration.state()), size(sent), size(total))
 }
 
@@ -71,7 +71,9 @@ pub(super) fn print(migration: &MigrationResponse, is_success: bool) -> Result<(
     out.flush()?;
     let is_requested_rollback = |code: &str| is_success && code == "migration.rolled_back";
     if let Some(error) = migration.error.as_ref().filter(|error| !is_requested_rollback(&error.code)) {
-        let (mut err, paint, code) = (err(), TermPainter::stderr(), sanitize(&error.code));
+        let mut err = err();
+        let paint = TermPainter::stderr();
+        let code = sanitize(&error.code);
         let label = if is_success {
             paint.yellow(format!("warning[{code}]"))
         } else {

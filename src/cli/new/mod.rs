@@ -48,7 +48,8 @@ pub(super) struct Args {
 impl Args {
     /// Returns where the project gets Kailash from, or `None` if it is no Cargo project.
     fn source(&self) -> Result<Option<KailashSource>, Issue> {
-        let (location, rev) = (self.kailash.as_deref(), self.rev.as_deref());
+        let location = self.kailash.as_deref();
+        let rev = self.rev.as_deref();
         if self.template == ProjectTemplate::Node {
             return KailashSource::resolve(location, rev, Path::new(env!("CARGO_MANIFEST_DIR"))).map(Some);
         }
@@ -76,7 +77,8 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
         write_new(&path, text).with_context(|| format!("cannot write `{}`", path.display()))?;
     }
 
-    let (mut out, paint) = (out(), TermPainter::stdout());
+    let mut out = out();
+    let paint = TermPainter::stdout();
     let names: Vec<_> = files.iter().map(|(file, _)| *file).collect();
     writeln!(out, "created {} with {}", paint.bold(&folder_text), names.join(", "))?;
     if let Some(KailashSource::Folder(sources)) = &source {

@@ -38,7 +38,8 @@ pub(super) fn print(out: &mut impl Write, types: &[&RegisteredType]) -> io::Resu
             writeln!(out, "\n| parameter | type | usage | description |\n|---|---|---|---|")?;
         }
         for parameter in &parameters {
-            let (kind, doc) = (escape_cell(&parameter.kind), escape_cell(&parameter.doc));
+            let kind = escape_cell(&parameter.kind);
+            let doc = escape_cell(&parameter.doc);
             let requirement = escape_cell(&parameter.requirement());
             writeln!(
                 out,

@@ -136,7 +136,8 @@ fn describe(registered: &RegisteredType) -> Json {
 }
 
 fn write_table(out: &mut impl Write, types: &[&RegisteredType]) -> io::Result<()> {
-    let (paint, width) = (TermPainter::stdout(), width());
+    let paint = TermPainter::stdout();
+    let width = width();
     let name_width = types.iter().map(|registered| registered.spec().name.len()).max().unwrap_or(0);
     let mut category = "";
     for registered in types {

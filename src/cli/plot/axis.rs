@@ -77,7 +77,8 @@ pub(super) fn downsample(points: &[(i64, f64)], columns: usize) -> Vec<(i64, f64
     let columns = points.chunks(width).flat_map(|column| {
         let by_value = |left: &&(i64, f64), right: &&(i64, f64)| left.1.total_cmp(&right.1);
         let finite = || column.iter().filter(|(_, value)| value.is_finite());
-        let (low, high) = (finite().min_by(by_value), finite().max_by(by_value));
+        let low = finite().min_by(by_value);
+        let high = finite().max_by(by_value);
         let extremes = low.into_iter().chain(high.filter(|high| low != Some(*high)));
         let mut extremes: Vec<_> = extremes.map(|(at, value)| (*at, clamp_value(*value))).collect();
         extremes.sort_by_key(|(at, _)| *at);

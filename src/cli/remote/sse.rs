@@ -70,7 +70,8 @@ impl SseParser {
     }
 
     fn dispatch(&mut self) -> Option<SseMessage> {
-        let (mut event, mut data) = (std::mem::take(&mut self.event), std::mem::take(&mut self.data));
+        let mut event = std::mem::take(&mut self.event);
+        let mut data = std::mem::take(&mut self.data);
         data.pop()?;
         if event.is_empty() {
             "message".clone_into(&mut event);

@@ -180,7 +180,8 @@ fn start(args: &StartRolloutArgs) -> Result<ExitCode> {
 }
 
 fn steer(args: &TargetArgs, action: &str, goals: &[&str]) -> Result<ExitCode> {
-    let (client, (kind, name)) = (args.output.host.client()?, &args.rollout);
+    let client = args.output.host.client()?;
+    let (kind, name) = &args.rollout;
     let path = format!("{}/{action}", path_of(kind, name));
     let status = block_on(client.call(Method::POST, &path))?.map_err(Refusal::from)?;
     show(&client, status, &args.output, goals)

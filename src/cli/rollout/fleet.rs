@@ -87,7 +87,8 @@ pub(in crate::cli) fn main(args: &Args) -> Result<ExitCode> {
 }
 
 fn drain(args: &DrainArgs, method: Method, confirmation: &str) -> Result<ExitCode> {
-    let (client, path) = (args.host.client()?, format!("fleet/{}/drain", encode_segment(&args.id)));
+    let client = args.host.client()?;
+    let path = format!("fleet/{}/drain", encode_segment(&args.id));
     block_on(client.send_empty(method, &path))?.map_err(Refusal::from)?;
     writeln!(err(), "{} {confirmation}", sanitize(&args.id))?;
     Ok(ExitCode::SUCCESS)
@@ -101,7 +102,8 @@ fn print(
 ) -> Result<ExitCode> {
     let client = args.host.client()?;
     let response: Json = block_on(client.call(method, path))?.map_err(Refusal::from)?;
-    let (lines, mut out) = (if args.json { vec![response.to_string()] } else { lines(&response)? }, out());
+    let lines = if args.json { vec![response.to_string()] } else { lines(&response)? };
+    let mut out = out();
     lines.iter().try_for_each(|line| writeln!(out, "{line}"))?;
     out.flush()?;
     Ok(ExitCode::SUCCESS)

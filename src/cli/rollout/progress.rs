@@ -30,9 +30,11 @@ pub(in crate::cli) async fn wait(client: &HostClient, kind: &str, name: &str) ->
 
 /// Polls a rollout until it has ended or is paused. Returns its last status, also as the host wrote it.
 pub(super) async fn follow(client: &HostClient, kind: &str, name: &str) -> Result<(RolloutReport, Json)> {
-    let (path, started) = (path_of(kind, name), Instant::now());
+    let path = path_of(kind, name);
+    let started = Instant::now();
     let mut status: Json = client.get_json(&path, &[]).await.map_err(Refusal::from)?;
-    let (mut shown, mut answered_at) = (String::new(), Instant::now());
+    let mut shown = String::new();
+    let mut answered_at = Instant::now();
     loop {
         let report: RolloutReport = serde_json::from_value(status.clone())?;
         let line = report.progress();

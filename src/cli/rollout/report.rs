@@ -48,7 +48,9 @@ impl RolloutReport {
             1..=5 => format!(": {}", updated.join(", ")),
             _ => String::new(),
         };
-        let (state, count, total) = (self.shown_state().replace('_', " "), updated.len(), self.hosts.len());
+        let state = self.shown_state().replace('_', " ");
+        let count = updated.len();
+        let total = self.hosts.len();
         let line = format!(
             "{}/{}: {state}, version {} on {count} of {total} hosts",
             self.kind, self.name, self.version

@@ -85,7 +85,8 @@ pub(in crate::cli) fn execute_and_report(
             }));
         }
     };
-    let (control, on_hang_up) = (handle.control(), handle.control());
+    let control = handle.control();
+    let on_hang_up = handle.control();
     // A lost terminal does not mean that the run is unwanted, so suspend a journaled run instead of cancelling it.
     signals.on_hang_up(move || on_hang_up.suspend().unwrap_or_else(|_| on_hang_up.cancel()));
     signals.on_cancel(move || control.cancel());

@@ -29,7 +29,8 @@ pub(super) fn list(workflow: &Workflow, json: bool) -> Result<()> {
     if json {
         return file::write(None, &format!("{:#}\n", workflow.input_schema()));
     }
-    let (declared, variables) = (workflow.inputs(), workflow.unconnected_variables());
+    let declared = workflow.inputs();
+    let variables = workflow.unconnected_variables();
     let rows: Vec<InputRow> = match declared {
         Some(declared) => declared.iter().map(|input| declared_row(workflow, input, &variables)).collect(),
         None => open_rows(workflow, &variables),
@@ -83,8 +84,8 @@ fn open_rows(workflow: &Workflow, mut variables: &[UnconnectedVariable]) -> Vec<
             let named = parameters.of_node(&node.id).into_iter().flatten();
             let named = named.filter(|(name, _)| node.config.ports.input(name).is_none());
             rows.extend(named.map(|(name, value)| {
-                let (name, requirement) =
-                    (format!("{}.{name}", node.id), describe_requirement(Some(value), false));
+                let name = format!("{}.{name}", node.id);
+                let requirement = describe_requirement(Some(value), false);
                 InputRow { name, kind: "any".to_owned(), requirement, doc: String::new() }
             }));
             let has_row = |name: &str| {
@@ -132,7 +133,8 @@ fn describe_requirement(default: Option<&Value>, required: bool) -> String {
 }
 
 fn print(rows: &[InputRow], declared: bool) -> io::Result<()> {
-    let (mut out, paint) = (term::out(), TermPainter::stdout());
+    let mut out = term::out();
+    let paint = TermPainter::stdout();
     if rows.is_empty() {
         writeln!(out, "The workflow takes no inputs.")?;
         return out.flush();

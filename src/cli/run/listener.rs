@@ -99,7 +99,8 @@ fn report_signal_wait(event: &Event, reported: &AtomicBool) {
     let text = format!(
         "node `{unit}` waits for the signal `{signal}`{until}, but a run without a host cannot receive signals"
     );
-    let (label, help) = (TermPainter::stderr().yellow("note"), "run it with `kailash serve` to send it one");
+    let label = TermPainter::stderr().yellow("note");
+    let help = "run it with `kailash serve` to send it one";
     // Stderr may be closed.
     drop(writeln!(err(), "{label}: {}: {help}", sanitize(&text)));
 }

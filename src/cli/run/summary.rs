@@ -43,7 +43,8 @@ pub(super) fn print_unfinished(
 ) -> io::Result<()> {
     print_nodes(workflow, &unfinished.results, &unfinished.errors, durations)?;
     print_totals(unfinished.status, workflow, &unfinished.results, elapsed)?;
-    let (mut err, paint) = (err(), TermPainter::stderr());
+    let mut err = err();
+    let paint = TermPainter::stderr();
     for (node, error) in json_output::failures(unfinished) {
         let label = paint.red(format!("error[{}]", error.code()));
         let node = node.map(|node| format!("node `{node}`: ")).unwrap_or_default();
@@ -81,7 +82,9 @@ fn print_nodes(
     failed: &[NodeError],
     durations: &NodeDurations,
 ) -> io::Result<()> {
-    let (mut out, paint, width) = (out(), TermPainter::stdout(), width());
+    let mut out = out();
+    let paint = TermPainter::stdout();
+    let width = width();
     let longest = workflow.nodes().iter().take(MAX_NODES).map(|node| columns(&node.id)).max();
     let id_width = longest.unwrap_or(0).min(28);
     for node in workflow.nodes().iter().take(MAX_NODES) {
@@ -109,7 +112,8 @@ fn print_nodes(
 
 /// Writes abbreviated values below their node or heading.
 fn write_outputs(out: &mut impl Write, outputs: &Map) -> io::Result<()> {
-    let (paint, width) = (TermPainter::stdout(), width());
+    let paint = TermPainter::stdout();
+    let width = width();
     let name_width = outputs.keys().map(|name| columns(name)).max().unwrap_or(0).min(24);
     for (name, value) in outputs {
         let name = padded(&one_line(name, name_width.max(8)), name_width);
@@ -139,8 +143,10 @@ fn print_totals(
     results: &Results,
     elapsed: Duration,
 ) -> io::Result<()> {
-    let (mut out, paint) = (out(), TermPainter::stdout());
-    let (done, skipped) = (results.to_map().len(), results.skipped().count());
+    let mut out = out();
+    let paint = TermPainter::stdout();
+    let done = results.to_map().len();
+    let skipped = results.skipped().count();
     let counts = [done, workflow.nodes().len().saturating_sub(done + skipped), skipped];
     let parts = counts.iter().zip(["done", "failed", "skipped"]).filter(|(count, _)| **count > 0);
     let parts: Vec<String> = parts.map(|(count, label)| format!("{count} {label}")).collect();

@@ -24,7 +24,8 @@ pub(super) struct Args {
 
 /// Posts `action`, which is `resume` or `cancel`, and prints the status of the run.
 pub(super) fn main(args: &Args, action: &str, as_json: bool) -> Result<ExitCode> {
-    let (client, path) = (args.host.client()?, format!("runs/{}/{action}", args.run));
+    let client = args.host.client()?;
+    let path = format!("runs/{}/{action}", args.run);
     let run: Json =
         journal::block_on(client.send_json(Method::POST, &path, &json!({})))?.map_err(Refusal::from)?;
     let mut out = out();

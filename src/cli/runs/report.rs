@@ -74,7 +74,8 @@ impl SalvageReport<'_> {
         let more = if is_exact { "" } else { " and more" };
         let mut table = String::new();
         writeln!(table, "segments  {} read", self.salvage.segments())?;
-        let (read, saved) = (self.salvage.records(), self.saved_records());
+        let read = self.salvage.records();
+        let saved = self.saved_records();
         writeln!(table, "records   {read} read, {saved} saved, {lost}{more} lost")?;
         let counts = [SalvageOutcome::Whole, SalvageOutcome::Cut, SalvageOutcome::Lost]
             .map(|outcome| self.count(outcome));

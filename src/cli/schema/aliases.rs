@@ -120,7 +120,8 @@ mod tests {
         for (types, usual, aliases) in KEYS.iter().chain(VALUES) {
             // A build may lack some of the types.
             for registered in types.iter().filter_map(|name| registry.get(name).ok()) {
-                let (name, mut schema) = (registered.spec().name, registered.schema().clone());
+                let name = registered.spec().name;
+                let mut schema = registered.schema().clone();
                 add(name, &mut schema);
                 let text = schema.to_string();
                 let added = [format!("An alias of `{usual}`."), format!("^({})$", aliases.join("|"))];

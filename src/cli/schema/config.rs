@@ -26,7 +26,8 @@ pub(super) fn required_parameters(registered: &RegisteredType) -> Vec<&str> {
 
 /// Returns the schema of the config of `registered`, to be embedded at the URI fragment `location`.
 pub(super) fn schema(registered: &RegisteredType, location: &str) -> Json {
-    let (spec, required) = (registered.spec(), required_parameters(registered));
+    let spec = registered.spec();
+    let required = required_parameters(registered);
     let mut config = registered.schema().clone();
     relocate(&mut config, location);
     for (name, property) in config["properties"].as_object_mut().into_iter().flatten() {

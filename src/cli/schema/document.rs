@@ -187,8 +187,8 @@ mod tests {
             let pointer = percent_encoding::percent_decode_str(&reference[1..]).decode_utf8().unwrap();
             assert!(schema.pointer(&pointer).is_some(), "{reference}");
         }
-        let (own, base) =
-            (references(&schema["$defs"]["config.acme/Menu (v2)"]), location("config.acme/Menu (v2)"));
+        let own = references(&schema["$defs"]["config.acme/Menu (v2)"]);
+        let base = location("config.acme/Menu (v2)");
         assert!(own.contains(&format!("{base}/$defs/MenuRule")), "{own:?}");
         assert!(own.iter().all(|reference| reference.starts_with(&base)), "{own:?}");
     }

@@ -51,7 +51,8 @@ pub(super) fn compare(args: &Args, host_path: &Path, pod_path: &Path) -> Result<
 }
 
 fn simulate(hosts: &[HostProfile], pods: &mut [PlaceRules], policy: SimulatedPolicy) -> Result<PolicyReport> {
-    let (mut pool, mut placed) = (ResourcePool::new(hosts), 0);
+    let mut pool = ResourcePool::new(hosts);
+    let mut placed = 0;
     let (policy, name) = policy.resolve();
     for (number, pod) in pods.iter_mut().enumerate() {
         pod.policy = Some(policy);
@@ -109,7 +110,8 @@ fn read<const N: usize, const T: usize>(
         series::column_by_name(table.columns(), name).with_context(|| format!("`{}`", path.display()))?;
     }
     let position = |(name, _): ColumnRequest| series::column_by_name(table.columns(), name).ok();
-    let (numbers, texts) = (numbers.map(position), texts.map(position));
+    let numbers = numbers.map(position);
+    let texts = texts.map(position);
     for column in numbers.into_iter().flatten() {
         table.set_type(column, ColumnType::Number).map_err(with_path)?;
     }

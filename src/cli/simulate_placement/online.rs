@@ -15,7 +15,9 @@ const MAX_LINE_BYTES: usize = 4096;
 /// rest on a different pool than the caller's.
 pub(super) fn decide(policy: AllocationPolicy) -> Result<()> {
     let mut session = PlacementSession { policy, hosts: SimulatedHosts::default(), pool: None, pods: 0 };
-    let (mut input, mut out, mut line) = (stdin().lock(), out(), String::new());
+    let mut input = stdin().lock();
+    let mut out = out();
+    let mut line = String::new();
     for number in 1_u64.. {
         let at_line = || format!("line {number}");
         line.clear();

@@ -46,7 +46,8 @@ fn render_json(adaptive: &ReplayOutcome, fixed: &ReplayOutcome) -> String {
 fn render_table(named: [(&str, &ReplayOutcome); 2]) -> String {
     let mut text = format!("{:<18}{:>10}{:>14}{:>14}\n", "", "uses", "cold starts", "idle minutes");
     for (name, outcome) in named {
-        let (cold, idle) = (outcome.cold.len(), outcome.idle_minutes());
+        let cold = outcome.cold.len();
+        let idle = outcome.idle_minutes();
         // Writing to a `String` cannot fail.
         let _written = writeln!(text, "{name:<18}{:>10}{cold:>14}{idle:>14}", outcome.uses);
     }
@@ -79,10 +80,12 @@ fn step_line(mut changes: Vec<(i64, i64)>, end: i64) -> Vec<(i64, f64)> {
     changes.retain(|(minute, _)| *minute < end);
     changes.push((end, 0));
     changes.sort_unstable();
-    let (mut points, mut sum) = (Vec::new(), 0);
+    let mut points = Vec::new();
+    let mut sum = 0;
     for group in changes.chunk_by(|left, right| left.0 == right.0) {
         let [(minute, _), ..] = group else { continue };
-        let (at, previous) = (minute * MINUTE, sum);
+        let at = minute * MINUTE;
+        let previous = sum;
         sum += group.iter().map(|(_, change)| change).sum::<i64>();
         points.extend([(at, previous as f64), (at, sum as f64)]);
     }

@@ -14,7 +14,8 @@ use crate::cli::term::{err, out};
 /// Prints a decision for each line of stdin until it ends. An invalid line is reported on stderr and gets `0,0`,
 /// because the caller waits for one response per line.
 pub(super) fn decide() -> Result<()> {
-    let (mut policy, mut out) = (Policy::new(Config::default())?, out());
+    let mut policy = Policy::new(Config::default())?;
+    let mut out = out();
     for line in stdin().lock().lines() {
         let line = line?;
         let decision = if let Some((key, minute, count)) = parse_use(&line) {

@@ -86,7 +86,8 @@ impl TryFrom<Value> for CaseDuration {
 }
 
 fn parse_duration(text: &str) -> Option<Duration> {
-    let (mut rest, mut millis) = (text.trim(), 0_u64);
+    let mut rest = text.trim();
+    let mut millis = 0_u64;
     loop {
         let (count, tail) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?);
         let (unit, tail) = tail.split_at(tail.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(tail.len()));
@@ -129,7 +130,8 @@ impl CasesFile {
     pub(super) fn tests(&self, workflow: &Workflow) -> Result<Vec<WorkflowTest>, Vec<Issue>> {
         let shared = with_fakes(WorkflowTest::new(workflow), &self.fakes, "fakes");
         let shared = shared.map_err(|error| vec![Issue::from_error(&error)])?;
-        let (mut tests, mut issues) = (Vec::new(), Vec::new());
+        let mut tests = Vec::new();
+        let mut issues = Vec::new();
         for (index, case) in self.cases.iter().enumerate() {
             match case.extend(shared.clone(), &format!("cases[{index}]")) {
                 Ok(test) => tests.push(test),

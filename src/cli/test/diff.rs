@@ -34,9 +34,11 @@ fn edits<'t>(old: &[&'t str], new: &[&'t str]) -> Vec<(char, &'t str)> {
     let prefix = old.iter().zip(new).take_while(|(a, b)| a == b).count();
     let suffix =
         old[prefix..].iter().rev().zip(new[prefix..].iter().rev()).take_while(|(a, b)| a == b).count();
-    let (a, b) = (&old[prefix..old.len() - suffix], &new[prefix..new.len() - suffix]);
+    let a = &old[prefix..old.len() - suffix];
+    let b = &new[prefix..new.len() - suffix];
     let mut edits: Vec<_> = old[..prefix].iter().map(|line| (' ', *line)).collect();
-    let (mut i, mut j) = (0, 0);
+    let mut i = 0;
+    let mut j = 0;
     if a.len().saturating_mul(b.len()) <= MAX_CELLS {
         let common = common_lengths(a, b);
         while i < a.len() && j < b.len() {
@@ -84,7 +86,8 @@ mod tests {
 
     #[test]
     fn long_diff_is_cut() {
-        let (old, new) = ("a\n".repeat(3000), "b\n".repeat(3000));
+        let old = "a\n".repeat(3000);
+        let new = "b\n".repeat(3000);
         assert!(diff(&old, &new).ends_with("- a\n  ... and 5800 more lines"));
     }
 }

@@ -42,7 +42,8 @@ pub(super) fn find(arguments: &[PathBuf]) -> Result<Vec<CasesPath>, Refusal> {
     let mut found: Vec<CasesPath> = Vec::new();
     for argument in arguments {
         let metadata = argument.metadata().map_err(|error| Error::io(argument, error))?;
-        let (mut files, mut document) = (Vec::new(), None);
+        let mut files = Vec::new();
+        let mut document = None;
         let mut expected = "NAME.test.yaml".to_owned();
         if metadata.is_dir() {
             search(argument, &mut files)?;
@@ -76,7 +77,8 @@ fn search(folder: &Path, files: &mut Vec<PathBuf>) -> Result<(), Error> {
     let unreadable = |error| Error::io(folder, error);
     for entry in folder.read_dir().map_err(unreadable)? {
         let entry = entry.map_err(unreadable)?;
-        let (name, path) = (entry.file_name(), entry.path());
+        let name = entry.file_name();
+        let path = entry.path();
         if name.as_encoded_bytes().starts_with(b".") || IGNORED_FOLDERS.iter().any(|ignored| name == *ignored)
         {
             continue;

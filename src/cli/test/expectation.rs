@@ -99,7 +99,8 @@ impl CaseExpectation {
             });
         }
         if let Some(expected) = self.elapsed {
-            let (expected, actual) = (duration_text(expected.0), duration_text(run.elapsed()));
+            let expected = duration_text(expected.0);
+            let actual = duration_text(run.elapsed());
             found.extend((expected != actual).then(|| format!("elapsed: expected {expected}, got {actual}")));
         }
         found
@@ -160,12 +161,14 @@ fn calls_mismatch(subject: &str, expected: &ExpectedCalls, mut calls: Vec<Map>) 
 }
 
 fn value_mismatch(subject: &str, expected: &Value, actual: &Value) -> Option<String> {
-    let (expected_json, actual_json) = (sorted_json(expected), sorted_json(actual));
+    let expected_json = sorted_json(expected);
+    let actual_json = sorted_json(actual);
     // Bytes and arrays are expected in their JSON form, and 1 equals 1.0.
     if expected == actual || (expected_json == actual_json && !actual_json.is_null()) {
         return None;
     }
-    let (expected, actual) = (inline(&expected_json), inline(&actual_json));
+    let expected = inline(&expected_json);
+    let actual = inline(&actual_json);
     if expected.len().max(actual.len()) <= MAX_INLINE_BYTES {
         return Some(format!("{subject}: expected {expected}, got {actual}"));
     }

@@ -19,7 +19,8 @@ pub(super) struct CaseResult {
 
 impl CaseResult {
     pub(super) fn new(file: &str, name: &str) -> Self {
-        let (file, name) = (file.to_owned(), name.to_owned());
+        let file = file.to_owned();
+        let name = name.to_owned();
         Self { file, name, passed: false, problems: Vec::new(), snapshot_updated: false }
     }
 }
@@ -50,7 +51,8 @@ impl TestReport {
     }
 
     fn print(&self, case: &CaseResult) -> io::Result<()> {
-        let (mut out, paint) = (out(), TermPainter::stdout());
+        let mut out = out();
+        let paint = TermPainter::stdout();
         if self.cases.last().is_none_or(|last| last.file != case.file) {
             writeln!(out, "{}", paint.bold(sanitize(&case.file)))?;
         }

@@ -128,7 +128,8 @@ impl EdgeSynchronizer {
     pub fn update_local(&self, data: Map, is_delta: bool) -> Result<SyncState> {
         state::checksum(&data)?;
         let mut position = self.lock();
-        let (mut next, timestamp) = (*position, self.clock.now());
+        let mut next = *position;
+        let timestamp = self.clock.now();
         let version = next
             .version
             .checked_add(1)
@@ -161,7 +162,8 @@ impl EdgeSynchronizer {
     /// Code `sync.value` for data that is too large; a storage failure. Nothing changes then.
     pub fn apply_remote(&self, remote: &SyncState) -> Result<PullOutcome> {
         let mut position = self.lock();
-        let (mut next, mut conflict) = (*position, None);
+        let mut next = *position;
+        let mut conflict = None;
         let rejection = match remote.verify() {
             true => (!self.prefers(remote, &next)).then_some("Conflict: local state preferred"),
             false => Some("the checksum does not match the data"),
@@ -211,7 +213,8 @@ impl EdgeSynchronizer {
     /// A storage failure.
     pub fn confirm_sync(&self, version: u64) -> Result<u64> {
         let mut position = self.lock();
-        let (mut next, mut count) = (*position, 0);
+        let mut next = *position;
+        let mut count = 0;
         while count < next.pending && self.read::<PendingChange>(&next.pending_key(count))?.version <= version
         {
             count += 1;
@@ -289,7 +292,8 @@ impl EdgeSynchronizer {
         version: u64,
         error: Option<&str>,
     ) -> Result<Write> {
-        let (success, error) = (error.is_none(), error.unwrap_or_default().into());
+        let success = error.is_none();
+        let error = error.unwrap_or_default().into();
         next.events += 1;
         put(
             event_key(next.events - 1),

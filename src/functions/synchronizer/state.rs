@@ -49,7 +49,8 @@ fn digest(text: &[u8]) -> u128 {
 
 /// Writes what Python's `json.dumps(data, sort_keys=True)` does.
 fn python_json(data: &Map) -> serde_json::Result<Vec<u8>> {
-    let (mut json, mut text) = (serde_json::to_value(data)?, Vec::new());
+    let mut json = serde_json::to_value(data)?;
+    let mut text = Vec::new();
     json.sort_all_objects();
     json.serialize(&mut serde_json::Serializer::with_formatter(&mut text, PythonFormatter))?;
     Ok(text)

@@ -20,7 +20,8 @@ struct NeighbourPull {
 /// Returns the y of the centre of each vertex.
 pub(super) fn assign_y(layers: &Layering, heights: &[f64], ports: &PortOffsets) -> Vec<f64> {
     let count = layers.vertex_count();
-    let (mut incoming, mut outgoing) = (empty_pulls(count), empty_pulls(count));
+    let mut incoming = empty_pulls(count);
+    let mut outgoing = empty_pulls(count);
     for (edge, from, to) in layers.steps() {
         let source_offset = if from < layers.node_count { ports.source[edge] } else { 0.0 };
         let target_offset = if to < layers.node_count { ports.target[edge] } else { 0.0 };
@@ -73,7 +74,8 @@ fn straighten(layers: &Layering, heights: &[f64], ports: &PortOffsets, y: &mut [
             let ends = [y[chain[0]] + ports.source[edge], y[chain[chain.len() - 1]] + ports.target[edge]];
             let mut rest = &chain[1..chain.len() - 1];
             while !rest.is_empty() {
-                let (mut from, mut to) = (f64::MIN, f64::MAX);
+                let mut from = f64::MIN;
+                let mut to = f64::MAX;
                 let fits = rest.iter().take_while(|vertex| {
                     let (above, below) = free_range(layers, heights, y, position_of[**vertex], **vertex);
                     let free = from.max(above) <= to.min(below);
@@ -131,7 +133,8 @@ fn settle(row: &[usize], nodes: usize, heights: &[f64], sides: &[&Vec<Vec<Neighb
     // Blocks of touching vertices: (weighted sum of targets, weight, count).
     let mut blocks: Vec<(f64, f64, usize)> = Vec::with_capacity(row.len());
     for (vertex, gap) in row.iter().zip(&gaps) {
-        let (mut target, mut weight) = (0.0, 0.0);
+        let mut target = 0.0;
+        let mut weight = 0.0;
         for pull in sides.iter().flat_map(|side| &side[*vertex]) {
             target += pull.weight * (y[pull.other] + pull.offset);
             weight += pull.weight;

@@ -30,7 +30,8 @@ impl Layering {
         }
         let mut chains = Vec::with_capacity(edges.len());
         for edge in edges {
-            let (first, last) = (layer_of[edge.from], layer_of[edge.to]);
+            let first = layer_of[edge.from];
+            let last = layer_of[edge.to];
             if first >= last {
                 chains.push(Vec::new());
                 continue;

@@ -108,7 +108,8 @@ fn swap_adjacent(
     for _ in 0..4 {
         let mut changed = false;
         for left in 1..row.len() {
-            let (a, b) = (row[left - 1], row[left]);
+            let a = row[left - 1];
+            let b = row[left];
             let current = crossed(&predecessors[a], &predecessors[b], position_of)
                 + crossed(&successors[a], &successors[b], position_of);
             let swapped = crossed(&predecessors[b], &predecessors[a], position_of)

@@ -38,7 +38,8 @@ impl PortOffsets {
 
 /// Returns whether a back edge passes below the nodes rather than above them.
 pub(super) fn passes_below(edge: &LayoutEdge, layers: &Layering, y: &[f64]) -> bool {
-    let (first, last) = (layers.layer_of[edge.to], layers.layer_of[edge.from]);
+    let first = layers.layer_of[edge.to];
+    let last = layers.layer_of[edge.from];
     let between = layers.rows[first.min(last)..=first.max(last)].iter().flatten();
     let (top, bottom) = between
         .fold((f64::MAX, f64::MIN), |(top, bottom), vertex| (top.min(y[*vertex]), bottom.max(y[*vertex])));

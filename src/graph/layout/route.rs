@@ -36,7 +36,8 @@ impl LayerColumns {
                     .filter(|edge| layers.layer_of[if end == 0 { edge.from } else { edge.to }] == index);
                 attached.map(|edge| edge.label_widths[end]).fold(0.0, f64::max)
             };
-            let (right_padding, left_padding) = (label_width(0), label_width(1));
+            let right_padding = label_width(0);
+            let left_padding = label_width(1);
             x += if index > 0 { left_padding } else { 0.0 };
             columns.push(LayerColumn { left: x, right: x + width, left_padding, right_padding });
             let steps = layers.steps().filter(|(_, from, _)| layers.layer_of[*from] == index).count();
@@ -75,8 +76,8 @@ pub(super) fn route(
         };
         paths.push(match lane {
             Some(lane) => {
-                let (last, first) =
-                    (columns.0[layers.layer_of[edge.from]], columns.0[layers.layer_of[edge.to]]);
+                let last = columns.0[layers.layer_of[edge.from]];
+                let first = columns.0[layers.layer_of[edge.to]];
                 route_back(
                     [from, to],
                     [last.right + last.right_padding, first.left - first.left_padding],
@@ -151,7 +152,8 @@ fn route_back(ends: [Point; 2], sides: [f64; 2], lane: BackEdgeLane) -> EdgePath
 
 /// Returns the point one corner radius away from `from`, in the direction of `to`.
 fn toward(from: Point, to: Point) -> Point {
-    let (dx, dy) = (to.x - from.x, to.y - from.y);
+    let dx = to.x - from.x;
+    let dy = to.y - from.y;
     let length = dx.hypot(dy).max(0.001);
     let fraction = CORNER_RADIUS.min(length / 2.0) / length;
     Point { x: from.x + dx * fraction, y: from.y + dy * fraction }
@@ -187,7 +189,8 @@ fn assign_lanes(
     for index in back {
         let edge = &edges[index];
         let below = passes_below(edge, layers, y);
-        let (first, last) = (layers.layer_of[edge.to], layers.layer_of[edge.from]);
+        let first = layers.layer_of[edge.to];
+        let last = layers.layer_of[edge.from];
         let overlaps =
             |lane: &&(usize, usize, bool, f64)| lane.2 == below && lane.0 <= last && first <= lane.1;
         let number = used.iter().filter(overlaps).map(|lane| lane.3 + 1.0).fold(0.0, f64::max);

@@ -31,7 +31,8 @@ impl SignerKey {
     /// Code `artifact.signature`.
     pub fn of_valid(signature: &ArtifactSignature, hash: &ArtifactHash, len: u64) -> Result<Self> {
         let verify = || {
-            let (key, signature) = (from_hex::<32>(&signature.key)?, from_hex::<64>(&signature.signature)?);
+            let key = from_hex::<32>(&signature.key)?;
+            let signature = from_hex::<64>(&signature.signature)?;
             UnparsedPublicKey::new(&ED25519, key).verify(&message(hash, len), &signature).ok()?;
             Some(Self(key))
         };
@@ -172,8 +173,8 @@ mod tests {
 
     #[test]
     fn signature_covers_hash_length_and_domain() {
-        let (hash, policy) =
-            (ArtifactHash::of(b"a"), SignaturePolicy::new(vec![PUBLIC.parse().unwrap()], true));
+        let hash = ArtifactHash::of(b"a");
+        let policy = SignaturePolicy::new(vec![PUBLIC.parse().unwrap()], true);
         let signature = key().sign(&hash, 1);
         policy.check(&hash, 1, Some(&signature)).unwrap();
         let bare = to_hex(key().0.sign(&message(&hash, 1)[DOMAIN.len()..]).as_ref());

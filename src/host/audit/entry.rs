@@ -80,7 +80,8 @@ mod tests {
     #[test]
     fn write_line_matches_serde() {
         let bare = AuditEntry::new("keys add", "a \"name\"\n");
-        let (key, address) = (Some("0123".into()), "::1".parse().ok());
+        let key = Some("0123".into());
+        let address = "::1".parse().ok();
         let full =
             AuditEntry { key, address, run: Some(RunId::generate()), status: Some(403), ..bare.clone() };
         for entry in [bare, full] {

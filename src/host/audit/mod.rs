@@ -62,7 +62,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl AuditLog {
     pub(super) fn new(config: &Config) -> Self {
-        let (data, section) = (&config.host.data, &config.audit);
+        let data = &config.host.data;
+        let section = &config.audit;
         // Two series of two files each.
         let mut activity_file_bytes = section.max_bytes / 4;
         if section.max_bytes == AuditSection::default().max_bytes {

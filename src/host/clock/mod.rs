@@ -54,7 +54,8 @@ struct Inner {
 impl HostClock {
     /// Continues from the checkpoint in the data folder. Blocks.
     pub(super) fn open(config: &Config) -> Self {
-        let (system, data) = (SystemClock::default(), &config.host.data);
+        let system = SystemClock::default();
+        let data = &config.host.data;
         let file = config.journal.enabled.then(|| data.join(FILE));
         let checkpoint = file.as_deref().and_then(load).unwrap_or_else(|| {
             // Release 0.1.0 stored deadlines in wall-clock time, and its last write is the latest time known to have passed.

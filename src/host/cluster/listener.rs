@@ -60,7 +60,9 @@ pub(super) async fn listen(
             tracing::debug!(%error, "a peer disconnected right after connecting");
             continue;
         }
-        let (tls, handler, streams) = (tls.clone(), Arc::clone(&handler), streams.clone());
+        let tls = tls.clone();
+        let handler = Arc::clone(&handler);
+        let streams = streams.clone();
         let serving = async move {
             match tls {
                 None => {

@@ -59,11 +59,12 @@ impl Cluster {
     /// Prepares the cluster of `config` for the host `identity`, without starting it. Traced requests of peers are
     /// recorded in `spans`.
     pub(super) fn prepare(config: &Config, identity: &Identity, spans: Spans) -> Self {
-        let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
+        let stop = CancellationToken::new();
+        let tasks = TaskTracker::new();
         let observer = Arc::new(ClusterObserver::new(spans));
         let observing = SharedObserver(observer.clone());
-        let (lifecycle, is_configured) =
-            (watch::Sender::default(), config.cluster != ClusterSection::default());
+        let lifecycle = watch::Sender::default();
+        let is_configured = config.cluster != ClusterSection::default();
         let (sender, receiver) = streams::queue();
         let dial =
             identity.tls.as_ref().and_then(Tls::peers).as_ref().map_or_else(plain_dial, PeerTls::stream_dial);
@@ -94,7 +95,8 @@ impl Cluster {
             let error = Error::new(ErrorKind::Conflict, "cluster.twice", message);
             return Err(error.with_hint("remove one of them").with_retry(Retry::Never));
         }
-        let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
+        let stop = CancellationToken::new();
+        let tasks = TaskTracker::new();
         let observer = Arc::new(ClusterObserver::new(Spans::default()));
         Ok(Self {
             coordination,
@@ -184,7 +186,8 @@ struct ClusterStarter {
 
 impl ClusterStarter {
     async fn start(self: Arc<Self>) -> Result<Coordinator> {
-        let (Config { cluster, host, .. }, identity) = (&self.config, &self.identity);
+        let Config { cluster, host, .. } = &self.config;
+        let identity = &self.identity;
         let listener = match cluster.listen {
             Some(address) => Some(bind(address).await?),
             None => None,
@@ -208,7 +211,8 @@ impl ClusterStarter {
         let (coordinator, service) = opened?;
         // Keep serving peers until this member has transferred its leadership.
         let stop_listening = CancellationToken::new();
-        let (stop, service_stopped) = (self.stop.clone(), stop_listening.clone());
+        let stop = self.stop.clone();
+        let service_stopped = stop_listening.clone();
         self.tasks.spawn(
             async move {
                 service.run(stop).await;

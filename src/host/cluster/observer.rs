@@ -93,7 +93,8 @@ fn log(event: &GroupEvent) {
         }
         GroupEvent::PeerBack { host } => tracing::info!(%host, "a cluster member is reachable again"),
         GroupEvent::MembersChanged { voters, learners } => {
-            let (voters, learners) = (voters.len(), learners.len());
+            let voters = voters.len();
+            let learners = learners.len();
             tracing::info!(voters, learners, "the cluster membership changed");
         }
         GroupEvent::DiskFull => tracing::warn!("the disk is full: cluster writes wait for free space"),

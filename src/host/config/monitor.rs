@@ -91,7 +91,8 @@ impl MonitorSection {
 
     /// Converts the section to the settings of the monitor.
     pub(in crate::host) fn settings(&self) -> MonitorSettings {
-        let (alerts, health) = (AlertSettings::default(), HealthSettings::default());
+        let alerts = AlertSettings::default();
+        let health = HealthSettings::default();
         let interval = i64::try_from(self.every_s).unwrap_or(0) * SECOND;
         MonitorSettings {
             store: StoreSettings {

@@ -26,7 +26,8 @@ impl KeyNames {
     /// Moves the values in `layer` to the former names, so that layers override each other whichever name they use.
     pub(super) fn normalize(&mut self, layer: &mut Table) {
         for (former, new) in RENAMED_KEYS {
-            let ((section, former_key), (_, new_key)) = (split(former), split(new));
+            let (section, former_key) = split(former);
+            let (_, new_key) = split(new);
             let Some(Value::Table(section)) = layer.get_mut(section) else { continue };
             if let Some(value) = section.remove(new_key) {
                 section.insert(former_key.to_owned(), value);
@@ -127,7 +128,8 @@ mod tests {
 
     #[test]
     fn errors_name_the_key_that_set_the_value() {
-        let (former, new) = ("monitor.every_s", "monitor.interval_s");
+        let former = "monitor.every_s";
+        let new = "monitor.interval_s";
         for (earlier, later) in [(former, new), (new, former)] {
             for add in SOURCES {
                 let layers = add(Layers::new(), earlier, "1").unwrap();

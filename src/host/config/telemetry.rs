@@ -91,8 +91,8 @@ mod tests {
             let config = Layers::new().text(file).unwrap().variables(variables).unwrap().config();
             config.ok().map(|config| config.telemetry.otlp_endpoint.map(String::from).unwrap_or_default())
         };
-        let (standard, is_built) =
-            (("OTEL_EXPORTER_OTLP_ENDPOINT", "http://standard"), cfg!(feature = "otlp"));
+        let standard = ("OTEL_EXPORTER_OTLP_ENDPOINT", "http://standard");
+        let is_built = cfg!(feature = "otlp");
         assert_eq!(endpoint("", &[standard]).unwrap(), if is_built { "http://standard" } else { "" });
         let explicit = "[telemetry]\notlp_endpoint = 'http://own'";
         assert_eq!(endpoint(explicit, &[standard]).as_deref(), is_built.then_some("http://own"));

@@ -104,7 +104,8 @@ impl AlertForwarder {
         });
         for notification in notifications {
             let alert = kailash_nodes::edge::readable(&notification)?;
-            let (record, device) = (new_record(RecordContent::Alert(alert)), &self.device.0);
+            let record = new_record(RecordContent::Alert(alert));
+            let device = &self.device.0;
             // An idle device on a busy machine must not write. After a restart, a lasting cause raises the alert again.
             if device.section.spare_flash && MachineMetrics::is_about_machine(&notification.alert) {
                 device.events.add_sample(record.encode()?);

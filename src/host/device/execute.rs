@@ -55,7 +55,8 @@ pub struct StageResult {
 
 impl PipelineRun {
     pub(crate) fn new(workflow: &Workflow, outcome: Arc<RunOutcome>) -> Self {
-        let (times, error) = ((outcome.began, outcome.at), outcome.error.as_ref());
+        let times = (outcome.began, outcome.at);
+        let error = outcome.error.as_ref();
         let result = match &outcome.results {
             Some(results) => recorder::result_of(results, outcome.status, times, error),
             None => recorder::result_without_output(workflow.document(), outcome.status, times, error),

@@ -116,7 +116,8 @@ pub(super) struct DeviceParts<'a> {
 impl Device {
     /// Opens the device whose results `recorder` stores, and registers its pipelines. Contacts no hub.
     pub(super) async fn open(recorder: &ResultRecorder, parts: &DeviceParts<'_>) -> Result<Self> {
-        let (section, data) = (parts.config.edge.clone().unwrap_or_default(), &parts.config.host.data);
+        let section = parts.config.edge.clone().unwrap_or_default();
+        let data = &parts.config.host.data;
         let folder = data.join(FOLDER);
         let entries_folder = section.pipeline_cache_dir.clone().unwrap_or_else(|| data.join("pipelines"));
         private_folder(&entries_folder)?;
@@ -153,7 +154,9 @@ impl Device {
         let device = self.clone();
         // No run can end once the log is broken.
         supervisor.start("results", FailurePolicy::StopHost, move |stop| device.clone().maintain_log(stop));
-        let (device, monitoring, alerts) = (self.clone(), monitoring.clone(), alerts.clone());
+        let device = self.clone();
+        let monitoring = monitoring.clone();
+        let alerts = alerts.clone();
         supervisor.start("events", FailurePolicy::Restart, move |stop| {
             device.clone().collect_events(monitoring.clone(), alerts.clone(), stop)
         });

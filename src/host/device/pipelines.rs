@@ -211,7 +211,8 @@ impl Device {
     /// Registers the new and changed pipelines of the replica, and removes the deleted ones. Returns their names.
     pub(super) async fn load_pipelines(&self) -> Result<Vec<Text>> {
         let mut previous = lock(&self.0.pipelines.loaded).clone();
-        let (mut loaded, mut changed) = (BTreeMap::new(), Vec::new());
+        let mut loaded = BTreeMap::new();
+        let mut changed = Vec::new();
         for entry in self.list_shared(PIPELINES_PREFIX)? {
             let name = Text::from(&entry.key[PIPELINES_PREFIX.len()..]);
             let known = previous.remove(&name).filter(|known| known.entry.value == entry.value);

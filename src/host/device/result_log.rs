@@ -226,7 +226,8 @@ impl ResultLog {
             "undelivered results were dropped for lack of room; raise `edge.outbox_mb`"
         );
         let notice = value!({"event": "results_dropped", "results": dropped, "total": total});
-        let (id, at) = (RunId::generate(), SystemClock::default().now());
+        let id = RunId::generate();
+        let at = SystemClock::default().now();
         let record = DeviceRecord { id, at, content: RecordContent::Alert(notice) };
         // Waiting for a full disk here would hold up the upload that frees it.
         self.enqueue(&record.encode()?, false).map(drop)

@@ -114,15 +114,17 @@ pub(super) struct IdRanges(Mutex<HashMap<u64, RangeInclusive<RunId>>>);
 impl ResultLog {
     /// Returns the index of the record with `id`. Blocks.
     pub(super) fn find(&self, id: RunId) -> Result<Option<u64>> {
-        let (segments, mut end) = (self.segment_log().segments(), None);
+        let segments = self.segment_log().segments();
+        let mut end = None;
         lock(&self.id_ranges.0).retain(|first, _| *first >= self.first());
         for (first, _) in segments.into_iter().rev() {
             let to = end.replace(first);
             if lock(&self.id_ranges.0).get(&first).is_some_and(|range| !range.contains(&id)) {
                 continue;
             }
-            let (mut found, mut lowest, mut highest) =
-                (None, RunId::from_u128(u128::MAX), RunId::from_u128(0));
+            let mut found = None;
+            let mut lowest = RunId::from_u128(u128::MAX);
+            let mut highest = RunId::from_u128(0);
             self.scan_ids(first, to.unwrap_or(u64::MAX), |index, seen| {
                 (lowest, highest) = (lowest.min(seen), highest.max(seen));
                 found = (seen == id).then_some(index).or(found);
@@ -161,9 +163,11 @@ impl Device {
     }
 
     fn read_page(&self, filter: &ResultFilter) -> Result<ResultPage> {
-        let (log, expiry) = (&self.0.log, self.expiry());
+        let log = &self.0.log;
+        let expiry = self.expiry();
         let end = filter.before.map_or(log.next(), |before| before.min(log.next()));
-        let (mut page, mut bytes) = (ResultPage::default(), 0);
+        let mut page = ResultPage::default();
+        let mut bytes = 0;
         for index in (log.first()..end).rev() {
             let is_full = page.results.len() >= filter.limit.clamp(1, MAX_PAGE_RESULTS);
             if is_full || bytes > MAX_PAGE_BYTES || end - index > MAX_SCANNED_RECORDS {

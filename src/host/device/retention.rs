@@ -43,7 +43,9 @@ impl ResultExpiry {
 
 impl Device {
     pub(super) fn expiry(&self) -> ResultExpiry {
-        let (log, section, cursor) = (&self.0.log, &self.0.section, self.0.log.cursor());
+        let log = &self.0.log;
+        let section = &self.0.section;
+        let cursor = self.0.log.cursor();
         let outbox = if cursor.expects_hub { cursor.delivered.next } else { log.next() };
         let surplus = section
             .max_results
@@ -90,7 +92,8 @@ impl Device {
 
     /// Returns the end of the oldest segments whose first and last records have expired.
     fn end_of_expired(&self) -> Result<u64> {
-        let (log, expiry) = (&self.0.log, self.expiry());
+        let log = &self.0.log;
+        let expiry = self.expiry();
         let has_expired = |index| Ok(log.read(index)?.is_some_and(|record| expiry.applies(index, &record)));
         let mut end = log.first();
         let starts = log.segment_log().segments().into_iter().skip(1).map(|(first, _)| first);

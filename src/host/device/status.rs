@@ -88,7 +88,8 @@ impl Device {
     /// Returns the state. It reads a few records, and never waits for the hub.
     #[must_use]
     pub fn status(&self) -> DeviceStatus {
-        let (log, cursor) = (&self.0.log, self.0.log.cursor());
+        let log = &self.0.log;
+        let cursor = self.0.log.cursor();
         let sync = self.hub_address().map(|(hub, device)| SyncState {
             hub: hub.as_str().to_owned(),
             device,

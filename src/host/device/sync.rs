@@ -119,12 +119,14 @@ impl Device {
 
     /// Exchanges changes until neither side has any. Returns the hub's revision and this replica's head at that point.
     async fn exchange_entries(&self, client: &HubClient, key: &str) -> Result<(Text, Cursor)> {
-        let (store, mut batch) = (&self.0.entries, None);
+        let store = &self.0.entries;
+        let mut batch = None;
         for _ in 0..MAX_STEPS {
             let pull = store.replica().pull(HUB).encode()?;
             let message = uplink::encode(&SyncRequest { pull, batch })?;
             let reply: SyncReply = client.exchange(uplink::SYNC_PATH, key, message).await?;
-            let (incoming, hub_pull) = (Batch::decode(reply.batch)?, Pull::decode(reply.pull)?);
+            let incoming = Batch::decode(reply.batch)?;
+            let hub_pull = Pull::decode(reply.pull)?;
             let is_last = incoming.is_last();
             for key in store.receive(HUB, incoming).await?.conflicts {
                 tracing::warn!(

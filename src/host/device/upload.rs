@@ -58,7 +58,8 @@ impl Device {
         state: &mut UploadState,
         report: &mut SyncReport,
     ) -> Result<Text> {
-        let (end, mut repositions) = (self.0.log.next(), 0);
+        let end = self.0.log.next();
+        let mut repositions = 0;
         // A position of the hub other than the cursor, at which it needs nothing before the cursor.
         let mut checked = None;
         loop {
@@ -69,7 +70,8 @@ impl Device {
             if !upload.records.is_empty() {
                 self.0.log.save_cursor().await;
             }
-            let (started, sent_bytes) = (Instant::now(), upload.records.bytes() + upload.samples.bytes());
+            let started = Instant::now();
+            let sent_bytes = upload.records.bytes() + upload.samples.bytes();
             let reply = match client.exchange::<UploadReply>(uplink::UPLOAD_PATH, key, message).await {
                 Ok(reply) => reply,
                 Err(error) => {
@@ -151,7 +153,8 @@ impl Device {
         let is_result = |record: &&[u8]| matches!(DeviceRecord::peek(record), Ok((_, RecordKind::Result, _)));
         let (results, rejected_results) = self
             .blocking(move |device| {
-                let (records, mut rejected_results) = (upload.records.iter().collect::<Vec<_>>(), 0);
+                let records = upload.records.iter().collect::<Vec<_>>();
+                let mut rejected_results = 0;
                 let mut dropped = 0;
                 rejected.sort_by_key(|rejected| rejected.index);
                 for RejectedRecord { index, reason } in rejected {
@@ -192,7 +195,8 @@ impl Device {
     async fn follow(&self, position: LogPosition) -> Result<()> {
         self.blocking(move |device| {
             let log = &device.0.log;
-            let (cursor, first) = (log.delivered(), log.first());
+            let cursor = log.delivered();
+            let first = log.first();
             let mut common = log.locate(position)?.unwrap_or(first);
             // A record that was too large to send never moved the hub's position.
             while common < cursor

@@ -95,7 +95,8 @@ mod tests {
         command.args([flags, "sh", "-c", script, "sh"]).arg(std::env::current_exe().unwrap());
         let output =
             command.args(["--exact", &format!("{module}::{test}")]).env(MARKER, "1").output().unwrap();
-        let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+        let out = String::from_utf8_lossy(&output.stdout);
+        let err = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success() && out.contains("1 passed"), "{out}{err}");
         false
     }
@@ -128,7 +129,8 @@ mod tests {
             wait_for(&first, &["b mdns", "c static"]).await;
             wait_for(&second, &["a mdns", "c mdns"]).await;
             let hosts = first.hosts();
-            let (announced, listed) = (&hosts[0].0, &hosts[1].0);
+            let announced = &hosts[0].0;
+            let listed = &hosts[1].0;
             assert_eq!((announced.region.as_deref(), listed.region.as_deref()), (Some("eu"), Some("listed")));
             assert_eq!(announced.url.as_deref(), Some("http://127.0.0.1:9"));
             assert_eq!(elsewhere.hosts(), []);

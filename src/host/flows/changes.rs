@@ -46,7 +46,8 @@ impl Flows {
             let nodes: Vec<_> = version.workflow.nodes().iter().map(|node| &node.id).collect();
             let NodePlacement { elsewhere, isolate } = placement;
             elsewhere.check(&nodes)?;
-            let (remote, desired) = (elsewhere, DesiredState::Running);
+            let remote = elsewhere;
+            let desired = DesiredState::Running;
             let mut deployment =
                 Deployment { version: version.number, parameters, remote, isolate, desired, rollout: None };
             if let Ok(previous) = this.load_deployment(&name).await
@@ -162,7 +163,8 @@ impl Flows {
         T: Send + 'static,
         Fut: Future<Output = Result<T>> + Send,
     {
-        let (this, name) = (self.clone(), Text::from(name));
+        let this = self.clone();
+        let name = Text::from(name);
         let changed = task::spawn(async move {
             let is_shut_down = this.0.is_shut_down.lock().await;
             if *is_shut_down {

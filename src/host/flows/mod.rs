@@ -88,11 +88,14 @@ struct Inner {
 
 impl Flows {
     pub(super) fn new(workflows: Workflows, services: Services, config: &Config) -> Self {
-        let (flows, is_shut_down) = (Mutex::default(), tokio::sync::Mutex::default());
+        let flows = Mutex::default();
+        let is_shut_down = tokio::sync::Mutex::default();
         let store = Arc::new(FlowStore::new(&config.host.data));
-        let (command, folder) = (config.flows.part.clone().into(), config.host.folder.clone());
+        let command = config.flows.part.clone().into();
+        let folder = config.host.folder.clone();
         let policy = kailash_nodes::policy::NodePolicy::of(&services);
-        let (redis, isolation) = (config.distributed.clone(), IsolationConfig { command, folder, policy });
+        let redis = config.distributed.clone();
+        let isolation = IsolationConfig { command, folder, policy };
         Self(Arc::new(SyncBox::new(Inner {
             workflows,
             services,
@@ -123,7 +126,8 @@ impl Flows {
     }
 
     async fn save_deployment(&self, name: &Text, deployment: &Deployment) -> Result<()> {
-        let (name, deployment) = (name.clone(), deployment.clone());
+        let name = name.clone();
+        let deployment = deployment.clone();
         self.blocking(move |store| store.save(&name, &deployment)).await
     }
 

@@ -217,7 +217,8 @@ mod tests {
     #[test]
     fn invalid_hosts_are_rejected_and_the_secret_is_never_shown() {
         let [camera, detect] = [Text::from("camera"), Text::from("detect")];
-        let (nodes, secret) = ([&camera, &detect], "s".repeat(32));
+        let nodes = [&camera, &detect];
+        let secret = "s".repeat(32);
         let remote = |node: &Text, url: &str, secret: &str| RemoteNodes {
             hosts: [(node.clone(), url.to_owned())].into(),
             secret: secret.to_owned(),

@@ -50,7 +50,8 @@ impl RedisPeers {
     async fn listen(&self, node: &str, control: &FlowControl) -> Result<()> {
         let mut listener = self.sockets().await?.listen(node);
         loop {
-            let (connection, control) = (listener.accept().await?, control.clone());
+            let connection = listener.accept().await?;
+            let control = control.clone();
             task::spawn(async move {
                 if let Err(error) = control.serve(connection).await {
                     tracing::debug!(%error, "a link connection to another host failed");

@@ -39,7 +39,8 @@ pub(in crate::host) struct NodeIntake {
 
 impl FlowCounts {
     fn of(flow: &SupervisedFlow) -> Self {
-        let (stats, is_failed) = (flow.stats(), flow.state().standing == FlowStatus::Failed);
+        let stats = flow.stats();
+        let is_failed = flow.state().standing == FlowStatus::Failed;
         let failed_items: u64 = stats.nodes.iter().map(|node| node.failed).sum();
         let nodes = stats.nodes.iter().zip(flow.ages());
         let nodes =
@@ -206,6 +207,7 @@ fn successor(current: Option<Deployment>, version: u32, parameters: Map) -> Depl
         outside => outside.map(Box::new),
     };
     let origin = RolloutOrigin { replaced, is_unassigned: false };
-    let (remote, desired) = (RemoteNodes::default(), DesiredState::Running);
+    let remote = RemoteNodes::default();
+    let desired = DesiredState::Running;
     Deployment { version, parameters, remote, isolate, desired, rollout: Some(origin) }
 }

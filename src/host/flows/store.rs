@@ -167,7 +167,8 @@ impl FlowStore {
 
     pub(super) fn remove(&self, name: &str) -> Result<()> {
         // Delete the deployment first: the other files have no effect without it.
-        let (file, folder) = (self.file(name), self.0.join(name));
+        let file = self.file(name);
+        let folder = self.0.join(name);
         fs::remove_file(&file).map_err(|error| Error::io(&file, error))?;
         fs::remove_dir_all(&folder).map_err(|error| Error::io(&folder, error))
     }

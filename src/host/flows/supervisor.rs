@@ -98,8 +98,13 @@ struct FlowFailure {
 
 impl SupervisedFlow {
     fn new(name: Text, definition: FlowDefinition, status: FlowStatus, phase: SupervisorPhase) -> Self {
-        let (restarts, results, control, serving) = (0, Map::new(), None, JoinSet::new());
-        let (since, previous_stats, log) = (now(), Vec::new(), VecDeque::new());
+        let restarts = 0;
+        let results = Map::new();
+        let control = None;
+        let serving = JoinSet::new();
+        let since = now();
+        let previous_stats = Vec::new();
+        let log = VecDeque::new();
         let progress = Mutex::new(FlowProgress {
             status,
             since,
@@ -110,7 +115,8 @@ impl SupervisedFlow {
             previous_stats,
             log,
         });
-        let (stop, phase) = (CancellationToken::new(), watch::Sender::new(phase));
+        let stop = CancellationToken::new();
+        let phase = watch::Sender::new(phase);
         Self { name, definition: Mutex::new(Arc::new(definition)), stop, progress, phase }
     }
 
@@ -136,7 +142,8 @@ impl SupervisedFlow {
             task::spawn(async move {
                 flow.supervise(&launcher, peers.as_deref()).await;
                 if flow.lock().status == FlowStatus::Ended {
-                    let (name, deployment) = (flow.name.clone(), flow.definition().deployment.clone());
+                    let name = flow.name.clone();
+                    let deployment = flow.definition().deployment.clone();
                     let saved = task::spawn_blocking(move || store.mark_ended(&name, deployment)).await;
                     if let Ok(Err(error)) = saved {
                         tracing::warn!(flow = %flow.name, %error, "cannot store that the flow has ended");
@@ -217,7 +224,8 @@ impl SupervisedFlow {
         launcher: &FlowLauncher,
         peers: Option<&HostPeers>,
     ) -> Result<(Map, bool), FlowFailure> {
-        let (launcher, definition) = (launcher.clone(), self.definition());
+        let launcher = launcher.clone();
+        let definition = self.definition();
         // Starting reads the durable links from disk.
         let started = task::spawn_blocking(move || match &definition.workflow {
             Some((workflow, params)) => launcher.start(workflow, params),
@@ -319,7 +327,8 @@ impl SupervisedFlow {
     }
 
     pub(super) fn state(&self) -> FlowState {
-        let (definition, progress) = (self.definition(), self.lock());
+        let definition = self.definition();
+        let progress = self.lock();
         FlowState {
             name: self.name.clone(),
             version: definition.deployment.version,
@@ -336,8 +345,8 @@ impl SupervisedFlow {
     /// Returns the statistics for the metrics.
     pub(super) fn stats(&self) -> FlowStats {
         let progress = self.lock();
-        let (is_running, nodes) =
-            (progress.status == FlowStatus::Running, accumulate(progress.nodes(), &progress.previous_stats));
+        let is_running = progress.status == FlowStatus::Running;
+        let nodes = accumulate(progress.nodes(), &progress.previous_stats);
         FlowStats { name: self.name.clone(), is_running, restarts: progress.restarts, nodes }
     }
 

@@ -124,7 +124,8 @@ impl Functions {
 
     /// Rejects the deletion of an artifact that a host may still have to load.
     pub(crate) async fn check_unused(&self, hash: &ArtifactHash) -> Result<()> {
-        let (records, digits) = (self.0.rollouts.overviews(KIND).await?, hash.to_string());
+        let records = self.0.rollouts.overviews(KIND).await?;
+        let digits = hash.to_string();
         let is_user =
             |record: &&SubjectOverview| record.versions().any(|version| version.hash == digits.as_str());
         let Some(SubjectOverview { name, .. }) = records.iter().find(is_user) else { return Ok(()) };

@@ -37,7 +37,8 @@ impl Functions {
         config.insert("function", name);
         builder.add_node(node::TYPE_NAME, NODE, config).output("output", format!("{NODE}.output"));
         let workflow = builder.build(self.0.workflows.registry())?;
-        let (params, priority) = (Params::new().with(NODE, "input", input), Priority::default());
+        let params = Params::new().with(NODE, "input", input);
+        let priority = Priority::default();
         Ok(Request { workflow, version: 0, params, priority, key: None, listened: false, parent: None })
     }
 

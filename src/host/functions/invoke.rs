@@ -59,7 +59,8 @@ impl Functions {
                 let hint = format!("it was taken back: see `kailash rollout status function/{name}`");
                 return Err(errors::not_found(name).with_hint(hint));
             }
-            let (mut hosts, mut refusal) = (self.other_hosts(&record.hosts), None);
+            let mut hosts = self.other_hosts(&record.hosts);
+            let mut refusal = None;
             let first = self.0.next_host.fetch_add(1, Ordering::Relaxed).checked_rem(hosts.len());
             hosts.rotate_left(first.unwrap_or(0));
             for host in hosts {
@@ -90,7 +91,8 @@ impl Functions {
     /// `function.not_found`; `function.unavailable` if no host is warm; the error of this host.
     pub async fn warm(&self, name: &str) -> Result<Vec<Text>> {
         let record = self.record(name).await?;
-        let (request, limit) = (FunctionRequest::Warm { name: name.into() }, reply_timeout(&record));
+        let request = FunctionRequest::Warm { name: name.into() };
+        let limit = reply_timeout(&record);
         let (own, mut replies) =
             tokio::join!(self.0.local.runtime.warm_up(name), self.ask_peers(&record.hosts, &request, limit));
         replies.push((self.host().clone(), own?));

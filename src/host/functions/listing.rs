@@ -109,7 +109,8 @@ impl Functions {
     /// # Errors
     /// `function.not_found`.
     pub async fn logs(&self, name: &str) -> Result<Vec<FunctionLogLine>> {
-        let (record, request) = (self.record(name).await?, FunctionRequest::Logs { name: name.into() });
+        let record = self.record(name).await?;
+        let request = FunctionRequest::Logs { name: name.into() };
         let mut logs = self.ask_peers::<Vec<LogLine>>(&record.hosts, &request, REPORT_TIMEOUT).await;
         logs.push((self.host().clone(), self.0.local.runtime.logs(name, 0)));
         let mut lines = Vec::new();

@@ -98,7 +98,8 @@ impl LocalFunctions {
         let FunctionPayload { language, mut spec } = FunctionPayload::of(name, version)?;
         (spec.id, spec.version) = (name.into(), version.version.clone());
         let function = self.loader.load(version.hash.parse()?, language, spec).await?;
-        let (mut versions, max_functions) = (self.versions(), self.loader.limits.max_functions);
+        let mut versions = self.versions();
+        let max_functions = self.loader.limits.max_functions;
         if versions.len() >= max_functions && !versions.contains_key(name) {
             let message = format!(
                 "cannot add the function `{name}`: this host has {max_functions}, which is its limit"
@@ -152,7 +153,8 @@ mod tests {
 
     #[tokio::test]
     async fn staged_function_is_freed_by_a_rollback_and_by_a_failed_successor() {
-        let (data, mut config) = (tempfile::tempdir().unwrap(), Config::default());
+        let data = tempfile::tempdir().unwrap();
+        let mut config = Config::default();
         config.host.data = data.path().into();
         let host = Host::start(config).await.unwrap();
         let version = |name: &str, code: &str| SubjectVersion {
@@ -161,7 +163,9 @@ mod tests {
             payload: value!({"language": "python", "spec": {}}),
         };
         let code = "def handler(): pass";
-        let (old, new, broken) = (version("1", code), version("2", code), version("3", "((("));
+        let old = version("1", code);
+        let new = version("2", code);
+        let broken = version("3", "(((");
         let local = &host.functions.0.local;
 
         local.serve("f", Some(&old)).await.unwrap();

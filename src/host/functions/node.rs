@@ -29,7 +29,8 @@ pub(super) fn register(registry: &mut Registry, link: FunctionsLink) -> Result<(
         let body = Body::future(move |mut inputs: Inputs, _| {
             let link = link.clone();
             async move {
-                let (name, input) = (inputs.text(0)?, inputs.take(1).unwrap_or(Value::Null));
+                let name = inputs.text(0)?;
+                let input = inputs.take(1).unwrap_or(Value::Null);
                 Ok(Outputs::one(link.get().await?.invoke(&name, input).await?.output).into())
             }
         });

@@ -112,7 +112,8 @@ impl FunctionServer for FunctionService {
 impl Functions {
     async fn serve_peer(&self, mut stream: FunctionStream) -> Result<()> {
         let Ok(request) = timeout(MESSAGE_TIMEOUT, read_chunk(&mut stream)).await else { return Ok(()) };
-        let (local, stream) = (&self.0.local, &mut stream);
+        let local = &self.0.local;
+        let stream = &mut stream;
         match request?.0 {
             FunctionRequest::Invoke { name, input } => reply(stream, local.invoke(&name, input).await).await,
             FunctionRequest::Warm { name } => reply(stream, local.runtime.warm_up(&name).await).await,

@@ -34,7 +34,8 @@ impl PythonFunction {
         let source = std::str::from_utf8(code).ok().filter(|source| source.len() <= MAX_SOURCE_BYTES);
         let source =
             source.ok_or_else(|| errors::invalid_module(&spec.id, "it is not UTF-8 of at most 1 MiB"))?;
-        let (driver, pool) = (include_str!("handler.py").into(), PythonPool::new(settings.clone()));
+        let driver = include_str!("handler.py").into();
+        let pool = PythonPool::new(settings.clone());
         let checked = Self {
             spec: spec.clone(),
             source: source.trim_start_matches('\u{feff}').to_owned(),
@@ -75,7 +76,8 @@ impl PythonFunction {
     }
 
     fn error(&self, error: PythonError) -> Error {
-        let (id, limits) = (&self.spec.id, self.spec.limits());
+        let id = &self.spec.id;
+        let limits = self.spec.limits();
         match error {
             PythonError::Timeout { .. } => errors::timeout(id, limits.timeout),
             PythonError::MemoryLimit => errors::memory_limit(id, limits.memory_bytes),
@@ -106,7 +108,8 @@ fn pool_settings(spec: &FunctionSpec, policy: &NodePolicy) -> Result<PythonSetti
         let error = errors::invalid(&spec.id, "`grants` and `fuel` apply only to WebAssembly");
         return Err(error.with_hint("remove them, or build a component with `kailash fn build`"));
     }
-    let (limits, mut settings) = (spec.limits(), policy.python_settings());
+    let limits = spec.limits();
+    let mut settings = policy.python_settings();
     if let Some(rules) = policy.settings() {
         let is_python = |name: &String| matches!(name.as_str(), "PythonCode" | "PythonCodeNode");
         if rules.types.as_ref().is_some_and(|types| !types.iter().any(is_python)) {
@@ -115,7 +118,8 @@ fn pool_settings(spec: &FunctionSpec, policy: &NodePolicy) -> Result<PythonSetti
             return Err(Error::new(ErrorKind::Denied, "policy.type", message)
                 .with_hint("list it in the host's config, or deploy WebAssembly"));
         }
-        let (memory_mb, timeout_s) = (rules.python.memory_mb, rules.python.timeout_s);
+        let memory_mb = rules.python.memory_mb;
+        let timeout_s = rules.python.timeout_s;
         if spec.memory_mb > memory_mb || spec.timeout_seconds > f64::from(timeout_s) {
             let reason =
                 format!("`nodes.python` of the host allows at most {memory_mb} MiB and {timeout_s} s");

@@ -45,7 +45,8 @@ impl Hub {
         params.push((size + 1).into());
         self.show_contacts().await;
         let catalog = self.current_catalog().await?;
-        let (rows, now) = (self.0.database.read().await?.fetch(&sql, params).await?, self.now());
+        let rows = self.0.database.read().await?.fetch(&sql, params).await?;
+        let now = self.now();
         let devices: Vec<_> =
             rows.iter().take(size).map(|row| summary(row, &catalog, now)).collect::<Result<_>>()?;
         let next = devices.last().filter(|_| rows.len() > size).map(|device| device.name.clone());
@@ -58,7 +59,8 @@ impl Hub {
     /// Kind `Missing`, code `hub.device_unknown`.
     pub async fn device(&self, name: &str) -> Result<DeviceSummary> {
         self.show_contacts().await;
-        let (catalog, sql) = (self.current_catalog().await?, format!("{SELECT_DEVICES} WHERE name = ?"));
+        let catalog = self.current_catalog().await?;
+        let sql = format!("{SELECT_DEVICES} WHERE name = ?");
         let row = self.0.database.read().await?.fetch_optional(&sql, params![name]).await?;
         summary(&row.ok_or_else(|| unknown_device(name))?, &catalog, self.now())
     }
@@ -112,8 +114,9 @@ impl Hub {
 }
 
 fn summary(row: &SqlRow, catalog: &PipelineCatalog, now: Timestamp) -> Result<DeviceSummary> {
-    let (name, labels, expires_at) =
-        (row.text("name")?, row.json("labels")?, row.optional_time("key_expires_ms")?);
+    let name = row.text("name")?;
+    let labels = row.json("labels")?;
+    let expires_at = row.optional_time("key_expires_ms")?;
     let status = if row.flag("is_revoked")? {
         DeviceStatus::Revoked
     } else if !row.flag("has_key")? {

@@ -65,7 +65,8 @@ impl Hub {
             let message = format!("a code can be valid for 1 to {MAX_CODE_SECONDS} s, not {seconds}");
             return Err(Error::invalid("hub.input", message).at("valid_s"));
         }
-        let (digits, now) = (random_hex::<CODE_BYTES>()?, self.now());
+        let digits = random_hex::<CODE_BYTES>()?;
+        let now = self.now();
         let expires_at = now.after(Duration::from_secs(seconds));
         let sql = "INSERT INTO hub_devices (name, labels, location, created_ms, code_hash, code_expires_ms) \
                    VALUES (?, ?, ?, ?, ?, ?) ON CONFLICT (name) DO UPDATE SET \
@@ -98,7 +99,8 @@ impl Hub {
         if device.is_none() {
             return Err(denied());
         }
-        let (key, expires_at) = (new_key()?, self.key_expiry(self.0.settings.key_days)?);
+        let key = new_key()?;
+        let expires_at = self.key_expiry(self.0.settings.key_days)?;
         let sql = "UPDATE hub_devices SET key_hash = ?, key_expires_ms = ?, is_revoked = 0, code_hash = NULL \
                    WHERE code_hash = ? RETURNING name";
         let mut transaction = self.0.database.write().await?;

@@ -40,7 +40,8 @@ impl RowFilter {
         // The sizes come first, because a full page of large records would not fit in memory.
         let (sql, params) = self.select("seq, CAST(LENGTH(record) AS BIGINT) AS bytes", size + 1);
         let sizes = connection.fetch(&sql, params).await?;
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         while count < sizes.len().min(size) && bytes < MAX_PAGE_BYTES {
             bytes += sizes[count].number::<u64>("bytes")?;
             count += 1;
@@ -48,7 +49,8 @@ impl RowFilter {
         if count == 0 {
             return Ok((Vec::new(), None));
         }
-        let (newest, oldest): (u64, u64) = (sizes[0].number("seq")?, sizes[count - 1].number("seq")?);
+        let newest: u64 = sizes[0].number("seq")?;
+        let oldest: u64 = sizes[count - 1].number("seq")?;
         self.require("seq BETWEEN ? AND ?", params![oldest, newest]);
         let (sql, params) = self.select(columns, count);
         Ok((connection.fetch(&sql, params).await?, (count < sizes.len()).then_some(oldest)))
@@ -69,7 +71,8 @@ impl Hub {
     /// # Errors
     /// Kind `Missing`, code `hub.device_unknown`; kind `Invalid` for the limit.
     pub async fn results(&self, query: &ResultQuery) -> Result<ResultPage> {
-        let (size, mut filter) = (page_size(query.limit)?, RowFilter::new("hub_results", query.before));
+        let size = page_size(query.limit)?;
+        let mut filter = RowFilter::new("hub_results", query.before);
         let mut connection = self.0.database.read().await?;
         match &query.device {
             Some(name) => filter.require("device = ?", params![device_id(&mut connection, name).await?]),
@@ -102,7 +105,8 @@ impl Hub {
     /// # Errors
     /// Kind `Missing`, code `hub.device_unknown`; kind `Invalid` for the limit.
     pub async fn events(&self, device: &str, query: &EventQuery) -> Result<EventPage> {
-        let (size, mut filter) = (page_size(query.limit)?, RowFilter::new("hub_events", query.before));
+        let size = page_size(query.limit)?;
+        let mut filter = RowFilter::new("hub_events", query.before);
         self.show_contacts().await;
         let mut connection = self.0.database.read().await?;
         filter.require("device = ?", params![device_id(&mut connection, device).await?]);
@@ -216,7 +220,8 @@ fn stored_event(row: &SqlRow) -> Result<StoredEvent> {
 }
 
 fn decode_event(row: &SqlRow) -> Result<StoredEvent> {
-    let (sequence, DeviceRecord { id, at, content }) = (row.number("seq")?, stored_record(row)?);
+    let sequence = row.number("seq")?;
+    let DeviceRecord { id, at, content } = stored_record(row)?;
     let kind = content.kind();
     let (RecordContent::Alert(content) | RecordContent::Log(content) | RecordContent::Sample(content)) =
         content

@@ -100,7 +100,8 @@ impl IngestQueue {
 impl Hub {
     /// Stores batches until the stop, and then those that are queued.
     pub(super) async fn ingest_until(self, stop: CancellationToken) -> Result<()> {
-        let (mut receiver, mut waiting) = (self.0.ingest.receiver.lock().await, VecDeque::new());
+        let mut receiver = self.0.ingest.receiver.lock().await;
+        let mut waiting = VecDeque::new();
         loop {
             if stop.is_cancelled() {
                 receiver.close();
@@ -152,13 +153,16 @@ impl Hub {
             stored.insert(row.integer("id")?, (stored_position(&row)?, row.number::<u64>("lost_records")?));
         }
 
-        let (mut outcomes, mut results, mut events) = (HashMap::new(), Vec::new(), Vec::new());
+        let mut outcomes = HashMap::new();
+        let mut results = Vec::new();
+        let mut events = Vec::new();
         for batch in batches {
             let Some(&(position, _)) = stored.get(&batch.device) else { continue };
             let outcome = decide(&batch, position);
             outcomes.insert(batch.device, outcome);
             if outcome.is_accepted {
-                let (device, at) = (batch.device, batch.received_at);
+                let device = batch.device;
+                let at = batch.received_at;
                 results.extend(batch.results.into_iter().map(|result| result_params(device, at, result)));
                 events.extend(batch.events);
             }
@@ -189,7 +193,9 @@ impl Hub {
 
 /// Takes the batches of the next transaction. A second batch of a device waits, because it depends on the first.
 fn take_group(waiting: &mut VecDeque<IngestJob>) -> Vec<IngestJob> {
-    let (mut group, mut devices, mut bytes) = (Vec::new(), HashSet::new(), 0);
+    let mut group = Vec::new();
+    let mut devices = HashSet::new();
+    let mut bytes = 0;
     for job in std::mem::take(waiting) {
         if bytes < MAX_GROUP_BYTES && devices.insert(job.0.device) {
             bytes += job.0.bytes();

@@ -38,7 +38,8 @@ impl Hub {
     /// # Errors
     /// As [`Hub::authenticate`]. After a storage error, the records may or may not be stored; a repeat is safe.
     pub async fn upload(&self, device: &DeviceIdentity, mut upload: Upload) -> Result<UploadReply> {
-        let (state, now) = (self.state_of(device).await?, self.now());
+        let state = self.state_of(device).await?;
+        let now = self.now();
         self.0.metrics.uploads.inc();
         let revision = self.catalog(state.catalog_token).await?.revision(&state, state.replica_token);
         let mut reply = UploadReply {
@@ -50,8 +51,10 @@ impl Hub {
         if !reply.is_accepted {
             upload.records = RecordBatch::default();
         }
-        let (has_records, report) = (!upload.records.is_empty(), std::mem::take(&mut upload.report));
-        let (id, max_bytes) = (state.id, self.max_record_bytes());
+        let has_records = !upload.records.is_empty();
+        let report = std::mem::take(&mut upload.report);
+        let id = state.id;
+        let max_bytes = self.max_record_bytes();
         let checked = match upload.records.bytes() + upload.samples.bytes() {
             ..=MAX_INLINE_BYTES => check(&upload, id, now, max_bytes),
             _ => run_blocking(move || check(&upload, id, now, max_bytes)).await?,

@@ -116,7 +116,8 @@ impl Keys {
     /// on that file are rejected until it is repaired. Blocks.
     #[must_use]
     pub fn open_unchecked(data: &Path) -> Self {
-        let (path, is_legacy_folder) = (data.join("keys.json"), loopback::is_legacy_folder(data));
+        let path = data.join("keys.json");
+        let is_legacy_folder = loopback::is_legacy_folder(data);
         Self(Arc::new(Inner { path, is_legacy_folder, state: Mutex::default() }))
     }
 
@@ -164,7 +165,8 @@ impl Keys {
         }
         let created = SystemClock::default().now();
         restrictions.check(&scopes, created)?;
-        let (id, secret) = (random_hex::<8>()?, random_hex::<32>()?);
+        let id = random_hex::<8>()?;
+        let secret = random_hex::<32>()?;
         let key = Key {
             hash: hash::encode(&secret, &restrictions),
             id,

@@ -70,13 +70,14 @@ impl Host {
         let clock = HostClock::open(&config);
         let storage = join_cluster(&config, &cluster, &clock, &unusable).await?;
 
-        let (profile, data_links) =
-            (directory::profile(&config, &identity.id, &registry), DataLinks::of(&cluster));
+        let profile = directory::profile(&config, &identity.id, &registry);
+        let data_links = DataLinks::of(&cluster);
         let data = data::open(&config, profile.clone(), &services, &cluster, data_links.clone()).await?;
         let workflows = Workflows::open(registry, &config, &unusable);
         exposure::schedule_findings(&config, &workflows).iter().for_each(exposure::Finding::log);
         confinement::workflow_findings(&workflows).iter().for_each(exposure::Finding::log);
-        let (bus, metrics) = (Bus::default(), Metrics::default());
+        let bus = Bus::default();
+        let metrics = Metrics::default();
         let settings = runtime_settings(&config, storage.as_ref(), &clock, &metrics, &spans, &bus);
         if let Some(node_metrics) = services.get::<NodeMetrics>() {
             metrics.add_nodes(node_metrics.clone());
@@ -122,10 +123,13 @@ impl Host {
         .await?;
         let mut device = None;
         if let Some(recorder) = result_recorder {
-            let (config, services, workflows) = (&config, &flow_services, &workflows);
+            let config = &config;
+            let services = &flow_services;
+            let workflows = &workflows;
             let parts =
                 DeviceParts { config, services, workflows, runs: &runs, clock: &clock, unusable: &unusable };
-            let (webhook, supervisor) = (webhook.as_mut(), &mut supervisor);
+            let webhook = webhook.as_mut();
+            let supervisor = &mut supervisor;
             device = Some(start_device(&recorder, &parts, &monitoring, webhook, &metrics, supervisor).await?);
         }
         tasks::spawn_clock(&config, clock.clone(), runs.clone(), &mut supervisor);

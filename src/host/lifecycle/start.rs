@@ -32,7 +32,8 @@ impl Host {
     pub(crate) async fn start_for(purpose: HostPurpose, config: Config, registry: Registry) -> Result<Self> {
         config.validate()?;
         let policy = config.node_policy()?;
-        let ((identity, unusable), spans) = (open_data_folder(&config)?, Spans::default());
+        let (identity, unusable) = open_data_folder(&config)?;
+        let spans = Spans::default();
         let cluster = Cluster::prepare(&config, &identity, spans.clone());
         let services = open_services(&config, policy, &cluster, &unusable).await?;
         // Without the box, the nested futures bring a caller's crate to the compiler's recursion limit.
@@ -52,7 +53,8 @@ impl Host {
     pub async fn with(config: Config, registry: Registry, services: Services) -> Result<Self> {
         config.validate()?;
         confinement::check_services(&config, &services)?;
-        let ((identity, unusable), spans) = (open_data_folder(&config)?, Spans::default());
+        let (identity, unusable) = open_data_folder(&config)?;
+        let spans = Spans::default();
         let cluster = match services.get::<Coordination>() {
             Some(provided) => Cluster::with_coordination(provided.clone(), &config)?,
             None => Cluster::prepare(&config, &identity, spans.clone()),

@@ -39,14 +39,16 @@ pub(super) fn spawn_certificate_watch(identity: &Identity, supervisor: &mut Supe
 
 /// Starts the tasks that take over, wake, resume and delete runs, and the one that watches the journal.
 pub(super) fn spawn_run_tasks(config: &Config, runs: &Runs, cluster: &Cluster, supervisor: &mut Supervisor) {
-    let (takeover_runs, coordinator) = (runs.clone(), cluster.coordination().if_started().cloned());
+    let takeover_runs = runs.clone();
+    let coordinator = cluster.coordination().if_started().cloned();
     supervisor.start("takeover", FailurePolicy::Restart, move |stop| {
         takeover_runs.clone().watch_remote_runs(coordinator.clone(), stop)
     });
     let timer_runs = runs.clone();
     supervisor.start("timers", FailurePolicy::Restart, move |stop| timer_runs.clone().run_timers(stop));
     let duration = Duration::from_secs(config.runs.slow_start_s);
-    let (ramp, backlog_runs) = (BacklogRamp { max_running: config.runs.max_running, duration }, runs.clone());
+    let ramp = BacklogRamp { max_running: config.runs.max_running, duration };
+    let backlog_runs = runs.clone();
     supervisor.start("backlog", FailurePolicy::Restart, move |stop| {
         backlog_runs.clone().resume_backlog(ramp, stop)
     });

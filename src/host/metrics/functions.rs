@@ -35,10 +35,12 @@ impl Collector for FunctionMetrics {
         encode("function_calls", "Calls of the served version, with the failed ones", |stats| stats.calls)?;
         encode("function_errors", "Failed calls of the served version", |stats| stats.errors)?;
         encode("function_cold_starts", "Calls before the version was warm", |stats| stats.cold_starts)?;
-        let (help, unit) = ("Duration of a successful call", Some(&Unit::Seconds));
+        let help = "Duration of a successful call";
+        let unit = Some(&Unit::Seconds);
         let mut family = encoder.encode_descriptor("function_duration", help, unit, MetricType::Histogram)?;
         for (function, _, stats) in &series {
-            let (labels, sum) = ([("function", function.as_str())], stats.success_time.as_secs_f64());
+            let labels = [("function", function.as_str())];
+            let sum = stats.success_time.as_secs_f64();
             let mut histogram = family.encode_family(&labels)?;
             histogram.encode_histogram::<NoLabelSet>(sum, stats.successes(), &buckets(stats), None)?;
         }

@@ -104,7 +104,8 @@ impl MachineMetrics {
     fn latest(&self, monitor: &Monitor, now: i64, series: &SeriesSelector) -> GaugeValues {
         let resource = series.resource.map(|resource| ("resource", resource));
         let selector = Selector { metric: Some(series.metric), edge: Some(LOCAL), tags: resource.as_slice() };
-        let (store, since) = (monitor.store(), now.saturating_sub(self.max_age_micros));
+        let store = monitor.store();
+        let since = now.saturating_sub(self.max_age_micros);
         // A series with more tags comes from a node that also measures this machine.
         let count = usize::from(resource.is_some()) + usize::from(series.label.is_some());
         let values = store.select(&selector).into_iter().filter_map(|id| {

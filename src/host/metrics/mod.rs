@@ -162,8 +162,10 @@ impl Metrics {
     pub(super) fn hook(&self) -> Hook {
         let this = self.clone();
         let count = |outcome| this.0.nodes.get_or_create_owned(&NodeLabels { outcome });
-        let (finished, failed, retried, skipped) =
-            (count("finished"), count("failed"), count("retried"), count("skipped"));
+        let finished = count("finished");
+        let failed = count("failed");
+        let retried = count("retried");
+        let skipped = count("skipped");
         let seconds = this.0.node_seconds.clone();
         Arc::new(move |event: &Event| match &event.what {
             EventKind::NodeFinished { duration_ms } => {
@@ -318,8 +320,8 @@ impl Collector for RunGauges {
             gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)?;
         }
         let quarantined = ConstGauge::new(i64::try_from(runs.quarantined().len()).unwrap_or(i64::MAX));
-        let (name, help) =
-            ("runs_quarantined", "Runs that are not resumed after repeated crashes of the host");
+        let name = "runs_quarantined";
+        let help = "Runs that are not resumed after repeated crashes of the host";
         quarantined.encode(encoder.encode_descriptor(name, help, None, quarantined.metric_type())?)?;
         let blocked = ConstGauge::new(i64::from(runs.is_blocked_on_journal()));
         for (name, help) in [

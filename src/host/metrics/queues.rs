@@ -43,7 +43,8 @@ struct FleetSnapshot {
 
 impl FleetSnapshot {
     async fn fetch(fleet: &Fleet) -> Result<Self> {
-        let (queues, workers) = (fleet.queues().await?, fleet.workers().await?);
+        let queues = fleet.queues().await?;
+        let workers = fleet.workers().await?;
         Ok(Self { queues, workers, dead_letters: fleet.dead_letter_count().await? })
     }
 }

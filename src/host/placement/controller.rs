@@ -23,8 +23,11 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Agent {
     pub(super) async fn control(self: Arc<Self>) -> Result<Infallible> {
-        let (mut views, clock) = (self.views.subscribe(), SystemClock::default());
-        let (mut controller, mut loads, mut measured) = (None, BTreeMap::new(), None::<Instant>);
+        let mut views = self.views.subscribe();
+        let clock = SystemClock::default();
+        let mut controller = None;
+        let mut loads = BTreeMap::new();
+        let mut measured = None::<Instant>;
         loop {
             let leader = self.coordinator.leader().map(|(_, leader)| leader.host);
             let is_leader = leader.is_some_and(|leader| self.view().controller(&leader) == Some(&self.host));

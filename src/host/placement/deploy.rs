@@ -57,7 +57,8 @@ impl Placement {
         parameters: Map,
         overrides: PlaceSection,
     ) -> Result<PlacedFlow> {
-        let (agent, name) = (self.0.agent()?, workflow.name());
+        let agent = self.0.agent()?;
+        let name = workflow.name();
         let spec = agent.flow_spec(workflow, parameters, &overrides).await?;
         let deployed = agent.fresh_view().await?.flows.get(name).cloned();
         if deployed.is_none() {
@@ -138,7 +139,8 @@ impl Placement {
     /// # Errors
     /// As [`Placement::stop`].
     pub async fn remove(&self, name: &str) -> Result<()> {
-        let (this, name) = (self.clone(), Text::from(name));
+        let this = self.clone();
+        let name = Text::from(name);
         // To its end, even if the caller is cancelled.
         let removal = task::spawn(async move { this.stop_and_delete(&name).await });
         removal.await.unwrap_or_else(|error| Err(Error::internal(format!("cannot remove a flow: {error}"))))
@@ -191,7 +193,8 @@ impl Agent {
         parameters: Map,
         overrides: &PlaceSection,
     ) -> Result<FlowSpec> {
-        let (parts, document) = (parts_of(workflow, overrides)?, write(workflow.document(), Dialect::Own)?);
+        let parts = parts_of(workflow, overrides)?;
+        let document = write(workflow.document(), Dialect::Own)?;
         let agent = Arc::clone(self);
         blocking(move || {
             // From the stored form, as the other hosts will build it.
@@ -201,7 +204,8 @@ impl Agent {
                 .runtime
                 .plan_part(&workflow, &params, &nodes)
                 .map_err(|issues| invalid_flow(&issues.into()))?;
-            let (id, topology) = (RunId::generate(), whole.topology());
+            let id = RunId::generate();
+            let topology = whole.topology();
             Ok(FlowSpec { id, version: 1, document, parameters, topology, parts, is_stopped: false })
         })
         .await
@@ -223,7 +227,8 @@ impl Agent {
         let deadline = Instant::now() + SETTLE_TIMEOUT;
         self.fresh_view().await?;
         loop {
-            let (view, state) = (self.view(), self.placed_flow(name).await?);
+            let view = self.view();
+            let state = self.placed_flow(name).await?;
             let flow = &find_flow(&view, name)?.value;
             let has_followed = state.parts.iter().all(|part| match part.status {
                 PartStatus::Running => !flow.is_stopped && part.version == Some(flow.version),
@@ -270,7 +275,8 @@ fn change(name: &str, current: Option<&Revised<FlowSpec>>, next: FlowSpec) -> Op
 
 /// Splits a workflow into parts, each with the rules of its nodes.
 fn parts_of(workflow: &Workflow, overrides: &PlaceSection) -> Result<BTreeMap<Text, PartSpec>> {
-    let (nodes, groups) = (workflow.nodes(), FlowRuntime::cycle_groups(workflow));
+    let nodes = workflow.nodes();
+    let groups = FlowRuntime::cycle_groups(workflow);
     let ids: Vec<Text> = nodes.iter().map(|node| node.id.clone()).collect();
     let mut section = workflow.document().place.clone().unwrap_or_default();
     for (node, rules) in overrides {

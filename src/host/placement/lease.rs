@@ -85,7 +85,8 @@ impl Agent {
 
     /// Takes the lease with a new token. It does not become free in between if an earlier process of this host held it.
     async fn acquire_lease(&self) -> Result<Grant> {
-        let (lease, ttl) = (lease_name(&self.host), LEASE_TTL.as_millis() as u64);
+        let lease = lease_name(&self.host);
+        let ttl = LEASE_TTL.as_millis() as u64;
         let propose = async |command| match self.coordinator.propose(command).await?.answer {
             CommandResponse::Held(grant) => Ok(grant.token),
             _ => Err(Error::internal("unexpected response to a lease command")),

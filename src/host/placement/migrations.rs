@@ -53,7 +53,8 @@ fn step_of(migration: &Migration, host: &str, view: &ClusterView) -> Option<Step
 impl Agent {
     pub(super) async fn run_migrations(self: Arc<Self>) -> Result<Infallible> {
         let mut running: BTreeMap<Text, (StepId, AbortOnDropHandle<()>)> = BTreeMap::new();
-        let (mut views, mut active) = (self.views.subscribe(), None::<BTreeSet<Text>>);
+        let mut views = self.views.subscribe();
+        let mut active = None::<BTreeSet<Text>>;
         let mut sweep = None::<AbortOnDropHandle<()>>;
         loop {
             let view = Arc::clone(&views.borrow_and_update());
@@ -92,7 +93,8 @@ impl Agent {
                     agent.view().migrations.get(id).is_some_and(|known| known.value.is_active())
                 };
                 // It may delete gigabytes, which no step should wait for.
-                let (files, earlier) = (self.files.clone(), sweep.take());
+                let files = self.files.clone();
+                let earlier = sweep.take();
                 sweep = Some(AbortOnDropHandle::new(task::spawn(async move {
                     drop(futures_util::future::OptionFuture::from(earlier).await);
                     files.remove_abandoned(is_active).await;
@@ -217,7 +219,8 @@ impl Agent {
             self.check_target(&view, &migration.request)?;
             return self.check_room(&view, &migration.request, size).await.map(|()| Vec::new());
         }
-        let (meter, peers) = (Arc::clone(&transfer.meter), self.peers.clone());
+        let meter = Arc::clone(&transfer.meter);
+        let peers = self.peers.clone();
         let mut cx =
             MoveContext { to: migration.move_target(), request: migration.request.clone(), meter, peers };
         if step == MigrationStep::Abort {

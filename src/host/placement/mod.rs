@@ -86,7 +86,8 @@ impl Placement {
     /// Starts discovery and, in a cluster, the tasks that follow the desired state.
     pub(super) fn start(host: &HostParts<'_>, supervisor: &mut Supervisor) -> Result<Self> {
         let profile = host.profile.clone();
-        let (probe, discovery) = (LoadProbe::new(host.config), Discovery::start(host.config, &profile)?);
+        let probe = LoadProbe::new(host.config);
+        let discovery = Discovery::start(host.config, &profile)?;
         let agent =
             host.cluster.streams().map(|streams| Agent::new(host, streams, profile.clone(), probe.clone()));
         if let Some(agent) = agent.clone() {

@@ -75,7 +75,8 @@ impl Orchestrator for PlacementService {
         let decide = |view: &ClusterView| {
             let current = find(view, id)?;
             let next = current.value.commanded(&command, view, agent.now())?;
-            let (expected, is_new) = (Some(current.revision), next != *current.value);
+            let expected = Some(current.revision);
+            let is_new = next != *current.value;
             let change =
                 is_new.then(|| ViewChange::Migration { id: id.into(), expected, value: Some(next.clone()) });
             Ok((next, change))

@@ -185,7 +185,8 @@ impl Agent {
 
     /// Returns the best host for the first workload that also takes the others.
     async fn choose_target(&self, view: &ClusterView, request: &MigrationRequest, size: u64) -> Result<Text> {
-        let (mut hosts, loads) = (candidates(view), self.measure_hosts(view).await);
+        let mut hosts = candidates(view);
+        let loads = self.measure_hosts(view).await;
         hosts.retain(|host| host.profile.id != request.source);
         let mut first = placement_request(view, request, &request.workloads[0])?;
         // A standby has the state already.
@@ -351,8 +352,8 @@ fn placement_request(
 /// Estimates the duration from the bandwidth limit, and from the last large migration between the same hosts.
 fn estimate_s(view: &ClusterView, request: &MigrationRequest, size: u64) -> f64 {
     let comparable = view.migrations.values().map(|migration| &migration.value).filter(|earlier| {
-        let (hosts, own) =
-            ([&earlier.request.source, &earlier.request.target], [&request.source, &request.target]);
+        let hosts = [&earlier.request.source, &earlier.request.target];
+        let own = [&request.source, &request.target];
         earlier.phase == MigrationPhase::Completed
             && earlier.transferred_bytes > 10_000_000
             && earlier.request.bytes_per_s().is_none()

@@ -33,7 +33,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl Agent {
     pub(super) async fn serve_streams(self: Arc<Self>) -> Result<Infallible> {
-        let (mut incoming, mut streams) = (self.incoming.lock().await, JoinSet::new());
+        let mut incoming = self.incoming.lock().await;
+        let mut streams = JoinSet::new();
         loop {
             tokio::select! {
                 Some(IncomingStream { host, transport }) = incoming.recv(), if streams.len() < MAX_STREAMS => {
@@ -151,7 +152,8 @@ impl Agent {
             Err(_) => Err(not_here(part)),
         };
         send_reply(&mut stream, &copy.as_ref().map(drop).map_err(Error::clone)).await?;
-        let (copy, follower) = (copy.clone()?, copy?);
+        let copy = copy?;
+        let follower = copy.clone();
         let following = task::spawn(async move { follower.follow(epoch, stream).await });
         let error = tokio::select! {
             error = tokio_util::task::AbortOnDropHandle::new(following) => error.unwrap_or_else(|error| Error::internal(error.to_string())),

@@ -67,10 +67,13 @@ impl Agent {
 
     /// Returns the statistics of the nodes that this host owns, for its metrics.
     pub(super) fn flow_stats(&self) -> Vec<FlowStats> {
-        let (view, parts, mut flows) = (self.view(), self.parts.borrow().clone(), BTreeMap::new());
+        let view = self.view();
+        let parts = self.parts.borrow().clone();
+        let mut flows = BTreeMap::new();
         let is_owned = |id: &PartId| view.parts.get(id).is_some_and(|part| part.value.owner == self.host);
         for part in parts.values().filter(|part| is_owned(&part.id)) {
-            let (name, report) = (part.id.flow.clone(), part.report());
+            let name = part.id.flow.clone();
+            let report = part.report();
             let flow = flows.entry(name.clone()).or_insert(FlowStats {
                 name,
                 is_running: false,
@@ -100,8 +103,12 @@ impl Agent {
 }
 
 fn describe(view: &ClusterView, name: &Text, flow: &FlowSpec, reports: &HostReports) -> PlacedFlow {
-    let (mut hosts, mut nodes, mut results, mut restarts) = (BTreeMap::new(), Vec::new(), Map::new(), 0);
-    let (mut parts, mut unplaced) = (Vec::new(), None);
+    let mut hosts = BTreeMap::new();
+    let mut nodes = Vec::new();
+    let mut results = Map::new();
+    let mut restarts = 0;
+    let mut parts = Vec::new();
+    let mut unplaced = None;
     for (part, spec) in &flow.parts {
         let id = PartId { flow: name.clone(), deployment: flow.id, part: part.clone() };
         let assignment = view.parts.get(&id).map(|assignment| &*assignment.value);

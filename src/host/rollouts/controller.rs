@@ -25,7 +25,8 @@ const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
 
 impl RolloutService {
     pub(super) async fn control(self: Arc<Self>) -> Result<Infallible> {
-        let (mut views, mut interval) = (self.store.views.subscribe(), MIN_POLL_INTERVAL);
+        let mut views = self.store.views.subscribe();
+        let mut interval = MIN_POLL_INTERVAL;
         let mut followed = None::<Instant>;
         loop {
             let view = Arc::clone(&views.borrow_and_update());
@@ -75,7 +76,8 @@ impl RolloutService {
     async fn decide(&self, view: &RolloutView, active: &[SubjectKey], is_unbalanced: bool) -> Result<()> {
         let reports = self.collect_reports(view, active).await;
         // The records may have changed while the hosts answered.
-        let (now, view) = (self.store.now().await?, self.store.view());
+        let now = self.store.now().await?;
+        let view = self.store.view();
         let mut changes = Vec::new();
         for (key, reports) in active.iter().zip(reports) {
             let Some(stored) = view.rollouts.get(key) else { continue };
@@ -105,7 +107,8 @@ impl RolloutService {
     async fn follow_selectors(&self) -> Result<()> {
         let mut hosts: Vec<_> =
             self.survey(&self.store.view()).await.into_iter().map(FleetMember::into_selectable).collect();
-        let (now, view) = (self.store.now().await?, self.store.view());
+        let now = self.store.now().await?;
+        let view = self.store.view();
         let mut changes = Vec::new();
         let (functions, others): (Vec<_>, Vec<_>) =
             view.rollouts.iter().partition(|(key, _)| key.is_function());

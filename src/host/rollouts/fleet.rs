@@ -108,7 +108,8 @@ impl Rollouts {
     /// # Errors
     /// Code `rollout.unknown_host`; no quorum.
     pub async fn drain(&self, host: &str, is_draining: bool) -> Result<()> {
-        let (store, key) = (&self.0.store, RecordKey::new(DRAIN, host));
+        let store = &self.0.store;
+        let key = RecordKey::new(DRAIN, host);
         loop {
             let mark = store.fresh_view().await?.draining.get(host).copied();
             if mark.is_none() && !self.0.directory().iter().any(|(known, _)| known.id == host) {
@@ -141,7 +142,9 @@ impl Rollouts {
         let hosts: Vec<_> =
             self.0.survey(&view).await.into_iter().map(FleetMember::into_selectable).collect();
         let now = store.now().await?;
-        let (mut selectors, mut recent, mut done) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut selectors = BTreeMap::new();
+        let mut recent = Vec::new();
+        let mut done = Vec::new();
         for (key, record) in &view.rollouts {
             let RolloutRecord { rollout, moves } = &*record.value;
             let stable = settled_version(rollout)
@@ -178,8 +181,8 @@ impl Rollouts {
 impl RolloutService {
     /// Returns the hosts and their URLs from their profiles and lifecycle states, without what they serve.
     pub(super) fn directory(&self) -> Vec<(FleetHost, Option<Text>)> {
-        let (idle, cluster) =
-            (HostLoad::default(), self.links.as_ref().map(RolloutLinks::view).unwrap_or_default());
+        let idle = HostLoad::default();
+        let cluster = self.links.as_ref().map(RolloutLinks::view).unwrap_or_default();
         let others = cluster.hosts.iter().filter(|(id, _)| **id != self.profile.id).map(|(id, member)| {
             let profile = member.profile.as_ref().map(|profile| &*profile.value);
             let mut host = profile
@@ -205,7 +208,8 @@ impl RolloutService {
     /// Returns the hosts with the load that they report. One that does not answer is degraded until the cluster
     /// declares it offline, and so is one whose release has no rollouts: neither gets anything new.
     pub(super) async fn survey(&self, view: &RolloutView) -> Vec<FleetMember> {
-        let (hosts, request) = (self.directory(), ReportRequest { keys: Vec::new(), with_load: true });
+        let hosts = self.directory();
+        let request = ReportRequest { keys: Vec::new(), with_load: true };
         let replies = join_all(hosts.iter().map(|(host, _)| self.ask(&host.id, &request))).await;
         let member = |((host, url), reply): ((FleetHost, Option<Text>), Result<ReportReply>)| {
             let mut host = with_assignments(host, view);
@@ -218,7 +222,8 @@ impl RolloutService {
             let percent = |share: Option<f64>| share.unwrap_or(0.0) * 100.0;
             host.is_overloaded = is_overloaded(percent(load.cpu), percent(load.memory));
             let (check, history) = self.check_health(&host, is_silent);
-            let (healthy, heartbeat_age_s) = (check.healthy, check.heartbeat_age.as_secs_f64());
+            let healthy = check.healthy;
+            let heartbeat_age_s = check.heartbeat_age.as_secs_f64();
             let is_flapping = history.is_flapping(FLAPPING_WINDOW);
             let advice = match history.advice() {
                 HealthAdvice::Normal if host.is_overloaded => HealthAdvice::Rebalance,
@@ -231,8 +236,8 @@ impl RolloutService {
 
     /// Checks `host` after replaying its recent changes, so that flapping does not depend on how often users ask.
     fn check_health(&self, host: &FleetHost, is_silent: bool) -> (HealthCheck, HealthHistory) {
-        let (mut history, changes) =
-            (HealthHistory::default(), lock(&self.status_changes).get(&host.id).cloned().unwrap_or_default());
+        let mut history = HealthHistory::default();
+        let changes = lock(&self.status_changes).get(&host.id).cloned().unwrap_or_default();
         for ((_, status), (ended, _)) in changes.iter().zip(changes.iter().skip(1)) {
             if ended.elapsed() < FLAPPING_PERIOD {
                 history.check(*status, Duration::ZERO, OFFLINE_AFTER);
@@ -257,7 +262,8 @@ impl RolloutService {
     }
 
     fn record_statuses(&self) {
-        let (hosts, mut known) = (self.directory(), lock(&self.status_changes));
+        let hosts = self.directory();
+        let mut known = lock(&self.status_changes);
         known.retain(|id, _| hosts.iter().any(|(host, _)| host.id == *id));
         for (host, _) in hosts {
             let changes = known.entry(host.id).or_default();
@@ -296,7 +302,8 @@ pub(super) fn hosts_to_follow(
     rollout: &FleetRollout<SelectedVersion>,
     hosts: &[FleetHost],
 ) -> Option<Vec<Text>> {
-    let (selector, current) = (&settled_version(rollout)?.selector, rollout.stable_hosts());
+    let selector = &settled_version(rollout)?.selector;
+    let current = rollout.stable_hosts();
     let mut chosen = select(hosts, selector, current);
     // An offline host that no other replaces keeps its assignment, so that it serves at once when it returns.
     let offline = hosts.iter().filter(|host| {

@@ -126,8 +126,9 @@ impl RolloutService {
 
     /// Runs one worker for each subject that concerns this host, so that a slow one delays no other.
     pub(super) async fn run_members(self: Arc<Self>) -> Result<Infallible> {
-        let (mut views, mut workers, mut running) =
-            (self.store.views.subscribe(), JoinSet::new(), BTreeSet::new());
+        let mut views = self.store.views.subscribe();
+        let mut workers = JoinSet::new();
+        let mut running = BTreeSet::new();
         loop {
             let view = Arc::clone(&views.borrow_and_update());
             let known: Vec<_> = lock(&self.members).keys().cloned().collect();

@@ -83,7 +83,8 @@ impl Rollouts {
         monitoring: &Monitoring,
         clock: HostClock,
     ) -> Self {
-        let ((profile, probe), links) = (placement.own_host(), placement.rollout_links());
+        let (profile, probe) = placement.own_host();
+        let links = placement.rollout_links();
         let coordinator = links.as_ref().map(|links| links.coordinator().clone());
         Self(Arc::new(RolloutService {
             profile,
@@ -140,7 +141,8 @@ impl Rollouts {
 impl RolloutService {
     /// Runs all tasks until `stop` is cancelled or one of them fails.
     async fn run(self: Arc<Self>, stop: CancellationToken) -> Result<()> {
-        let (mut tasks, service) = (JoinSet::new(), Arc::clone(&self));
+        let mut tasks = JoinSet::new();
+        let service = Arc::clone(&self);
         tasks.spawn(async move { service.store.follow().await }.boxed());
         tasks.spawn(Arc::clone(&self).run_members().boxed());
         tasks.spawn(Arc::clone(&self).control().boxed());

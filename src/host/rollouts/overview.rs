@@ -33,7 +33,8 @@ impl SubjectOverview {
 impl Rollouts {
     /// Returns a subject from the local view. Only one that is not there costs a round trip to the leader.
     pub(in crate::host) async fn overview(&self, kind: &str, name: &str) -> Result<Option<SubjectOverview>> {
-        let (mut view, key) = (self.0.store.view(), SubjectKey::new(kind, name));
+        let mut view = self.0.store.view();
+        let key = SubjectKey::new(kind, name);
         if !view.rollouts.contains_key(&key) {
             view = self.0.store.readable_view().await?;
         }

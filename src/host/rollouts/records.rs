@@ -155,7 +155,8 @@ mod tests {
         let version = SelectedVersion { subject, selector: HostSelector::default() };
         let now = Timestamp::from_unix_millis(5);
         let rollout = FleetRollout::new(version, vec!["a".into()], RolloutOptions::default(), now).unwrap();
-        let (record, key) = (RolloutRecord { rollout, moves: Vec::new() }, SubjectKey::new("flow", "f"));
+        let record = RolloutRecord { rollout, moves: Vec::new() };
+        let key = SubjectKey::new("flow", "f");
         let later = SubjectKey::new("flow", "later");
         let records = [
             record.encode(&key).unwrap(),

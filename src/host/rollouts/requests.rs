@@ -44,7 +44,8 @@ impl Rollouts {
     /// `rollout.request`, `rollout.options`, `rollout.limit`, `rollout.unreadable`; no quorum.
     pub async fn start(&self, request: RolloutRequest) -> Result<RolloutStatus> {
         let RolloutRequest { kind, name, version, selector, options } = request;
-        let (key, candidate) = (SubjectKey { kind, name }, SelectedVersion { subject: version, selector });
+        let key = SubjectKey { kind, name };
+        let candidate = SelectedVersion { subject: version, selector };
         options.validate()?;
         self.check_request(&key, &candidate)?;
         if let Some(links) = &self.0.links {
@@ -102,7 +103,8 @@ impl Rollouts {
     /// # Errors
     /// Code `rollout.not_found`.
     pub async fn status(&self, kind: &str, name: &str) -> Result<RolloutStatus> {
-        let (view, key) = (self.0.store.readable_view().await?, SubjectKey::new(kind, name));
+        let view = self.0.store.readable_view().await?;
+        let key = SubjectKey::new(kind, name);
         check_readable(&view, &key)?;
         self.0.statuses(&view, std::slice::from_ref(&key)).await.pop().ok_or_else(|| not_found(&key))
     }
@@ -197,7 +199,8 @@ impl Rollouts {
             let view = store.fresh_view().await?;
             check_readable(&view, key)?;
             let now = store.now().await?;
-            let (record, stored) = (decide(&view, now)?, view.rollouts.get(key));
+            let record = decide(&view, now)?;
+            let stored = view.rollouts.get(key);
             if stored.is_some_and(|stored| *stored.value == record) {
                 break;
             }

@@ -171,7 +171,8 @@ impl RolloutService {
         view: &RolloutView,
         keys: &[SubjectKey],
     ) -> Vec<MemberReports> {
-        let (hosts, request) = (view.hosts_of(keys), ReportRequest { keys: keys.to_vec(), with_load: false });
+        let hosts = view.hosts_of(keys);
+        let request = ReportRequest { keys: keys.to_vec(), with_load: false };
         let replies = join_all(hosts.iter().map(|host| self.ask(host, &request))).await;
         let mut collected = vec![MemberReports::new(); keys.len()];
         for (host, reply) in hosts.iter().zip(replies) {
@@ -195,7 +196,8 @@ impl RolloutService {
 impl RolloutStatus {
     fn new(key: &SubjectKey, rollout: &FleetRollout<SelectedVersion>, reports: &MemberReports) -> Self {
         let host_status = |id: &Text| {
-            let (assignment, report) = (rollout.assignment(id), reports.get(id));
+            let assignment = rollout.assignment(id);
+            let report = reports.get(id);
             let ready = report.map(|report| &report.progress).is_some_and(|progress| {
                 progress.rollout == rollout.id()
                     && progress.serving == assignment.serving
@@ -212,7 +214,9 @@ impl RolloutStatus {
             } = report.cloned().unwrap_or_else(silent);
             let is_involved =
                 assignment.serving.is_some() || assignment.stages_candidate || serving.is_some();
-            let (calls, errors, running) = (sample.calls, sample.errors, sample.running);
+            let calls = sample.calls;
+            let errors = sample.errors;
+            let running = sample.running;
             let p95_ms = (sample.p95_ms > 0.0).then_some(sample.p95_ms);
             is_involved.then(|| RolloutHostStatus {
                 id: id.clone(),

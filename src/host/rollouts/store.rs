@@ -279,8 +279,8 @@ impl RolloutStore {
         self.records().await?.put(&record.encode(key)?, expected).await?;
         let rollout = &record.rollout;
         if before != Some((rollout.id(), rollout.state())) {
-            let (version, reason) =
-                (&rollout.candidate().subject.version, rollout.reason().map(|text| text.as_str()));
+            let version = &rollout.candidate().subject.version;
+            let reason = rollout.reason().map(|text| text.as_str());
             tracing::info!(rollout = %key, %version, state = %rollout.state(), reason, "a rollout has a new state");
         }
         Ok(())

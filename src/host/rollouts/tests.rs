@@ -36,7 +36,8 @@ impl RolloutSubject for RecordingSubject {
 async fn start_host(data: &Path) -> (Host, Arc<RecordingSubject>) {
     let mut config = Config::default();
     config.host.data = data.into();
-    let (host, subject) = (Host::start(config).await.unwrap(), Arc::new(RecordingSubject::default()));
+    let host = Host::start(config).await.unwrap();
+    let subject = Arc::new(RecordingSubject::default());
     host.rollouts.register("probe", Arc::clone(&subject) as _);
     (host, subject)
 }

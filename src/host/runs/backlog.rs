@@ -33,7 +33,8 @@ impl BacklogRamp {
 
     /// Returns the number of permits for the backlog at `elapsed` after startup.
     fn allowed(self, elapsed: Duration) -> usize {
-        let (duration, extra) = (self.duration.as_millis(), self.max_permits() - 1);
+        let duration = self.duration.as_millis();
+        let extra = self.max_permits() - 1;
         let part = (extra as u128 * elapsed.as_millis().min(duration)).checked_div(duration);
         1 + part.and_then(|part| usize::try_from(part).ok()).unwrap_or(extra)
     }
@@ -46,7 +47,8 @@ impl Runs {
         ramp: BacklogRamp,
         stop: CancellationToken,
     ) -> Result<()> {
-        let (started, permits) = (Instant::now(), Arc::new(Semaphore::new(0)));
+        let started = Instant::now();
+        let permits = Arc::new(Semaphore::new(0));
         let mut granted = 0;
         while let (false, Some(run)) = (self.is_draining(), self.next_in_backlog()) {
             let allowed = ramp.allowed(started.elapsed());

@@ -80,7 +80,8 @@ impl Runs {
         }
         let keeps_journal = storage.is_some() && recorder.is_none();
         let (sender, outcome) = watch::channel(None);
-        let (control, run) = (prepared.control(), prepared.id());
+        let control = prepared.control();
+        let run = prepared.id();
         let active = ActiveRun { control: control.clone(), outcome, is_moving: false };
         {
             let mut state = self.lock();
@@ -119,7 +120,8 @@ impl Runs {
 
     /// Returns the age of each active run of this version of a workflow. A suspended run is not active.
     pub(in crate::host) fn running_times(&self, workflow: &str, version: u32) -> Vec<Duration> {
-        let (now, state) = (self.now(), self.lock());
+        let now = self.now();
+        let state = self.lock();
         let summaries = state.active.keys().filter_map(|run| state.table.get(*run));
         let own = summaries.filter(|summary| summary.version == version && *summary.workflow == *workflow);
         own.map(|summary| now.saturating_since(summary.began)).collect()

@@ -51,7 +51,8 @@ impl LocalJournal {
         let open = |path: &Path| {
             SegmentRunLog::open(Folder::open(path)?, LogSettings { segment_bytes, ..defaults.clone() })
         };
-        let (path, copy) = (folder.join("log"), folder.join("log.salvaged"));
+        let path = folder.join("log");
+        let copy = folder.join("log.salvaged");
         if copy.exists() && !path.exists() {
             // The process crashed between the two renames below.
             rename_durably(&copy, &path)?;

@@ -22,8 +22,11 @@ impl Runs {
         let Some(storage) = self.0.storage.as_ref().filter(|_| !self.is_in_cluster()) else {
             return Ok(());
         };
-        let (mut last, mut total, mut interrupted): (Option<RunId>, u64, u64) = (None, 0, 0);
-        let (now, mut unsettled) = (self.timer_now(), HashMap::new());
+        let mut last: Option<RunId> = None;
+        let mut total: u64 = 0;
+        let mut interrupted: u64 = 0;
+        let now = self.timer_now();
+        let mut unsettled = HashMap::new();
         loop {
             let page = storage.journal.runs(last, PAGE_SIZE).await?;
             let Some(newest) = page.last() else { break };

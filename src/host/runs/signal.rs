@@ -28,7 +28,9 @@ impl Runs {
         let request = RunRequest::Signal { name: name.clone(), value: Encoded::of(&value)? };
         let runs = self.clone();
         let local = move || -> BoxFuture<'static, Result<()>> {
-            let (runs, name, value) = (runs.clone(), name.clone(), value.clone());
+            let runs = runs.clone();
+            let name = name.clone();
+            let value = value.clone();
             Box::pin(async move { runs.signal_locally(run, name, value).await })
         };
         self.run_on_owner(run, request, local).await.map(drop)

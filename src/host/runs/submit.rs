@@ -338,7 +338,8 @@ impl Runs {
             self.lock().table.set(run, RunStatus::Running, None, None);
             return Ok(Some(Box::pin(std::future::ready(Box::new(permit) as Permit))));
         }
-        let (slot, priority) = (WaitingSlot::acquire(self)?, self.priority(run));
+        let slot = WaitingSlot::acquire(self)?;
+        let priority = self.priority(run);
         Ok(Some(Box::pin(async move {
             let permit = slot.0.0.limiter.acquire(priority).await;
             slot.0.lock().table.set(run, RunStatus::Running, None, None);

@@ -171,7 +171,8 @@ impl RunTable {
         until: Option<Timestamp>,
     ) {
         let Some(summary) = self.summaries.get_mut(&run) else { return };
-        let (priority, before) = (summary.priority, summary.until.take());
+        let priority = summary.priority;
+        let before = summary.until.take();
         self.counts.subtract(summary);
         (summary.status, summary.ended, summary.until) = (status, ended, until);
         self.counts.add(summary);
@@ -181,7 +182,8 @@ impl RunTable {
 
     /// Adds a run from the journal at startup. If it is due at `now`, it joins the backlog.
     pub(super) fn recover(&mut self, run: RunId, summary: RunSummary, now: Timestamp) {
-        let (priority, overdue) = (summary.priority, summary.until.filter(|until| *until <= now));
+        let priority = summary.priority;
+        let overdue = summary.until.filter(|until| *until <= now);
         self.insert(run, summary);
         if let Some(until) = overdue {
             self.timers.remove(&(until, run));
@@ -287,7 +289,8 @@ mod tests {
 
     fn summary(status: RunStatus) -> RunSummary {
         let key = Some(SubmitKey::new("flow", "k", b"1"));
-        let (priority, began) = (Priority::Normal, at(0));
+        let priority = Priority::Normal;
+        let began = at(0);
         RunSummary {
             workflow: "flow".into(),
             version: 1,

@@ -36,7 +36,8 @@ pub(super) struct ClusterClaims {
 
 impl ClusterClaims {
     pub(super) fn new(coordinator: Coordinator, name: &str, shares_journals: bool) -> Self {
-        let (last_key, lock_key) = (format!("schedule/{name}"), format!("schedule/{name}#running"));
+        let last_key = format!("schedule/{name}");
+        let lock_key = format!("schedule/{name}#running");
         let renewed_ttl = if shares_journals { LOCK_TTL } else { LONG_LOCK_TTL };
         // The previous process may have left the lock behind.
         Self { coordinator, last_key, lock_key, renewed_ttl, renew_at: Some(Instant::now()) }
@@ -65,7 +66,8 @@ impl ClusterClaims {
     }
 
     async fn lock(&mut self, at: Timestamp) -> Result<ClaimResult> {
-        let (own, time) = (self.holder(), at.as_millisecond().to_string());
+        let own = self.holder();
+        let time = at.as_millisecond().to_string();
         loop {
             let entry = self.coordinator.get(&self.lock_key, Consistency::Linearizable).await?.value;
             // A lock that is held for an earlier run keeps its time to live.
@@ -106,7 +108,8 @@ impl ClusterClaims {
         if let Some(entry) = entry
             && parse_lock(&entry)?.0 == self.holder()
         {
-            let (key, expect) = (self.lock_key.as_str().into(), Expect::Version(entry.version));
+            let key = self.lock_key.as_str().into();
+            let expect = Expect::Version(entry.version);
             self.propose(Command::Delete { key, expect, fence: None }).await?;
         }
         self.renew_at = None;

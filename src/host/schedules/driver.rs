@@ -93,8 +93,9 @@ impl Reconciler for ScheduleReconciler {
                 delay = delay.into_iter().chain(remaining).min();
                 continue;
             }
-            let (schedules, name, known) =
-                (self.schedules.clone(), key.name.clone(), (stored.revision, record.clone()));
+            let schedules = self.schedules.clone();
+            let name = key.name.clone();
+            let known = (stored.revision, record.clone());
             let task = Arc::clone(self.busy.entry(name.clone()).or_default());
             self.tasks.spawn(
                 async move {
@@ -143,7 +144,8 @@ impl Schedules {
 
     /// Returns the time until this host should try to claim the schedule.
     fn until_claiming(&self, record: &ScheduleRecord, now: Timestamp) -> Option<Duration> {
-        let (scheduler, due) = (&self.0.scheduler, record.progress.due_at()?);
+        let scheduler = &self.0.scheduler;
+        let due = record.progress.due_at()?;
         if due > now {
             return Some(due.saturating_since(now));
         }
@@ -218,7 +220,8 @@ impl Schedules {
         }
         let settle = |record: &mut ScheduleRecord| {
             let own = record.claim.take_if(|own| own.at == claim.at).ok_or_else(|| unknown(name))?;
-            let (rule, progress) = (record.definition.rule()?, &mut record.progress);
+            let rule = record.definition.rule()?;
+            let progress = &mut record.progress;
             match &result {
                 _ if own.is_replaced => {}
                 Ok(()) => progress.succeed(&rule),

@@ -11,7 +11,8 @@ impl Schedules {
         if self.0.scheduler.coordinator.is_none() || !self.0.folder.exists() {
             return Ok(());
         }
-        let (local, cluster) = (self.open_local().await?, self.open_store().await?);
+        let local = self.open_local().await?;
+        let cluster = self.open_store().await?;
         for (key, stored) in &local.load().await?.0 {
             let Ok(mut record) = ScheduleRecord::decode(&stored.value) else { continue };
             // The key is on this host, whose id may have changed.

@@ -74,7 +74,8 @@ impl ScheduleRule {
                 format!("the pattern has {} bytes, and the limit is {MAX_CRON_BYTES}", pattern.len());
             return Err(Error::invalid("schedule.cron", message));
         }
-        let (cron, timezone) = (pattern.to_owned(), timezone.to_owned());
+        let cron = pattern.to_owned();
+        let timezone = timezone.to_owned();
         let (cron, zone) =
             ScheduleSection { workflow: String::new(), cron, timezone, parameters: Map::new() }.times()?;
         Ok(Self::new(ScheduleTiming::Cron(Box::new(Timetable::new(cron, zone)))))

@@ -146,7 +146,8 @@ impl CronScheduler {
                 stop.run_until_cancelled(sleep(SYNC_POLL_INTERVAL)).await;
                 continue;
             };
-            let (timetable, uptime) = (&schedule.timetable, started.elapsed());
+            let timetable = &schedule.timetable;
+            let uptime = started.elapsed();
             let cursor = cursor.get_or_insert_with(|| {
                 TimetableCursor::new(timetable, now.checked_sub(uptime).unwrap_or(now))
             });
@@ -201,7 +202,8 @@ impl CronScheduler {
         claims: &mut ClaimStore,
         due: DueOccurrence,
     ) -> Result<()> {
-        let (name, at) = (schedule.name.as_str(), due.at);
+        let name = schedule.name.as_str();
+        let at = due.at;
         self.check_runnable(&schedule.section.workflow)?;
         let claim = match claims {
             ClaimStore::Host(last) => self.claim_on_host(schedule, last, at),
@@ -231,7 +233,8 @@ impl CronScheduler {
     }
 
     fn claim_on_host(&self, schedule: &Schedule, last: &mut Option<Timestamp>, at: Timestamp) -> ClaimResult {
-        let (timetable, now) = (&schedule.timetable, Timestamp::now().max(at));
+        let timetable = &schedule.timetable;
+        let now = Timestamp::now().max(at);
         let has_run = |at: &Timestamp| self.runs.has_key(occurrence_key(schedule, *at));
         let previous = last.or_else(|| {
             let same = Some(at).filter(has_run)?;

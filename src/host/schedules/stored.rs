@@ -107,7 +107,8 @@ impl Schedules {
 
     /// Starts the tasks of both sources. Call it when the host serves its functions, which may be due at once.
     pub(in crate::host) fn spawn(&self, supervisor: &mut Supervisor) {
-        let (configured, stored) = (self.0.scheduler.clone(), self.clone());
+        let configured = self.0.scheduler.clone();
+        let stored = self.clone();
         supervisor.start("schedules", FailurePolicy::Restart, move |stop| configured.clone().run(stop));
         supervisor.start("stored schedules", FailurePolicy::Restart, move |stop| stored.clone().run(stop));
     }

@@ -120,7 +120,8 @@ mod tests {
     #[track_caller]
     fn assert_runs(cron: &str, readings: &[&str], expected: &[&str]) {
         let timetable = timetable(cron, "UTC");
-        let (mut cursor, mut runs) = (TimetableCursor::new(&timetable, time(readings[0])), Vec::new());
+        let mut cursor = TimetableCursor::new(&timetable, time(readings[0]));
+        let mut runs = Vec::new();
         for now in readings.iter().copied().map(time) {
             let due = cursor.advance(&timetable, now, Duration::from_secs(60));
             let due = due.filter(|due| timetable.should_run(due.at, runs.last().copied(), now));

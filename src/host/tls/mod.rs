@@ -106,7 +106,8 @@ impl Tls {
     /// Reloads the files when they change, until `stop`. Invalid files are ignored, because they may be partly written.
     pub(super) async fn watch_files(self, stop: CancellationToken) -> Result<()> {
         // Host startup has already logged these warnings.
-        let (mut warnings, mut warned) = (self.warnings(), tokio::time::Instant::now());
+        let mut warnings = self.warnings();
+        let mut warned = tokio::time::Instant::now();
         loop {
             tokio::select! {
                 () = tokio::time::sleep(RELOAD_INTERVAL) => {}

@@ -103,9 +103,11 @@ impl PeerTls {
     /// Returns the function that connects to peers.
     #[must_use]
     pub fn dial(&self) -> Dial {
-        let (tls, plain) = (self.clone(), plain_dial());
+        let tls = self.clone();
+        let plain = plain_dial();
         Arc::new(move |address| {
-            let (connector, stream) = (tls.endpoints().connector, plain(address.clone()));
+            let connector = tls.endpoints().connector;
+            let stream = plain(address.clone());
             Box::pin(async move {
                 let name = server_name(&address).map_err(io::Error::other)?;
                 let mut stream = BufReader::new(connector.connect(name, stream.await?).await?);
@@ -118,9 +120,11 @@ impl PeerTls {
 
     /// Returns the function that opens streams to peers.
     pub(in crate::host) fn stream_dial(&self) -> Dial {
-        let (tls, plain) = (self.clone(), plain_dial());
+        let tls = self.clone();
+        let plain = plain_dial();
         Arc::new(move |address| {
-            let (connector, stream) = (tls.endpoints().stream_connector, plain(address.clone()));
+            let connector = tls.endpoints().stream_connector;
+            let stream = plain(address.clone());
             Box::pin(async move {
                 let name = server_name(&address).map_err(io::Error::other)?;
                 Ok(Box::new(connector.connect(name, stream.await?).await?) as Box<dyn PeerTransport>)

@@ -14,7 +14,8 @@ use tracing_opentelemetry::OpenTelemetrySpanExt;
 #[cfg(feature = "otlp")]
 pub(super) fn set_remote_parent(span: &Span, parent: TraceParent) {
     let flags = if parent.sampled { TraceFlags::SAMPLED } else { TraceFlags::default() };
-    let (trace, id) = (TraceId::from(parent.trace), SpanId::from(parent.span));
+    let trace = TraceId::from(parent.trace);
+    let id = SpanId::from(parent.span);
     let context = SpanContext::new(trace, id, flags, true, TraceState::default());
     if let Err(error) = span.set_parent(Context::new().with_remote_span_context(context)) {
         tracing::trace!(%error, "the span is not exported");

@@ -127,7 +127,9 @@ mod tests {
     fn mutated_uploads_never_panic() {
         let mut upload = Upload::default();
         upload.records.push(&DeviceRecord::example(1).encode().unwrap());
-        let (intact, mut random, mut refused) = (encode(&upload).unwrap(), StdRng::seed_from_u64(1), 0);
+        let intact = encode(&upload).unwrap();
+        let mut random = StdRng::seed_from_u64(1);
+        let mut refused = 0;
         for _ in 0..5000 {
             let mut bytes = intact.to_vec();
             bytes[random.random_range(0..intact.len())] = random.random();

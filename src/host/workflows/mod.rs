@@ -65,7 +65,9 @@ impl Workflows {
         let store = store_of(config);
         store.create(unusable);
         let names = RwLock::new(stored_versions(&store, &registry, unusable));
-        let (data, highest, registering) = (config.host.data.clone(), Mutex::default(), Arc::default());
+        let data = config.host.data.clone();
+        let highest = Mutex::default();
+        let registering = Arc::default();
         let observed = ObservedRuns::default();
         let this = Self(Arc::new(SyncBox::new(Inner {
             registry,
@@ -257,7 +259,8 @@ impl Workflows {
             Some(number) => vec![self.version(name, number)?.number],
             None => self.versions(name)?.iter().map(|version| version.number).collect(),
         };
-        let (this, name) = (self.clone(), Text::from(name));
+        let this = self.clone();
+        let name = Text::from(name);
         let removed = task::spawn_blocking(move || {
             numbers.into_iter().try_for_each(|number| this.remove_version(&name, number))?;
             drop(guard);

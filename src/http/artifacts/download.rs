@@ -101,7 +101,8 @@ fn unsatisfiable(len: u64) -> Response {
 
 async fn stream(app: &App, caller: Caller, hash: ArtifactHash, bytes: Range<u64>) -> Result<Body, Problem> {
     let permit = StreamPermit::acquire(app, &caller)?;
-    let (store, Range { start, end }) = (app.0.host.artifacts.store()?, bytes);
+    let store = app.0.host.artifacts.store()?;
+    let Range { start, end } = bytes;
     let reader = on_disk(move || store.read(&hash, start)).await?;
     let (frames, mut receiver) = mpsc::channel(2);
     let timeout = Duration::from_secs(app.0.config.body_timeout_s);

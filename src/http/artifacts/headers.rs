@@ -54,7 +54,8 @@ impl ContentRange {
             return Some(Self { bytes: None, len });
         }
         let (first, last) = bytes.split_once('-')?;
-        let (first, last) = (number(first)?, number(last)?);
+        let first = number(first)?;
+        let last = number(last)?;
         (first <= last && last < len).then(|| Self { bytes: Some(first..last + 1), len })
     }
 }
@@ -89,7 +90,8 @@ pub(super) fn requested_range(headers: &HeaderMap, hash: &ArtifactHash, len: u64
             .map(|suffix| len.saturating_sub(suffix)..len),
         (first, "") => Some(number(first)?..len),
         (first, last) => {
-            let (first, last) = (number(first)?, number(last)?);
+            let first = number(first)?;
+            let last = number(last)?;
             (first <= last).then(|| first..last.saturating_add(1).min(len))
         }
     }

@@ -68,7 +68,8 @@ pub(super) async fn delete(
     PathParams(hash): PathParams<String>,
     request: HeaderMap,
 ) -> Result<StatusCode, Problem> {
-    let (hash, artifacts): (ArtifactHash, _) = (hash.parse()?, app.0.host.artifacts.clone());
+    let hash: ArtifactHash = hash.parse()?;
+    let artifacts = app.0.host.artifacts.clone();
     if find(&app, hash).await?.is_some() {
         headers::check_preconditions(&request, Some(&hash))?;
     }

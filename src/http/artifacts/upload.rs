@@ -78,7 +78,8 @@ async fn receive(
     body.remaining = bytes.as_ref().map_or(0, |bytes| bytes.end - bytes.start);
     check_preconditions(headers, find(app, hash).await?.map(|info| info.hash).as_ref())?;
     let permit = StreamPermit::acquire(app, caller)?;
-    let (artifacts, signature) = (app.0.host.artifacts.clone(), read_signature(headers)?);
+    let artifacts = app.0.host.artifacts.clone();
+    let signature = read_signature(headers)?;
     let start = bytes.map(|bytes| bytes.start);
     let begin = move || match artifacts.begin_upload(&hash, len, signature.as_ref())? {
         // The first byte starts the upload again, so that the bytes of an earlier one cannot make it fail.
@@ -211,7 +212,8 @@ impl UploadBody {
     /// Reads into `block` until it is worth a write. Returns whether the body may have more.
     async fn fill(&mut self, block: &mut Vec<u8>, timeout: Duration) -> Result<bool, Problem> {
         self.is_unread = false;
-        let (mut deadline, mut len_at_progress) = (Instant::now() + timeout, 0);
+        let mut deadline = Instant::now() + timeout;
+        let mut len_at_progress = 0;
         while block.len() < WRITE_BYTES {
             let frame = tokio::time::timeout_at(deadline, self.body.frame()).await;
             let Some(frame) = frame.map_err(|_| stalled(timeout))? else {

@@ -73,7 +73,8 @@ pub(in crate::http) async fn get(
     PathParams(name): PathParams<String>,
     params: Result<Query<DigestQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let (data, params) = (&app.0.host.data, parse_query(params)?);
+    let data = &app.0.host.data;
+    let params = parse_query(params)?;
     // A client that edits the definition must not write back outdated rules.
     data.latest(&name).await?;
     let status = status(data, &name).await?;

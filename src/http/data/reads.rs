@@ -30,7 +30,8 @@ pub(in crate::http) async fn get(
     params: Result<Query<ReadEntryQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let params = parse_query(params)?;
-    let (key, options) = (entry_key(key, params.key), params.options()?);
+    let key = entry_key(key, params.key);
+    let options = params.options()?;
     let ReadOutcome { entry, conflict, replica, token, .. } =
         app.0.host.data.read(&name, &key, &options).await?;
     let Some(entry) = entry else {

@@ -188,7 +188,8 @@ async fn submitted_response(
     submitted: SubmittedRun,
     mode: ResponseMode,
 ) -> Result<Response, Problem> {
-    let (device, run) = (device_of(app)?, submitted.run);
+    let device = device_of(app)?;
+    let run = submitted.run;
     // The host forgets the outcome of an earlier request long before its result expires.
     if submitted.repeated
         && !submitted.is_live()

@@ -50,7 +50,8 @@ impl OwnerApi {
     pub(crate) fn new(host: Arc<Host>) -> Self {
         let section =
             HttpSection { trust_loopback: true, max_body_bytes: MAX_BODY_BYTES, ..HttpSection::default() };
-        let (connections, stopping) = (ConnectionTracker::new(&section), CancellationToken::new());
+        let connections = ConnectionTracker::new(&section);
+        let stopping = CancellationToken::new();
         let head_timeout = Duration::from_secs(section.head_timeout_s);
         let app =
             App::with_section(host, section, SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), stopping.clone());

@@ -76,7 +76,8 @@ pub(super) async fn get(
     PathParams(name): PathParams<String>,
 ) -> Result<Response, DeviceProblem> {
     let (pipeline, document) = device_of(&app)?.pipeline(&name)?;
-    let (mut body, mut config) = (members_of(&pipeline)?, Json::from(members_of(&document)?));
+    let mut body = members_of(&pipeline)?;
+    let mut config = Json::from(members_of(&document)?);
     mask_json(&mut config);
     body.insert("config".into(), config);
     Ok(json_response(StatusCode::OK, &body)?)

@@ -119,7 +119,8 @@ async fn dispatch(
     inputs.insert("input", input);
     request.key = key.map(|key| submit_key(caller, &request.workflow, 0, &inputs, &key)).transpose()?;
     request.parent = parent;
-    let (key, address) = (caller.key.clone(), Some(caller.connection.address()));
+    let key = caller.key.clone();
+    let address = Some(caller.connection.address());
     let submitter = Submitter { key, address, route: "POST /functions/{name}/invoke".into() };
     let submitted = app.0.host.runs.submit_as(request, submitter).await?;
     let is_replay = submitted.repeated;

@@ -30,7 +30,9 @@ pub(super) struct ListDevicesQuery(Vec<(String, String)>);
 
 impl ListDevicesQuery {
     fn parse(self) -> Result<DeviceQuery> {
-        let (mut labels, mut after, mut limit) = (BTreeMap::<Text, Text>::new(), None, None);
+        let mut labels = BTreeMap::<Text, Text>::new();
+        let mut after = None;
+        let mut limit = None;
         for (name, value) in self.0 {
             let invalid = |expected: &str| {
                 Error::invalid("http.query", format!("`{name}` must be {expected}, not `{value:.80}`"))

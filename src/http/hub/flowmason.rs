@@ -53,7 +53,8 @@ fn parse_result(body: &[u8]) -> Result<FlowmasonResult> {
         let missing = || Error::invalid("http.json", format!("the result has no `{name}`")).at(name);
         text_member(&members, name)?.ok_or_else(missing)
     };
-    let (id, pipeline_name) = (required("id")?, required("pipeline_name")?);
+    let id = required("id")?;
+    let pipeline_name = required("pipeline_name")?;
     Ok(FlowmasonResult {
         run_id: text_member(&members, "run_id")?.unwrap_or_else(|| id.clone()),
         created_at: text_member(&members, "created_at")?.map(|time| parse_time(&time)).transpose()?,
@@ -87,7 +88,9 @@ fn parse_time(text: &str) -> Result<Timestamp> {
 /// Replaces the words that Python writes for numbers that JSON lacks with `null`, except inside strings.
 fn null_non_finite(mut rest: &[u8]) -> Vec<u8> {
     const WORDS: [&[u8]; 3] = [b"NaN", b"Infinity", b"-Infinity"];
-    let (mut json, mut is_in_string, mut is_escaped) = (Vec::with_capacity(rest.len()), false, false);
+    let mut json = Vec::with_capacity(rest.len());
+    let mut is_in_string = false;
+    let mut is_escaped = false;
     while let Some((&byte, tail)) = rest.split_first() {
         if !is_in_string && let Some(after) = WORDS.iter().find_map(|word| rest.strip_prefix(*word)) {
             json.extend_from_slice(b"null");

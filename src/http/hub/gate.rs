@@ -160,7 +160,8 @@ pub(in crate::http) async fn admit(
         app.0.guard.check_rate(None, address)?;
         return Ok(next.run(request).await);
     };
-    let (method, mut device) = (request.method().clone(), None);
+    let method = request.method().clone();
+    let mut device = None;
     let token = extract_token(request.headers()).map(str::to_owned);
     let served = match (route, token) {
         (ENROL_PATH, _) => serve_enrolment(&app.0.guard.devices, request, next).await,
@@ -268,7 +269,8 @@ mod tests {
 
     #[test]
     fn slots_are_counted_by_device_and_leave_nothing_behind() {
-        let (gate, van) = (DeviceGate::new(&HttpSection::default()), Text::from("van"));
+        let gate = DeviceGate::new(&HttpSection::default());
+        let van = Text::from("van");
         let mut slots: Vec<_> = (0..MAX_REQUESTS_PER_DEVICE).map(|_| gate.take_slot(&van).unwrap()).collect();
         assert!(gate.take_slot(&van).is_err() && gate.take_slot(&"shop".into()).is_ok());
         slots.pop();

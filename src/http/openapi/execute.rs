@@ -193,7 +193,8 @@ pub(super) fn schemas() -> Json {
 
 /// Returns the schema of a problem that may include the fields of a failed run. `status` is the HTTP status.
 fn run_problem() -> Json {
-    let (mut members, run) = (schemas::problem_properties(), super::runs::run_properties());
+    let mut members = schemas::problem_properties();
+    let run = super::runs::run_properties();
     let mut optional = schemas::OPTIONAL_PROBLEM_FIELDS.to_vec();
     for (name, member) in run.as_object().into_iter().flatten().filter(|(name, _)| *name != "status") {
         members[name] = member.clone();

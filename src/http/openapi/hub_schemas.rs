@@ -43,7 +43,8 @@ fn extended(description: &str, base: &Json, more: &Json, optional: &[&str]) -> J
 }
 
 pub(super) fn device_schemas() -> Json {
-    let (name, location) = (text("The name of the device."), or_null("DeviceLocation"));
+    let name = text("The name of the device.");
+    let location = or_null("DeviceLocation");
     let labels = by_name("The labels, by which pipelines are assigned.", "string");
     let key_days = nullable(count("The lifetime of the key from now on; 0 for no expiry."));
     let report = json!({
@@ -168,7 +169,8 @@ pub(super) fn history_schemas() -> Json {
 }
 
 pub(super) fn pipeline_schemas() -> Json {
-    let (version, latest) = (reference("HubVersionNumber"), or_null("HubVersionNumber"));
+    let version = reference("HubVersionNumber");
+    let latest = or_null("HubVersionNumber");
     let document = json!({ "type": "object", "description": "A FlowMason pipeline or a workflow document." });
     let includes = by_name("The pipelines that it extends, calls or composes.", "object");
     let summary = json!({

@@ -83,8 +83,8 @@ pub(super) fn paths() -> Json {
 
 pub(super) fn schemas() -> Json {
     let typed = |kind: &str, description: &str| json!({ "type": kind, "description": description });
-    let (text, flag) =
-        (|description| typed("string", description), |description| typed("boolean", description));
+    let text = |description| typed("string", description);
+    let flag = |description| typed("boolean", description);
     let texts = |description| list_of(description, &json!({ "type": "string" }));
     let mut request = object(
         "The request to roll out a document.",

@@ -71,7 +71,8 @@ fn operations_declare_all_their_path_parameters() {
 #[test]
 fn references_and_links_resolve_and_every_schema_is_used() {
     let document = document(true, FailedRunStatus::ByKind);
-    let (mut used, mut linked) = (BTreeSet::new(), BTreeSet::new());
+    let mut used = BTreeSet::new();
+    let mut linked = BTreeSet::new();
     walk(&document, &mut |json| {
         used.extend(json["$ref"].as_str());
         if let Some(links) = json["links"].as_object() {

@@ -24,7 +24,8 @@ pub(super) fn add_operations(document: &mut Json, workflows: &Workflows, caller:
         .map(|version| version.workflow)
         .filter(|workflow| workflow.inputs().is_some() || workflow.outputs().is_some());
     for workflow in declared.take(MAX_OPERATIONS) {
-        let (name, mut request) = (workflow.name(), request.clone());
+        let name = workflow.name();
+        let mut request = request.clone();
         if workflow.inputs().is_some() {
             let inputs = subschema(workflow.input_schema());
             if inputs["required"].as_array().is_some_and(|names| !names.is_empty()) {

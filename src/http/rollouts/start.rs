@@ -46,7 +46,8 @@ pub(super) async fn start(
 ) -> Result<Response, Problem> {
     let StartRolloutRequest { kind, name, version, document, parameters, selector, options } =
         content.json()?;
-    let (host, mut payload) = (&app.0.host, Map::new());
+    let host = &app.0.host;
+    let mut payload = Map::new();
     let document_kind = DocumentKind::named(&kind).ok_or_else(|| {
         let shown: String = kind.chars().take(40).collect();
         Error::invalid("rollout.request", format!("this route cannot roll out the kind {shown:?}"))

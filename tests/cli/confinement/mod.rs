@@ -140,7 +140,8 @@ struct RecordingServer {
 impl RecordingServer {
     fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let (port, heads) = (listener.local_addr().unwrap().port(), Arc::new(Mutex::new(Vec::new())));
+        let port = listener.local_addr().unwrap().port();
+        let heads = Arc::new(Mutex::new(Vec::new()));
         let seen = Arc::clone(&heads);
         std::thread::spawn(move || {
             for mut stream in listener.incoming().map_while(Result::ok) {

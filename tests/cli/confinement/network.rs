@@ -29,7 +29,8 @@ fn network_nodes(endpoint: &str) -> Vec<(&'static str, Value)> {
 
 #[tokio::test]
 async fn a_host_that_is_not_listed_gets_no_connection() {
-    let (listed, other) = (RecordingServer::start(), RecordingServer::start());
+    let listed = RecordingServer::start();
+    let other = RecordingServer::start();
     let host = ConfinedHost::with(&format!(
         "[nodes]\nhosts = ['127.0.0.1:{}']\nprivate_addresses = true\nenv = ['SHOP_*']",
         listed.port
@@ -85,7 +86,8 @@ async fn a_listed_name_is_checked_by_the_address_that_it_resolves_to() {
 
 #[tokio::test]
 async fn requests_go_through_the_proxy_of_the_section() {
-    let (proxy, server) = (RecordingServer::start(), RecordingServer::start());
+    let proxy = RecordingServer::start();
+    let server = RecordingServer::start();
     let host = ConfinedHost::with(&format!("[nodes]\nhosts = ['localhost']\nproxy = '{}'", proxy.url("")));
     let url = format!("http://localhost:{}/a", server.port);
     outputs(host.run("HTTPRequest", json!({}), json!({"url": url})).await);

@@ -81,8 +81,8 @@ async fn flows_are_confined_in_isolated_processes_too() {
     for (name, isolate) in [("here", json!(null)), ("apart", json!("process"))] {
         for (name, log) in [(name.to_owned(), name), (format!("{name}-denied"), "../outside/log")] {
             assert_eq!(host.register(&name, &ticks).await.0, 201);
-            let (path, request) =
-                (format!("/flows/{name}"), json!({"parameters": {"folder": log}, "isolate": isolate}));
+            let path = format!("/flows/{name}");
+            let request = json!({"parameters": {"folder": log}, "isolate": isolate});
             let mut state = host.send(Method::PUT, &path, Some(&request)).await.1.to_string();
             let is_done = |state: &str| match name == log {
                 true => host.folder.path("out").join(log).exists(),
@@ -119,8 +119,8 @@ mod needs_redis {
 
     #[test]
     fn a_worker_is_confined_by_its_own_config() {
-        let (folder, redis) =
-            (folder("[nodes]\nread = ['in']\ntypes = ['TextReader']"), RedisServer::start());
+        let folder = folder("[nodes]\nread = ['in']\ntypes = ['TextReader']");
+        let redis = RedisServer::start();
         let _worker = WorkerProcess::start(&folder, &redis, &["--config", "host.toml"]);
         let run = |kind: &str, config| {
             folder.write("f.json", single_node(kind, &config).to_string());

@@ -9,7 +9,9 @@ use crate::cli::support::Folder;
 
 #[tokio::test]
 async fn secret_is_sent_only_to_the_origin_in_the_config() {
-    let (home, other, host) = (RecordingServer::start(), RecordingServer::start(), ConfinedHost::with(""));
+    let home = RecordingServer::start();
+    let other = RecordingServer::start();
+    let host = ConfinedHost::with("");
     let auth = json!({"bearer": "env:SHOP_TOKEN"});
     let bound = json!({"url": home.url("/"), "auth": auth, "headers": {"X-Auth-Token": TOKEN}});
     let socket = |server: &RecordingServer| server.url("/").replace("http", "ws");
@@ -43,7 +45,8 @@ async fn secret_is_sent_only_to_the_origin_in_the_config() {
 
 #[tokio::test]
 async fn literal_secrets_are_reported_and_masked_and_still_work() {
-    let (server, host) = (RecordingServer::start(), ConfinedHost::with(""));
+    let server = RecordingServer::start();
+    let host = ConfinedHost::with("");
     let url = server.url("/?api_key=hunter1").replace("//", "//ada:hunter2@");
     let config =
         json!({"url": url, "headers": {"Cookie": "hunter3", "X-Auth-Token": "hunter4", "Accept": "*/*"}});
@@ -80,7 +83,8 @@ async fn literal_secrets_are_reported_and_masked_and_still_work() {
 
 #[tokio::test]
 async fn a_masked_document_is_not_registered_again() {
-    let (server, host) = (RecordingServer::start(), ConfinedHost::with(""));
+    let server = RecordingServer::start();
+    let host = ConfinedHost::with("");
     let url = server.url("/").replace("//", "//ada:hunter2@");
     let request = single_node("HTTPRequest", &json!({"url": url}));
     for document in [

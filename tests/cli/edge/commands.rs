@@ -149,7 +149,8 @@ fn cached_pipeline_keeps_what_it_needs_from_its_folder_and_from_the_device() {
 
 #[test]
 fn timeout_and_ctrl_c_end_a_run_that_waits_and_both_are_stored() {
-    let (site, silent) = (EdgeFolder::new(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let site = EdgeFolder::new();
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());
     let pipeline = json!({ "name": "waiting", "stages": [
         { "id": "fetch", "component_type": "http_request", "config": { "url": url } },

@@ -37,7 +37,8 @@ fn key_is_stored_for_the_owner_alone_and_never_shown() {
     assert_eq!(site.folder.path("data/config.toml").metadata().unwrap().permissions().mode() & 0o777, 0o600);
     let shown = site.json(&["config", "show"]);
     assert_eq!((&shown["api_key"], &shown["http.rate_per_s"]), (&json!("***"), &json!(50)));
-    let (text, misspelt) = (site.edge(&["config"]), site.edge(&["config", "set", "apikey=20261226", ""]));
+    let text = site.edge(&["config"]);
+    let misspelt = site.edge(&["config", "set", "apikey=20261226", ""]);
     site.folder.write("data/config.toml", "[edge]\napi_key = \"20261226");
     for output in [set, text, misspelt, site.edge(&["config"]), site.edge(&["config", "unset", "api_key"])] {
         assert!(!format!("{output:?}").contains("20261226"), "{output:?}");

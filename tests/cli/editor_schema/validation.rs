@@ -42,7 +42,8 @@ fn yaml_texts(folder: &str) -> Vec<(String, String)> {
     let mut texts = Vec::new();
     for entry in walkdir::WalkDir::new(Path::new(ROOT).join(folder)) {
         let path = entry.unwrap().into_path();
-        let (name, read) = (path.display().to_string(), || fs::read_to_string(&path).unwrap());
+        let name = path.display().to_string();
+        let read = || fs::read_to_string(&path).unwrap();
         if name.ends_with(".yaml") {
             texts.push((name, read()));
         } else if name.ends_with(".md") {
@@ -68,7 +69,8 @@ mod needs_schemathesis {
 
     #[test]
     fn schema_accepts_the_valid_documents_of_the_repository() {
-        let (mut texts, mut documents) = (Vec::new(), Vec::new());
+        let mut texts = Vec::new();
+        let mut documents = Vec::new();
         for folder in ["nodes/src/examples", "examples", "src/cli/new", "guides"] {
             let before = documents.len();
             for (name, text) in yaml_texts(folder) {

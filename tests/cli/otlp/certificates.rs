@@ -53,7 +53,8 @@ fn server(folder: &Folder, scheme: &'static str) -> (String, Receiver<String>) {
     let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let config = Arc::new(config.with_single_cert(chain, key).unwrap());
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (url, (sender, paths)) = (format!("{scheme}://{}", listener.local_addr().unwrap()), channel());
+    let url = format!("{scheme}://{}", listener.local_addr().unwrap());
+    let (sender, paths) = channel();
     thread::spawn(move || {
         for stream in listener.incoming().map(Result::unwrap) {
             let path = match scheme {
@@ -117,7 +118,8 @@ async fn delivered_paths(scheme: &'static str, trusted: &str, settings: &[&str])
     );
     assert_eq!(output.code, 0, "{output:?}");
 
-    let (mut arrived, deadline) = (BTreeSet::new(), Instant::now() + Duration::from_secs(60));
+    let mut arrived = BTreeSet::new();
+    let deadline = Instant::now() + Duration::from_secs(60);
     while arrived.len() < PATHS.len() && !arrived.contains(REFUSED) && Instant::now() < deadline {
         arrived.extend(paths.recv_timeout(Duration::from_secs(1)).ok());
     }
@@ -148,7 +150,8 @@ fn a_node_needs_no_trusted_certificates_for_plain_http() {
             command(&folder, "none.pem", &["run", "w.json", "--json"]).output().unwrap(),
         )
     };
-    let (plain, secure) = (request("http"), request("https"));
+    let plain = request("http");
+    let secure = request("https");
     assert_eq!(plain.code, 0, "{plain:?}");
     assert!(secure.code != 0 && secure.out.contains("install `ca-certificates`"), "{secure:?}");
 }

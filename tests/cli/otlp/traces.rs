@@ -29,7 +29,9 @@ type Trace = BTreeMap<(String, String), ExportedSpan>;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn worker_spans_belong_to_the_trace_of_the_caller() {
-    let (folder, redis, (url, received)) = (Folder::new(), RedisServer::start(), collector());
+    let folder = Folder::new();
+    let redis = RedisServer::start();
+    let (url, received) = collector();
     let worker = WorkerProcess::start(&folder, &redis, &["--otlp-endpoint", &url, "--service-name", "far"]);
     let settings = [format!("telemetry.otlp_endpoint={url}"), "telemetry.service_name=near".to_owned()];
     let host = HostProcess::start(&folder, &redis, &settings);
@@ -47,7 +49,8 @@ async fn worker_spans_belong_to_the_trace_of_the_caller() {
     host.stop();
     assert_eq!(worker.stop().code, 0);
 
-    let (mut traces, mut has_metrics): (BTreeMap<Vec<u8>, Trace>, _) = (BTreeMap::new(), false);
+    let mut traces: BTreeMap<Vec<u8>, Trace> = BTreeMap::new();
+    let mut has_metrics = false;
     for ExportRequest { path, content_type: media, resource, spans, metrics } in received.try_iter() {
         let expected = if metrics.is_empty() { "/v1/traces" } else { "/v1/metrics" };
         assert_eq!((path.as_str(), media.as_str()), (expected, "application/x-protobuf"));
@@ -78,7 +81,8 @@ fn check_trace(trace: &Trace) -> bool {
     let run = span("near", "share");
     assert_eq!(run.parent, PARENT.to_be_bytes());
     for (name, outcome, status) in [("one", "finished", 0), ("bad", "failed", 2)] {
-        let (node, task) = (span("near", name), span("far", name));
+        let node = span("near", name);
+        let task = span("far", name);
         inside(node, run);
         inside(task, node);
         assert_eq!((task.attributes["outcome"].as_str(), task.status), (outcome, status), "{task:?}");

@@ -17,8 +17,8 @@ type FolderContent = BTreeMap<PathBuf, Option<Vec<u8>>>;
 impl MoveScenario {
     /// Creates the data set `noise` on the first host.
     fn write_noise(&self) -> FolderContent {
-        let (root, mut noise) =
-            (self.cluster.hosts[0].data.join("datasets/noise"), vec![0; NOISE_BYTES as usize]);
+        let root = self.cluster.hosts[0].data.join("datasets/noise");
+        let mut noise = vec![0; NOISE_BYTES as usize];
         blake3::Hasher::new().finalize_xof().fill(&mut noise);
         fs::create_dir_all(root.join("parts/none")).unwrap();
         fs::write(root.join("empty"), "").unwrap();
@@ -58,7 +58,8 @@ impl MoveScenario {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_data_set_obeys_the_bandwidth_limit_and_a_pause_and_a_model_is_compressed() {
     let scenario = MoveScenario::new(&[]).await;
-    let (noise, started) = (scenario.write_noise(), Instant::now());
+    let noise = scenario.write_noise();
+    let started = Instant::now();
     let migration = scenario.migrate("data:noise", json!({"bandwidth_limit_mbps": LIMIT_MBPS})).await;
     scenario.wait_for_a_third().await;
     scenario.command(&migration, "pause").await;
@@ -81,13 +82,15 @@ async fn a_data_set_obeys_the_bandwidth_limit_and_a_pause_and_a_model_is_compres
     assert!((NOISE_BYTES..NOISE_BYTES * 4 / 3).contains(&sent), "the first third was sent once: {ended}");
     scenario.assert_only_on(1, "datasets/noise", &noise);
 
-    let (models, weights) = (scenario.cluster.hosts[0].data.join("models"), "0.25,".repeat(400_000));
+    let models = scenario.cluster.hosts[0].data.join("models");
+    let weights = "0.25,".repeat(400_000);
     fs::create_dir_all(&models).unwrap();
     for (name, compresses) in [("packed", true), ("plain", false)] {
         fs::write(models.join(name), &weights).unwrap();
-        let (path, options) = (format!("models/{name}"), json!({"enable_compression": compresses}));
-        let (model, migration) =
-            (scenario.content(0, &path), scenario.migrate(&format!("model:{name}"), options).await);
+        let path = format!("models/{name}");
+        let options = json!({"enable_compression": compresses});
+        let model = scenario.content(0, &path);
+        let migration = scenario.migrate(&format!("model:{name}"), options).await;
         let ended = scenario.complete(&migration).await;
         assert_eq!(ended["moved"][0]["content_hash"], blake3::hash(weights.as_bytes()).to_hex().as_str());
         let wire_bytes = ended["wire_bytes"].as_u64().unwrap() as usize;

@@ -19,11 +19,12 @@ struct GatedServer {
 impl GatedServer {
     async fn new() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (url, (sender, requests)) =
-            (format!("http://{}", listener.local_addr().unwrap()), mpsc::unbounded_channel());
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let (sender, requests) = mpsc::unbounded_channel();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (mut stream, mut head) = (BufReader::new(stream), String::new());
+                let mut stream = BufReader::new(stream);
+                let mut head = String::new();
                 while !head.ends_with("\r\n\r\n") && stream.read_line(&mut head).await.unwrap() > 0 {}
                 sender.send((head, stream.into_inner())).unwrap();
             }
@@ -79,8 +80,8 @@ impl MoveScenario {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_moves_without_repeating_an_effect_and_its_caller_gets_the_result() {
-    let (scenario, server) =
-        (MoveScenario::new(&["journal.storage=cluster"]).await, GatedServer::new().await);
+    let scenario = MoveScenario::new(&["journal.storage=cluster"]).await;
+    let server = GatedServer::new().await;
     let request = json!({"workflow": two_effects(&server.url)});
     let move_midway = async {
         let first = server.receive("first").await;

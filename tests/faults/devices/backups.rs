@@ -43,7 +43,8 @@ async fn restored_hub_gets_back_the_results_and_the_state_since_its_backup() {
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_device_delivers_new_results_that_take_the_places_of_delivered_ones() {
     let mut scenario = DeviceScenario::new(&[]).await;
-    let (client, backup) = (scenario.client.clone(), scenario.root.path().join("backup"));
+    let client = scenario.client.clone();
+    let backup = scenario.root.path().join("backup");
     client.run(3, 10).await;
     client.sync().await;
     // These are undelivered in the backup, and delivered before it is restored.

@@ -163,7 +163,8 @@ impl DeviceClient {
         note_bytes: usize,
         stop: &CancellationToken,
     ) -> JoinHandle<Option<RunFailure>> {
-        let (client, stop) = (self.clone(), stop.clone());
+        let client = self.clone();
+        let stop = stop.clone();
         tokio::spawn(async move {
             while !stop.is_cancelled() {
                 if let Err(failure) = client.try_run(note_bytes).await {
@@ -224,7 +225,8 @@ impl DeviceClient {
         let mut missing = self.history.acknowledged.lock().unwrap().clone();
         let mut in_doubt = self.history.in_doubt.lock().unwrap().clone();
         assert!(!missing.is_empty(), "the device has acknowledged no result");
-        let (mut listed, mut before) = (0, String::new());
+        let mut listed = 0;
+        let mut before = String::new();
         loop {
             let page = self.hub_get(&format!("/devices/{DEVICE}/results?limit=10000{before}")).await;
             for result in page["results"].as_array().unwrap() {

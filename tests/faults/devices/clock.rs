@@ -19,7 +19,8 @@ fn days_from_now(time: &Json) -> i64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn clock_that_is_wrong_by_a_year_expires_nothing_and_decides_no_conflict() {
     let mut scenario = DeviceScenario::prepare(&[]).await;
-    let (client, clock) = (scenario.client.clone(), scenario.root.path().join("clock"));
+    let client = scenario.client.clone();
+    let clock = scenario.root.path().join("clock");
     fs::write(&clock, "+0\n").unwrap();
     scenario.device.launcher = with_fake_clock(&clock);
     scenario.hub.settings.push("devices.keep_days=30".into());

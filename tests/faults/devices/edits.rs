@@ -33,7 +33,8 @@ async fn concurrent_edits_of_a_pipeline_are_reported_and_none_is_overwritten() {
 
     scenario.relay.connect();
     client.sync().await;
-    let (key, at_hub) = (format!("pipelines/{PIPELINE}"), format!("/devices/{DEVICE}/conflicts"));
+    let key = format!("pipelines/{PIPELINE}");
+    let at_hub = format!("/devices/{DEVICE}/conflicts");
     for listed in [client.device_get("/conflicts").await, client.hub_get(&at_hub).await] {
         let [conflict] = &listed["conflicts"].as_array().unwrap()[..] else {
             panic!("one conflict: {listed}")

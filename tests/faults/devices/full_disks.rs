@@ -41,7 +41,8 @@ async fn runs_wait_while_the_disk_of_the_device_is_full_and_continue_once_it_is_
     scenario.distribute_pipeline().await;
     client.run(3, 10).await;
 
-    let (ballast, stop) = (fill_disk(&scenario.device), CancellationToken::new());
+    let ballast = fill_disk(&scenario.device);
+    let stop = CancellationToken::new();
     let runs = client.spawn_runs(FILLER_BYTES, &stop);
     let is_full = |status: &Json| status["executor_ready"] == false;
     scenario.wait_until("the device to report its full disk", async || client.status().await, is_full).await;
@@ -79,7 +80,8 @@ async fn hub_with_a_full_disk_acknowledges_nothing_and_catches_up_once_it_is_fre
     }
     let status = client.status().await;
     assert_eq!(status["sync"]["connection"], "connected", "the hub answers with an error: {status}");
-    let (pending, at_hub) = (client.count("pending_results").await, client.count_at_hub().await);
+    let pending = client.count("pending_results").await;
+    let at_hub = client.count_at_hub().await;
     assert!(pending > 0 && pending + at_hub == client.count_acknowledged(), "{pending} and {at_hub}");
     assert_eq!(client.count("dead_letters").await, 0, "a full disk is no reason to reject a result");
 

@@ -63,9 +63,11 @@ impl IdleDevice {
 
     /// Lets `seconds` pass for the device, and returns the number of its syncs in that time.
     async fn stay_idle(&mut self, seconds: u64) -> usize {
-        let (mut end, mut syncs) = (None, BTreeSet::new());
+        let mut end = None;
+        let mut syncs = BTreeSet::new();
         loop {
-            let (scenario, is_idle) = (&self.scenario, |status: &Json| status["sync"]["status"] == "idle");
+            let scenario = &self.scenario;
+            let is_idle = |status: &Json| status["sync"]["status"] == "idle";
             let status =
                 scenario.wait_until("an idle uplink", async || scenario.client.status().await, is_idle).await;
             syncs.insert(status["sync"]["last_sync"].to_string());
@@ -108,8 +110,9 @@ impl IdleDevice {
 async fn idle_device_writes_nothing_in_ten_minutes() {
     let real_seconds = number_from_env("KAILASH_IDLE_SECONDS");
     let mut device = IdleDevice::start(true, real_seconds.is_none()).await;
-    let (before, samples, seconds) =
-        (device.traces(), device.samples_at_hub().await, real_seconds.unwrap_or(600));
+    let before = device.traces();
+    let samples = device.samples_at_hub().await;
+    let seconds = real_seconds.unwrap_or(600);
     let syncs = device.stay_idle(seconds).await;
     assert_eq!(device.traces(), before);
 

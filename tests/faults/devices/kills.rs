@@ -23,10 +23,13 @@ const MOMENTS: [KillMoment; 3] = [KillMoment::InRequest, KillMoment::InReply, Ki
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kills_of_the_device_and_of_the_hub_during_a_sync_lose_and_double_no_result() {
-    let (mut scenario, mut rng) = (DeviceScenario::new(&[]).await, seeded_rng());
-    let (client, mut interrupted) = (scenario.client.clone(), 0);
+    let mut scenario = DeviceScenario::new(&[]).await;
+    let mut rng = seeded_rng();
+    let client = scenario.client.clone();
+    let mut interrupted = 0;
     for round in 0..rounds(12) as usize {
-        let (kills_hub, moment) = (round % 2 == 1, MOMENTS[round % MOMENTS.len()]);
+        let kills_hub = round % 2 == 1;
+        let moment = MOMENTS[round % MOMENTS.len()];
         scenario.relay.disconnect();
         // At least 20,000 bytes after compression.
         client.run(8, 4000).await;
@@ -35,7 +38,8 @@ async fn kills_of_the_device_and_of_the_hub_during_a_sync_lose_and_double_no_res
         scenario.relay.connect_until((moment != KillMoment::Unheld).then_some(StallPoint { sent, reply }));
 
         let stop = CancellationToken::new();
-        let (runs, sync) = (client.spawn_runs(10, &stop), client.spawn_sync());
+        let runs = client.spawn_runs(10, &stop);
+        let sync = client.spawn_sync();
         if moment == KillMoment::Unheld {
             scenario.relay.wait_for("the upload", |link| link.sent >= sent).await;
             sleep(Duration::from_micros(rng.random_range(0..10_000))).await;
@@ -50,7 +54,8 @@ async fn kills_of_the_device_and_of_the_hub_during_a_sync_lose_and_double_no_res
         scenario.relay.disconnect();
         stop.cancel();
 
-        let (failure, is_interrupted) = (runs.await.unwrap(), sync.await.unwrap().is_err());
+        let failure = runs.await.unwrap();
+        let is_interrupted = sync.await.unwrap().is_err();
         assert!(failure.is_none() || !kills_hub && failure == Some(RunFailure::InDoubt), "{failure:?}");
         assert!(is_interrupted || moment == KillMoment::Unheld, "round {round}: the sync had ended");
         interrupted += usize::from(is_interrupted);

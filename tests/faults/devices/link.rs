@@ -7,9 +7,12 @@ use crate::faults::rounds;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn link_that_breaks_at_any_byte_loses_and_doubles_no_result() {
-    let (scenario, mut rng) = (DeviceScenario::new(&[]).await, seeded_rng());
-    let (client, relay) = (&scenario.client, &scenario.relay);
-    let (mut cut_requests, mut lost_replies) = (0, 0);
+    let scenario = DeviceScenario::new(&[]).await;
+    let mut rng = seeded_rng();
+    let client = &scenario.client;
+    let relay = &scenario.relay;
+    let mut cut_requests = 0;
+    let mut lost_replies = 0;
     // Even rounds break a reply, and odd ones a request.
     for round in 0..2 * rounds(15) {
         relay.disconnect();

@@ -49,7 +49,8 @@ async fn month_offline_marks_the_pipeline_as_stale_and_expires_no_undelivered_re
         "runs.max_running=50",
     ])
     .await;
-    let (client, clock) = (scenario.client.clone(), scenario.root.path().join("clock"));
+    let client = scenario.client.clone();
+    let clock = scenario.root.path().join("clock");
     fs::write(&clock, "+0\n").unwrap();
     scenario.device.launcher = with_fake_clock(&clock);
     // The clock changes only between two starts, and reading its file at each call would double the time.
@@ -68,7 +69,8 @@ async fn month_offline_marks_the_pipeline_as_stale_and_expires_no_undelivered_re
         fs::write(&clock, format!("+{day}d\n")).unwrap();
         let started = Instant::now();
         scenario.start_device().await;
-        let (restart, pending) = (started.elapsed(), client.count("pending_results").await);
+        let restart = started.elapsed();
+        let pending = client.count("pending_results").await;
         println!(
             "day {day}: restart with {pending} results in {restart:.0?}; {}",
             memory(scenario.device.pid())
@@ -81,7 +83,8 @@ async fn month_offline_marks_the_pipeline_as_stale_and_expires_no_undelivered_re
     println!("after the runs: {}", memory(scenario.device.pid()));
     let started = Instant::now();
     scenario.restart_device().await;
-    let (restart, pending) = (started.elapsed(), client.count("pending_results").await);
+    let restart = started.elapsed();
+    let pending = client.count("pending_results").await;
     println!("restart with {pending} results in {restart:.0?}; {}", memory(scenario.device.pid()));
     assert!(pending > results, "{pending}");
 

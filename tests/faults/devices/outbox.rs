@@ -41,7 +41,8 @@ async fn full_outbox_drops_the_oldest_results_and_reports_how_many() {
 #[tokio::test(flavor = "multi_thread")]
 async fn full_outbox_rejects_runs_until_a_sync_and_drops_nothing() {
     let mut scenario = DeviceScenario::new(&["edge.outbox_mb=1", "edge.when_full=reject_runs"]).await;
-    let (client, rejection) = (scenario.client.clone(), RunFailure::Rejected(503, "outbox.full".into()));
+    let client = scenario.client.clone();
+    let rejection = RunFailure::Rejected(503, "outbox.full".into());
     let failure = loop {
         match client.try_run(NOTE_BYTES).await {
             Ok(_) => assert!(client.count_acknowledged() < 40, "the outbox has no limit"),

@@ -66,7 +66,8 @@ impl Relay {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let state = Arc::new(watch::Sender::new(LinkState { is_connected: true, ..LinkState::default() }));
-        let (shared, hub) = (Arc::clone(&state), hub_url.trim_start_matches("http://").to_owned());
+        let shared = Arc::clone(&state);
+        let hub = hub_url.trim_start_matches("http://").to_owned();
         tokio::spawn(async move {
             while let Ok((device, _)) = listener.accept().await {
                 let link = *shared.borrow();
@@ -127,7 +128,8 @@ async fn forward_connection(
     if device.set_nodelay(true).and(hub.set_nodelay(true)).is_err() {
         return;
     }
-    let ((from_device, to_device), (from_hub, to_hub)) = (device.split(), hub.split());
+    let (from_device, to_device) = device.split();
+    let (from_hub, to_hub) = hub.split();
     let mut changes = state.subscribe();
     tokio::select! {
         biased;

@@ -39,12 +39,14 @@ impl DeviceScenario {
     /// otherwise.
     pub(super) async fn prepare(device_settings: &[&str]) -> Self {
         let root = tempfile::tempdir().unwrap();
-        let (mut hub, mut device) = (HostProcess::hub(root.path()), HostProcess::device(root.path()));
+        let mut hub = HostProcess::hub(root.path());
+        let mut device = HostProcess::device(root.path());
         let model_server = format!("llm.base_url={}", start_absent_model_server().await);
         hub.settings.push(model_server.clone());
         device.settings.extend([model_server, "edge.auto_sync=false".into()]);
         device.settings.extend(device_settings.iter().map(|setting| (*setting).to_owned()));
-        let (relay, client) = (Relay::start(&hub.url).await, DeviceClient::new(&device.url, &hub.url));
+        let relay = Relay::start(&hub.url).await;
+        let client = DeviceClient::new(&device.url, &hub.url);
         Self { hub, device, relay, client, root }
     }
 

@@ -27,7 +27,9 @@ impl SegmentFile {
         let files = walkdir::WalkDir::new(folder).into_iter().map(|entry| entry.unwrap().into_path());
         let path =
             files.filter(|path| path.extension().is_some_and(|extension| extension == "log")).max().unwrap();
-        let (bytes, mut records, mut start) = (fs::read(&path).unwrap(), Vec::new(), SEGMENT_HEADER_BYTES);
+        let bytes = fs::read(&path).unwrap();
+        let mut records = Vec::new();
+        let mut start = SEGMENT_HEADER_BYTES;
         // Preallocated zeros follow the last record.
         while let Some(length) = bytes.get(start + 4..start + 8).filter(|length| *length != [0; 4]) {
             let end = start + RECORD_HEADER_BYTES + u32::from_le_bytes(length.try_into().unwrap()) as usize;
@@ -78,7 +80,8 @@ async fn deliver_one(scenario: &DeviceScenario) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn torn_result_log_and_cursor_lose_no_result_and_stop_no_device() {
     let mut scenario = DeviceScenario::new(&[]).await;
-    let (client, results) = (scenario.client.clone(), scenario.device.data.join("results"));
+    let client = scenario.client.clone();
+    let results = scenario.device.data.join("results");
     let segment = || SegmentFile::last_in(&results.join("log"));
 
     client.run(3, 10).await;
@@ -120,7 +123,8 @@ async fn torn_result_log_and_cursor_lose_no_result_and_stop_no_device() {
 #[tokio::test(flavor = "multi_thread")]
 async fn torn_replica_keeps_its_entries_and_a_damaged_one_gets_them_from_the_hub() {
     let mut scenario = DeviceScenario::new(&[]).await;
-    let (client, folder) = (scenario.client.clone(), scenario.device.data.join("pipelines"));
+    let client = scenario.client.clone();
+    let folder = scenario.device.data.join("pipelines");
     let segment = || SegmentFile::last_in(&folder.join("replica"));
     let set = async |key: &str, value: &str| {
         succeeds(client.device(Method::PUT, &format!("/state/{key}")).json(&json!(value))).await

@@ -31,7 +31,8 @@ async fn full_replica_refuses_writes_and_catches_up_once_space_is_free() {
     assert_eq!(error.kind(), ErrorKind::StorageFull);
     for number in 0.. {
         assert!(number < 200, "a full disk cannot hold {number} more values");
-        let (key, value) = (format!("local-{number}"), json!(random_text(number, FILLER_BYTES)));
+        let key = format!("local-{number}");
+        let value = json!(random_text(number, FILLER_BYTES));
         let request = scenario.entry(FULL, Method::PUT, &format!("readings/{key}"));
         let (status, body) = send(request.json(&value)).await;
         if status >= 300 {
@@ -44,7 +45,8 @@ async fn full_replica_refuses_writes_and_catches_up_once_space_is_free() {
     // The others continue. Each of their values is larger than one that did not fit.
     let own = acknowledged.clone();
     for number in 0..4 {
-        let (key, value) = (format!("remote-{number}"), json!(random_text(number, 8 * FILLER_BYTES)));
+        let key = format!("remote-{number}");
+        let value = json!(random_text(number, 8 * FILLER_BYTES));
         let written = scenario.put(0, &format!("readings/{key}?wait_for_replicas=1"), value.clone()).await;
         assert_eq!(written["replication"]["completed"], 1, "{written}");
         acknowledged[&key] = value;

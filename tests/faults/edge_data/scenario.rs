@@ -92,7 +92,8 @@ impl DataScenario {
         kind: &str,
         query: &[(&str, &str)],
     ) -> BTreeMap<String, Json> {
-        let (mut items, mut after) = (BTreeMap::new(), String::new());
+        let mut items = BTreeMap::new();
+        let mut after = String::new();
         loop {
             let request = self.request(host, Method::GET, &format!("/data/{name}/{kind}"));
             let page =

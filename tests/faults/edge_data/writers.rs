@@ -74,10 +74,12 @@ impl CollectionWriter {
     pub(super) fn start(urls: Vec<String>, collection: &'static str, pattern: WritePattern) -> Self {
         let progress = Arc::new(Mutex::new([HostProgress::default(); 3]));
         let is_stopped = Arc::new(AtomicBool::new(false));
-        let (shared_progress, stop) = (Arc::clone(&progress), Arc::clone(&is_stopped));
+        let shared_progress = Arc::clone(&progress);
+        let stop = Arc::clone(&is_stopped);
         let task = tokio::spawn(async move {
             let http = http_client::with_timeout(REQUEST_TIMEOUT);
-            let (mut history, mut step) = (Vec::new(), 0);
+            let mut history = Vec::new();
+            let mut step = 0;
             while !stop.load(Ordering::SeqCst) {
                 let writes = HOSTS.map(|host| pattern.write(&http, &urls[host], collection, host, step));
                 for write in join_all(writes).await {
@@ -181,7 +183,8 @@ impl WriteHistory {
                 self.check_entry(&writes, &stored_names(&values[key], conflicts.get(key)));
             }
         }
-        let (in_doubt, conflicts) = (attempted - acknowledged, conflicts.len());
+        let in_doubt = attempted - acknowledged;
+        let conflicts = conflicts.len();
         format!("{acknowledged} acknowledged writes, {in_doubt} in doubt, {conflicts} conflicts")
     }
 

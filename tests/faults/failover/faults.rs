@@ -115,7 +115,8 @@ impl FaultInjector {
         if !self.run_until_phase(&plan, "cutover", delay, round.moment).await {
             return false;
         }
-        let (victim, links) = (round.victim(&plan), self.scenario.cluster.links.clone());
+        let victim = round.victim(&plan);
+        let links = self.scenario.cluster.links.clone();
         links.set(LinkFault::CUT, all_directions().filter(|(from, to)| *from == victim || *to == victim));
         let delayed_bytes = links.affected_bytes();
         let is_hit = !self.has_left_phase(&plan, "cutover").await;
@@ -129,7 +130,8 @@ impl FaultInjector {
 
     async fn fill_target(&self, round: &Round, parts: &FlowParts) -> bool {
         let scenario = &self.scenario;
-        let (repeats, plan) = (scenario.repeats(), scenario.plan(round.part, round.route(parts), None).await);
+        let repeats = scenario.repeats();
+        let plan = scenario.plan(round.part, round.route(parts), None).await;
         let ballast = self.disks.fill(plan.target);
         scenario.command(plan.source, &plan, "execute").await.unwrap();
         let migration = scenario.wait_for_end(&plan).await;
@@ -151,7 +153,8 @@ impl FaultInjector {
 
     /// Starts two migrations of one part at the same moment, each through its own target.
     async fn migrate_twice(&self, round: &Round, parts: &FlowParts, delay: Duration) -> bool {
-        let (scenario, part) = (&self.scenario, &parts[round.part]);
+        let scenario = &self.scenario;
+        let part = &parts[round.part];
         let repeats = scenario.repeats();
         let first = scenario.plan(round.part, (part.owner(), part.standby()), None).await;
         let second = scenario.plan(round.part, (part.owner(), part.spare_host()), None).await;
@@ -180,7 +183,8 @@ impl FaultInjector {
 
     /// Moves a part there and back while the clock of one side is an hour ahead. No lease expires because of that.
     async fn advance_clock(&self, round: &Round, parts: &FlowParts) {
-        let (scenario, (source, target)) = (&self.scenario, round.route(parts));
+        let scenario = &self.scenario;
+        let (source, target) = round.route(parts);
         let host = if matches!(round.side, Side::Source) { source } else { target };
         set_clock(&self.clocks[host], "+1h\n");
         let skew = wall_clock(&scenario.cluster.hosts[host].url, &scenario.http).await
@@ -190,7 +194,8 @@ impl FaultInjector {
         scenario.migrate(round.part, (target, source)).await;
         set_clock(&self.clocks[host], "+0\n");
         let after = scenario.settle().await;
-        let (mut before, mut after) = (starts(parts), starts(&after));
+        let mut before = starts(parts);
+        let mut after = starts(&after);
         before.remove(round.part);
         after.remove(round.part);
         assert_eq!(after, before, "the other parts were not interrupted");
@@ -231,7 +236,9 @@ impl FaultInjector {
     /// Executes a plan on delayed links, and returns at `moment` of `phase`. If the phase is over by then, it lets the
     /// migration complete and returns false.
     async fn run_until_phase(&self, plan: &PlannedMove, phase: &str, delay: Duration, moment: f64) -> bool {
-        let (scenario, write, started) = (&self.scenario, write_of(phase), Instant::now());
+        let scenario = &self.scenario;
+        let write = write_of(phase);
+        let started = Instant::now();
         self.delay_links(delay);
         scenario.command(plan.source, plan, "execute").await.unwrap();
         while scenario.applied_writes(plan.source, plan).await < write && started.elapsed() < WAIT_TIMEOUT {

@@ -73,7 +73,8 @@ impl FlowScenario {
         plan: &PlannedMove,
         condition: impl Fn(&str) -> bool,
     ) -> Json {
-        let (host, path) = (self.reachable_hosts()[0], format!("/migrations/{}", plan.id));
+        let host = self.reachable_hosts()[0];
+        let path = format!("/migrations/{}", plan.id);
         self.wait_until("the migration reaches the expected phase", async || {
             let migration = self.request(host, Method::GET, &path, None).await.ok()?;
             condition(migration["phase"].as_str().unwrap()).then_some(migration)
@@ -90,7 +91,8 @@ impl FlowScenario {
 
     /// Moves `part` without a fault. The copies must have the same hash, and no effect may repeat.
     pub(super) async fn migrate(&self, part: &str, (source, target): (usize, usize)) -> PlannedMove {
-        let (repeats, plan) = (self.repeats(), self.plan(part, (source, target), None).await);
+        let repeats = self.repeats();
+        let plan = self.plan(part, (source, target), None).await;
         self.command(source, &plan, "execute").await.unwrap();
         let migration = self.wait_for_end(&plan).await;
         assert_eq!(migration["phase"], "completed");

@@ -82,7 +82,8 @@ impl OldMember {
     async fn write_and_read(&self, scenario: &FlowScenario, key: &str, value: u64) -> Option<u64> {
         match self {
             Self::Program => {
-                let (path, body) = (format!("/cluster/map/{key}"), json!({ "value": value }));
+                let path = format!("/cluster/map/{key}");
+                let body = json!({ "value": value });
                 scenario.request(OLD, Method::PUT, &path, Some(&body)).await.ok()?;
                 scenario.request(OLD, Method::GET, &format!("{path}?stale_ok=true"), None).await.ok()?["value"].as_u64()
             }

@@ -64,7 +64,8 @@ async fn flow_resumes_after_all_hosts_were_killed_at_once_and_one_was_restored()
 async fn survivor_of_two_hosts_keeps_its_own_parts_and_takes_over_none() {
     let mut scenario =
         FlowScenario::new(TestCluster::with(2, |_| Launcher::default(), &SETTINGS).await, 0).await;
-    let (mut document, mut place) = (scenario.document(1, 2_500), json!({}));
+    let mut document = scenario.document(1, 2_500);
+    let mut place = json!({});
     document["nodes"]["total"] = json!({ "type": "Counter" });
     let link = json!({ "from": "clock.ticks", "to": "total.data", "stream": "durable" });
     document["connections"].as_array_mut().unwrap().push(link);

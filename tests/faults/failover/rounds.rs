@@ -38,7 +38,8 @@ async fn flow_keeps_one_owner_and_every_tick_through_seeded_faults() {
     for (number, round) in (1..=rounds(12)).zip(schedule(seed)) {
         for attempt in 1.. {
             println!("seed {seed}, round {number}, attempt {attempt}: {round:?}");
-            let (started, repeats) = (Instant::now(), injector.scenario.repeats());
+            let started = Instant::now();
+            let repeats = injector.scenario.repeats();
             let is_hit = injector.inject(&round, &parts, attempt).await;
             let before = std::mem::replace(&mut parts, injector.scenario.settle().await);
             for (name, part) in &parts {

@@ -64,7 +64,8 @@ impl TickHistory {
             return Ok(());
         }
         let number = self.ticks.len() + 1;
-        let (key, count) = (number % KEYS, number.div_ceil(KEYS));
+        let key = number % KEYS;
+        let count = number.div_ceil(KEYS);
         if (tick.tick, tick.key, tick.count) != (number, key, count) {
             return Err(format!("expected tick {number} with key {key} and count {count}, not {tick:?}"));
         }
@@ -116,7 +117,9 @@ impl TickServer {
     async fn serve(self, stream: TcpStream) -> Option<()> {
         let mut stream = BufReader::new(stream);
         loop {
-            let (mut line, mut length, mut idempotency_key) = (String::new(), 0, None);
+            let mut line = String::new();
+            let mut length = 0;
+            let mut idempotency_key = None;
             while line != "\r\n" {
                 line.clear();
                 if stream.read_line(&mut line).await.ok()? == 0 {

@@ -64,7 +64,8 @@ impl Workload {
     /// Waits until `count` more operations have a response.
     pub(crate) async fn wait_for_responses(&self, count: usize) {
         let completed = || self.shared.history.lock().unwrap().completed_count();
-        let (before, started) = (completed(), Instant::now());
+        let before = completed();
+        let started = Instant::now();
         while completed() < before + count {
             assert!(started.elapsed().as_secs() < 60, "timed out waiting for responses");
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -84,7 +85,8 @@ impl Workload {
 
     /// Returns the longest time without an acknowledged write during the next `window`.
     pub(crate) async fn longest_gap(&self, window: Duration) -> Duration {
-        let (deadline, mut longest) = (Instant::now() + window, Duration::ZERO);
+        let deadline = Instant::now() + window;
+        let mut longest = Duration::ZERO;
         while Instant::now() < deadline {
             longest = longest.max(self.time_to_next_write().await);
         }

@@ -59,7 +59,8 @@ impl TestCluster {
     /// Adds a host without starting it. It joins when it is started.
     pub(crate) async fn prepare(&mut self, launcher: Launcher, settings: &[&str]) -> usize {
         let index = self.hosts.len();
-        let (name, listen) = (format!("edge-{}", index + 1), free_address());
+        let name = format!("edge-{}", index + 1);
+        let listen = free_address();
         let proxy = self.links.proxy(index, listen.parse().unwrap()).await.to_string();
         let mut host_settings = vec![
             format!("identity.id={name}"),

@@ -117,7 +117,8 @@ impl FaultyLinks {
         let links = self.clone();
         tokio::spawn(async move {
             while let Ok((client, from)) = listener.accept().await {
-                let (links, pids) = (links.clone(), links.0.pids.lock().unwrap().clone());
+                let pids = links.0.pids.lock().unwrap().clone();
+                let links = links.clone();
                 // A read of the kernel's table can skip a connection while others come and go.
                 let find_owner =
                     move || (0..3).find_map(|_| connection_owner(from.port(), address.port(), &pids));
@@ -139,8 +140,8 @@ impl FaultyLinks {
         if client.set_nodelay(true).and(server.set_nodelay(true)).is_err() {
             return;
         }
-        let ((client_read, client_write), (server_read, server_write)) =
-            (client.into_split(), server.into_split());
+        let (client_read, client_write) = client.into_split();
+        let (server_read, server_write) = server.into_split();
         let is_stream = AtomicBool::new(false);
         // Each direction ends by itself, so that a reply arrives although its sender closes right after it.
         tokio::join!(
@@ -160,7 +161,8 @@ impl FaultyLinks {
         let (sender, mut in_flight) = mpsc::channel::<(Instant, Vec<u8>)>(MAX_CHUNKS_IN_FLIGHT);
         let reading = async move {
             let mut buffer = vec![0; 1 << 16];
-            let (mut last, mut position) = (Instant::now(), 0);
+            let mut last = Instant::now();
+            let mut position = 0;
             while let Ok(count @ 1..) = from.read(&mut buffer).await {
                 let chunk = &mut buffer[..count];
                 if position == 0 && chunk.starts_with(STREAM_PREFIX) {

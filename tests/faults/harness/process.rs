@@ -25,7 +25,8 @@ pub(crate) fn state(pid: u32) -> char {
 pub(super) fn connection_owner(port: u16, remote_port: u16, pids: &BTreeMap<u32, usize>) -> Option<usize> {
     // The kernel builds the table while it is read, so stopping at the match saves the rest.
     let connections = BufReader::new(File::open("/proc/net/tcp").ok()?);
-    let (local, remote) = (format!("0100007F:{port:04X}"), format!("0100007F:{remote_port:04X}"));
+    let local = format!("0100007F:{port:04X}");
+    let remote = format!("0100007F:{remote_port:04X}");
     let inode = connections.lines().map_while(Result::ok).find_map(|line| {
         let mut fields = line.split_whitespace().skip(1);
         let is_match = fields.next()? == local && fields.next()? == remote;

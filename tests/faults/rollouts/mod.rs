@@ -39,7 +39,8 @@ fn kinds(default: SubjectKind) -> Vec<SubjectKind> {
 /// Brings a rollout into `phase`, and returns the host that has the role `victim` there.
 async fn enter_phase(scenario: &mut RolloutScenario, phase: Phase, victim: Victim) -> usize {
     let leader = scenario.cluster.leader().await;
-    let (target, other) = ((leader + 1) % HOSTS, (leader + 2) % HOSTS);
+    let target = (leader + 1) % HOSTS;
+    let other = (leader + 2) % HOSTS;
     match phase {
         Phase::Staging => scenario.hold_in_staging(leader, other).await,
         Phase::Canary => {

@@ -101,7 +101,8 @@ impl RolloutScenario {
         fault: impl AsyncFnOnce(&mut Self) -> T,
     ) -> T {
         let urls: Vec<_> = hosts.into_iter().map(|host| self.cluster.hosts[host].url.clone()).collect();
-        let (kind, client) = (self.kind, self.client.clone());
+        let kind = self.kind;
+        let client = self.client.clone();
         let check = async || {
             for url in &urls {
                 assert_eq!(kind.call(&client, url, BYSTANDER).await, Some(0), "the bystander on {url}");
@@ -161,7 +162,8 @@ impl RolloutScenario {
 
     /// Calls the subject of `kind` on `host` until a call succeeds, and returns its answer.
     pub(super) async fn first_answer(&self, host: usize, kind: SubjectKind) -> u64 {
-        let (host, started) = (&self.cluster.hosts[host], Instant::now());
+        let host = &self.cluster.hosts[host];
+        let started = Instant::now();
         loop {
             if let Some(answer) = kind.call(&self.client, &host.url, SUBJECT).await {
                 return answer;

@@ -44,7 +44,9 @@ impl EffectServer {
     async fn serve(self, stream: TcpStream) -> Option<()> {
         let mut stream = BufReader::new(stream);
         loop {
-            let (mut line, mut length, mut path) = (String::new(), 0, None);
+            let mut line = String::new();
+            let mut length = 0;
+            let mut path = None;
             loop {
                 line.clear();
                 if stream.read_line(&mut line).await.ok()? == 0 {

@@ -73,7 +73,8 @@ impl TakeoverScenario {
     async fn with(leader_offset: usize, launcher: &Launcher, settings: &[&str]) -> Self {
         let settings = [&["journal.place=cluster"], settings].concat();
         let mut cluster = TestCluster::with(3, |_| launcher.clone(), &settings).await;
-        let (server, http) = (EffectServer::new().await, http_client::new());
+        let server = EffectServer::new().await;
+        let http = http_client::new();
         let driver = (cluster.leader().await + leader_offset) % 3;
         let mut scenario = Self {
             cluster,
@@ -111,7 +112,8 @@ impl TakeoverScenario {
                 request = request.header("idempotency-key", key);
             }
             let response = request.send().await.unwrap();
-            let (status, body): (_, Json) = (response.status(), response.json().await.unwrap());
+            let status = response.status();
+            let body: Json = response.json().await.unwrap();
             if status == 202 {
                 return body["run_id"].as_str().unwrap().to_owned();
             }
@@ -183,10 +185,8 @@ impl TakeoverScenario {
     /// Asserts that all hosts report the same result for every run, and that each honours the idempotency keys.
     async fn assert_hosts_agree(&mut self) {
         self.cluster.converge().await;
-        let (started, runs) = (
-            Instant::now(),
-            self.effect_runs.iter().map(|effect_run| &effect_run.run).chain(&self.delayed_runs),
-        );
+        let started = Instant::now();
+        let runs = self.effect_runs.iter().map(|effect_run| &effect_run.run).chain(&self.delayed_runs);
         for run in runs {
             let body = self.wait_for_end(0, run, started).await;
             for index in 1..3 {
@@ -212,7 +212,8 @@ impl TakeoverScenario {
 async fn runs_of_a_host_that_is_killed_end_at_another_one() {
     for _ in 0..rounds(1) {
         let mut scenario = TakeoverScenario::new().await;
-        let (driver, other) = (scenario.driver, (scenario.driver + 1) % 3);
+        let driver = scenario.driver;
+        let other = (scenario.driver + 1) % 3;
         scenario.cluster.hosts[driver].kill().await;
         scenario.assert_all_runs_end(other, Instant::now()).await;
         scenario.cluster.start(driver);
@@ -224,7 +225,8 @@ async fn runs_of_a_host_that_is_killed_end_at_another_one() {
 async fn host_paused_past_its_lease_loses_its_runs_to_another_host() {
     for _ in 0..rounds(1) {
         let mut scenario = TakeoverScenario::with(0, &Launcher::default(), &[]).await;
-        let (driver, other) = (scenario.driver, (scenario.driver + 1) % 3);
+        let driver = scenario.driver;
+        let other = (scenario.driver + 1) % 3;
         scenario.cluster.hosts[driver].pause();
         let started = Instant::now();
         scenario.assert_all_runs_end(other, started).await;
@@ -239,7 +241,8 @@ async fn host_paused_past_its_lease_loses_its_runs_to_another_host() {
 async fn isolated_host_gives_up_its_runs() {
     for _ in 0..rounds(1) {
         let mut scenario = TakeoverScenario::new().await;
-        let (driver, other) = (scenario.driver, (scenario.driver + 1) % 3);
+        let driver = scenario.driver;
+        let other = (scenario.driver + 1) % 3;
         let others = [other, (other + 1) % 3];
         scenario
             .cluster
@@ -271,7 +274,8 @@ async fn runs_resume_after_all_hosts_were_killed_together() {
 async fn stopping_host_hands_over_its_runs_and_none_is_in_doubt() {
     for _ in 0..rounds(1) {
         let mut scenario = TakeoverScenario::with(1, &Launcher::default(), &["host.drain_s=0"]).await;
-        let (driver, other) = (scenario.driver, (scenario.driver + 1) % 3);
+        let driver = scenario.driver;
+        let other = (scenario.driver + 1) % 3;
         scenario.cluster.hosts[driver].terminate().await;
         assert_eq!(scenario.assert_all_runs_end(other, Instant::now()).await, 0);
         scenario.cluster.start(driver);
@@ -286,7 +290,8 @@ async fn remote_nodes_of_a_killed_host_have_their_effect_once() {
         let launcher =
             Launcher { env: vec![("KAILASH_REDIS".to_owned(), workers.url.clone())], ..Launcher::default() };
         let mut scenario = TakeoverScenario::with(1, &launcher, &["runs.runtime=distributed"]).await;
-        let (driver, other) = (scenario.driver, (scenario.driver + 1) % 3);
+        let driver = scenario.driver;
+        let other = (scenario.driver + 1) % 3;
         scenario.cluster.hosts[driver].kill().await;
         scenario.assert_all_runs_end(other, Instant::now()).await;
         scenario.cluster.start(driver);

@@ -19,7 +19,8 @@ async fn post(url: &str, body: &Json) -> (u16, String) {
     let started = Instant::now();
     loop {
         let response = http_client::new().post(url).json(body).send().await.unwrap();
-        let (status, text) = (response.status().as_u16(), response.text().await.unwrap());
+        let status = response.status().as_u16();
+        let text = response.text().await.unwrap();
         if status != 503 || started.elapsed() > TAKEOVER_TIMEOUT {
             return (status, text);
         }
@@ -31,7 +32,8 @@ async fn post(url: &str, body: &Json) -> (u16, String) {
 async fn signal_and_cancel_reach_a_run_whose_host_has_just_restarted() {
     let mut cluster = TestCluster::with(3, |_| Launcher::default(), &["journal.place=cluster"]).await;
     let leader = cluster.leader().await;
-    let (driver, url) = ((leader + 1) % 3, cluster.hosts[(leader + 2) % 3].url.clone());
+    let driver = (leader + 1) % 3;
+    let url = cluster.hosts[(leader + 2) % 3].url.clone();
     // It never responds, so the runs stay with their host.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let request = json!({"url": format!("http://{}", silent.local_addr().unwrap()), "method": "GET", "idempotent": true});
@@ -51,8 +53,10 @@ async fn signal_and_cancel_reach_a_run_whose_host_has_just_restarted() {
     cluster.links.set(LinkFault::CUT, [(driver, leader), (leader, driver)]);
     cluster.start(driver);
     cluster.hosts[driver].wait_for_status("its start", |_| true).await;
-    let (signal, cancel) = (format!("{}/signal", runs[0]), format!("{}/cancel", runs[1]));
-    let (go, nothing) = (json!({"name": "go"}), Json::Null);
+    let signal = format!("{}/signal", runs[0]);
+    let cancel = format!("{}/cancel", runs[1]);
+    let go = json!({"name": "go"});
+    let nothing = Json::Null;
     let heal = async {
         sleep(Duration::from_millis(500)).await;
         cluster.links.heal()

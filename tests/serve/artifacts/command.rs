@@ -66,9 +66,10 @@ async fn breaking_proxy(host: SocketAddr, limit: u64) -> SocketAddr {
         while let Ok((mut client, _)) = listener.accept().await {
             tokio::spawn(async move {
                 let mut server = TcpStream::connect(host).await.unwrap();
-                let ((from_client, mut to_client), (from_server, mut to_server)) =
-                    (client.split(), server.split());
-                let (mut from_client, mut from_server) = (from_client.take(limit), from_server.take(limit));
+                let (from_client, mut to_client) = client.split();
+                let (from_server, mut to_server) = server.split();
+                let mut from_client = from_client.take(limit);
+                let mut from_server = from_server.take(limit);
                 tokio::select! {
                     _ = copy(&mut from_client, &mut to_server) => {}
                     _ = copy(&mut from_server, &mut to_client) => {}
@@ -82,7 +83,8 @@ async fn breaking_proxy(host: SocketAddr, limit: u64) -> SocketAddr {
 #[tokio::test(flavor = "multi_thread")]
 async fn signed_data_set_round_trips() {
     let work = tempfile::tempdir().unwrap();
-    let (work, unused) = (work.path(), SocketAddr::from(([127, 0, 0, 1], 0)));
+    let work = work.path();
+    let unused = SocketAddr::from(([127, 0, 0, 1], 0));
     let [public, other] =
         ["keygen a.key", "keygen b.key"].map(|command| artifact(work, unused, command).success());
     assert_eq!(fs::metadata(work.join("a.key")).unwrap().mode() & 0o777, 0o600);
@@ -134,8 +136,11 @@ async fn signed_data_set_round_trips() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn transfers_resume_when_no_connection_carries_the_whole_file() {
-    let (server, work, content) = (TestServer::new().await, tempfile::tempdir().unwrap(), content(1_000_000));
-    let (work, proxy) = (work.path(), breaking_proxy(server.address, 300_000).await);
+    let server = TestServer::new().await;
+    let work = tempfile::tempdir().unwrap();
+    let content = content(1_000_000);
+    let work = work.path();
+    let proxy = breaking_proxy(server.address, 300_000).await;
     fs::write(work.join("model"), &content).unwrap();
     let hash = artifact(work, proxy, "put model").success();
     assert_eq!(hash, ArtifactHash::of(&content).to_string());
@@ -151,11 +156,13 @@ async fn transfers_resume_when_no_connection_carries_the_whole_file() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hostile_manifest_writes_nothing() {
-    let (server, root) = (TestServer::new().await, tempfile::tempdir().unwrap());
+    let server = TestServer::new().await;
+    let root = tempfile::tempdir().unwrap();
     let work = root.path().join("work");
     fs::create_dir(&work).unwrap();
     assert_eq!(outcome(put(&server, b"payload")).await, "201");
-    let (mut hash, absolute) = (ArtifactHash::of(b""), root.path().join("escaped").display().to_string());
+    let mut hash = ArtifactHash::of(b"");
+    let absolute = root.path().join("escaped").display().to_string();
     for path in ["../../../escaped", absolute.as_str(), "\u{1b}[2J/x"] {
         let file = json!({ "path": path, "hash": ArtifactHash::of(b"payload"), "len": 7 });
         let manifest = format!(r#"{{"kailash_dataset":"1.0","folders":[],"files":[{file}]}}"#);

@@ -12,7 +12,8 @@ use crate::serve::support::TestServer;
 async fn download_follows_ranges_and_validators() {
     let server = TestServer::with(&["http.max_body_bytes=1024"]).await;
     let content = content(1_300_000);
-    let (hash, path) = (ArtifactHash::of(&content), route(&content));
+    let hash = ArtifactHash::of(&content);
+    let path = route(&content);
     let tag = format!("\"{hash}\"");
     assert_eq!(outcome(server.request(Method::GET, &path)).await, "404 artifact.missing");
     assert_eq!(outcome(server.request(Method::GET, "/artifacts/..%2Fkeys.json")).await, "422 artifact.hash");
@@ -75,7 +76,8 @@ async fn keys_need_their_scope_and_no_list_of_workflows() {
         restrictions.workflows = workflows;
         server.host.keys.add_restricted("test", scopes.parse().unwrap(), restrictions).unwrap().1
     };
-    let (manager, reader) = (key("manage", None), key("read,execute", None));
+    let manager = key("manage", None);
+    let reader = key("read,execute", None);
     let get = || server.request(Method::GET, &route(b"a"));
     assert_eq!(outcome(put(&server, b"a").bearer_auth(&reader)).await, "403 key.scope");
     assert_eq!(outcome(put(&server, b"a").bearer_auth(&manager)).await, "201");
@@ -90,7 +92,8 @@ async fn stalled_download_is_cut_off_and_frees_its_stream() {
     // More than the buffers of the two sockets hold.
     let content = vec![7; 24 << 20];
     server.host.artifacts.store().unwrap().put(&content).unwrap();
-    let (path, mut stalled) = (route(&content), TcpStream::connect(server.address).await.unwrap());
+    let path = route(&content);
+    let mut stalled = TcpStream::connect(server.address).await.unwrap();
     stalled.write_all(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes()).await.unwrap();
     stalled.peek(&mut [0]).await.unwrap();
 

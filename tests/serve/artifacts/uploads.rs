@@ -29,7 +29,8 @@ fn ask_offset(server: &TestServer, path: &str, len: usize) -> RequestBuilder {
 /// Starts an upload of all of `content`, and sends only its first `sent` bytes.
 async fn start_upload(server: &TestServer, content: &[u8], sent: usize) -> TcpStream {
     let mut stream = TcpStream::connect(server.address).await.unwrap();
-    let (path, len) = (route(content), content.len());
+    let path = route(content);
+    let len = content.len();
     let head = format!("PUT {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len}\r\n\r\n");
     stream.write_all(&[head.as_bytes(), &content[..sent]].concat()).await.unwrap();
     stream
@@ -72,7 +73,8 @@ async fn interrupted_upload_resumes_after_a_restart() {
 async fn stalled_upload_is_cut_off_and_keeps_its_bytes() {
     let server = TestServer::with(&["http.body_timeout_s=1"]).await;
     let content = content(1000);
-    let (mut stream, mut status) = (start_upload(&server, &content, 400).await, [0; 12]);
+    let mut stream = start_upload(&server, &content, 400).await;
+    let mut status = [0; 12];
     stream.read_exact(&mut status).await.unwrap();
     assert_eq!(&status, b"HTTP/1.1 408");
     assert_eq!(outcome(put_range(&server, &content, 400, 1000)).await, "201");

@@ -47,7 +47,8 @@ impl ClusterMember {
         let request = self.client.get(format!("{}/cluster{path}", self.http));
         let request = last.into_iter().fold(request, |request, last| request.header("Last-Event-ID", last));
         let mut stream = request.send().await.unwrap().error_for_status().unwrap().bytes_stream();
-        let (mut text, mut events) = (String::new(), Vec::new());
+        let mut text = String::new();
+        let mut events = Vec::new();
         while !is_complete(&events) {
             text += std::str::from_utf8(&stream.next().await.unwrap().unwrap()).unwrap();
             while let Some((event, rest)) = text.split_once("\n\n") {

@@ -42,7 +42,9 @@ impl ClusterMember {
         let host =
             Arc::new(Host::start(Layers::new().settings(settings).unwrap().config().unwrap()).await.unwrap());
         let listener = Listener::bind(Arc::clone(&host)).await.unwrap();
-        let (http, client, stop) = (listener.url(), http_client::new(), CancellationToken::new());
+        let http = listener.url();
+        let client = http_client::new();
+        let stop = CancellationToken::new();
         tokio::spawn(listener.serve(stop.clone(), std::time::Duration::ZERO));
         Self { host: Some(host), http, client, stop }
     }

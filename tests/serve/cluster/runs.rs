@@ -35,7 +35,8 @@ impl ClusterMember {
             request = request.header("idempotency-key", key);
         }
         let response = request.send().await.unwrap();
-        let (status, text) = (response.status(), response.text().await.unwrap());
+        let status = response.status();
+        let text = response.text().await.unwrap();
         (status, if text.is_empty() { Json::Null } else { serde_json::from_str(&text).unwrap() })
     }
 

@@ -113,7 +113,8 @@ async fn stored_schedule_runs_each_occurrence_once_in_the_cluster() {
     fs::create_dir(&folder).unwrap();
     let tick = r#"{"name": "tick", "nodes": {"n": {"type": "Expression", "config": {"expression": "1"}}}}"#;
     fs::write(folder.join("tick.json"), tick).unwrap();
-    let (first, workflows) = (free_address(), format!("workflows.folder={}", folder.display()));
+    let first = free_address();
+    let workflows = format!("workflows.folder={}", folder.display());
     let mut members = vec![ClusterMember::start(&data, "edge-1", &[listen(&first), workflows.clone()]).await];
     for id in ["edge-2", "edge-3"] {
         let settings = [listen(&free_address()), workflows.clone(), format!("cluster.join=[\"{first}\"]")];

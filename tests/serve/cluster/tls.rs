@@ -64,8 +64,10 @@ mod needs_openssl {
         let folder = Arc::new(tempfile::tempdir().unwrap());
         authority(folder.path(), "authority");
         // The first host dies with its runtime, without notifying the others.
-        let (first, leader_runtime) = (free_address(), Runtime::new().unwrap());
-        let (settings, data) = (vec![listen(&first)], Arc::clone(&folder));
+        let first = free_address();
+        let leader_runtime = Runtime::new().unwrap();
+        let settings = vec![listen(&first)];
+        let data = Arc::clone(&folder);
         let leading =
             leader_runtime.spawn(async move { member(&data, "edge-1", settings).await }).await.unwrap();
         let mut members = Vec::new();
@@ -109,8 +111,10 @@ mod needs_openssl {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn peer_without_a_trusted_certificate_is_rejected_and_the_member_keeps_serving() {
-        let (folder, address) = (tempfile::tempdir().unwrap(), free_address());
-        let (path, read) = (folder.path(), |name: &str| fs::read(folder.path().join(name)).unwrap());
+        let folder = tempfile::tempdir().unwrap();
+        let address = free_address();
+        let path = folder.path();
+        let read = |name: &str| fs::read(folder.path().join(name)).unwrap();
         authority(path, "authority");
         authority(path, "other");
         certificate(path, "authority", "peer", LOOPBACK_SAN, 2);
@@ -140,12 +144,14 @@ mod needs_openssl {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn silent_connections_hold_a_slot_until_the_timeout_and_do_not_block_peers() {
-        let (folder, address) = (tempfile::tempdir().unwrap(), free_address());
+        let folder = tempfile::tempdir().unwrap();
+        let address = free_address();
         authority(folder.path(), "authority");
         let _member = member(&folder, "edge-1", vec![listen(&address)]).await;
         let peer = dial(folder.path(), "edge-1", "authority");
 
-        let (started, mut silent) = (Instant::now(), Vec::new());
+        let started = Instant::now();
+        let mut silent = Vec::new();
         for _ in 1..MAX_CONNECTIONS {
             silent.push(TcpStream::connect(&address).await.unwrap());
         }
@@ -166,7 +172,8 @@ mod needs_openssl {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn renewed_certificate_and_new_authority_are_reloaded_without_a_restart() {
-        let (folder, address) = (tempfile::tempdir().unwrap(), free_address());
+        let folder = tempfile::tempdir().unwrap();
+        let address = free_address();
         let path = folder.path();
         authority(path, "authority");
         let member = member(&folder, "edge-1", vec![listen(&address)]).await;

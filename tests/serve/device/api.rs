@@ -64,13 +64,14 @@ async fn both_spellings_answer_with_the_members_of_flowmason() {
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_for_workflows_keep_their_answers_and_other_hosts_have_no_device_routes() {
     let site = DeviceSite::new().await;
-    let (device, host) = (site.serve().await, TestServer::new().await);
+    let device = site.serve().await;
+    let host = TestServer::new().await;
     let document = json!({ "format": "1.0", "name": "add", "nodes": {
         "sum": { "type": "Expression", "config": { "expression": "a + 1" } },
     }});
     let request = json!({ "workflow": document, "inputs": { "a": 1 } });
-    let (on_device, on_host) =
-        (device.post("/execute", &request).await.1, host.post("/execute", &request).await.1);
+    let on_device = device.post("/execute", &request).await.1;
+    let on_host = host.post("/execute", &request).await.1;
     let names = |run: &Json| run.as_object().unwrap().keys().cloned().collect::<Vec<_>>();
     assert_eq!((names(&on_device), &on_device["outputs"]), (names(&on_host), &on_host["outputs"]));
     let misspelt = json!({ "workflows": "add" });
@@ -78,7 +79,8 @@ async fn requests_for_workflows_keep_their_answers_and_other_hosts_have_no_devic
 
     assert_eq!(host.post("/execute", &json!({ "pipeline": label("C") })).await.0, 422);
     assert_eq!(host.get("/pipelines").await.1["code"], "http.path");
-    let (of_device, of_host) = (device.get("/openapi.json").await.1, host.get("/openapi.json").await.1);
+    let of_device = device.get("/openapi.json").await.1;
+    let of_host = host.get("/openapi.json").await.1;
     assert_eq!([of_device, of_host].map(|api| api["paths"].get("/run/{name}").is_some()), [true, false]);
 }
 

@@ -83,7 +83,8 @@ impl DeviceServer {
         config.http.listen = "127.0.0.1:0".parse().unwrap();
         let runtime = EdgeRuntime::start_with(config, kailash::catalog()).await.unwrap();
         let listener = Listener::bind(Arc::clone(runtime.host())).await.unwrap();
-        let (url, stop) = (listener.url(), CancellationToken::new());
+        let url = listener.url();
+        let stop = CancellationToken::new();
         let serving = tokio::spawn(listener.serve(stop.clone(), RESPONSE_GRACE_PERIOD));
         Self { runtime, url, client: http_client::new(), stop, serving }
     }

@@ -52,7 +52,8 @@ async fn cancel_stops_a_running_stage_and_the_result_survives_a_restart() {
     assert!(!runtime.cancel(run).await.unwrap());
     assert!(!runtime.cancel(RunId::generate()).await.unwrap());
     assert_eq!(EdgeRuntime::start(&site.config()).await.err().unwrap().code(), "log.locked");
-    let (config, DeviceSite { root: _root, model_server }) = (site.config(), site);
+    let config = site.config();
+    let DeviceSite { root: _root, model_server } = site;
     // A server that closes each connection does not keep the stop waiting for the model to be unloaded.
     tokio::spawn(async move { while model_server.accept().await.is_ok() {} });
     runtime.stop().await;
@@ -64,7 +65,8 @@ async fn cancel_stops_a_running_stage_and_the_result_survives_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn runtime_works_while_its_hub_and_its_model_server_are_silent() {
-    let (site, hub) = (DeviceSite::new().await, TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let site = DeviceSite::new().await;
+    let hub = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let cloud_url = Some(format!("http://{}", hub.local_addr().unwrap()));
     let config = EdgeConfig { cloud_url, api_key: Some(DeviceKey::new("key")), ..site.config() };
     let runtime = EdgeRuntime::start(&config).await.unwrap();

@@ -42,8 +42,8 @@ impl PlacedCluster {
 
     /// Gives edge-1 a data set of 1 MiB, and returns its content.
     fn write_readings(&self) -> Vec<u8> {
-        let (path, content) =
-            (self.readings("edge-1"), (0..1_u32 << 18).flat_map(u32::to_le_bytes).collect());
+        let path = self.readings("edge-1");
+        let content = (0..1_u32 << 18).flat_map(u32::to_le_bytes).collect();
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(path, &content).unwrap();
         content

@@ -28,7 +28,8 @@ struct PlacedCluster {
 impl PlacedCluster {
     /// Starts the hosts, deploys the flow with additional rules for `clock` and `count`, and waits for its items.
     async fn start(clock_rules: Json, count_rules: Json) -> Self {
-        let (data, first) = (tempfile::tempdir().unwrap(), free_address());
+        let data = tempfile::tempdir().unwrap();
+        let first = free_address();
         let mut members = Vec::new();
         for (id, latitude, longitude) in
             [("edge-1", 52.5, 13.4), ("edge-2", 48.9, 2.4), ("edge-3", 35.7, 139.7)]

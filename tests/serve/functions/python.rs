@@ -143,7 +143,8 @@ async fn dispatched_call_returns_its_result_or_its_error() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_adopts_the_functions_and_schedules_of_a_joining_host_once() {
-    let (data, address) = (tempfile::tempdir().unwrap(), free_address());
+    let data = tempfile::tempdir().unwrap();
+    let address = free_address();
     let founder = ClusterMember::start(&data, "founder", &[listen(&address)]).await;
     wait_for(&founder, "/fleet", |fleet| fleet["hosts"][0]["status"] == "online").await;
     let single = ClusterMember::start(&data, "single", &["identity.id=former".to_owned()]).await;

@@ -72,7 +72,8 @@ pub(super) struct FuzzedHost {
 impl FuzzedHost {
     pub(super) fn start() -> Self {
         record_panics();
-        let (data, stop) = (tempfile::tempdir().unwrap(), CancellationToken::new());
+        let data = tempfile::tempdir().unwrap();
+        let stop = CancellationToken::new();
         let folder = format!("host.data={}", data.path().display());
         let settings = [folder.as_str(), "http.listen=127.0.0.1:0", "host.drain_s=1"];
         let config = Layers::new().settings(settings).unwrap().config().unwrap();
@@ -103,7 +104,8 @@ impl FuzzedHost {
 
     /// Sends a valid request with a JSON body. Returns the status and the body of the response.
     pub(super) fn send_valid(&self, method_and_path: &str, body: &str) -> (u16, String) {
-        let (address, length) = (self.address, body.len());
+        let address = self.address;
+        let length = body.len();
         let request = format!(
             "{method_and_path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\
              Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
@@ -117,7 +119,9 @@ impl FuzzedHost {
     /// Sends bytes. Returns the status and the start of the body of the response; status 0 if there is none.
     pub(super) fn send(&self, request: &[u8], is_complete: bool) -> (u16, String) {
         let mut stream = self.connect(request, if is_complete { RESPONSE_TIMEOUT } else { GRACE_PERIOD });
-        let (mut response, mut buffer, started) = (Vec::new(), [0; 4096], Instant::now());
+        let mut response = Vec::new();
+        let mut buffer = [0; 4096];
+        let started = Instant::now();
         while started.elapsed() < RESPONSE_TIMEOUT && response.len() < 1 << 20 {
             match stream.read(&mut buffer) {
                 Ok(0) | Err(_) => break,

@@ -51,7 +51,8 @@ struct FuzzReport {
 }
 
 fn round(seed: u64, report: &mut FuzzReport) {
-    let (host, mut rng) = (FuzzedHost::start(), StdRng::seed_from_u64(seed));
+    let host = FuzzedHost::start();
+    let mut rng = StdRng::seed_from_u64(seed);
     let api = ApiModel::discover(&host);
     for _ in 0..PASSES {
         for operation in api.operations(&mut rng) {
@@ -81,8 +82,11 @@ fn round(seed: u64, report: &mut FuzzReport) {
 
 #[test]
 fn mutated_requests_cause_no_internal_error() {
-    let (first, seconds) = (env_number("KAILASH_FUZZ_SEED").unwrap_or(1), env_number("KAILASH_FUZZ_SECONDS"));
-    let (started, mut rounds, mut report) = (Instant::now(), 0, FuzzReport::default());
+    let first = env_number("KAILASH_FUZZ_SEED").unwrap_or(1);
+    let seconds = env_number("KAILASH_FUZZ_SECONDS");
+    let started = Instant::now();
+    let mut rounds = 0;
+    let mut report = FuzzReport::default();
     while (rounds < 2 || seconds.is_some_and(|seconds| started.elapsed().as_secs() < seconds))
         && report.findings.len() < MAX_FINDINGS
     {
@@ -90,7 +94,8 @@ fn mutated_requests_cause_no_internal_error() {
         rounds += 1;
     }
     let FuzzReport { statuses, succeeded, findings } = report;
-    let (requests, peak) = (statuses.values().sum::<usize>(), peak_memory_kib());
+    let requests = statuses.values().sum::<usize>();
+    let peak = peak_memory_kib();
     println!("{requests} requests in {rounds} rounds from seed {first}, peak memory {peak} KiB");
     println!("{} operations succeeded; statuses: {statuses:?}", succeeded.len());
     assert!(findings.is_empty(), "{findings:#?}");

@@ -41,7 +41,8 @@ async fn announce_upload(hub: &TestHub, key: &str, length: usize) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn device_routes_take_only_a_valid_device_key_also_on_loopback() {
     let hub = TestHub::with(&[]).await;
-    let (van, stolen) = (hub.add_device("van").await, hub.add_device("stolen").await);
+    let van = hub.add_device("van").await;
+    let stolen = hub.add_device("stolen").await;
     hub.call("POST /devices/stolen/revoke", Json::Null).await;
     assert_eq!(hub.refusal(hub.request("GET /devices").bearer_auth(&van)).await, "401 key.wrong");
     let operator = hub.server.host.keys.add("operator", Scopes::all()).unwrap().1;

@@ -29,7 +29,8 @@ fn post_result(hub: &TestHub, key: &str, body: &str) -> RequestBuilder {
 #[tokio::test(flavor = "multi_thread")]
 async fn flowmason_device_connects_and_fetches_only_its_published_pipelines() {
     let hub = TestHub::with(&[]).await;
-    let (van, shop) = (hub.add_device("van").await, hub.add_device("shop").await);
+    let van = hub.add_device("van").await;
+    let shop = hub.add_device("shop").await;
     assert_eq!(hub.send(request(&hub, &van, "GET /api/v1/health")).await.0, 200);
     assert_eq!(hub.get("/devices/van").await["status"], "online");
     assert_eq!(hub.get("/devices/shop").await["last_contact"], json!(null));
@@ -37,7 +38,8 @@ async fn flowmason_device_connects_and_fetches_only_its_published_pipelines() {
     hub.publish("cold-room", &pipeline(8)).await;
     hub.call("PUT /hub/pipelines/cold-room/assignment", json!({ "devices": ["van"] })).await;
     hub.call("PUT /hub/pipelines/cold-room", json!({ "document": pipeline(9) })).await;
-    let (list, get) = ("GET /api/v1/edge/pipelines", "GET /api/v1/edge/pipelines/cold-room");
+    let list = "GET /api/v1/edge/pipelines";
+    let get = "GET /api/v1/edge/pipelines/cold-room";
     assert_eq!(hub.send(request(&hub, &van, list)).await, (200, json!({ "pipelines": ["cold-room"] })));
     assert_eq!(hub.send(request(&hub, &van, get)).await, (200, pipeline(8)));
     assert_eq!(hub.send(request(&hub, &shop, list)).await, (200, json!({ "pipelines": [] })));
@@ -47,7 +49,8 @@ async fn flowmason_device_connects_and_fetches_only_its_published_pipelines() {
 #[tokio::test(flavor = "multi_thread")]
 async fn flowmason_result_that_is_sent_again_is_stored_once_also_after_a_restart() {
     let mut hub = TestHub::with(&[]).await;
-    let (van, shop) = (hub.add_device("van").await, hub.add_device("shop").await);
+    let van = hub.add_device("van").await;
+    let shop = hub.add_device("shop").await;
     assert_eq!(hub.send(post_result(&hub, &van, RESULT)).await.0, 201);
     assert_eq!(hub.send(post_result(&hub, &van, RESULT)).await.0, 200);
     hub.server = hub.server.restarted(&["devices.keep_days=90"]).await;

@@ -40,7 +40,8 @@ impl TestHub {
     async fn send(&self, request: RequestBuilder) -> (u16, Json) {
         let (client, request) = request.build_split();
         let request = request.unwrap();
-        let (method, path) = (request.method().as_str().to_lowercase(), request.url().path().to_owned());
+        let method = request.method().as_str().to_lowercase();
+        let path = request.url().path().to_owned();
         let (status, body) = read_response(client.execute(request).await.unwrap()).await;
         let mut paths = self.openapi["paths"].as_object().unwrap().iter();
         let (_, methods) =
@@ -132,7 +133,8 @@ impl TestHub {
 
 /// Returns whether `path` is an instance of `template`. Only a `{key}` may have slashes.
 fn fits(template: &str, path: &str) -> bool {
-    let (parts, segments): (Vec<_>, Vec<_>) = (template.split('/').collect(), path.split('/').collect());
+    let parts: Vec<_> = template.split('/').collect();
+    let segments: Vec<_> = path.split('/').collect();
     (parts.len() == segments.len() || template.ends_with("{key}") && parts.len() < segments.len())
         && parts.iter().zip(segments).all(|(part, segment)| part.starts_with('{') || *part == segment)
 }
@@ -146,7 +148,9 @@ fn pipeline(limit: u32) -> Json {
 }
 
 fn completed(output: impl Into<Value>) -> RecordContent {
-    let (pipeline, version, output) = ("cold-room".into(), "1".into(), output.into());
+    let pipeline = "cold-room".into();
+    let version = "1".into();
+    let output = output.into();
     let status = RunStatus::Completed;
     RecordContent::Result(RunResult { pipeline, version, status, duration_us: 120, output, error: None })
 }

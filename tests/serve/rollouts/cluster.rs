@@ -54,7 +54,8 @@ fn canary(min_calls: u64, max_latency_ratio: f64) -> Json {
 
 async fn each_strategy_completes(hosts: &[HostApi]) {
     for (index, strategy) in ["rolling", "blue_green", "canary"].into_iter().enumerate() {
-        let (host, version) = (&hosts[index], index.to_string());
+        let host = &hosts[index];
+        let version = index.to_string();
         let options = json!({"options": {"strategy": strategy, "observe_s": 0}});
         host.start("workflow/each", &version, computing(&version), options).await;
         let status = host.expect_end("workflow/each", "completed", &[]).await;
@@ -89,7 +90,8 @@ async fn slow_canary_is_taken_back(hosts: &[HostApi]) {
 }
 
 async fn paused_rollout_resumes_and_is_undone(hosts: &[HostApi]) {
-    let (target, path) = ("workflow/steered", "/rollouts/workflow/steered");
+    let target = "workflow/steered";
+    let path = "/rollouts/workflow/steered";
     start_with_one(&hosts[0], target).await;
     // Without a call, the canary waits.
     hosts[0].start(target, "2", computing("2"), canary(1, 1e6)).await;
@@ -176,7 +178,8 @@ async fn pipeline_is_translated_on_each_host(hosts: &[HostApi]) {
 }
 
 async fn drained_host_hands_over_its_replica(hosts: &[HostApi]) {
-    let (first, path) = (&hosts[0], "/rollouts/workflow/pair");
+    let first = &hosts[0];
+    let path = "/rollouts/workflow/pair";
     first.start("workflow/pair", "1", computing("1"), json!({"selector": {"replicas": 2}})).await;
     first.expect_end("workflow/pair", "completed", &[]).await;
     let before = results(hosts, "pair").await;

@@ -100,9 +100,12 @@ impl NodeType for RecordingNode {
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let log = cx.services.require::<ActionLog>("world")?.clone();
-        let (action, fails, flaky) = (self.what.clone(), self.fails, self.whim);
+        let action = self.what.clone();
+        let fails = self.fails;
+        let flaky = self.whim;
         Ok(Body::future(move |mut inputs, cx| {
-            let (log, action) = (log.clone(), action.clone());
+            let log = log.clone();
+            let action = action.clone();
             async move {
                 let input = inputs.take(0).unwrap_or_default();
                 let entry = if input.is_null() { action.clone() } else { format!("{action} of {input:?}") };

@@ -152,7 +152,8 @@ impl ArithmeticOperator {
         }
         match (number(a)?, number(b)?) {
             (Number::Int(a), Number::Int(b)) if self != Self::Divide => {
-                let (a, b) = (i64::try_from(a).ok()?, i64::try_from(b).ok()?);
+                let a = i64::try_from(a).ok()?;
+                let b = i64::try_from(b).ok()?;
                 Some(Cell::Int(match self {
                     Self::Add => a.checked_add(b)?,
                     Self::Subtract => a.checked_sub(b)?,
@@ -163,7 +164,8 @@ impl ArithmeticOperator {
                 }))
             }
             (a, b) => {
-                let (a, b) = (exact_f64(a)?, exact_f64(b)?);
+                let a = exact_f64(a)?;
+                let b = exact_f64(b)?;
                 Some(Cell::Float(match self {
                     Self::Add => a + b,
                     Self::Subtract => a - b,

@@ -59,7 +59,8 @@ impl ColumnExpr {
     #[must_use]
     pub fn records(&self, columns: &Columns) -> Option<Columns> {
         let ExprRoot::Record(entries) = &self.root else { return None };
-        let (fields, rows) = (self.bind(columns)?, columns.all_rows());
+        let fields = self.bind(columns)?;
+        let rows = columns.all_rows();
         let column = |node: &ExprNode| match node {
             ExprNode::Field(field) if fields[*field].is_flat() => {
                 columns.column(&self.fields[*field]).cloned()

@@ -71,7 +71,8 @@ impl ColumnTranslator<'_> {
             },
             Expr::BinOp(op) => self.binary(op.op, &op.left, &op.right)?,
             Expr::Compare(chain) => {
-                let (mut left, mut parts) = (&chain.expr, Vec::new());
+                let mut left = &chain.expr;
+                let mut parts = Vec::new();
                 for op in &chain.ops {
                     parts.push(self.comparison(op.op, left, &op.expr)?);
                     left = &op.expr;

@@ -75,7 +75,8 @@ impl ValueFootprint {
 
     /// Returns the footprint of the contents of an engine object.
     pub(super) fn of_contents(value: &Value) -> Result<Self, Error> {
-        let (mut footprint, is_map) = (Self::default(), value.kind() == ValueKind::Map);
+        let mut footprint = Self::default();
+        let is_map = value.kind() == ValueKind::Map;
         for (key, part) in value.as_object().and_then(|object| object.try_iter_pairs()).into_iter().flatten()
         {
             budget::spend(4)?;
@@ -164,7 +165,8 @@ impl Object for TrackedList {
     }
 
     fn get_value(self: &Arc<Self>, key: &Value) -> Option<Value> {
-        let (index, head) = (key.as_usize()?, &self.head.items);
+        let index = key.as_usize()?;
+        let head = &self.head.items;
         head.get(index).or_else(|| self.tail().get(index - head.len())).cloned()
     }
 
@@ -232,14 +234,16 @@ pub(super) fn list_like(prototype: &Value, items: Vec<Value>) -> Result<Value, E
 
 /// Concatenates the lists `a` and `b`.
 pub(in crate::expr) fn concatenated(a: &Value, b: &Value) -> Result<Value, Error> {
-    let (existing, added) = (a.len().unwrap_or(0), b.len().unwrap_or(0));
+    let existing = a.len().unwrap_or(0);
+    let added = b.len().unwrap_or(0);
     let Some(tracked) = a.downcast_object_ref::<TrackedList>() else {
         budget::ensure_capacity((existing + added).saturating_mul(ITEM_BYTES))?;
         return list_like(a, a.try_iter()?.chain(b.try_iter()?).collect());
     };
     budget::ensure_capacity(added.saturating_mul(ITEM_BYTES))?;
     let added: Vec<Value> = b.try_iter()?.collect();
-    let (mut footprint, added_footprint) = (tracked.footprint, footprint_of(&added)?);
+    let mut footprint = tracked.footprint;
+    let added_footprint = footprint_of(&added)?;
     footprint.add(added_footprint);
     let footprint = footprint.check_limits()?;
     let is_short = tracked.tail().len() + added.len() <= MAX_TAIL_ITEMS;
@@ -302,7 +306,8 @@ fn admit_object(value: Value) -> Result<Value, Error> {
         _ if value.is_tuple() => ValueFootprint::of_contents(&value)?.check_limits().map(|_| value),
         ValueKind::Seq | ValueKind::Iterable => list(value.try_iter()?.checked().collect::<Result<_, _>>()?),
         ValueKind::Map => {
-            let (mut entries, mut footprint) = (IndexMap::new(), ValueFootprint::default());
+            let mut entries = IndexMap::new();
+            let mut footprint = ValueFootprint::default();
             for (key, part) in value.as_object().and_then(|map| map.try_iter_pairs()).into_iter().flatten() {
                 budget::spend(4)?;
                 super::walk(&key)?;

@@ -61,7 +61,9 @@ pub(super) fn item(container: &Value, key: &Value) -> Result<Value, Error> {
 /// `container[start:stop:step]`, as in Python.
 fn slice(container: &Value, start: &Value, stop: &Value, step: &Value) -> Result<Value, Error> {
     let bound = |bound: &Value| (!bound.is_none()).then(|| i64::try_from(bound.clone())).transpose();
-    let (start, stop, step) = (bound(start)?, bound(stop)?, bound(step)?.unwrap_or(1));
+    let start = bound(start)?;
+    let stop = bound(stop)?;
+    let step = bound(step)?.unwrap_or(1);
     if step == 0 {
         return Err(invalid_operation("cannot slice by step size of 0".to_owned()));
     }
@@ -104,11 +106,13 @@ fn slice(container: &Value, start: &Value, stop: &Value, step: &Value) -> Result
 
 /// Returns the first position and the length of a slice of `length` items. `step` is not 0.
 fn span(length: usize, start: Option<i64>, stop: Option<i64>, step: i64) -> (usize, usize) {
-    let (length, step) = (i128::try_from(length).unwrap_or(0), i128::from(step));
+    let length = i128::try_from(length).unwrap_or(0);
+    let step = i128::from(step);
     let (low, high) = if step > 0 { (0, length) } else { (-1, length - 1) };
     let clamp_index = |index: i64| (i128::from(index) + if index < 0 { length } else { 0 }).clamp(low, high);
     let (from, to) = if step > 0 { (low, high) } else { (high, low) };
-    let (first, end) = (start.map_or(from, clamp_index), stop.map_or(to, clamp_index));
+    let first = start.map_or(from, clamp_index);
+    let end = stop.map_or(to, clamp_index);
     let count = ((end - first) * step.signum() + step.abs() - 1) / step.abs();
     (usize::try_from(first).unwrap_or(0), usize::try_from(count).unwrap_or(0))
 }

@@ -45,7 +45,8 @@ pub(super) fn is_attribute(target: &Expr<'_>) -> bool {
 impl SourcePrinter {
     /// Writes `left ~ right` and the chain of `~` before it as one call.
     pub(super) fn concat(&mut self, left: &Expr<'_>, right: &Expr<'_>) {
-        let (mut first, mut others) = (left, vec![right]);
+        let mut first = left;
+        let mut others = vec![right];
         while let Expr::BinOp(op) = first
             && matches!(op.op, BinOpKind::Concat)
         {

@@ -219,7 +219,8 @@ impl SourcePrinter {
     /// Writes a sum of strings. Literal text anywhere in `year + month + '-01'` turns the whole chain into a
     /// concatenation.
     fn text_sum(&mut self, chain: &Expr<'_>) {
-        let (mut first, mut others) = (chain, Vec::new());
+        let mut first = chain;
+        let mut others = Vec::new();
         while let Expr::BinOp(op) = first {
             if !matches!(op.op, BinOpKind::Add) {
                 break;

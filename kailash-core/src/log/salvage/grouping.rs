@@ -53,7 +53,8 @@ impl RunRecords {
 
     /// Returns the gaps before present records: the log indices on both sides of each gap, and its number of records.
     fn gaps(&self) -> impl Iterator<Item = (u64, u64, u64)> {
-        let (mut previous, mut expected) = (0, 0);
+        let mut previous = 0;
+        let mut expected = 0;
         self.locations.iter().filter(|(_, location)| location.record.proven).filter_map(
             move |(seq, location)| {
                 let gap = (previous, location.record.index, seq - expected);

@@ -16,7 +16,8 @@ use crate::Result;
 /// # Errors
 /// The errors of `visit`, code `format.newer` for segments of a newer version, or a failure of the whole storage.
 pub fn salvage_records(disk: &dyn Disk, mut visit: impl FnMut(Vec<&[u8]>) -> Result<()>) -> Result<u64> {
-    let (mut segments, mut lost) = (list_segments(disk)?, 0);
+    let mut segments = list_segments(disk)?;
+    let mut lost = 0;
     segments.dedup_by_key(|file| file.first);
     for (position, file) in segments.iter().enumerate() {
         let io_error = |error| disk_error(&error, &format!("segment {}", file.name));

@@ -209,7 +209,8 @@ impl<'b> SegmentScanner<'b> {
         let certain = records.iter().all(|record| record.proven);
         let hole = |from, to, first_missing, next| SegmentHole { from, to, first_missing, next, certain };
         let mut holes = Vec::new();
-        let (mut offset, mut next) = (RECORDS_OFFSET.min(end), self.first);
+        let mut offset = RECORDS_OFFSET.min(end);
+        let mut next = self.first;
         for record in records {
             if (offset, next) != (record.offset, record.index) {
                 holes.push(hole(offset, record.offset, next, Some(record.index)));

@@ -60,7 +60,8 @@ pub(super) fn read_tolerant(
     max_bytes: usize,
 ) -> std::io::Result<(Vec<u8>, Vec<Range<usize>>)> {
     let size = usize::try_from(file.size()?).map_err(std::io::Error::other)?.min(max_bytes);
-    let (mut bytes, mut unreadable) = (Vec::with_capacity(size), Vec::new());
+    let mut bytes = Vec::with_capacity(size);
+    let mut unreadable = Vec::new();
     for chunk in (0..size).step_by(CHUNK_BYTES) {
         let end = size.min(chunk + CHUNK_BYTES);
         if let Ok(read) = file.read(chunk as u64, end - chunk) {

@@ -46,7 +46,8 @@ pub struct Signature {
 
 impl Signature {
     pub(super) fn without_inputs<R: JsonSchema>() -> Self {
-        let ((output, _), id) = (schema_of::<R>(), R::schema_id());
+        let (output, _) = schema_of::<R>();
+        let id = R::schema_id();
         let result = id.strip_prefix("Option<").and_then(|inner| inner.strip_suffix('>')).unwrap_or(&id);
         Self {
             inputs: Vec::new(),

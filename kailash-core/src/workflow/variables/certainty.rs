@@ -13,7 +13,8 @@ pub(super) fn certain_nodes(
     connected: &InputSet,
     is_supplied: &dyn Fn(usize, usize) -> bool,
 ) -> Vec<bool> {
-    let (nodes, edges) = (workflow.nodes(), workflow.edges());
+    let nodes = workflow.nodes();
+    let edges = workflow.edges();
     let needs_source = |node: usize, input: usize| {
         let is_required = nodes[node].config.ports.inputs.get(input).is_some_and(|port| port.required);
         is_required && !has_config_value(&nodes[node], input)

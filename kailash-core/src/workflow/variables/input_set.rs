@@ -13,7 +13,8 @@ pub(super) struct InputSet {
 impl InputSet {
     /// Returns the inputs that a connection enters, including back edges.
     pub(super) fn connected(nodes: &[Node], edges: &[Edge]) -> Self {
-        let (mut offsets, mut count) = (Vec::with_capacity(nodes.len()), 0);
+        let mut offsets = Vec::with_capacity(nodes.len());
+        let mut count = 0;
         for node in nodes {
             offsets.push(count);
             count += node.inputs.len();

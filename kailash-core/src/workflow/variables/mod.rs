@@ -199,7 +199,8 @@ fn nested_needs(node: &Node, scope: &Scope) -> (Vec<Variable>, Option<(Text, Iss
         let outer = feed(index, &inner.nodes()[index].inputs[input]);
         outer.and_then(|feed| node.config.ports.inputs.get(feed.outer)).is_some_and(|port| port.required)
     };
-    let (mut fed, mut unreachable) = (Vec::new(), None);
+    let mut fed = Vec::new();
+    let mut unreachable = None;
     for variable in unconnected_variables(inner, &is_supplied).iter().filter(|variable| variable.required) {
         match feed(variable.node, &variable.name).filter(|_| !variable.is_enclosed()) {
             Some(feed) => fed.extend(node.inputs.get(feed.outer).cloned().map(Variable::required)),

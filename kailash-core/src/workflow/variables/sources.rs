@@ -45,7 +45,8 @@ impl<'w> VariableSources<'w> {
 
     /// Whether the document's `parameters` or the default of a declared input give `name` of `node` a value.
     pub(super) fn has_default(&self, node: usize, name: &str) -> bool {
-        let (parameters, target) = (&self.document.parameters, &self.nodes[node]);
+        let parameters = &self.document.parameters;
+        let target = &self.nodes[node];
         let declared = self.declaration(node, target.input_index(name)).map(|input| &input.draft);
         parameters.contains_key(name)
             || parameters.get(&target.id).is_some_and(|inputs| inputs.get(name).is_some())

@@ -49,7 +49,8 @@ impl Coordinator {
             return Ok(());
         }
         let value = Encoded::of(&state.as_str().into())?;
-        let (key, expect) = (lifecycle_key(self.member()), Expect::Any);
+        let key = lifecycle_key(self.member());
+        let expect = Expect::Any;
         let lifetime = if state == State::Terminated { TERMINATED_TTL } else { HOST_TIMEOUT };
         let ttl = u64::try_from(lifetime.as_millis()).ok();
         self.propose(Command::Put { key, value, expect, ttl, fence: None }).await.map(drop)

@@ -74,7 +74,8 @@ impl Coordinator {
     /// # Errors
     /// Kind `Unavailable`, code `coordinate.no_quorum`.
     pub async fn announce(&self) -> Result<()> {
-        let (id, member) = (self.member(), self.local_member());
+        let id = self.member();
+        let member = self.local_member();
         let is_current =
             |membership: &openraft::Membership<MemberId, Member>| membership.get_node(&id) == Some(&member);
         if is_current(self.metrics().membership_config.membership()) {

@@ -122,7 +122,9 @@ impl Coordinator {
         self.check_not_second_cluster()?;
         let deadline = Instant::now() + self.0.settings.patience;
         let mut last_error = None;
-        let (mut hint, mut redirects, mut cursor) = (None, 0, 0);
+        let mut hint = None;
+        let mut redirects = 0;
+        let mut cursor = 0;
         loop {
             let known_leader = self.leader().map(|(id, _)| id);
             let target = hint.take().or(known_leader).or_else(|| self.next_peer(&mut cursor));
@@ -242,8 +244,8 @@ impl Coordinator {
                     // A repeated request has a new entry, but its effect belongs to the first one.
                     let request = encoded.request()?;
                     let first = self.0.machine.with_state(|machine, _| machine.meta.index_of(request));
-                    let (index, term) =
-                        (first.unwrap_or(written.log_id.index), written.log_id.leader_id.term);
+                    let index = first.unwrap_or(written.log_id.index);
+                    let term = written.log_id.leader_id.term;
                     return Ok(PeerResponse::Proposed { index, term, applied: written.data });
                 }
                 Err(RaftError::APIError(

@@ -60,7 +60,8 @@ impl Coordinator {
         limit: usize,
         consistency: Consistency,
     ) -> Result<ReadResult<Vec<(String, Entry)>>> {
-        let (prefix, after) = (Space::Map.key(prefix), Space::Map.key(after));
+        let prefix = Space::Map.key(prefix);
+        let after = Space::Map.key(after);
         self.read(consistency, |coordinator| {
             let page = coordinator.0.machine.scan(&prefix, &after, limit)?;
             let entry =
@@ -82,7 +83,8 @@ impl Coordinator {
         limit: usize,
         consistency: Consistency,
     ) -> Result<ReadResult<Vec<LeaseGrant>>> {
-        let (prefix, after) = (Space::Lease.key(prefix), Space::Lease.key(after));
+        let prefix = Space::Lease.key(prefix);
+        let after = Space::Lease.key(after);
         self.read(consistency, |coordinator| {
             let page = coordinator.0.machine.scan(&prefix, &after, limit)?;
             let granted = page.iter().map(|(key, value)| {

@@ -137,7 +137,8 @@ impl CoordinatorService {
     /// Updates the peer addresses after a membership change.
     fn update_addresses(&mut self) {
         let metrics = self.coordinator.metrics();
-        let (membership, own) = (metrics.membership_config, self.coordinator.member());
+        let membership = metrics.membership_config;
+        let own = self.coordinator.member();
         if self.membership == *membership.log_id() {
             return;
         }
@@ -149,8 +150,10 @@ impl CoordinatorService {
 
     /// Reports the group's events to the observer, and publishes peer reachability.
     fn emit_events(&mut self, now: Monotonic) {
-        let (shared, status) = (&self.coordinator.0, self.coordinator.status());
-        let (group, peers) = (self.status_diff.update(&status), self.failure_detector.check(&status, now));
+        let shared = &self.coordinator.0;
+        let status = self.coordinator.status();
+        let group = self.status_diff.update(&status);
+        let peers = self.failure_detector.check(&status, now);
         for event in group.iter().chain(&peers) {
             shared.settings.observing.0.happened(event);
         }

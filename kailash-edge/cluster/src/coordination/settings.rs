@@ -115,7 +115,8 @@ impl Settings {
     /// unreachable after about [`peer_timeout`](Self::peer_timeout).
     pub(super) fn failure_detector_settings(&self) -> FailureDetectorSettings {
         let micros = |time: Duration| i64::try_from(time.as_micros()).unwrap_or(i64::MAX);
-        let (expected, silence) = (micros(self.heartbeat), micros(self.peer_timeout()));
+        let expected = micros(self.heartbeat);
+        let silence = micros(self.peer_timeout());
         // The tolerated pause excludes the usual interval and a regular member's deviation from it. After a pause of
         // the leader itself, members get time for a few heartbeats.
         FailureDetectorSettings { expected, pause: silence - 2 * expected, own_pause: silence / 5 * 3 }

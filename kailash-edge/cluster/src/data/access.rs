@@ -68,7 +68,8 @@ impl AccessOptions {
     /// Creates the default options with `consistency`.
     #[must_use]
     pub fn new(consistency: DataConsistency) -> Self {
-        let (max_staleness, timeout) = (Duration::from_secs(5), Duration::from_secs(5));
+        let max_staleness = Duration::from_secs(5);
+        let timeout = Duration::from_secs(5);
         Self { consistency, max_staleness, token: Text::default(), wait_for_replicas: 0, timeout }
     }
 }

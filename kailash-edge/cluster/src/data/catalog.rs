@@ -102,7 +102,8 @@ impl CatalogFolder {
 
     /// Deletes a replica. It is renamed first, so that a crash cannot leave a part of it in use.
     pub(super) fn remove_replica(&self, name: &str) -> Result<()> {
-        let (path, trash) = (self.replica(name), self.0.join("removed"));
+        let path = self.replica(name);
+        let trash = self.0.join("removed");
         let empty_trash = || if trash.exists() { fs::remove_dir_all(&trash) } else { Ok(()) };
         let remove = || {
             empty_trash()?;

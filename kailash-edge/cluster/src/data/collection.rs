@@ -115,7 +115,8 @@ impl CollectionSpec {
         let sorted = |names: &[Text]| names.iter().cloned().collect::<BTreeSet<_>>().into_iter().collect();
         let lowered =
             |names: &[Text]| sorted(&names.iter().map(|name| name.to_lowercase().into()).collect::<Vec<_>>());
-        let (place, mut rules) = (&self.place, PlaceRules::default());
+        let place = &self.place;
+        let mut rules = PlaceRules::default();
         (rules.hosts, rules.labels) = (sorted(&place.hosts), place.labels.clone());
         (rules.zones, rules.regions) = (lowered(&place.zones), lowered(&place.regions));
         rules.capabilities = sorted(&place.capabilities);

@@ -57,7 +57,8 @@ impl Site {
         decide: impl Fn(Option<Collection>) -> Result<Option<Collection>>,
     ) -> Result<Option<StoredCollection>> {
         let (Some(cluster), Some(client)) = (self.cluster(), &self.client) else { return Ok(None) };
-        let (key, mut attempts) = (RecordKey::new(KIND, name), 0);
+        let key = RecordKey::new(KIND, name);
+        let mut attempts = 0;
         loop {
             let entry =
                 cluster.get(&format!("{DESIRED_PREFIX}{key}"), Consistency::Linearizable).await?.value;

@@ -109,7 +109,8 @@ impl LargeValues {
         if guard.is_none() {
             *guard = Some(self.guard().await);
         }
-        let (store, _only_writer) = (self.store().await?, self.storing.lock().await);
+        let store = self.store().await?;
+        let _only_writer = self.storing.lock().await;
         let stored = blocking(move || store.put(&content)).await?;
         *value = reference(&BlobRef {
             hash: stored.hash.to_string().into(),
@@ -229,7 +230,8 @@ impl LargeValues {
     }
 
     async fn unused(&self, entries: &Store) -> Result<Vec<ArtifactHash>> {
-        let (store, entries) = (self.store().await?, entries.clone());
+        let store = self.store().await?;
+        let entries = entries.clone();
         let mut needed: BTreeSet<_> = lock(&self.awaited).values().flatten().cloned().collect();
         blocking(move || {
             needed.extend(entries.replica().references().map(|blob| blob.hash));

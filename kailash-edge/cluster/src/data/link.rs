@@ -38,7 +38,9 @@ impl PeerLink {
         collection: &Arc<Collection>,
         peer: &Text,
     ) -> Self {
-        let (client, replica, collection) = (Arc::clone(client), Arc::clone(replica), Arc::clone(collection));
+        let client = Arc::clone(client);
+        let replica = Arc::clone(replica);
+        let collection = Arc::clone(collection);
         Self { client, replica, collection, peer: peer.clone() }
     }
 
@@ -81,7 +83,8 @@ struct LinkTransport<'l> {
 #[async_trait]
 impl Transport for LinkTransport<'_> {
     async fn exchange(&mut self, pull: &Pull) -> Result<Batch> {
-        let (link, waits) = (self.link, std::mem::take(&mut self.waits));
+        let link = self.link;
+        let waits = std::mem::take(&mut self.waits);
         let poll_time =
             if waits { link.collection.spec.sync_interval().min(MAX_POLL_TIME) } else { Duration::ZERO };
         let query = DataQuery::Pull { pull: pull.encode()?, waits };

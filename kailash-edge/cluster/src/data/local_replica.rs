@@ -47,8 +47,10 @@ struct Followers {
 
 impl LocalReplica {
     pub(super) async fn open(site: &Site, collection: &Collection) -> Result<Arc<Self>> {
-        let (settings, clock) = (site.settings(collection)?, Arc::clone(&site.clock));
-        let (folder, name) = (site.folder.clone(), collection.name.clone());
+        let settings = site.settings(collection)?;
+        let clock = Arc::clone(&site.clock);
+        let folder = site.folder.clone();
+        let name = collection.name.clone();
         let (store, path) = site
             .on_disk(move || {
                 let Some(folder) = folder else {
@@ -71,7 +73,8 @@ impl LocalReplica {
             peers_known_at: Mutex::default(),
             closed: CancellationToken::new(),
         });
-        let (weak, closed) = (Arc::downgrade(&replica), replica.closed.clone());
+        let weak = Arc::downgrade(&replica);
+        let closed = replica.closed.clone();
         tokio::spawn(closed.run_until_cancelled_owned(async move {
             loop {
                 tokio::time::sleep(SWEEP_INTERVAL).await;
@@ -137,7 +140,8 @@ impl LocalReplica {
     /// Waits briefly until a new replica has the entries of its peers, or cannot get them.
     pub(super) async fn filled(&self) {
         let Some(deadline) = self.fills_until.filter(|deadline| Instant::now() < *deadline) else { return };
-        let (peers, mut rounds) = (lock(&self.followers).tasks.len(), self.rounds.subscribe());
+        let peers = lock(&self.followers).tasks.len();
+        let mut rounds = self.rounds.subscribe();
         // One peer is not enough: it may be new too.
         let all_tried = async { drop(rounds.wait_for(|rounds| rounds.len() >= peers).await) };
         drop(tokio::time::timeout_at(deadline, all_tried).await);

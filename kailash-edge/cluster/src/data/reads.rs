@@ -115,17 +115,20 @@ impl ReplicaAccess<'_> {
         keys: impl Fn(&Replica) -> Vec<Text>,
         read: impl Fn(&Replica) -> Result<T>,
     ) -> Result<(T, Text)> {
-        let (given, store): (VersionVector, _) = (options.token.parse()?, &self.replica.store);
+        let given: VersionVector = options.token.parse()?;
+        let store = &self.replica.store;
         // The check and the read must see the same state.
         let attempt = || {
-            let (replica, mut token) = (store.replica(), given.clone());
+            let replica = store.replica();
+            let mut token = given.clone();
             keys(&replica).iter().for_each(|key| replica.add_causes(key, &mut token));
             replica.has(&token).then(|| Ok((read(&replica)?, token.to_string().into())))
         };
         if let Some(result) = attempt() {
             return result;
         }
-        let (deadline, peers) = (deadline(options.timeout), self.site.peers(&self.local.collection));
+        let deadline = deadline(options.timeout);
+        let peers = self.site.peers(&self.local.collection);
         let pulls = join_all(peers.iter().map(|peer| self.pull(peer, deadline)));
         let arrival = timeout_at(deadline, store.wait_until(|| attempt().is_some()));
         tokio::select! {
@@ -138,7 +141,8 @@ impl ReplicaAccess<'_> {
 
     /// Fetches the changes of each peer whose last complete round is older than `bound`.
     async fn fetch_unless_fresh(self, bound: Duration, options: &AccessOptions) -> Result<()> {
-        let (deadline, peers) = (deadline(options.timeout), self.recent_peers(bound).await?);
+        let deadline = deadline(options.timeout);
+        let peers = self.recent_peers(bound).await?;
         let is_stale = |peer: &&Text| self.replica.store.staleness(peer).is_none_or(|age| age >= bound);
         let stale: Vec<_> = peers.iter().filter(is_stale).map(|peer| self.pull(peer, deadline)).collect();
         try_join_all(stale).await.map(drop).map_err(|error| self.behind(error.message()))
@@ -146,7 +150,8 @@ impl ReplicaAccess<'_> {
 
     /// Returns the other replicas as of at most `bound` ago. Any host may have become one, and written.
     async fn recent_peers(self, bound: Duration) -> Result<BTreeSet<Text>> {
-        let (site, collection) = (self.site, &self.local.collection);
+        let site = self.site;
+        let collection = &self.local.collection;
         let peers = site.peers(collection);
         let Some(cluster) = site.cluster() else { return Ok(peers) };
         if collection.generation == 0 {
@@ -189,7 +194,8 @@ impl Site {
         query: DataQuery,
         timeout: Duration,
     ) -> Result<Option<T>> {
-        let (collection, limit) = (&local.collection, timeout.min(MAX_TIMEOUT) + FORWARDING_MARGIN);
+        let collection = &local.collection;
+        let limit = timeout.min(MAX_TIMEOUT) + FORWARDING_MARGIN;
         let Some(client) = &self.client else { return Ok(None) };
         let replicas = collection.replicas.iter().filter(|host| *host != self.id());
         let replies: Vec<_> =

@@ -85,7 +85,8 @@ impl Site {
         if local.access.is_err() && local.replica.is_some() && collection.leaving.contains(self.id()) {
             return self.hand_over(&local).await;
         }
-        let (may_hold, holds) = (local.access.is_ok(), local.replica.is_some());
+        let may_hold = local.access.is_ok();
+        let holds = local.replica.is_some();
         let list_self = |collection: &mut Collection| {
             match (holds, may_hold) {
                 (true, true) => collection.add_replica(self.id().clone()),
@@ -110,7 +111,8 @@ impl Site {
         let Some(replica) = local.replica.clone().transpose()? else { return Ok(()) };
         let name = &local.collection.name;
         for peer in local.collection.replicas.iter().filter(|peer| *peer != self.id()) {
-            let (link, head) = (self.link(local, &replica, peer)?, replica.store.replica().head());
+            let link = self.link(local, &replica, peer)?;
+            let head = replica.store.replica().head();
             if link.push_until(Instant::now() + HAND_OVER_TIMEOUT).await.is_err() {
                 continue;
             }

@@ -258,7 +258,8 @@ impl DataService {
     /// # Errors
     /// As [`read`](Self::read).
     pub async fn conflicts(&self, name: &str, range: &KeyRange) -> Result<DataPage<Conflict>> {
-        let (site, options) = (self.site(), AccessOptions::default());
+        let site = self.site();
+        let options = AccessOptions::default();
         let local = readable(&site, name, &options).await?;
         if local.collection.spec.strong {
             return Ok(DataPage::empty(None));

@@ -177,7 +177,8 @@ impl Site {
     }
 
     fn publish(&self, local: LocalCollection) -> Arc<LocalCollection> {
-        let (name, local) = (local.collection.name.clone(), Arc::new(local));
+        let name = local.collection.name.clone();
+        let local = Arc::new(local);
         self.collections.write().unwrap_or_else(PoisonError::into_inner).insert(name, Arc::clone(&local));
         self.changes.send_replace(());
         local
@@ -270,7 +271,8 @@ impl Site {
             replica.close().await;
         }
         self.set(lock, LocalCollection { replica: None, ..LocalCollection::clone(&local) });
-        let (Some(folder), name) = (self.folder.clone(), name.clone()) else { return Ok(()) };
+        let Some(folder) = self.folder.clone() else { return Ok(()) };
+        let name = name.clone();
         self.on_disk(move || folder.remove_replica(&name)).await
     }
 

@@ -162,7 +162,8 @@ impl StrongCollection<'_> {
 
     pub(super) async fn list(&self, range: &KeyRange, options: &AccessOptions) -> Result<DataPage<Entry>> {
         self.check_replay(options).await?;
-        let (prefix, after) = (self.map_key(&range.prefix), self.map_key(&range.after));
+        let prefix = self.map_key(&range.prefix);
+        let after = self.map_key(&range.after);
         let stored = self.cluster.list(&prefix, &after, range.page_size(), consistency(options)).await?.value;
         let key_of = |map_key: &str| Text::from(&map_key[self.prefix.len()..]);
         let mut entries = stored.iter().filter_map(|(map_key, stored)| {
@@ -202,7 +203,8 @@ impl StrongCollection<'_> {
 
     async fn commit(&self, write: &Write, options: &AccessOptions) -> Result<u64> {
         write.check_key()?;
-        let (key, deadline) = (self.map_key(&write.key), deadline(options.timeout));
+        let key = self.map_key(&write.key);
+        let deadline = deadline(options.timeout);
         let is_blind = matches!(write.change, Change::Put(_))
             && write.expect == kailash_sync::Expect::Any
             && write.idempotency_key.is_none();

@@ -29,7 +29,9 @@ impl ReplicaAccess<'_> {
             )
             .await?;
         }
-        let (mut accepted, mut refusals, mut guard) = (Vec::with_capacity(writes.len()), Vec::new(), None);
+        let mut accepted = Vec::with_capacity(writes.len());
+        let mut refusals = Vec::new();
+        let mut guard = None;
         for mut write in writes {
             let mut refusal = None;
             if let Some(values) = &self.replica.large_values
@@ -86,7 +88,8 @@ impl ReplicaAccess<'_> {
         let peers = self.site.peers(&self.local.collection);
         let link = |peer: &Text| self.site.link(self.local, self.replica, peer);
         // An unreachable peer must leave time for the second half.
-        let (halfway, deadline) = (deadline(timeout / 2), deadline(timeout));
+        let halfway = deadline(timeout / 2);
+        let deadline = deadline(timeout);
         let rounds = join_all(peers.iter().map(async |peer| link(peer)?.pull_until(halfway).await)).await;
         let push = async |(peer, round): (Text, Result<Round>)| {
             let is_replica = self.local.collection.replicas.contains(&peer);
@@ -143,8 +146,8 @@ impl Site {
             local = self.change(&local, add).await?;
         }
         replica.filled().await;
-        let (access, deadline) =
-            (ReplicaAccess { site: self, local: &local, replica: &replica }, deadline(timeout));
+        let access = ReplicaAccess { site: self, local: &local, replica: &replica };
+        let deadline = deadline(timeout);
         let pushed = join_all(targets.iter().map(|host| access.push(host, deadline))).await;
         results.extend(targets.into_iter().zip(pushed));
         Ok(results)

@@ -44,7 +44,9 @@ impl ClusterStore {
 
     /// Reads all records from the local state. Returns `None` if one changed between two pages.
     async fn read_pages(&self) -> Result<Option<(DesiredState, u64)>> {
-        let (mut state, mut after, mut start) = (DesiredState::new(), String::new(), None);
+        let mut state = DesiredState::new();
+        let mut after = String::new();
+        let mut start = None;
         loop {
             let page = self.0.list(DESIRED_PREFIX, &after, PAGE_ENTRIES, Consistency::StaleOk).await?;
             let position = *start.get_or_insert(page.index);
@@ -84,7 +86,9 @@ impl DesiredStore for ClusterStore {
     }
 
     async fn changes(&self, position: u64) -> Result<(Vec<RecordChange>, u64)> {
-        let (mut watch, mut changes, mut next) = (self.0.watch(position), Vec::new(), position);
+        let mut watch = self.0.watch(position);
+        let mut changes = Vec::new();
+        let mut next = position;
         loop {
             let change = if changes.is_empty() {
                 watch.next().await?

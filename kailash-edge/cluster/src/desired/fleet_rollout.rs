@@ -48,7 +48,8 @@ pub(super) struct PendingVerdict {
 /// use kailash_cluster::desired::{FleetRollout, HostReport, RolloutOptions, RolloutState};
 /// use kailash_core::exec::Timestamp;
 ///
-/// let (hosts, now) = (vec!["a".into(), "b".into()], Timestamp::from_unix_millis(0));
+/// let hosts = vec!["a".into(), "b".into()];
+/// let now = Timestamp::from_unix_millis(0);
 /// let mut rollout = FleetRollout::new("v2", hosts, RolloutOptions::default(), now)?;
 /// while !rollout.state().has_ended() {
 ///     let report = |host: &str| {

@@ -79,7 +79,8 @@ impl RecordIndex {
 
     pub(super) fn changes_from(&self, position: u64) -> Result<Vec<RecordChange>> {
         if !(self.history_start..=self.next).contains(&position) {
-            let (start, next) = (self.history_start, self.next);
+            let start = self.history_start;
+            let next = self.next;
             let message =
                 format!("the store has the changes from position {start} to {next}, not from {position}");
             return Err(Error::missing("watch.forgotten", message)

@@ -123,7 +123,8 @@ impl LocalStore {
         expected: Option<u64>,
     ) -> Result<Option<AppendResult>> {
         let _in_order = self.queueing.lock().unwrap_or_else(PoisonError::into_inner);
-        let (key, mut index) = (&change.0, self.shared.lock());
+        let key = &change.0;
+        let mut index = self.shared.lock();
         if index.in_flight.contains(key) {
             return Ok(None);
         }
@@ -132,7 +133,9 @@ impl LocalStore {
         }
         index.in_flight.insert(key.clone());
         drop(index);
-        let (change, bytes, history) = (change.clone(), entry.len(), self.settings.history.get());
+        let change = change.clone();
+        let bytes = entry.len();
+        let history = self.settings.history.get();
         let appended = self.append(vec![entry.clone()], move |index, at| {
             index.in_flight.remove(&change.0);
             if let Some(at) = at {
@@ -152,7 +155,8 @@ impl LocalStore {
         entries: Vec<Bytes>,
         settle: impl FnOnce(&mut RecordIndex, Option<u64>) + Send + 'static,
     ) -> Result<AppendResult> {
-        let (shared, (sender, receiver)) = (Arc::clone(&self.shared), oneshot::channel());
+        let shared = Arc::clone(&self.shared);
+        let (sender, receiver) = oneshot::channel();
         let callback = move |first: Result<u64>| {
             settle(&mut shared.lock(), first.as_ref().ok().copied());
             shared.settled.notify_waiters();

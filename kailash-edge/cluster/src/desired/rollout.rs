@@ -116,7 +116,8 @@ pub struct Rollout<V = Text> {
 impl<V: Clone + PartialEq> Rollout<V> {
     /// Creates a rollout from `previous` to `version` that updates one member at a time.
     pub fn new(version: V, previous: Option<V>) -> Self {
-        let (strategy, deadline) = (RolloutStrategy::default(), Duration::from_secs(600));
+        let strategy = RolloutStrategy::default();
+        let deadline = Duration::from_secs(600);
         Self { version, previous, strategy, deadline, is_paused: false, is_undo: false }
     }
 

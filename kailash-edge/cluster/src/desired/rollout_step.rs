@@ -128,7 +128,8 @@ impl<V> FleetRollout<V> {
 
     /// Fails as soon as enough calls show too many errors, on one host or on all together.
     fn check_error_rates(&self, reports: &CurrentReports<'_>) -> Result<(), StepFailure> {
-        let (gates, serving) = (self.gates(reports), self.candidate_reports(reports));
+        let gates = self.gates(reports);
+        let serving = self.candidate_reports(reports);
         let check = |sample| gates.is_representative(sample).then(|| gates.check_errors(sample)).flatten();
         for (host, report) in &serving {
             if let Some(problem) = check(report.sample) {
@@ -147,10 +148,11 @@ impl<V> FleetRollout<V> {
             true => (Duration::ZERO, 0),
             false => (self.options.observation(), self.options.min_calls.unwrap_or(0)),
         };
-        let (gates, serving) = (self.gates(reports), self.candidate_reports(reports));
+        let gates = self.gates(reports);
+        let serving = self.candidate_reports(reports);
         let total = CallSample::merge(serving.iter().map(|(_, report)| report.sample));
-        let (observed, limit) =
-            (now.saturating_since(self.phase_started), observation + self.options.deadline());
+        let observed = now.saturating_since(self.phase_started);
+        let limit = observation + self.options.deadline();
         let is_observed =
             observed >= observation && serving.iter().all(|(_, report)| report.sampled_for >= observation);
         let is_warming_up = self.options.observe_s.is_none() && observed < WARM_UP;

@@ -44,7 +44,8 @@ pub fn rebalance(
             });
             if let Some(target) = candidates.min_by_key(|host| host.functions.len()) {
                 target.functions.insert(function.clone());
-                let (from, to) = (source.id.clone(), target.id.clone());
+                let from = source.id.clone();
+                let to = target.id.clone();
                 moves.push(FunctionMove { function: function.clone(), from, to });
             }
         }

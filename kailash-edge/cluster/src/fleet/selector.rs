@@ -53,7 +53,8 @@ pub fn select(hosts: &[FleetHost], selector: &HostSelector, current: &[Text]) ->
             let preference = if host.is_draining { Preference::Draining } else { Preference::Current };
             host.status.is_in_service().then_some(preference)
         } else {
-            let (is_overloaded, functions) = (host.is_overloaded, host.functions.len());
+            let is_overloaded = host.is_overloaded;
+            let functions = host.functions.len();
             host.takes_new_functions().then_some(Preference::New { is_overloaded, functions })
         }
     };

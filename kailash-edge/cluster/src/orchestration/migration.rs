@@ -115,7 +115,8 @@ impl MigrationRequest {
     /// Creates a request for a live migration with the default options.
     #[must_use]
     pub fn new(source: Text, target: Text, workloads: Vec<Workload>) -> Self {
-        let (strategy, transfer) = (MigrationStrategy::Live, TransferOptions::default());
+        let strategy = MigrationStrategy::Live;
+        let transfer = TransferOptions::default();
         Self { source, target, workloads, strategy, constraints: Map::new(), priority: 5, transfer }
     }
 

@@ -94,7 +94,8 @@ impl Migration {
     /// Returns the host that receives the workloads in the current phase, and how they are sent.
     #[must_use]
     pub fn move_target(&self) -> MoveTarget {
-        let (request, is_rollback) = (&self.request, self.phase == MigrationPhase::Rollback);
+        let request = &self.request;
+        let is_rollback = self.phase == MigrationPhase::Rollback;
         let is_lazy = matches!(request.strategy, MigrationStrategy::Bulk | MigrationStrategy::Incremental);
         MoveTarget {
             host: if is_rollback { &request.source } else { &request.target }.clone(),
@@ -232,7 +233,8 @@ impl Migration {
     /// Returns how the migration must end or turn because its source or its target is gone. The controller stores that.
     #[must_use]
     pub fn after_host_loss(&self, view: &ClusterView, now: Timestamp) -> Option<Self> {
-        let (source, target) = (&self.request.source, &self.request.target);
+        let source = &self.request.source;
+        let target = &self.request.target;
         // A draining host still holds its lease and finishes its step.
         let is_gone = |host: &Text| !view.is_available(host) && !view.leases.contains_key(host);
         let gone = |role: &str, host: &Text| {
@@ -269,8 +271,8 @@ impl Migration {
     /// Kind `Conflict`: code `migration.state` if the phase does not allow it, and `migration.busy`. Kind `Missing`, code
     /// `migration.checkpoint`.
     pub fn commanded(&self, command: &MigrationCommand, view: &ClusterView, now: Timestamp) -> Result<Self> {
-        let (is_rollback, is_plan) =
-            (self.phase == MigrationPhase::Rollback, self.control == MigrationControl::Plan);
+        let is_rollback = self.phase == MigrationPhase::Rollback;
+        let is_plan = self.control == MigrationControl::Plan;
         let refuse = |action: &str| {
             let state = if is_plan && !self.has_ended() { "not started" } else { self.phase.as_str() };
             Err(conflict(
@@ -365,7 +367,8 @@ impl Migration {
     }
 
     fn rolling_back(self) -> Self {
-        let (phase, control) = (MigrationPhase::Rollback, MigrationControl::Run);
+        let phase = MigrationPhase::Rollback;
+        let control = MigrationControl::Run;
         Self { phase, control, has_source_aborted: false, is_rolled_back: false, ended_at: None, ..self }
     }
 

@@ -118,7 +118,8 @@ impl OwnershipMachine {
         if is_replaced || may_be_replaced || !facts.has_copy {
             return OwnershipStep::Resign;
         }
-        let (mut next, mut awaited) = (assignment.clone(), BTreeSet::new());
+        let mut next = assignment.clone();
+        let mut awaited = BTreeSet::new();
         for (host, state) in &mut next.standbys {
             let is_lazy = assignment.target.as_ref().is_some_and(|to| to.host == *host && !to.is_synchronous);
             let health = if facts.leases.contains_key(host) { health(host) } else { StandbyHealth::Failed };

@@ -181,7 +181,8 @@ impl ClusterView {
     /// Replaces the records of the view with those of `state`. `previous` is the state of the last call: records that are
     /// the same in both are not decoded again. Only hosts that are already in the view get a profile.
     pub fn update(&mut self, state: &DesiredState, previous: &DesiredState) {
-        let (flows, parts) = (std::mem::take(&mut self.flows), std::mem::take(&mut self.parts));
+        let flows = std::mem::take(&mut self.flows);
+        let parts = std::mem::take(&mut self.parts);
         let migrations = std::mem::take(&mut self.migrations);
         self.migrator = None;
         for (key, record) in state {

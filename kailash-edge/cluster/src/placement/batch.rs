@@ -94,7 +94,8 @@ impl<'a> AllocationBatch<'a> {
         policy: AllocationPolicy,
     ) -> Self {
         let mut requests: Vec<_> = given.iter().map(|(_, request)| request.clone()).collect();
-        let (mut indices, mut outcomes) = (BTreeMap::new(), Vec::new());
+        let mut indices = BTreeMap::new();
+        let mut outcomes = Vec::new();
         for (index, request) in requests.iter_mut().enumerate() {
             request.rules.policy = Some(policy);
             indices.entry(request.workload.clone()).or_insert(index);
@@ -132,7 +133,8 @@ impl<'a> AllocationBatch<'a> {
 
     /// Records the outcome of a request, and returns the workloads that it pre-empted.
     fn place(&mut self, index: usize, preempted_by: Option<Text>) -> Vec<Text> {
-        let (placer, request) = (&mut self.placer, &self.requests[index]);
+        let placer = &mut self.placer;
+        let request = &self.requests[index];
         let workload = request.workload.clone();
         let choice = match placer.best(request) {
             None if self.policy == AllocationPolicy::Priority => {

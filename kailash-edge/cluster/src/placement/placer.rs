@@ -113,8 +113,10 @@ impl<'a> Placer<'a> {
     /// Applies the hard rules to each candidate, and ranks those that pass.
     #[must_use]
     pub fn explain(&self, request: &PlacementRequest) -> Explanation {
-        let (demand, vacated) = (self.demand(request), self.vacated(request));
-        let (mut eligible, mut hosts) = (Vec::new(), Vec::with_capacity(self.candidates.len()));
+        let demand = self.demand(request);
+        let vacated = self.vacated(request);
+        let mut eligible = Vec::new();
+        let mut hosts = Vec::with_capacity(self.candidates.len());
         for host in self.views(&vacated) {
             let mut rejections = Vec::new();
             let _complete = rules::check(&host, request, &demand, &self.pool, &mut |rule, reason| {
@@ -138,7 +140,8 @@ impl<'a> Placer<'a> {
 
     /// Returns the index of the best host.
     pub(super) fn best(&self, request: &PlacementRequest) -> Option<usize> {
-        let (demand, vacated) = (self.demand(request), self.vacated(request));
+        let demand = self.demand(request);
+        let vacated = self.vacated(request);
         let scorer = self.scorer(request, &demand, &vacated);
         let mut best: Option<((f64, &Text), usize)> = None;
         for index in 0..self.candidates.len() {
@@ -216,7 +219,8 @@ impl<'a> Placer<'a> {
 
     #[inline]
     fn view<'v>(&'v self, index: usize, vacated: &'v [VacatedHost]) -> HostView<'v> {
-        let (candidate, host) = (&self.candidates[index], self.pool.host(index));
+        let candidate = &self.candidates[index];
+        let host = self.pool.host(index);
         let own = vacated.iter().find(|own| own.index == index);
         let (free, outlook) = own.map_or((&host.free, &host.outlook), |own| (&own.free, &own.outlook));
         let workloads = host.reservations.len() - usize::from(own.is_some());

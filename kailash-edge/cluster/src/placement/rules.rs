@@ -54,7 +54,8 @@ pub(super) fn check(
     }
     check_health(load, reject)?;
     if let Some(cpu) = load.cpu.filter(|cpu| *cpu >= BUSY_CPU && !host.runs_workload) {
-        let (cpu, limit) = (cpu * 100.0, BUSY_CPU * 100.0);
+        let cpu = cpu * 100.0;
+        let limit = BUSY_CPU * 100.0;
         reject(
             LOAD,
             format_args!("its CPU is at {cpu:.0} %, and new workloads need less than {limit:.0} %"),
@@ -62,7 +63,8 @@ pub(super) fn check(
     }
     check_profile(profile, request, reject)?;
     if !demand.allows(host.free.model) {
-        let (model, allowed) = (profile.gpu_type.as_deref().unwrap_or("unknown"), &request.rules.gpu_types);
+        let model = profile.gpu_type.as_deref().unwrap_or("unknown");
+        let allowed = &request.rules.gpu_types;
         reject("gpu_types", format_args!("its GPU type is {model}, not {}", Alternatives(allowed)))?;
     }
     for other in request.rules.apart_from.iter().filter(|other| **other != request.workload) {
@@ -84,7 +86,8 @@ fn check_health(load: &HostLoad, reject: RejectionSink<'_>) -> ControlFlow<()> {
         ("error rate", load.error_rate, MAX_ERROR_RATE),
     ] {
         if let Some(share) = share.filter(|share| *share > limit) {
-            let (share, limit) = (share * 100.0, limit * 100.0);
+            let share = share * 100.0;
+            let limit = limit * 100.0;
             reject("health", format_args!("its {name} is at {share:.1} %, above {limit:.0} %"))?;
         }
     }
@@ -150,8 +153,8 @@ fn check_capacity(
         let needed = units(demand.share.into());
         reject(CAPACITY, format_args!("it has at most {left} of one `gpu` free, less than {needed}"))
     } else {
-        let (left, needed) =
-            (free.gpus_with(UNIT), request.rules.resources.get(GPU).map_or(0.0, |gpu| gpu.ceil()));
+        let left = free.gpus_with(UNIT);
+        let needed = request.rules.resources.get(GPU).map_or(0.0, |gpu| gpu.ceil());
         reject(CAPACITY, format_args!("it has {left} whole `gpu` free, less than {needed}"))
     }
 }

@@ -78,7 +78,8 @@ pub(super) struct BlockIndex {
 impl BlockIndex {
     /// Decodes an index. Returns `None` if a handle is truncated or its block extends beyond `blocks_end`.
     pub(super) fn decode(mut bytes: Vec<u8>, blocks_end: u64) -> Option<Self> {
-        let (mut starts, mut start) = (Vec::new(), 0);
+        let mut starts = Vec::new();
+        let mut start = 0;
         while start < bytes.len() {
             let (handle, length) = BlockHandle::decode(&bytes[start..])?;
             // A block is read into one buffer, so its length must not exceed the file.

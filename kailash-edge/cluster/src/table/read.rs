@@ -66,7 +66,8 @@ impl Table {
         let Some(footer) = Footer::decode(&footer) else { return Ok(None) };
         let header = file.read(0, HEADER_BYTES).map_err(read_error)?;
         check_header(&header, name)?;
-        let (index_length, meta_length) = (footer.index_length as usize, footer.meta_length as usize);
+        let index_length = footer.index_length as usize;
+        let meta_length = footer.meta_length as usize;
         let meta_end = footer.index_offset.checked_add((index_length + meta_length) as u64);
         if meta_end != Some(footer_offset) {
             return Err(damaged(name, "the footer is invalid"));

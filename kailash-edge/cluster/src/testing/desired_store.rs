@@ -113,7 +113,8 @@ async fn revision_starts_at_one_and_increases(store: StoreFixture) {
 async fn write_with_another_revision_changes_nothing(store: StoreFixture) {
     let old = put(&store, "a", 1, None).await;
     let current = put(&store, "a", 2, Some(old)).await;
-    let (before, missing) = (load(&store).await.0, record("b", 0));
+    let before = load(&store).await.0;
+    let missing = record("b", 0);
     for expected in [None, Some(0), Some(old), Some(current + 1), Some(u64::MAX)] {
         assert!(
             is_stale(&store.put(&record("a", 3), expected).await),

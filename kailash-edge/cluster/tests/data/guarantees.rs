@@ -46,8 +46,8 @@ async fn fresh_reads_cover_a_replica_that_has_just_joined_or_fail() {
     c.define(NAME, spec(&value!({"replication_factor": 1}))).await.unwrap();
     c.wait_for_replicas("c").await;
     c.stop_reconciler().await;
-    let (strong, mut bounded) =
-        (AccessOptions::new(DataConsistency::Strong), AccessOptions::new(DataConsistency::BoundedStaleness));
+    let strong = AccessOptions::new(DataConsistency::Strong);
+    let mut bounded = AccessOptions::new(DataConsistency::BoundedStaleness);
     bounded.max_staleness = Duration::ZERO;
 
     b.put("bolt", 1).await;

@@ -56,7 +56,8 @@ pub(crate) async fn three_hosts() -> [TestHost; 3] {
 
 /// Polls `condition`, in real time also if the clock of the executor is paused.
 pub(crate) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let (started, mut ticks) = (Instant::now(), tokio::time::interval(Duration::from_millis(10)));
+    let started = Instant::now();
+    let mut ticks = tokio::time::interval(Duration::from_millis(10));
     while !condition().await {
         assert!(started.elapsed() < TIMEOUT, "timed out: {what}");
         ticks.tick().await;
@@ -89,9 +90,11 @@ impl TestHost {
     }
 
     async fn member(network: &Network, id: &str, zone: &str, longitude: f64) -> Self {
-        let (address, token) = (format!("{id}:1").into(), "a token of tests".into());
+        let address = format!("{id}:1").into();
+        let token = "a token of tests".into();
         let settings = Settings { address, token, ..Settings::alone(id) };
-        let (disk, clock) = (Arc::new(SimulatedDisk::default()), Arc::new(SystemClock::default()));
+        let disk = Arc::new(SimulatedDisk::default());
+        let clock = Arc::new(SystemClock::default());
         network.state().raft_cuts.insert(id.into(), CancellationToken::new());
         let (coordinator, service) =
             Coordinator::open(disk, settings, network.dial(id), clock).await.unwrap();
@@ -112,8 +115,8 @@ impl TestHost {
     }
 
     async fn start(mut description: DataHost, network: Network) -> Self {
-        let (folder, service) =
-            (TempDir::new().unwrap(), DataService::temporary(description.coordination.clone()));
+        let folder = TempDir::new().unwrap();
+        let service = DataService::temporary(description.coordination.clone());
         description.folder = Some(folder.path().into());
         network.state().services.insert(description.profile.id.clone(), service.clone());
         let mut host = Self { service, description, network, reconciler: None, folder };
@@ -218,7 +221,8 @@ impl TestHost {
     }
 
     pub(crate) async fn wait_for_value(&self, key: &str, value: impl Into<Value>) {
-        let (value, options) = (value.into(), AccessOptions::default());
+        let value = value.into();
+        let options = AccessOptions::default();
         let has_value = async || {
             let outcome = self.read(NAME, key, &options).await;
             outcome.is_ok_and(|outcome| outcome.entry.is_some_and(|entry| entry.value == value))

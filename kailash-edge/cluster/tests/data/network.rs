@@ -46,7 +46,8 @@ impl Network {
 
     /// Returns the dialer of the host `from`. An address is the id of a host with a port.
     pub(crate) fn dial(&self, from: &str) -> Dial {
-        let (network, from) = (self.clone(), Text::from(from));
+        let network = self.clone();
+        let from = Text::from(from);
         Arc::new(move |address| {
             Box::pin(std::future::ready(network.connect_raft(&from, address.split(':').next().unwrap())))
         })
@@ -94,7 +95,8 @@ struct MemoryLink {
 impl MemoryLink {
     /// Returns the service at the other end, unless a message of `len` bytes is lost.
     fn carry(&self, len: usize) -> Result<DataService> {
-        let (mut state, is_piece) = (self.network.state(), len >= PIECE_BYTES);
+        let mut state = self.network.state();
+        let is_piece = len >= PIECE_BYTES;
         let is_cut = state.data_cuts.contains(&self.from) || state.data_cuts.contains(&self.to);
         if is_cut || is_piece && state.max_pieces == Some(state.pieces) {
             return Err(Error::new(ErrorKind::Unavailable, "test.cut", "the link is cut"));

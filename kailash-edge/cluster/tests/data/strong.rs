@@ -59,7 +59,8 @@ async fn repeated_addition_counts_once() {
 
 #[tokio::test]
 async fn pages_skip_deleted_entries_and_limits_refuse_single_writes() {
-    let (host, options) = (TestHost::alone().await, AccessOptions::new(DataConsistency::Strong));
+    let host = TestHost::alone().await;
+    let options = AccessOptions::new(DataConsistency::Strong);
     host.define(NAME, spec(&value!({"strong": true}))).await.unwrap();
     for key in ["j", "k1", "k2", "k3", "k4", "k5", "l"] {
         host.put(key, 1).await;
@@ -75,8 +76,8 @@ async fn pages_skip_deleted_entries_and_limits_refuse_single_writes() {
         outcome.versions.iter().map(|version| version.as_ref().err().map(|error| error.code())).collect();
     assert_eq!(codes, [None, Some("data.value"), Some("sync.change"), None]);
 
-    let (mut range, mut keys) =
-        (KeyRange { prefix: "k".into(), limit: 2, ..KeyRange::default() }, Vec::new());
+    let mut range = KeyRange { prefix: "k".into(), limit: 2, ..KeyRange::default() };
+    let mut keys = Vec::new();
     loop {
         let page = host.list(NAME, &range, &options).await.unwrap();
         keys.extend(page.items.iter().map(|entry| entry.key.to_string()));
@@ -99,7 +100,8 @@ async fn host_with_an_old_definition_cannot_write_to_a_removed_collection() {
         host.stop_reconciler().await;
     }
     a.remove(NAME).await.unwrap();
-    let (writes, options) = (vec![Write::new("late", Change::Put("text".into()))], AccessOptions::default());
+    let writes = vec![Write::new("late", Change::Put("text".into()))];
+    let options = AccessOptions::default();
     assert_eq!(b.write(NAME, writes.clone(), &options).await.unwrap_err().code(), "data.unknown");
 
     a.define(NAME, spec(&value!({"merge": "counter", "strong": true}))).await.unwrap();

@@ -232,7 +232,8 @@ impl Fleet {
     pub(crate) fn run(&mut self) {
         for _ in 0..20 {
             self.settle();
-            let (before, leases) = (self.view.parts.clone(), &self.view.leases);
+            let before = self.view.parts.clone();
+            let leases = &self.view.leases;
             for stored in self.view.parts.values_mut().filter(|part| leases.contains_key(&part.value.owner)) {
                 let mut next = Assignment::clone(&stored.value);
                 (next.epoch, next.running) =

@@ -62,7 +62,8 @@ struct SimulatedFleet {
 
 impl SimulatedFleet {
     fn new(count: usize, previous: Option<Build>, candidate: Build, options: RolloutOptions) -> Self {
-        let (ids, now): (Vec<_>, _) = ((0..count).map(host).collect(), Timestamp::from_unix_millis(1));
+        let ids: Vec<_> = (0..count).map(host).collect();
+        let now = Timestamp::from_unix_millis(1);
         let mut rollout = FleetRollout::new(candidate, ids.clone(), options, now).unwrap();
         if let Some(previous) = previous {
             rollout = rollout.with_previous(previous, ids.clone());
@@ -156,8 +157,8 @@ fn strategies_switch_hosts_in_their_batches() {
     for (options, expected) in
         [(rolling, vec![0, 4, 8, 10]), (canary, vec![0, 3, 10]), (blue_green, vec![0, 10])]
     {
-        let (mut fleet, mut counts) =
-            (SimulatedFleet::new(10, Some(Build::Old), Build::Good, options), Vec::new());
+        let mut fleet = SimulatedFleet::new(10, Some(Build::Old), Build::Good, options);
+        let mut counts = Vec::new();
         for _ in 0..30 {
             fleet.tick();
             counts.push(fleet.count(Build::Good));
@@ -291,8 +292,8 @@ fn options_out_of_range_are_rejected() {
 /// Runs one rollout with faults, checks its invariants, and returns its end.
 fn simulate(seed: u64) -> (Build, RolloutState) {
     let mut rng = StdRng::seed_from_u64(seed);
-    let (count, strategy) =
-        (rng.random_range(1..8_usize), DeploymentStrategy::ALL[rng.random_range(0..3_usize)]);
+    let count = rng.random_range(1..8_usize);
+    let strategy = DeploymentStrategy::ALL[rng.random_range(0..3_usize)];
     let builds = [Build::Good, Build::Good, Build::Failing, Build::Slow, Build::Hanging, Build::Broken];
     let candidate = builds[rng.random_range(0..builds.len())];
     let previous = (candidate == Build::Slow || rng.random_bool(0.8)).then_some(Build::Old);
@@ -303,7 +304,8 @@ fn simulate(seed: u64) -> (Build, RolloutState) {
         DeploymentStrategy::Canary => (count * 30 / 100).max(1),
         _ => count,
     };
-    let (fault_rate, mut ticks) = (rng.random_range(0.0..0.2), 0);
+    let fault_rate = rng.random_range(0.0..0.2);
+    let mut ticks = 0;
     while !fleet.rollout.state().has_ended() {
         ticks += 1;
         assert!(ticks < 1000, "seed {seed}: the rollout does not end");

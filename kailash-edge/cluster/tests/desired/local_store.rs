@@ -100,12 +100,15 @@ impl DiskFile for CrashingFile {
 
 #[tokio::test]
 async fn power_loss_at_any_step_leaves_the_state_before_or_after_the_write() {
-    let (disk, mut random) = (CrashingDisk::default(), StdRng::seed_from_u64(1));
-    let (store, mut model) = (open(disk.clone(), 600), DesiredState::new());
+    let disk = CrashingDisk::default();
+    let mut random = StdRng::seed_from_u64(1);
+    let store = open(disk.clone(), 600);
+    let mut model = DesiredState::new();
     for step in 0..400 {
         // The first records never change, so compaction must copy them.
         let record = record(if step < 10 { 100 + step } else { random.random_range(0..8) }, step);
-        let (before, expected) = (model.clone(), model.get(&record.key).map(|old| old.revision));
+        let before = model.clone();
+        let expected = model.get(&record.key).map(|old| old.revision);
         if let Some(revision) = expected.filter(|_| random.random_bool(0.3)) {
             store.delete(&record.key, revision).await.unwrap();
             model.remove(&record.key);
@@ -135,7 +138,8 @@ async fn log_stays_bounded_while_many_writers_change_thousands_of_records() {
         }
     };
     write_all(4_000, 0).await;
-    let (live_bytes, syncs) = (used_bytes(&disk), disk.syncs());
+    let live_bytes = used_bytes(&disk);
+    let syncs = disk.syncs();
     assert!(syncs < 4_000, "concurrent writes share a sync");
     for round in 1..=10 {
         write_all(1_000, round).await;
@@ -173,7 +177,8 @@ async fn cancelled_write_takes_effect_in_memory_and_on_disk() {
 
 #[tokio::test]
 async fn changes_beyond_the_history_are_forgotten() {
-    let (disk, mut settings) = (SimulatedDisk::default(), LocalStoreSettings::default());
+    let disk = SimulatedDisk::default();
+    let mut settings = LocalStoreSettings::default();
     settings.history = NonZeroUsize::new(3).unwrap();
     let store = LocalStore::open(disk.clone(), settings).unwrap();
     let mut positions = Vec::new();

@@ -40,7 +40,8 @@ fn broken_rule_starts_a_live_migration_at_once() {
         ("capacity", |fleet| fleet.edit_profile("a", |host| host.capacity = [("cpu".into(), 1.0)].into())),
     ];
     for (rule, change) in breaks {
-        let (mut fleet, mut settings) = (running("zones=eu cpu=2 prefer=a,c"), ControllerSettings::default());
+        let mut fleet = running("zones=eu cpu=2 prefer=a,c");
+        let mut settings = ControllerSettings::default();
         settings.rebalances = false;
         fleet.controller = Controller::new(settings);
         change(&mut fleet);
@@ -130,7 +131,8 @@ fn better_host_must_lead_by_the_margin_for_the_whole_hold() {
 
 #[test]
 fn scores_move_nothing_if_rebalancing_is_off() {
-    let (mut fleet, mut settings) = (running("prefer=b"), ControllerSettings::default());
+    let mut fleet = running("prefer=b");
+    let mut settings = ControllerSettings::default();
     settings.rebalances = false;
     fleet.controller = Controller::new(settings);
     assert!(!moves_after(&mut fleet, 0) && !moves_after(&mut fleet, 3600));
@@ -158,7 +160,8 @@ fn host_that_a_user_chose_replaces_the_preferred_one() {
 
 /// Runs for five cooldowns with the CPU loads that `load` returns for a host and whether it owns `f/x`. Returns the targets.
 fn moves_under(mut load: impl FnMut(&str, bool) -> f64) -> String {
-    let (mut fleet, mut targets) = (running("optimize=load"), String::new());
+    let mut fleet = running("optimize=load");
+    let mut targets = String::new();
     // Each host has other work, so the placer cannot know which part causes a load.
     fleet.deploy("g", &[("b", "hosts=b"), ("c", "hosts=c")]);
     let mut settings = ControllerSettings::default();

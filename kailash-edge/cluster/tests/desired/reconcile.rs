@@ -19,7 +19,8 @@ use tokio::{sync::Notify, time::Instant};
 
 /// A store without a thread, so that paused time is deterministic. It retains two changes.
 fn store() -> LocalStore {
-    let (disk, mut settings) = (SimulatedDisk::default(), LocalStoreSettings::default());
+    let disk = SimulatedDisk::default();
+    let mut settings = LocalStoreSettings::default();
     disk.set_runner(Some(Arc::new(|_, step| step())));
     settings.history = NonZeroUsize::new(2).unwrap();
     LocalStore::open(disk, settings).unwrap()
@@ -86,7 +87,8 @@ async fn reconciler_sees_the_stored_state_and_then_each_change() {
 
 #[tokio::test(start_paused = true)]
 async fn wakeup_and_delay_call_the_reconciler_without_a_change() {
-    let (start, delay) = (Instant::now(), Duration::from_secs(7));
+    let start = Instant::now();
+    let delay = Duration::from_secs(7);
     assert_eq!(run(&store(), vec![Action::Wake, Action::Sleep(delay)]).await, ["", "", ""]);
     assert_eq!(start.elapsed(), delay);
 }
@@ -137,7 +139,8 @@ impl DesiredStore for FlakyStore {
 
 #[tokio::test(start_paused = true)]
 async fn loop_outlasts_an_unavailable_store() {
-    let (store, start) = (FlakyStore(store(), AtomicU32::new(0)), Instant::now());
+    let store = FlakyStore(store(), AtomicU32::new(0));
+    let start = Instant::now();
     assert_eq!(run(&store, vec![Action::Create(&["a"]), Action::Create(&["b"])]).await, ["", "a", "ab"]);
     assert!(start.elapsed() > Duration::ZERO, "it waits between failed loads");
 }

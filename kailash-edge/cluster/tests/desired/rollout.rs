@@ -39,7 +39,8 @@ fn members_are_updated_within_the_budget() {
 
 #[test]
 fn member_that_does_not_serve_is_updated_first() {
-    let (down, idle) = (RolloutMember::new(1, None, Failed), RolloutMember::new(1, None, Idle));
+    let down = RolloutMember::new(1, None, Failed);
+    let idle = RolloutMember::new(1, None, Idle);
     assert_eq!(rollout(1).step(&members([serving(1), down.clone(), down])), Update(vec![1, 2]));
     assert_eq!(rollout(1).step(&members([serving(1), serving(1), idle])), Update(vec![0, 2]));
     assert_eq!(rollout(1).step(&members([serving(2), RolloutMember::new(2, None, Idle)])), Done);
@@ -58,7 +59,8 @@ fn rollout_halts_at_a_failure_or_the_deadline() {
 
 #[test]
 fn paused_rollout_updates_nothing_until_it_is_resumed() {
-    let (mut rollout, members) = (rollout(1), members([1, 1].map(serving)));
+    let mut rollout = rollout(1);
+    let members = members([1, 1].map(serving));
     rollout.pause();
     assert_eq!(rollout.step(&members), Paused);
     rollout.resume();
@@ -84,7 +86,8 @@ fn undo_skips_a_version_that_was_never_done() {
 
 /// Runs `rollout`, where each entry of `schedule` lets one member act. Returns the most members that were unavailable.
 fn drive(rollout: &Rollout<u32>, members: &mut Members, schedule: &[usize], bad_version: u32) -> usize {
-    let (count, mut worst) = (members.len(), 0);
+    let count = members.len();
+    let mut worst = 0;
     // The rounds at the end are fair to every member.
     for turn in schedule.iter().copied().chain(0..count * (count + 1)) {
         if let Update(next) = rollout.step(members) {

@@ -23,7 +23,8 @@ async fn cluster_store_conforms() {
 
 #[tokio::test]
 async fn local_store_conforms_in_a_folder() {
-    let (root, mut count) = (tempfile::tempdir().unwrap(), 0);
+    let root = tempfile::tempdir().unwrap();
+    let mut count = 0;
     check_all(async || {
         count += 1;
         let folder = Folder::open(root.path().join(count.to_string())).unwrap();
@@ -35,7 +36,8 @@ async fn local_store_conforms_in_a_folder() {
 #[tokio::test]
 async fn local_store_conforms_with_tiny_segments_and_a_runner_that_writes_at_once() {
     check_all(async || {
-        let (disk, mut settings) = (SimulatedDisk::default(), LocalStoreSettings::default());
+        let disk = SimulatedDisk::default();
+        let mut settings = LocalStoreSettings::default();
         disk.set_runner(Some(Arc::new(|_, step| step())));
         settings.segment_bytes = 128;
         LocalStore::open(disk, settings).unwrap()

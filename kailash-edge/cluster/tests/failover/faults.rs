@@ -123,7 +123,8 @@ impl FailoverWorld {
 
     /// Applies a fault, and returns false if it is outside of what the cluster promises to survive.
     fn hit(&mut self, fault: HostFault, host: usize, duration: u64) -> bool {
-        let (now, until) = (self.env.now, self.env.now + duration);
+        let now = self.env.now;
+        let until = self.env.now + duration;
         let is_allowed = match fault {
             HostFault::LostDisk => self.can_spare(host) && !self.is_any_draining(),
             HostFault::HostLoss => self.can_spare(host) && self.hosts.iter().all(|host| !host.is_lost),

@@ -95,7 +95,8 @@ fn rollback_to(checkpoint: &str) -> MigrationCommand {
 #[test]
 fn each_strategy_passes_its_steps_on_the_source() {
     for strategy in MigrationStrategy::ALL {
-        let (view, mut steps) = (view_of(&[]), Vec::new());
+        let view = view_of(&[]);
+        let mut steps = Vec::new();
         assert_eq!(plan("m", strategy, &[0, 1]).step("a", &view), None);
         let mut migration = started("m", strategy, &[0, 1]);
         while let Some(step) = migration.step("a", &view) {
@@ -152,7 +153,8 @@ fn commands_are_allowed_by_phase() {
 
 #[test]
 fn pause_and_a_stopped_migrator_hold_every_phase_but_the_cut_over() {
-    let (view, mut stopped) = (view_of(&[]), view_of(&[]));
+    let view = view_of(&[]);
+    let mut stopped = view_of(&[]);
     stopped.migrator = Some(Revised::new(1, false));
     for (phase, step) in
         FORWARD.into_iter().zip([None, Some(Hold), Some(Hold), Some(CutOver), Some(Hold), Some(Hold)])

@@ -63,7 +63,8 @@ impl FailoverOracle {
 
     /// Records that `epoch` has released `log`, of which it had released `checked` records before.
     pub(crate) fn record_release(&mut self, part: usize, epoch: u64, log: &[LogRecord], checked: usize) {
-        let (history, name) = (&mut self.parts[part], PARTS[part]);
+        let history = &mut self.parts[part];
+        let name = PARTS[part];
         let known = history.released.len();
         if let Some(at) = (checked..known.min(log.len())).find(|at| log[*at] != history.released[*at]) {
             self.fail(format!("released records of {name} diverge at {at} in epoch {epoch}"));
@@ -117,7 +118,8 @@ impl FailoverOracle {
     /// Checks that each copy that may lead has every released record on disk.
     pub(crate) fn check_copies(&mut self, snapshot: &StoreSnapshot, hosts: &[SimHost]) {
         for (part, record) in snapshot.parts.iter().enumerate() {
-            let (Some(record), released) = (record, &self.parts[part].released) else { continue };
+            let Some(record) = record else { continue };
+            let released = &self.parts[part].released;
             let lacks_records = |id: &&Text| {
                 let copy = &hosts[host_index(id)].copies[part];
                 // An epoch has one writer, so logs that share a record share all before it.
@@ -185,7 +187,8 @@ fn check_part(part: usize, env: &SimEnvironment, hosts: &[SimHost]) -> Result<()
     let mut wanted = 0;
     let mut in_sync = 0;
     for (index, host) in live().filter(|(index, _)| assignment.owner != host_id(*index)) {
-        let (id, copy) = (host_id(index), &host.copies[part]);
+        let id = host_id(index);
+        let copy = &host.copies[part];
         let is_target = target.is_some_and(|to| to.host == id);
         match assignment.standbys.get(&id) {
             Some(CopyState::InSync) if copy.is_complete => in_sync += 1,

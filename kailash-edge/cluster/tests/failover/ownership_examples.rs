@@ -31,7 +31,8 @@ impl MachineFixture {
         let leases = BTreeMap::from([("a".into(), Token(1)), ("b".into(), Token(2)), ("c".into(), Token(3))]);
         let mut assignment = Assignment::new("a".into(), 1).next_epoch(&"a".into(), Some(Token(1)), Failed);
         assignment.standbys = standbys.iter().map(|(host, state)| (Text::from(*host), *state)).collect();
-        let (machine, lease) = (OwnershipMachine::new(host.into()), leases.get(host).copied());
+        let machine = OwnershipMachine::new(host.into());
+        let lease = leases.get(host).copied();
         let health = BTreeMap::new();
         Self { machine, assignment, revision: 1, lease, leases, has_copy: true, is_draining: false, health }
     }
@@ -161,8 +162,8 @@ fn target_is_awaited_only_if_its_strategy_is_synchronous() {
 
 #[test]
 fn owner_without_a_lease_resigns_only_if_a_standby_can_replace_it() {
-    let (mut replaceable, mut alone) =
-        (MachineFixture::leading(&[("b", InSync)]), MachineFixture::leading(&[("b", Joining)]));
+    let mut replaceable = MachineFixture::leading(&[("b", InSync)]);
+    let mut alone = MachineFixture::leading(&[("b", Joining)]);
     (replaceable.lease, alone.lease) = (None, None);
     assert_eq!([replaceable.decide(), replaceable.decide()], [Resign, Wait]);
     assert_eq!(alone.decide_with("b", StandbyHealth::Close), Wait);

@@ -53,7 +53,8 @@ impl FailoverScenario {
     pub(crate) fn new(rng: &mut SimRng, defect: Option<HostDefect>) -> Self {
         let hosts = rng.between(3, 5);
         let mut host_with_chance = |percent| rng.chance(percent).then(|| rng.below(hosts) as usize);
-        let (previous_release, clock_ahead) = (host_with_chance(25), host_with_chance(50));
+        let previous_release = host_with_chance(25);
+        let clock_ahead = host_with_chance(50);
         let preferred = host_with_chance(30);
         let faults = match rng.below(100) {
             0..12 => FaultPlan::None,

@@ -27,8 +27,8 @@ impl FailoverWorld {
     pub(crate) fn schedule_users(&mut self) {
         let env = &mut self.env;
         for _ in 0..env.rng.between(1, 3) {
-            let (part, at) =
-                (env.rng.below(PARTS.len() as u64) as usize, env.rng.between(700, FAULTS_END - 1_500));
+            let part = env.rng.below(PARTS.len() as u64) as usize;
+            let at = env.rng.between(700, FAULTS_END - 1_500);
             env.schedule(at, at, WorldEvent::User(UserAction::Migrate(part)));
             if env.rng.chance(25) {
                 env.schedule(at, at + 60, WorldEvent::User(UserAction::Migrate(part)));
@@ -119,7 +119,8 @@ impl FailoverWorld {
     }
 
     fn plan(&mut self, part: usize, host: usize, snapshot: &StoreSnapshot) -> Option<ViewChange> {
-        let (id, now) = (Text::from(format!("m{}", self.env.next_id())), self.env.wall_time(host));
+        let id = Text::from(format!("m{}", self.env.next_id()));
+        let now = self.env.wall_time(host);
         let rng = &mut self.env.rng;
         let owner = |part: usize| snapshot.parts[part].as_ref().map(|record| &record.value.owner);
         let source = owner(part)?;

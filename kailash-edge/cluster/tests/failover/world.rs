@@ -114,7 +114,8 @@ impl FailoverWorld {
     }
 
     fn update_membership(&mut self) {
-        let (env, hosts) = (&mut self.env, &self.hosts);
+        let env = &mut self.env;
+        let hosts = &self.hosts;
         let now = env.now;
         let votes =
             |host: usize| hosts[host].is_responsive(now) || env.scenario.previous_release == Some(host);
@@ -181,12 +182,15 @@ impl FailoverWorld {
     /// Logs a change of a migration, and aims faults and commands at the phase that it has entered.
     fn observe_migration(&mut self, host: usize, before: Option<&Migration>, after: &Migration) {
         let Migration { id, request, control, finished, .. } = after;
-        let (phase, strategy) = (after.phase.as_str(), request.strategy.as_str());
+        let phase = after.phase.as_str();
+        let strategy = request.strategy.as_str();
         let code = after.failure.as_ref().map_or("", |failure| &failure.code);
         self.env.log(format_args!("h{host} writes {id}: {phase} {control:?} finished {finished} {code}"));
         if before.is_none() {
             let workloads: Vec<_> = request.workloads.iter().map(ToString::to_string).collect();
-            let (source, target, priority) = (&request.source, &request.target, request.priority);
+            let source = &request.source;
+            let target = &request.target;
+            let priority = request.priority;
             self.env.log(format_args!(
                 "{id} is {strategy}, priority {priority}: {workloads:?} {source} -> {target}"
             ));

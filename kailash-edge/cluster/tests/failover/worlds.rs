@@ -21,7 +21,8 @@ fn env_number(name: &str) -> Option<u64> {
 fn run_worlds(seeds: &Range<u64>) -> FailoverCoverage {
     let threads = thread::available_parallelism().map_or(1, NonZero::get);
     let run_share = |share: usize| {
-        let (mut coverage, mut failures) = (FailoverCoverage::new(), Vec::new());
+        let mut coverage = FailoverCoverage::new();
+        let mut failures = Vec::new();
         for seed in seeds.clone().skip(share).step_by(threads) {
             let WorldOutcome { violation, coverage: counts, trace_tail, .. } = world::run(seed, None);
             merge(&mut coverage, counts);
@@ -32,7 +33,8 @@ fn run_worlds(seeds: &Range<u64>) -> FailoverCoverage {
         }
         (coverage, failures)
     };
-    let (mut coverage, mut failures) = (FailoverCoverage::new(), Vec::new());
+    let mut coverage = FailoverCoverage::new();
+    let mut failures = Vec::new();
     thread::scope(|scope| {
         let shares: Vec<_> = (0..threads).map(|share| scope.spawn(move || run_share(share))).collect();
         for (counts, found) in shares.into_iter().map(|share| share.join().expect("no panic")) {
@@ -109,8 +111,8 @@ fn required_counters() -> Vec<String> {
 
 #[test]
 fn flows_survive_faults_and_migrations() {
-    let (first, seeds) =
-        (env_number("KAILASH_SEED").unwrap_or(0), env_number("KAILASH_SEEDS").unwrap_or(DEFAULT_SEEDS));
+    let first = env_number("KAILASH_SEED").unwrap_or(0);
+    let seeds = env_number("KAILASH_SEEDS").unwrap_or(DEFAULT_SEEDS);
     let coverage = run_worlds(&(first..first.saturating_add(seeds)));
     coverage.iter().for_each(|(name, count)| println!("{count:>10}  {name}"));
     if seeds >= DEFAULT_SEEDS {

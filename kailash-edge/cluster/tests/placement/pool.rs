@@ -27,7 +27,8 @@ fn simple_policies_follow_their_definitions() {
         (AllocationPolicy::BestFit, "abbccc-"),
         (AllocationPolicy::RoundRobin, "cabcbc-"),
     ] {
-        let (mut pool, rules) = (pool(&hosts), rules(&[("cpu", 1.0)], policy));
+        let mut pool = pool(&hosts);
+        let rules = rules(&[("cpu", 1.0)], policy);
         let allocations = (0..7).map(|index| pool.allocate(&index.to_string().into(), &rules).unwrap());
         let order: String =
             allocations.map(|found| found.map_or("-".into(), |found| found.host.to_string())).collect();
@@ -87,7 +88,8 @@ fn default_policy_leaves_the_cpu_that_free_gpus_need() {
 fn default_policy_spares_a_model_that_others_insist_on() {
     let mut hosts = [host("a", &[("gpu", 4.0)]), host("b", &[("gpu", 8.0)])];
     (hosts[0].profile.gpu_type, hosts[1].profile.gpu_type) = (Some("A10".into()), Some("T4".into()));
-    let (mut pool, mut picky) = (pool(&hosts), request("", &[("gpu", 1.0)]).rules);
+    let mut pool = pool(&hosts);
+    let mut picky = request("", &[("gpu", 1.0)]).rules;
     picky.gpu_types = names(&["a10"]);
     assert_eq!(pool.allocate(&"picky".into(), &picky).unwrap().unwrap().host, "a");
     assert_eq!(allocate(&mut pool, "any", &[("gpu", 1.0)]).unwrap().host, "b");

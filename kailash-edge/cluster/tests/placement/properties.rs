@@ -50,7 +50,8 @@ type Holdings<'a> = BTreeMap<Text, (&'a PlacementRequest, Text, Vec<u32>)>;
 /// Returns the free CPU and the free share of each GPU, computed independently of the pool.
 fn free(host: &Candidate, holdings: &Holdings<'_>) -> (f64, Vec<f64>) {
     let capacity = &host.profile.capacity;
-    let (mut cpu, mut gpus) = (capacity["cpu"], vec![1.0; capacity["gpu"] as usize]);
+    let mut cpu = capacity["cpu"];
+    let mut gpus = vec![1.0; capacity["gpu"] as usize];
     for (request, _, indices) in holdings.values().filter(|(_, id, _)| *id == host.profile.id) {
         let needs = &request.rules.resources;
         assert!(has_model(host, request) && indices.len() == needs["gpu"].ceil() as usize);
@@ -65,7 +66,8 @@ fn has_model(host: &Candidate, request: &PlacementRequest) -> bool {
 }
 
 fn fits(host: &Candidate, holdings: &Holdings<'_>, request: &PlacementRequest) -> bool {
-    let ((cpu, gpus), needs) = (free(host, holdings), &request.rules.resources);
+    let (cpu, gpus) = free(host, holdings);
+    let needs = &request.rules.resources;
     let usable = gpus.iter().filter(|free| **free >= needs["gpu"].min(1.0)).count();
     has_model(host, request) && cpu >= needs["cpu"] && usable as f64 >= needs["gpu"].ceil()
 }

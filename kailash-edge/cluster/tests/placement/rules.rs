@@ -68,7 +68,8 @@ fn every_broken_rule_is_listed_with_its_reason() {
 
 #[test]
 fn zones_ignore_case_and_unknown_node_types_pass() {
-    let (mut host, mut request) = (host("a", &[]), request("w", &[]));
+    let mut host = host("a", &[]);
+    let mut request = request("w", &[]);
     host.profile.zones.insert("gdpr".into());
     request.rules.zones = names(&["GDPR"]);
     request.node_types.insert("Counter".into());

@@ -63,8 +63,10 @@ struct DiskState {
 
 impl ProcessDisk {
     pub(crate) fn new(storage: SimulatedDisk, skipped_syncs: SkippedSyncs, seed: u64) -> Self {
-        let (detached, crash_image) = (AtomicBool::new(false), Mutex::default());
-        let (delay, operations_until_crash) = (AtomicU64::new(0), AtomicU64::new(u64::MAX));
+        let detached = AtomicBool::new(false);
+        let crash_image = Mutex::default();
+        let delay = AtomicU64::new(0);
+        let operations_until_crash = AtomicU64::new(u64::MAX);
         let (is_kill, pending_writes, vote_overtook) = Default::default();
         Self(Arc::new(DiskState {
             storage,

@@ -57,7 +57,8 @@ pub(crate) fn address(number: usize) -> Text {
 
 impl SimHost {
     pub(crate) fn new(number: usize, clock_rate: u64, profile: HostProfile) -> Self {
-        let (storage, clock_offset) = (SimulatedDisk::default(), Arc::default());
+        let storage = SimulatedDisk::default();
+        let clock_offset = Arc::default();
         Self {
             number,
             storage,
@@ -99,7 +100,8 @@ impl SimHost {
         });
         let (coordinator, service) = opened?;
         runtime.spawn(service.run(CancellationToken::new()));
-        let (incoming, handler) = (net.listen(self.number), Arc::new(coordinator.clone()));
+        let incoming = net.listen(self.number);
+        let handler = Arc::new(coordinator.clone());
         runtime.spawn(async move {
             loop {
                 tokio::spawn(serve_connection(incoming.accept().await, Arc::clone(&handler)));
@@ -169,7 +171,8 @@ impl SimHost {
     {
         let process = self.process.as_ref()?;
         let handle = TaskHandle(Arc::default());
-        let (slot, work) = (Arc::clone(&handle.0), work(process.coordinator.clone()));
+        let slot = Arc::clone(&handle.0);
+        let work = work(process.coordinator.clone());
         process.runtime.spawn(async move {
             let output = work.await;
             *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(output);

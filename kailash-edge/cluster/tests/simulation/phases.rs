@@ -101,7 +101,8 @@ impl World {
             let held = self.hosts[host].spawn(|coordinator| async move {
                 Ok::<_, Error>(coordinator.leases("", "", 100, Consistency::Linearizable).await?.value)
             });
-            let (held, mut result) = (held.ok_or("no process runs")?, None);
+            let held = held.ok_or("no process runs")?;
+            let mut result = None;
             self.wait(RESPONSE_TIMEOUT_MS, "listing the leases completes without faults", |_| {
                 result = held.try_take();
                 Ok(result.is_some())

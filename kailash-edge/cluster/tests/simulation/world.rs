@@ -292,7 +292,8 @@ impl World {
 
     fn spawn_removal(&mut self, host: usize) -> Option<TaskHandle<kailash_core::Result<()>>> {
         let others: Vec<usize> = self.serving_hosts().into_iter().filter(|other| *other != host).collect();
-        let (caller, id) = (self.rng.choose(&others)?, self.ids[host]);
+        let caller = self.rng.choose(&others)?;
+        let id = self.ids[host];
         self.hosts[caller].spawn(move |coordinator| async move { coordinator.remove(id).await })
     }
 

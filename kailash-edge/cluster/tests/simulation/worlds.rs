@@ -82,7 +82,8 @@ fn run_long_worlds(first: u64, seeds: Option<u64>, seconds: Option<u64>) -> Cove
 
 #[test]
 fn cluster_stays_consistent_under_faults() {
-    let (seeds, seconds) = (env_number("KAILASH_SEEDS"), env_number("KAILASH_SECONDS"));
+    let seeds = env_number("KAILASH_SEEDS");
+    let seconds = env_number("KAILASH_SECONDS");
     let mut coverage = CoverageCounters::default();
     if seeds.is_some() || seconds.is_some() {
         coverage.merge(&run_long_worlds(env_number("KAILASH_SEED").unwrap_or(1), seeds, seconds));
@@ -102,7 +103,8 @@ fn cluster_stays_consistent_under_faults() {
 #[test]
 fn same_seed_gives_the_same_trace() {
     let run = || world::run(2, Scenario { fault_phase: 2_500, ..Scenario::short(2) });
-    let (first, second) = (run(), run());
+    let first = run();
+    let second = run();
     assert!(first.coverage.get("operations answered") > 20, "{}", first.coverage);
     assert_eq!(first.hash, second.hash, "{}\n\n{}", first.trace_tail, second.trace_tail);
     assert_ne!(first.hash, world::run(3, Scenario { fault_phase: 100, ..Scenario::short(2) }).hash);

@@ -118,8 +118,8 @@ impl StreamFeatures {
             unusual: self.burst.unusual_count(),
             readings: burst::WINDOW_LEN,
         });
-        let (to, from) =
-            (self.recent.update(filtered, RECENT_WINDOW), self.before.update(filtered, BASELINE_WINDOW));
+        let to = self.recent.update(filtered, RECENT_WINDOW);
+        let from = self.before.update(filtered, BASELINE_WINDOW);
         if self.before.is_warmed_up(BASELINE_WINDOW) {
             strongest.consider(self.by_level.surprise((to - from).abs()), || Reason::LevelShift { from, to });
         }

@@ -13,7 +13,8 @@ impl MedianFilter {
     pub(super) fn update(&mut self, at: i64, value: f64) -> Option<([TimedValue; 2], f64)> {
         let [older, newer] = self.0;
         self.0 = [newer, Some((at, value))];
-        let (older, newer) = (older?, newer?);
+        let older = older?;
+        let newer = newer?;
         let median = older.1.max(newer.1).min(value).max(older.1.min(newer.1));
         Some(([older, newer], median))
     }

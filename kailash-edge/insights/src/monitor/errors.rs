@@ -38,7 +38,9 @@ impl MonitorSettings {
     /// # Errors
     /// Kind `Invalid`, code `monitor.settings`, for the first invalid setting.
     pub fn validate(&self) -> Result<(), Error> {
-        let (store, alerts, health) = (&self.store, &self.alerts, &self.health);
+        let store = &self.store;
+        let alerts = &self.alerts;
+        let health = &self.health;
         let checks = [
             (store.budget < 64 << 10, "store.budget must be at least 65536 bytes"),
             (store.retention <= 0, "store.retention must be greater than 0"),

@@ -60,7 +60,8 @@ impl JournalHandle {
     /// Returns the journal, and first reopens it if a failed write has broken it.
     async fn ensure_open(&mut self) -> Result<&mut JournalStorage> {
         if self.journal.as_ref().is_none_or(JournalStorage::is_broken) {
-            let (folder, broken) = (self.folder.clone(), self.journal.take());
+            let folder = self.folder.clone();
+            let broken = self.journal.take();
             let resumed = tokio::task::spawn_blocking(move || {
                 drop(broken);
                 JournalStorage::resume(&folder)
@@ -90,7 +91,8 @@ impl CollectorThread {
     ) -> Result<Self> {
         let unavailable =
             |error: std::io::Error| Error::new(ErrorKind::Unavailable, "monitor.watch", error.to_string());
-        let (collector, cancel) = (Collector::new()?, CancellationToken::new());
+        let collector = Collector::new()?;
+        let cancel = CancellationToken::new();
         let executor =
             tokio::runtime::Builder::new_current_thread().enable_time().build().map_err(unavailable)?;
         let task = collect_loop(monitoring, collector, edge.to_owned(), period);
@@ -294,7 +296,8 @@ impl Inner {
         let mut monitor = self.lock();
         for reading in &readings {
             let tags: Vec<_> = reading.tags.iter().map(|(tag, value)| (*tag, value.as_str())).collect();
-            let (metric, value) = (reading.metric, reading.value);
+            let metric = reading.metric;
+            let value = reading.value;
             let measurement = Measurement { edge_node, metric, tags: &tags, value, at: Some(now) };
             if let Err(error) = monitor.record_metric(now, &measurement) {
                 tracing::debug!(target: "kailash_edge::monitor::host", metric, %error, "cannot record a metric of the machine");
@@ -356,7 +359,8 @@ mod tests {
     #[test]
     fn permanent_watch_is_not_replaced_or_unwatched() {
         let monitoring = Monitoring::temporary(MonitorSettings::default(), None);
-        let (short, long) = (Duration::from_secs(1), Duration::from_secs(60));
+        let short = Duration::from_secs(1);
+        let long = Duration::from_secs(60);
         monitoring.watch_always(LOCAL, short).unwrap();
         monitoring.watch(LOCAL, long).unwrap();
         monitoring.watch("other", long).unwrap();

@@ -205,7 +205,8 @@ impl Monitor {
             let mut findings: Vec<_> = edge.findings.iter().collect();
             findings.sort_by_key(|(_, level)| std::cmp::Reverse(**level));
             health.issues.extend(findings.iter().take(MAX_ISSUES).filter_map(|(id, level)| {
-                let (watch, key) = (self.series_states.get(**id)?, self.store.key(**id)?);
+                let watch = self.series_states.get(**id)?;
+                let key = self.store.key(**id)?;
                 let (Some(metric), Some(severity)) = (watch.metric, **level) else {
                     return Some(format!("{} is unusual", key.metric()));
                 };
@@ -295,7 +296,8 @@ impl Monitor {
     #[must_use]
     pub fn get_summary(&self, now: i64) -> Summary {
         let mut health_summary = BTreeMap::new();
-        let (mut total_nodes, mut active_nodes) = (0, 0);
+        let mut total_nodes = 0;
+        let mut active_nodes = 0;
         for edge in self.edges.iter() {
             total_nodes += 1;
             let is_active = now.saturating_sub(edge.last_seen) < self.settings.health.silence;

@@ -32,7 +32,8 @@ const fn start_of(bin: usize) -> u32 {
     if bin < EXACT_BINS {
         return bin;
     }
-    let (octave, step) = ((bin - EXACT_BINS) / BINS_PER_OCTAVE, (bin - EXACT_BINS) % BINS_PER_OCTAVE);
+    let octave = (bin - EXACT_BINS) / BINS_PER_OCTAVE;
+    let step = (bin - EXACT_BINS) % BINS_PER_OCTAVE;
     (EXACT_BINS << octave) + step * ((EXACT_BINS / BINS_PER_OCTAVE) << octave)
 }
 

@@ -172,7 +172,8 @@ mod tests {
     #[test]
     fn price_rises_while_the_load_exceeds_the_allowance() {
         let mut ledger = BudgetLedger::new(IdleAllowance::share(10, 0.5));
-        let (always, mut now) = (LoadWindow { begin: 0, end: 100 }, 0);
+        let always = LoadWindow { begin: 0, end: 100 };
+        let mut now = 0;
         for _ in 0..5 {
             ledger.hold(now, always, 1);
             now += 100;

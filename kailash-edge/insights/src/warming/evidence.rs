@@ -82,7 +82,8 @@ impl<'a> ReturnEvidence<'a> {
         } else {
             [usize::from(bins::OCTAVE[from]); BLOCK]
         };
-        let (ended, widths) = (bins::lanes(&self.ended, from), bins::lanes(&bins::WIDTH, from));
+        let ended = bins::lanes(&self.ended, from);
+        let widths = bins::lanes(&bins::WIDTH, from);
         let expected = |step: usize| prior * (self.coarse[octaves[step]] * widths[step]).min(0.9);
         let mut matched = [0.0; BLOCK];
         if from > 0 && ended == [0.0; BLOCK] {
@@ -114,7 +115,9 @@ impl<'a> ReturnEvidence<'a> {
 /// match the most recent idle times.
 fn matches(history: &KeyHistory, tuning: &Tuning) -> ([f32; BIN_COUNT], f32) {
     let (recent, len) = history.recent();
-    let (mut ended, mut sum, mut unmatched_weight) = ([0.0_f32; BIN_COUNT], 0.0, tuning.unmatched);
+    let mut ended = [0.0_f32; BIN_COUNT];
+    let mut sum = 0.0;
+    let mut unmatched_weight = tuning.unmatched;
     for back in 0..len {
         let before = &recent[back + 1..len];
         let depth =

@@ -246,7 +246,8 @@ impl Warming {
         let auto = lock(&self.0.automation).settings;
         let (policy, saved) = {
             let state = lock(&self.0.state);
-            let (predictor, ledger) = (state.predictor.clone(), state.gains.clone());
+            let predictor = state.predictor.clone();
+            let ledger = state.gains.clone();
             (state.policy.snapshot(), SavedWarming { predictor, ledger, auto })
         };
         state_file::write(folder, POLICY_FILE, &policy)?;

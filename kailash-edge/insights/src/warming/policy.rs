@@ -191,7 +191,8 @@ impl<K: Eq + Hash + Clone> Policy<K> {
         let Some(state) = self.keys.get_mut(key) else {
             return false;
         };
-        let (since, now) = (state.history.last, self.clock.now());
+        let since = state.history.last;
+        let now = self.clock.now();
         self.ledger.release(since, state.window, state.weight, now);
         self.weight += weight - state.weight;
         state.weight = weight;
@@ -207,15 +208,18 @@ impl<K: Eq + Hash + Clone> Policy<K> {
     /// The probability comes from the model that makes the decisions, which is fitted to all keys.
     #[must_use]
     pub fn forecast(&self, key: &K, at: i64, horizon: Duration) -> Option<UseForecast> {
-        let (state, trainer) = (self.keys.get(key)?, self.trainer.as_ref()?);
+        let state = self.keys.get(key)?;
+        let trainer = self.trainer.as_ref()?;
         let now = self.clock.clone().tick(at);
         let tick = self.config.tick.as_secs_f64();
         let begin = now.saturating_sub(state.history.last) as f64;
         let end = begin + horizon.as_secs_f64() / tick;
-        let (mut survival, mut peak) = (1.0, (0.0, begin));
+        let mut survival = 1.0;
+        let mut peak = (0.0, begin);
         for_each_hazard(&state.history, trainer, &self.config.tuning, |bin, hazard| {
             // The bin of n ticks covers the tick that ends at n.
-            let (from, until) = (f64::from(START[bin]) - 1.0, f64::from(START[bin + 1]) - 1.0);
+            let from = f64::from(START[bin]) - 1.0;
+            let until = f64::from(START[bin + 1]) - 1.0;
             let overlap = (until.min(end) - from.max(begin)).max(0.0) / (until - from);
             let returns = survival * (1.0 - (1.0 - f64::from(hazard)).powf(overlap));
             let density = returns / (until - from);

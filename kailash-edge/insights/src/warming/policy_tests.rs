@@ -70,7 +70,8 @@ fn key_count_stays_within_the_limit() {
 fn smaller_budget_unloads_sooner() {
     let held = |bytes| {
         let mut policy = Policy::new(Config { budget: Budget::Bytes(bytes), ..Config::default() }).unwrap();
-        let (mut held, mut state) = (0, 7_u32);
+        let mut held = 0;
+        let mut state = 7_u32;
         for minute in 0..3000 {
             state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
             let key = (state >> 16) % 40;
@@ -80,7 +81,8 @@ fn smaller_budget_unloads_sooner() {
         }
         held / 3000
     };
-    let (small, large) = (held(4 << 20), held(30 << 20));
+    let small = held(4 << 20);
+    let large = held(30 << 20);
     assert!(small < 8 << 20 && large > 15 << 20, "{small} {large}");
 }
 

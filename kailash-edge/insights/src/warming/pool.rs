@@ -138,7 +138,9 @@ fn sample_weight(idles: u32) -> f32 {
 }
 
 fn per_tick(hazards: &[f32; BIN_COUNT]) -> [f32; OCTAVES] {
-    let (mut returns, mut ticks, mut survival) = ([0.0; OCTAVES], [0.0_f32; OCTAVES], 1.0);
+    let mut returns = [0.0; OCTAVES];
+    let mut ticks = [0.0_f32; OCTAVES];
+    let mut survival = 1.0;
     for (bin, hazard) in hazards.iter().enumerate().skip(1) {
         let octave = usize::from(bins::OCTAVE[bin]);
         returns[octave] += survival * hazard;

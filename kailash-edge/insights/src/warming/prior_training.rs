@@ -56,7 +56,8 @@ impl Prior {
 
 /// Collects the idle times and trials of a trace, without fitting a model.
 fn replay(trace: &UsageTrace, prior: &Prior, tuning: &Tuning) -> ModelTrainer {
-    let (mut indices, mut histories) = (HashMap::new(), Vec::<KeyHistory>::new());
+    let mut indices = HashMap::new();
+    let mut histories = Vec::<KeyHistory>::new();
     // As in the tick clock, start one full range of idle times above zero.
     let shift = |tick: u32| tick.saturating_add(RANGE_TICKS);
     let first = trace.uses.first().map_or(0, |(_, tick, _)| *tick);

@@ -48,7 +48,8 @@ impl Transport for Socket {
 
 /// Returns the seconds in which `target` fetches, stores and merges the changes of `source`.
 async fn catch_up(source: &Store, target: &Store, changed: u64) -> Outcome<f64> {
-    let (listener, served) = (TcpListener::bind("127.0.0.1:0").await?, source.clone());
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let served = source.clone();
     let mut client = Socket(TcpStream::connect(listener.local_addr()?).await?);
     let mut server = Socket(listener.accept().await?.0);
     [&client, &server].iter().try_for_each(|socket| socket.0.set_nodelay(true))?;
@@ -73,7 +74,8 @@ fn transfer(
     receive: impl FnOnce(std::net::TcpStream) -> Outcome,
 ) -> Outcome<f64> {
     let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
-    let (sending, start) = (std::net::TcpStream::connect(listener.local_addr()?)?, Instant::now());
+    let sending = std::net::TcpStream::connect(listener.local_addr()?)?;
+    let start = Instant::now();
     std::thread::scope(|scope| {
         let sender = scope.spawn(|| send(sending));
         receive(listener.accept()?.0)?;
@@ -89,7 +91,8 @@ fn copy_file(entries: &[(String, String)], folder: &Path) -> Outcome<f64> {
     export.write_all(lines.as_bytes()).and_then(|()| export.sync_data())?;
     let send = |mut socket| std::io::copy(&mut File::open(folder.join("export"))?, &mut socket).map(drop);
     transfer(send, |mut socket| {
-        let (mut file, mut buffer) = (File::create(folder.join("copy"))?, vec![0; 1 << 20]);
+        let mut file = File::create(folder.join("copy"))?;
+        let mut buffer = vec![0; 1 << 20];
         loop {
             match socket.read(&mut buffer)? {
                 0 => return Ok(file.sync_data()?),
@@ -114,7 +117,8 @@ fn copy_entries(
     };
     transfer(send, |socket| {
         let mut file = BufWriter::with_capacity(1 << 20, File::create(folder.join("entries"))?);
-        let (mut socket, mut line) = (BufReader::with_capacity(1 << 20, socket), String::new());
+        let mut socket = BufReader::with_capacity(1 << 20, socket);
+        let mut line = String::new();
         while socket.read_line(&mut line)? > 0 {
             file.write_all(line.as_bytes())?;
             let (key, value) = line.split_once('\t').ok_or("a malformed line")?;
@@ -135,8 +139,11 @@ pub(crate) async fn run() -> Outcome {
     ];
     let mut seconds = [(); 3].map(|()| [(); 3].map(|()| Vec::new()));
     for _ in 0..REPETITIONS {
-        let (folder, merge, mut map) = (folder()?, MergeType::LastWrite, HashMap::new());
-        let (source, target) = (open("source", merge, None)?, open("target", merge, Some(folder.path()))?);
+        let folder = folder()?;
+        let merge = MergeType::LastWrite;
+        let mut map = HashMap::new();
+        let source = open("source", merge, None)?;
+        let target = open("target", merge, Some(folder.path()))?;
         for ((revision, (_, changed)), [synced, mapped, copied]) in (1..).zip(stages).zip(&mut seconds) {
             fill(&source, changed, |index| Change::Put(record(index, revision))).await?;
             let entry = |index| Ok((key(index).to_string(), record(index, revision).to_json()?));

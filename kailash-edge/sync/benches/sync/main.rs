@@ -52,7 +52,8 @@ fn folder() -> Outcome<TempDir> {
 
 /// Opens a store in `folder`, or in memory.
 fn open(host: &str, merge: MergeType, folder: Option<&Path>) -> Outcome<Store> {
-    let (settings, clock) = (Settings::new(host, merge), Arc::new(SystemClock::default()));
+    let settings = Settings::new(host, merge);
+    let clock = Arc::new(SystemClock::default());
     Ok(match folder {
         Some(folder) => Store::open(settings, LogStorage::open(Folder::open(folder.join(host))?)?, clock)?,
         None => Store::open(settings, MemoryStorage::default(), clock)?,

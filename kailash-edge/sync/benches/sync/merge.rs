@@ -27,10 +27,12 @@ fn change(merge: MergeType, index: u64, revision: u64) -> Change {
 
 /// Merges all changes of `source` in batches of `bytes`. Only the receiver's time counts. Returns the deltas a second.
 async fn merge_rate(source: &Store, target: &Store, bytes: u32, max_batches: usize) -> Outcome<f64> {
-    let (mut deltas, mut seconds) = (0, 0.0);
+    let mut deltas = 0;
+    let mut seconds = 0.0;
     for _ in 0..max_batches {
         let pull = target.replica().pull("source").with_max_bytes(bytes);
-        let (reply, start) = (source.reply("target", &pull)?, Instant::now());
+        let reply = source.reply("target", &pull)?;
+        let start = Instant::now();
         let batch = Batch::decode(reply)?;
         let is_last = batch.is_last();
         deltas += batch.len();
@@ -49,8 +51,9 @@ pub(crate) async fn in_memory() -> Outcome {
     for merge in
         [MergeType::LastWrite, MergeType::Counter, MergeType::Set, MergeType::Map, MergeType::Register]
     {
-        let (source, empty, rival) =
-            (open("a", merge, None)?, open("b", merge, None)?, open("c", merge, None)?);
+        let source = open("a", merge, None)?;
+        let empty = open("b", merge, None)?;
+        let rival = open("c", merge, None)?;
         fill(&source, ENTRIES, |index| change(merge, index, 1)).await?;
         fill(&rival, ENTRIES, |index| change(merge, index, 2)).await?;
         let new = merge_rate(&source, &empty, 64 << 10, usize::MAX).await?;
@@ -61,7 +64,8 @@ pub(crate) async fn in_memory() -> Outcome {
 }
 
 pub(crate) async fn durable() -> Outcome {
-    let (folder, merge) = (folder()?, MergeType::LastWrite);
+    let folder = folder()?;
+    let merge = MergeType::LastWrite;
     let source = open("source", merge, None)?;
     fill(&source, ENTRIES, |index| change(merge, index, 1)).await?;
     println!("\ndurable, each batch synced before the next");
@@ -75,7 +79,9 @@ pub(crate) async fn durable() -> Outcome {
         );
     }
 
-    let (store, rounds, start) = (open("writer", merge, Some(folder.path()))?, 1000, Instant::now());
+    let store = open("writer", merge, Some(folder.path()))?;
+    let rounds = 1000;
+    let start = Instant::now();
     let callers = (0..CALLERS).map(|caller| {
         let store = store.clone();
         tokio::spawn(async move {
@@ -96,7 +102,8 @@ pub(crate) async fn durable() -> Outcome {
     let options = options.journal_mode(SqliteJournalMode::Wal).synchronous(SqliteSynchronous::Full);
     let mut sqlite = options.connect().await?;
     sqlx::query("CREATE TABLE entries (key TEXT PRIMARY KEY, value TEXT)").execute(&mut sqlite).await?;
-    let (rounds, start) = (200, Instant::now());
+    let rounds = 200;
+    let start = Instant::now();
     for round in 0..rounds {
         let mut transaction = sqlite.begin().await?;
         for index in round * CALLERS..(round + 1) * CALLERS {
@@ -112,7 +119,8 @@ pub(crate) async fn durable() -> Outcome {
     let rate = (rounds * CALLERS) as f64 / start.elapsed().as_secs_f64();
     println!("{:<48} {rate:>10.0}", format!("SQLite rows/s through sqlx, {CALLERS} a transaction"));
 
-    let (mut file, start) = (File::create(folder.path().join("floor"))?, Instant::now());
+    let mut file = File::create(folder.path().join("floor"))?;
+    let start = Instant::now();
     for _ in 0..2000 {
         file.write_all(&[0; 128])?;
         file.sync_data()?;

@@ -87,8 +87,8 @@ pub(crate) async fn run() -> Outcome {
         .current_dir(folder.path());
     let _server =
         RedisServer(server.stdout(Stdio::null()).spawn().map_err(|error| format!("redis-server: {error}"))?);
-    let (client, deadline) =
-        (redis::Client::open(format!("redis://127.0.0.1:{port}"))?, Instant::now() + Duration::from_secs(10));
+    let client = redis::Client::open(format!("redis://127.0.0.1:{port}"))?;
+    let deadline = Instant::now() + Duration::from_secs(10);
     let mut redis = loop {
         match client.get_connection() {
             Err(_) if Instant::now() < deadline => tokio::time::sleep(Duration::from_millis(20)).await,

@@ -37,7 +37,8 @@ fn marker() -> Option<Box<[u8]>> {
 
 impl Transaction<'_> {
     pub(super) fn plan(&self, Write { key, change, expect, .. }: &Write) -> Result<Vec<Edit>> {
-        let (view, merge) = (self.replica.view(), self.replica.settings.merge);
+        let view = self.replica.view();
+        let merge = self.replica.settings.merge;
         if *expect != Expect::Any {
             expect.check(key, view.exists(&self.cells(key)))?;
         }
@@ -108,7 +109,8 @@ impl Transaction<'_> {
 
     /// Edits only the members that differ, so that concurrent edits of the others survive.
     fn replace_map(&self, key: &Text, members: Option<&Map>, seen: Seen) -> Result<Vec<Edit>> {
-        let (view, merge) = (self.replica.view(), self.replica.settings.merge);
+        let view = self.replica.view();
+        let merge = self.replica.settings.merge;
         let seen =
             if seen == Seen::Shown && !self.is_shown(key, &Field::Whole) { Seen::Deletions } else { seen };
         let mut wanted = members.map(encode_members).transpose()?.unwrap_or_default();
@@ -160,7 +162,8 @@ impl Transaction<'_> {
     }
 
     fn resolve(&self, key: &Text, resolution: &Resolution, id: Option<&Text>) -> Result<Vec<Edit>> {
-        let (view, cells) = (self.replica.view(), self.cells(key));
+        let view = self.replica.view();
+        let cells = self.cells(key);
         let conflict = view.conflict(key, &cells)?.ok_or_else(|| {
             Error::missing("sync.no_conflict", format!("the entry `{key}` has no conflict"))
                 .with_hint("it may have been settled on another host")

@@ -50,7 +50,8 @@ fn written(merge: MergeType, session: SessionId) -> (Replica, Vec<Bytes>) {
 
 /// Returns valid inputs for [`feed`]: a pull and a batch without their checksums, and records.
 pub(crate) fn samples(merge: MergeType) -> Vec<Bytes> {
-    let ((peer, mut samples), (receiver, _)) = (written(merge, SENDER), written(merge, RECEIVER));
+    let (peer, mut samples) = written(merge, SENDER);
+    let (receiver, _) = written(merge, RECEIVER);
     samples.extend(peer.snapshot().map(|record| record.expect("a snapshot can be encoded")));
     let messages = [peer.pull("host").encode(), peer.reply(&receiver.pull("peer"), now())];
     let messages = messages.map(|message| message.expect("a message can be encoded"));

@@ -34,8 +34,10 @@ fn values_have_a_limit_of_size_and_of_depth() {
     assert_eq!(a.refusal("k", Change::Put(text(MAX_VALUE_BYTES))), "sync.value");
     assert_eq!(a.refusal("k", Change::Put(nested(MAX_DEPTH + 1))), "value.depth");
 
-    let (half, other) = (text(MAX_VALUE_BYTES / 2), text(MAX_VALUE_BYTES / 2 + 1));
-    let ([mut set], [mut map]) = (sites(MergeType::Set), sites(MergeType::Map));
+    let half = text(MAX_VALUE_BYTES / 2);
+    let other = text(MAX_VALUE_BYTES / 2 + 1);
+    let [mut set] = sites(MergeType::Set);
+    let [mut map] = sites(MergeType::Map);
     assert_eq!(set.refusal("k", Change::Insert(vec![half.clone(), other.clone()])), "sync.value");
     assert_eq!(map.refusal("k", update(value!({"x": half, "y": other}))), "sync.value");
 }

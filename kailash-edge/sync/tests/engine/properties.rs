@@ -46,7 +46,8 @@ proptest! {
         seed: u64,
     ) {
         let [a, b, c, mut observer] = sites(merge);
-        let (mut writers, mut batches) = ([a, b, c], Vec::new());
+        let mut writers = [a, b, c];
+        let mut batches = Vec::new();
         for (writer, source, key, number) in steps {
             if let Ok([writer, source]) = writers.get_disjoint_mut([writer, source]) {
                 writer.pull_from(source);

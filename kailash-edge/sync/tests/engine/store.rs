@@ -103,8 +103,9 @@ impl Storage for GatedStorage {
 
 #[test]
 fn writes_that_wait_for_the_disk_share_one_record_and_are_invisible_until_then() {
-    let (mut records, (started, starts), (gate, permits)) =
-        (MemoryStorage::default(), mpsc::channel(), mpsc::channel());
+    let mut records = MemoryStorage::default();
+    let (started, starts) = mpsc::channel();
+    let (gate, permits) = mpsc::channel();
     let store = open("a", GatedStorage { records: records.clone(), started, permits });
     // This call is cancelled, and still takes effect.
     assert!(store.write(put("first", 1)).now_or_never().is_none());
@@ -180,7 +181,8 @@ fn link(peer: &Store, batches_left: usize) -> BreakingLink {
 #[test]
 fn round_resumes_after_its_transport_fails_and_the_power_is_lost() {
     for batches in 0..5 {
-        let (a, disk) = (with_backlog(), SimulatedDisk::default());
+        let a = with_backlog();
+        let disk = SimulatedDisk::default();
         let b = on_disk(&disk);
         assert_eq!(block_on(b.pull_from("a", &mut link(&a, batches))).unwrap_err().code(), "test.link");
         let stored = keys(&b);
@@ -195,8 +197,9 @@ fn round_resumes_after_its_transport_fails_and_the_power_is_lost() {
 #[test]
 fn cancelled_round_keeps_its_progress_and_lets_the_next_one_run() {
     for batches in 1..5 {
-        let (a, b, (stall, stalled)) =
-            (with_backlog(), open("b", MemoryStorage::default()), oneshot::channel());
+        let a = with_backlog();
+        let b = open("b", MemoryStorage::default());
+        let (stall, stalled) = oneshot::channel();
         let mut hanging = BreakingLink { stall: Some(stall), ..link(&a, batches) };
         assert!(matches!(block_on(select(pin!(b.pull_from("a", &mut hanging)), stalled)), Either::Right(_)));
         // A batch may still be queued.
@@ -210,7 +213,8 @@ fn cancelled_round_keeps_its_progress_and_lets_the_next_one_run() {
 
 #[test]
 fn round_that_fills_the_disk_skips_no_batch() {
-    let (a, disk) = (with_backlog(), SimulatedDisk::default());
+    let a = with_backlog();
+    let disk = SimulatedDisk::default();
     disk.set_capacity(Some(200_000));
     let b = on_disk(&disk);
     assert_eq!(block_on(b.pull_from("a", &mut link(&a, 10))).unwrap_err().code(), "log.full");
@@ -222,7 +226,8 @@ fn round_that_fills_the_disk_skips_no_batch() {
 
 #[test]
 fn long_poll_wakes_for_a_write_and_the_next_pull_acknowledges_it() {
-    let (a, b) = (open("a", MemoryStorage::default()), open("b", MemoryStorage::default()));
+    let a = open("a", MemoryStorage::default());
+    let b = open("b", MemoryStorage::default());
     let pull = b.replica().pull("a");
     let mut news = pin!(a.wait_for_news("b", &pull));
     assert!(news.as_mut().now_or_never().is_none());

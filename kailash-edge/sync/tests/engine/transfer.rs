@@ -99,7 +99,8 @@ fn delayed_batch_does_not_move_the_cursor_back() {
 
 #[test]
 fn another_merge_type_is_refused_by_a_peer_and_by_stored_records() {
-    let ([mut a], [_, b]) = (sites(MergeType::LastWrite), sites(MergeType::Counter));
+    let [mut a] = sites(MergeType::LastWrite);
+    let [_, b] = sites(MergeType::Counter);
     a.put("k", 1);
     assert_eq!(a.replica.reply(&b.replica.pull("a"), a.now()).unwrap_err().code(), "sync.merge");
     let log = a.records.clone();

@@ -64,7 +64,8 @@ pub(super) fn measure(options: &BenchOptions) -> BenchResult {
 
 /// Receives from a sender process for the measurement time.
 fn receive(payload: &str, redis: &RedisProcess, options: &BenchOptions) -> BenchResult<ArrivalStats> {
-    let (url, folder) = (redis.url(), tempfile::tempdir_in(&options.folder)?);
+    let url = redis.url();
+    let folder = tempfile::tempdir_in(&options.folder)?;
     let sender = SenderProcess::spawn(&["redis", payload, &url], folder.path())?;
     let hop = hop(payload);
     let time = hop.load.measurement_time(options);

@@ -35,7 +35,8 @@ pub(super) fn receive(
     time: Duration,
 ) -> BenchResult<ArrivalStats> {
     let mut connection = redis::Client::open(url)?.get_connection()?;
-    let (stream, mut last) = (sender.address.clone(), "0".to_owned());
+    let stream = sender.address.clone();
+    let mut last = "0".to_owned();
     baseline::receive(load, sender, time, |recorder| {
         let mut read = redis::cmd("XREAD");
         read.arg("BLOCK").arg(BLOCK_MS).arg("STREAMS").arg(&stream).arg(&last);

@@ -94,7 +94,8 @@ pub(super) fn measure(options: &BenchOptions) -> BenchResult {
 
 /// Receives from a sender process for the measurement time, in case `index`.
 fn receive(mode: &str, index: usize, options: &BenchOptions) -> BenchResult<ArrivalStats> {
-    let (SocketCase { socket, hop }, folder) = (&CASES[index], tempfile::tempdir()?);
+    let SocketCase { socket, hop } = &CASES[index];
+    let folder = tempfile::tempdir()?;
     let sender = SenderProcess::spawn(&["sockets", mode, &index.to_string()], folder.path())?;
     let address = SenderAddress { socket: *socket, address: sender.address.clone() };
     let time = hop.load.measurement_time(options);

@@ -64,7 +64,9 @@ fn read(
     time: Duration,
 ) -> BenchResult<ArrivalStats> {
     let mut socket = BufReader::new(socket);
-    let (mut length, mut created, mut message) = ([0; 4], [0; 8], Vec::new());
+    let mut length = [0; 4];
+    let mut created = [0; 8];
+    let mut message = Vec::new();
     baseline::receive(load, sender, time, |recorder| {
         for _ in 0..load.batch {
             socket.read_exact(&mut length)?;

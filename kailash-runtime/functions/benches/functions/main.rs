@@ -44,8 +44,9 @@ fn deploy(runtime: &FunctionRuntime, sandbox: &Sandbox, spec: FunctionSpec, code
 }
 
 async fn sandbox_calls(input: &Value) -> Result<()> {
-    let (binary, sandbox, runtime) =
-        (fahrenheit_with("")?, Sandbox::default(), FunctionRuntime::new("bench"));
+    let binary = fahrenheit_with("")?;
+    let sandbox = Sandbox::default();
+    let runtime = FunctionRuntime::new("bench");
     let full_reset = bare::load(&bare::engine(Enabled::No, None)?, &binary)?;
     let dirty_pages = bare::load(&bare::engine(Enabled::Auto, None)?, &binary)?;
     let function = sandbox.load(&binary, &FunctionSpec::new("plain"), None)?;
@@ -70,7 +71,8 @@ async fn sandbox_calls(input: &Value) -> Result<()> {
         }
     }
     let baseline = bare.map(Timings::report).into_iter().fold(f64::INFINITY, f64::min);
-    let (blocking, [invoked, ..]) = (blocking.report(), invoked.map(Timings::report));
+    let blocking = blocking.report();
+    let [invoked, ..] = invoked.map(Timings::report);
     println!(
         "  call_blocking takes {:.2} and invoke {:.2} times the faster baseline (targets: 1.5 times, 10 µs, 50,000 calls/s)",
         blocking / baseline,
@@ -84,7 +86,8 @@ async fn native_calls() -> Result<()> {
     let convert = |input: &Value| Value::Float(input.as_f64().unwrap_or(0.0) * 1.8 + 32.0);
     let runtime = FunctionRuntime::new("bench");
     runtime.deploy(EdgeFunction::native(FunctionSpec::new("native"), move |input, _| Ok(convert(&input))))?;
-    let (mut direct, mut invoked) = (Vec::new(), Vec::new());
+    let mut direct = Vec::new();
+    let mut invoked = Vec::new();
     for _ in 0..ROUNDS {
         let start = Instant::now();
         for _ in 0..COUNT {
@@ -121,7 +124,8 @@ fn large_module() -> Result<Vec<u8>> {
 
 async fn first_call(input: &Value) -> Result<()> {
     const LOADS: usize = 30;
-    let (binary, folder) = (large_module()?, tempfile::tempdir()?);
+    let binary = large_module()?;
+    let folder = tempfile::tempdir()?;
     let sandbox =
         Sandbox::new(SandboxSettings { cache_folder: Some(folder.path().into()), ..Default::default() });
     let engine = bare::engine(Enabled::Auto, Some(folder.path()))?;
@@ -157,7 +161,9 @@ async fn first_call(input: &Value) -> Result<()> {
 
 async fn warm_functions(input: &Value) -> Result<()> {
     const FUNCTIONS: usize = 1000;
-    let (before, sandbox, runtime) = (resident_mb(), Sandbox::default(), FunctionRuntime::new("bench"));
+    let before = resident_mb();
+    let sandbox = Sandbox::default();
+    let runtime = FunctionRuntime::new("bench");
     let ids: Vec<_> = (0..FUNCTIONS).map(|number| format!("f{number}")).collect();
     for id in &ids {
         let distinct = fahrenheit_with(&format!(r#"(data (i32.const 0) "{id}")"#))?;

@@ -38,7 +38,8 @@ impl Timings {
     pub(crate) fn report(mut self) -> f64 {
         self.micros.sort_by(f64::total_cmp);
         let count = self.micros.len();
-        let (p50, p99) = (self.micros[count / 2], self.micros[count * 99 / 100]);
+        let p50 = self.micros[count / 2];
+        let p99 = self.micros[count * 99 / 100];
         let rate = count as f64 / self.elapsed.as_secs_f64();
         println!("{:<40} p50 {p50:>10.2} µs   p99 {p99:>10.2} µs {rate:>9.0} calls/s", self.name);
         p50

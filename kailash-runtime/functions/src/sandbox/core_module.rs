@@ -83,7 +83,8 @@ impl LinkedModule {
         write(&mut *store, memory, pointer, &input.bytes)?;
         let entry = if input.is_json { self.call } else { self.call_bytes };
         let packed: u64 = call_export(store, instance, entry, (pointer, length)).await?;
-        let (pointer, length) = ((packed >> 32) as u32, packed as u32);
+        let pointer = (packed >> 32) as u32;
+        let length = packed as u32;
         store.data().check_output(length as usize)?;
         let output = slice(memory.data(&*store), pointer, length)?;
         if input.is_json { parse_output(output) } else { Ok(Value::bytes(Bytes::copy_from_slice(output))) }
@@ -176,7 +177,8 @@ fn new_linker(engine: &Engine) -> Result<Linker<CallState>> {
         Ok(caller.data().state.as_ref().map_or(Ok(-1), |state| i32::try_from(state.len()))?)
     })?;
     linker.func_wrap(HOST, "state_read", |mut caller: Caller<'_, CallState>, pointer: u32| {
-        let (memory, state) = (memory_of(&mut caller)?, caller.data().state.clone());
+        let memory = memory_of(&mut caller)?;
+        let state = caller.data().state.clone();
         state.map_or(Ok(()), |state| write(&mut caller, memory, pointer, &state))
     })?;
     linker

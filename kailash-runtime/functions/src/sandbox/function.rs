@@ -230,7 +230,8 @@ impl WasmFunction {
     async fn dispatch(&self, call: AdmittedCall, log: Option<&FunctionLog>) -> Result<CallOutcome> {
         let function = &self.0;
         let _forward = LogForwarder { source: call.log.clone(), target: log, id: &function.spec.id };
-        let (deadline, start) = (call.deadline, call.deadline - function.limits.timeout);
+        let deadline = call.deadline;
+        let start = call.deadline - function.limits.timeout;
         let starts_inline = !function.is_slow.load(Ordering::Relaxed) && !function.uses_files();
         let needs_fiber = function.needs.needs_fiber();
         if starts_inline && !needs_fiber {

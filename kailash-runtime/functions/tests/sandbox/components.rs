@@ -44,7 +44,8 @@ fn for_bytes(component: &str) -> String {
 
 #[test]
 fn component_returns_json_bytes_or_its_error() {
-    let (document, bytes) = (Value::from(json!({"é": [1]})), Value::bytes(vec![0, 255]));
+    let document = Value::from(json!({"é": [1]}));
+    let bytes = Value::bytes(vec![0, 255]);
     let echo = component("", "", OK);
     assert_eq!(load(&echo, json!({})).call_blocking(&document, None).unwrap(), document);
     assert_eq!(load(&for_bytes(&echo), json!({})).call_blocking(&bytes, None).unwrap(), bytes);

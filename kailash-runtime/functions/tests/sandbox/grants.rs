@@ -65,7 +65,8 @@ fn random_bytes_differ_only_with_the_grant() {
 #[tokio::test]
 async fn folder_grant_ends_at_its_folder_and_its_permission() {
     let root = tempfile::tempdir().unwrap();
-    let (folder, outside) = (root.path().join("granted"), root.path().join("outside"));
+    let folder = root.path().join("granted");
+    let outside = root.path().join("outside");
     fs::create_dir(&folder).unwrap();
     fs::write(folder.join("inside"), "granted").unwrap();
     fs::write(&outside, "private").unwrap();
@@ -90,7 +91,8 @@ async fn folder_grant_ends_at_its_folder_and_its_permission() {
 async fn opening_a_fifo_ends_at_the_timeout() {
     let folder = tempfile::tempdir().unwrap();
     assert!(std::process::Command::new("mkfifo").arg(folder.path().join("pipe")).status().unwrap().success());
-    let (function, input) = (file_opener(folder.path(), 0, false, 0.1), Value::from("pipe"));
+    let function = file_opener(folder.path(), 0, false, 0.1);
+    let input = Value::from("pipe");
     assert_eq!(function.call_with_state(&input, None).await.unwrap_err().code(), "function.timeout");
     assert_eq!(function.call_blocking(&input, None).unwrap_err().code(), "function.timeout");
 }

@@ -13,7 +13,9 @@ async fn sample_modules_give_their_expected_results() {
     assert_eq!(cases.len(), 12);
     for mut case in cases {
         let mut take = |field| case.as_object_mut().unwrap().remove(field).unwrap();
-        let (file, args, expected) = (take("file"), take("args"), take("expect"));
+        let file = take("file");
+        let args = take("args");
+        let expected = take("expect");
         let result = deploy(&sample(file.as_str().unwrap()), case).invoke("f", args.into()).await;
         let is_met = |expected: &serde_json::Value| match (expected.get("error"), &result) {
             (Some(expected), Err(error)) => {

@@ -22,7 +22,8 @@ fn instance_sees_nothing_of_the_previous_one_in_its_slot() {
         );
         sandbox.load(bytes_module("", &body).as_bytes(), &spec(json!({})), None).unwrap()
     };
-    let (writer, reader) = (code("(memory.fill (i32.const 0) (i32.const 7) (i32.const 0x200000))"), code(""));
+    let writer = code("(memory.fill (i32.const 0) (i32.const 7) (i32.const 0x200000))");
+    let reader = code("");
     for (function, byte) in [(&writer, 7), (&reader, 0), (&writer, 7), (&reader, 0)] {
         let memory = function.call_blocking(&"".into(), None).unwrap();
         assert!(memory.as_bytes().unwrap()[..] == vec![byte; 2 << 20][..], "a byte is not {byte}");
@@ -63,7 +64,10 @@ async fn storm_is_refused_and_dropped_calls_free_their_instances() {
         let spec = spec(json!({"timeout_seconds": 3600, "max_concurrent": 2}));
         sandbox.load(module("", body).as_bytes(), &spec, None).unwrap()
     };
-    let (first, second, echo, input) = (load(LOOP), load(LOOP), load(ECHO), Value::Null);
+    let first = load(LOOP);
+    let second = load(LOOP);
+    let echo = load(ECHO);
+    let input = Value::Null;
     let mut running = Vec::new();
     for function in [&first, &first, &second] {
         assert!(echo.call_blocking(&input, None).is_ok());
@@ -92,7 +96,9 @@ async fn storms_of_several_functions_leave_instances_for_another() {
     let spec = spec(json!({"timeout_seconds": 3600}));
     let load = |code: String| sandbox.load(code.as_bytes(), &spec, None).unwrap();
     let storms = [(); 3].map(|()| load(module(SLEEP_IMPORT, &sleep(3_600_000))));
-    let (echo, input, mut running) = (load(module("", ECHO)), Value::Null, Vec::new());
+    let echo = load(module("", ECHO));
+    let input = Value::Null;
+    let mut running = Vec::new();
     for function in storms.iter().cycle().take(3 * 32) {
         let mut call = Box::pin(function.call_with_state(&input, None));
         match poll_noop(call.as_mut()) {

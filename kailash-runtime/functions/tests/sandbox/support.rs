@@ -65,7 +65,8 @@ pub(crate) fn deploy(code: &str, fields: serde_json::Value) -> FunctionRuntime {
 
 /// Calls the code blocking, asynchronously and through a runtime, and expects the error `expected` each time.
 pub(crate) async fn assert_fails(code: &str, fields: serde_json::Value, expected: &str) {
-    let (function, runtime) = (load(code, fields.clone()), FunctionRuntime::new("host"));
+    let function = load(code, fields.clone());
+    let runtime = FunctionRuntime::new("host");
     runtime.deploy(EdgeFunction::new(spec(fields), function.clone())).unwrap();
     let results = [
         function.call_blocking(&Value::Null, None),

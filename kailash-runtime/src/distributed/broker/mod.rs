@@ -62,7 +62,8 @@ struct Inner {
 
 impl Broker {
     fn new(client: redis::Client, prefix: &str) -> Self {
-        let (shared, last_warning) = (Mutex::default(), Mutex::default());
+        let shared = Mutex::default();
+        let last_warning = Mutex::default();
         Self(Arc::new(Inner { client, prefix: prefix.into(), shared, last_warning }))
     }
 

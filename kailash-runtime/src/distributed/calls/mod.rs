@@ -107,13 +107,15 @@ impl OpenCall {
 impl TaskDispatcher {
     /// Creates a dispatcher on `broker`, with a reply stream named after `driver`.
     pub(super) fn new(broker: Broker, driver: &str) -> Self {
-        let (stop, replies) = (CancellationToken::new(), broker.key("replies", driver));
-        let (state, wakeup) = (Mutex::default(), Notify::new());
+        let stop = CancellationToken::new();
+        let replies = broker.key("replies", driver);
+        let state = Mutex::default();
+        let wakeup = Notify::new();
         let table =
             Arc::new(CallTable { blobs: RedisBlobStore(broker.clone()), broker, replies, state, wakeup });
         task::spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&table).send_loop()));
-        let (finished, reader) =
-            (CancellationToken::new(), reply_reader::read_replies(Arc::clone(&table), stop.clone()));
+        let finished = CancellationToken::new();
+        let reader = reply_reader::read_replies(Arc::clone(&table), stop.clone());
         let finished_guard = finished.clone().drop_guard();
         task::spawn(async move {
             reader.await;
@@ -157,9 +159,13 @@ impl TaskDispatcher {
                 task.inputs.clear();
             }
             let (result_tx, result_rx) = oneshot::channel();
-            let (queue, chain) = (Arc::clone(&queue), Arc::clone(&chain));
-            let (workflow, cx) = (workflow.clone(), cx.clone());
-            let (task, entry, first_send_epoch) = (encoded.into(), None, None);
+            let queue = Arc::clone(&queue);
+            let chain = Arc::clone(&chain);
+            let workflow = workflow.clone();
+            let cx = cx.clone();
+            let task = encoded.into();
+            let entry = None;
+            let first_send_epoch = None;
             let call = OpenCall {
                 queue,
                 task,

@@ -116,9 +116,10 @@ impl CallTable {
             // Skips a call that was cancelled before it was sent.
             if let Some(open) = state.open.get(&call) {
                 bytes += open.task.len();
-                let (queue, task) = (Arc::clone(&open.queue), open.task.clone());
-                let (epoch, resend) =
-                    (open.first_send_epoch.unwrap_or(state.epoch), open.first_send_epoch.is_some());
+                let queue = Arc::clone(&open.queue);
+                let task = open.task.clone();
+                let epoch = open.first_send_epoch.unwrap_or(state.epoch);
+                let resend = open.first_send_epoch.is_some();
                 tasks.push(OutgoingTask {
                     call,
                     queue,
@@ -131,11 +132,9 @@ impl CallTable {
             }
         }
         state.unsent = remaining.collect();
-        let (cancelled, blobs_to_release, markers_to_remove) = (
-            take(&mut state.cancelled),
-            take(&mut state.blobs_to_release),
-            take(&mut state.markers_to_remove),
-        );
+        let cancelled = take(&mut state.cancelled);
+        let blobs_to_release = take(&mut state.blobs_to_release);
+        let markers_to_remove = take(&mut state.markers_to_remove);
         SendBatch { tasks, cancelled, blobs_to_release, markers_to_remove }
     }
 

@@ -95,7 +95,8 @@ impl Fleet {
     /// Kind `Invalid`, code `queue.name`. Also fails if the broker is unreachable or rejects a command.
     pub async fn limit(&self, queue: &str, limit: Option<RateLimit>) -> Result<()> {
         check_queue(queue.strip_prefix('@').unwrap_or(queue))?;
-        let (key, limited) = (self.0.limit_key(queue), self.0.key("known", LIMITS));
+        let key = self.0.limit_key(queue);
+        let limited = self.0.key("known", LIMITS);
         let mut set = redis::pipe();
         match limit {
             Some(limit) => {

@@ -83,9 +83,13 @@ impl Fleet {
         }
         let mut replies = replies.into_iter();
         let mut next = || replies.next().unwrap_or(Value::Nil);
-        let (now, limit) = (millis(&next()), next());
+        let now = millis(&next());
+        let limit = next();
         let priorities = Priority::ALL.map(|priority| {
-            let (length, oldest, pending, deliveries) = (number(&next()), next(), next(), next());
+            let length = number(&next());
+            let oldest = next();
+            let pending = next();
+            let deliveries = next();
             let added_ms = entries(oldest).first().and_then(|entry| entry.id.split('-').next()?.parse().ok());
             let in_flight = count_in_flight(&pending);
             PriorityState {

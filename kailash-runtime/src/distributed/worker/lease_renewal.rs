@@ -122,7 +122,8 @@ impl WorkerShared {
                 .iter()
                 .filter(|task_ref| task_ref.priority == priority)
                 .map(|task_ref| &*task_ref.entry);
-            let (entries, stream) = (entries.collect::<Vec<_>>(), &queue.streams[priority as usize]);
+            let entries = entries.collect::<Vec<_>>();
+            let stream = &queue.streams[priority as usize];
             if !entries.is_empty() {
                 commands
                     .cmd("EVAL")

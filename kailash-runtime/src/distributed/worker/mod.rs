@@ -88,7 +88,8 @@ impl Worker {
                 kailash_core::Error::internal(format!("cannot start the threads for tasks: {error}"))
             })?;
         let timeout_pool = TimeoutPool::new(threads, settings.max_stuck);
-        let (blobs, replies) = (RedisBlobStore(broker.clone()), ReplyOutbox::default());
+        let blobs = RedisBlobStore(broker.clone());
+        let replies = ReplyOutbox::default();
         let bodies = BodyCache::new(registry, services);
         let declined = DeclinedTasks::default();
         Ok(Self(Arc::new(WorkerShared {
@@ -150,7 +151,8 @@ impl Worker {
         );
         let mut fetchers = JoinSet::new();
         for queue in 0..shared.queues.len() {
-            let (for_fetch, for_reclaim) = (Arc::clone(&shared), Arc::clone(&shared));
+            let for_fetch = Arc::clone(&shared);
+            let for_reclaim = Arc::clone(&shared);
             fetchers.spawn(stop.clone().run_until_cancelled_owned(fetch::fetch(for_fetch, queue)).boxed());
             fetchers.spawn(
                 stop.clone().run_until_cancelled_owned(reclaim::reclaim_loop(for_reclaim, queue)).boxed(),

@@ -20,8 +20,8 @@ impl PriorityPicker {
         let is_empty = record_fetched.iter().sum::<usize>() < max_count;
         let mut remaining = max_count;
         let exhausted = Priority::ALL.map(|priority| {
-            let (requested, fetched) =
-                (self.0.due(priority).min(remaining), record_fetched[priority as usize]);
+            let requested = self.0.due(priority).min(remaining);
+            let fetched = record_fetched[priority as usize];
             remaining -= requested.min(fetched);
             fetched < requested
         });
@@ -54,8 +54,9 @@ mod tests {
     #[test]
     fn high_priority_comes_first_and_lower_ones_get_a_tenth_at_any_batch_size() {
         for max_count in [1, 2, 7, 64, 1000] {
-            let (mut queue, mut picker, mut totals) =
-                ([100_000, 100_000, 100_000], PriorityPicker::default(), [0; 3]);
+            let mut queue = [100_000, 100_000, 100_000];
+            let mut picker = PriorityPicker::default();
+            let mut totals = [0; 3];
             assert_eq!(fetch(&mut queue, &mut picker, max_count), [max_count, 0, 0]);
             while totals.iter().sum::<usize>() < 20_000 {
                 for (total, fetched) in totals.iter_mut().zip(fetch(&mut queue, &mut picker, max_count)) {
@@ -68,7 +69,8 @@ mod tests {
 
     #[test]
     fn empty_priority_accumulates_no_credit() {
-        let (mut queue, mut picker) = ([500, 0, 0], PriorityPicker::default());
+        let mut queue = [500, 0, 0];
+        let mut picker = PriorityPicker::default();
         while queue[0] > 0 {
             assert_eq!(fetch(&mut queue, &mut picker, 4), [4, 0, 0]);
         }

@@ -114,8 +114,8 @@ impl WorkerQueue {
                 let prefetch = PREFETCH_WINDOW.as_nanos() / state.recent_duration.as_nanos().max(1);
                 let prefetch = usize::try_from(prefetch).unwrap_or(MAX_PREFETCH).min(MAX_PREFETCH);
                 let prefetch = if state.is_limited { 0 } else { prefetch };
-                let (held, wanted) =
-                    (state.held_count(), self.concurrency * (1 + prefetch).min(MAX_PREFETCH));
+                let held = state.held_count();
+                let wanted = self.concurrency * (1 + prefetch).min(MAX_PREFETCH);
                 // Fetches in batches, because each fetch costs a round trip.
                 if held * 2 <= wanted || held < self.concurrency {
                     return wanted - held;

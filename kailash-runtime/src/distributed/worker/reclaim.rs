@@ -56,8 +56,10 @@ impl WorkerShared {
         if self.declined.should_yield(queue) {
             return Ok(false);
         }
-        let (mut reclaimed, declined) = (0, self.counts[queue].declined_total());
-        let (streams, limit) = (&self.queues[queue].streams, &self.queues[queue].limit_key);
+        let mut reclaimed = 0;
+        let declined = self.counts[queue].declined_total();
+        let streams = &self.queues[queue].streams;
+        let limit = &self.queues[queue].limit_key;
         let last_attempt = u64::from(self.settings.attempts) - 1;
         let expired =
             self.queues[queue].select_to_reclaim(self.find_expired(queue, lease).await?, last_attempt);

@@ -83,7 +83,8 @@ impl ReplyOutbox {
 
 /// Sends replies until the future is dropped. Rejected replies are retried with the next batch.
 pub(super) async fn send_replies(shared: Arc<WorkerShared>) {
-    let (mut groups, mut unsent_events) = (Vec::new(), Vec::new());
+    let mut groups = Vec::new();
+    let mut unsent_events = Vec::new();
     loop {
         let PendingMessages { replies, events } = shared.replies.next_batch();
         groups.extend(group_replies(replies));
@@ -126,7 +127,8 @@ impl WorkerShared {
         task: &TaskMessage,
         reply: TaskReply,
     ) {
-        let (shared, reply_to) = (Arc::clone(self), task.reply_to.to_string());
+        let shared = Arc::clone(self);
+        let reply_to = task.reply_to.to_string();
         let enqueue = move |encoded: Result<Vec<u8>>| match encoded {
             Ok(bytes) => shared.replies.push_reply(queue, task_ref, reply_to, bytes),
             Err(error) => tracing::warn!(%error, "cannot encode a reply"),
@@ -134,7 +136,8 @@ impl WorkerShared {
         match reply.encode() {
             Ok(EncodedReply::Inline(bytes)) => enqueue(Ok(bytes)),
             Ok(EncodedReply::Large(reply)) => {
-                let (shared, holder) = (Arc::clone(self), call_name(&task.reply_to, task.call));
+                let shared = Arc::clone(self);
+                let holder = call_name(&task.reply_to, task.call);
                 task::spawn(async move { enqueue(reply.encode_with_blobs(&holder, &shared.blobs).await) });
             }
             Err(error) => enqueue(Err(error)),

@@ -43,7 +43,8 @@ impl RunScope for TaskScope {
     }
 
     fn emit(&self, _: UnitKey, _: u32, what: EventKind) {
-        let (call, format) = (self.call, self.format);
+        let call = self.call;
+        let format = self.format;
         match encode_for(
             format,
             &TaskReply { call, body: ReplyBody::Event(what), chained: Vec::new(), format },

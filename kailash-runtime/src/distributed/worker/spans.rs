@@ -32,7 +32,8 @@ impl WorkerShared {
         parent: TraceParent,
     ) -> Option<Box<dyn ResponseSpan>> {
         let tracer = self.settings.tracer.as_ref()?;
-        let (unit, attempt) = (&unit_of(task, node), task.attempt);
+        let unit = &unit_of(task, node);
+        let attempt = task.attempt;
         let queue = self.settings.queues.get(queue_index).map_or("", |queue| &queue.name);
         tracer.begins(&Work { unit, attempt, queue, worker: &self.name }, parent)
     }

@@ -203,7 +203,8 @@ impl CheckpointWriter {
         final_outputs: Option<&Outputs>,
         mut reject: impl FnMut(&Error) -> Result<()>,
     ) -> Result<()> {
-        let (mut offsets, mut acks) = (Vec::new(), Vec::new());
+        let mut offsets = Vec::new();
+        let mut acks = Vec::new();
         let mut moved = false;
         for link in links {
             moved |= link.has_moved();
@@ -308,12 +309,15 @@ mod tests {
 
     #[tokio::test]
     async fn fingerprints_are_written_at_linear_cost_and_the_newest_are_recovered() {
-        let (folder, count) = (tempfile::tempdir().unwrap(), 8 * DEDUP_WINDOW as u64);
-        let (mut writer, mut bytes, mut rewrites) = (open(folder.path()), 0, 0);
+        let folder = tempfile::tempdir().unwrap();
+        let count = 8 * DEDUP_WINDOW as u64;
+        let mut writer = open(folder.path());
+        let mut bytes = 0;
+        let mut rewrites = 0;
         for first in (0..count).step_by(256) {
             (first..first + 256).for_each(|number| writer.admit((number, !number)));
-            let (snapshot_record, bytes_since_snapshot) =
-                (writer.snapshot_record, writer.bytes_since_snapshot);
+            let snapshot_record = writer.snapshot_record;
+            let bytes_since_snapshot = writer.bytes_since_snapshot;
             writer.commit(std::iter::empty(), Vec::new(), None, |error| Err(error.clone())).unwrap();
             rewrites += usize::from(writer.snapshot_record != snapshot_record);
             bytes += writer.bytes_since_snapshot
@@ -344,7 +348,8 @@ mod tests {
                 state.set("once", Value::Null);
                 producer.record_changes(Some(&mut state));
             }
-            let (offset, wakeup) = (consumer.offset(&LINK_ID("x")), Arc::new(Notify::new()));
+            let offset = consumer.offset(&LINK_ID("x"));
+            let wakeup = Arc::new(Notify::new());
             let mut link = {
                 let source = LedgerSource::local(producer.ledger(), (1, 1000), offset, &wakeup).unwrap();
                 let filter = ItemFilter { output: 1, key: None, replicas: 1, replica: 0 };

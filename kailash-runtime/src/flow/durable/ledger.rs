@@ -74,7 +74,8 @@ impl Ledger {
         flow: RunId,
         outputs: usize,
     ) -> Result<(Arc<Self>, RecoveredCheckpoint)> {
-        let (log, mut recovered) = (open_log(disk)?, RecoveredCheckpoint::default());
+        let log = open_log(disk)?;
+        let mut recovered = RecoveredCheckpoint::default();
         recovered.advance(&log)?;
         if recovered.next_record < log.next() {
             pollster::block_on(log.truncate(recovered.next_record)?)?;
@@ -179,7 +180,8 @@ impl Ledger {
     /// # Errors
     /// A corrupt record.
     pub(in crate::flow) fn start_offset(&self, output: usize) -> Result<LedgerOffset> {
-        let (record, next_record) = (self.log.first(), self.next_record());
+        let record = self.log.first();
+        let next_record = self.next_record();
         let consumed = if record == next_record {
             self.index.emitted(output)
         } else {

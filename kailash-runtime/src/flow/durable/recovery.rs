@@ -55,7 +55,8 @@ impl RecoveredCheckpoint {
     /// # Errors
     /// A corrupt record or a newer format. The value is then unusable.
     pub(in crate::flow) fn advance(&mut self, log: &SegmentLog) -> Result<()> {
-        let (first, end) = (log.first(), last_checkpoint_end(log)?);
+        let first = log.first();
+        let end = last_checkpoint_end(log)?;
         // The log of a standby may have been truncated and rewritten since.
         let is_rewritten = self.next_record > end
             || self.next_record > first && epoch_at(log, self.next_record - 1)? != self.last_epoch;
@@ -118,7 +119,8 @@ impl RecoveredCheckpoint {
 
 /// Returns the index after the last complete checkpoint in `log`. Blocks.
 pub(in crate::flow) fn last_checkpoint_end(log: &SegmentLog) -> Result<u64> {
-    let (first, mut end) = (log.first(), log.next());
+    let first = log.first();
+    let mut end = log.next();
     while end > first && record::decode_header(&read_record(log, end - 1)?)?.0.is_continued {
         end -= 1;
     }
@@ -136,7 +138,8 @@ pub(in crate::flow) fn read_records(
     range: Range<u64>,
     max_bytes: usize,
 ) -> Result<Vec<Bytes>> {
-    let (mut records, mut bytes) = (Vec::new(), 0);
+    let mut records = Vec::new();
+    let mut bytes = 0;
     for index in range {
         let record = read_record(log, index)?;
         bytes += record.len();

@@ -55,7 +55,8 @@ impl LedgerReplica {
             reset_offset: None,
             ended: false,
         };
-        let (state, committed) = (Mutex::new(state), watch::Sender::new(offset));
+        let state = Mutex::new(state);
+        let committed = watch::Sender::new(offset);
         Arc::new(Self { output, state, committed, wakeup: Arc::clone(wakeup) })
     }
 

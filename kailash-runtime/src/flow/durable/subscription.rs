@@ -58,7 +58,9 @@ impl LedgerSubscription {
         (filter, capacity): (ItemFilter, usize),
         number: usize,
     ) -> Self {
-        let (checkpointed, loaded, loading) = (offset, VecDeque::new(), None);
+        let checkpointed = offset;
+        let loaded = VecDeque::new();
+        let loading = None;
         let number = u32::try_from(number).unwrap_or(u32::MAX);
         let capacity = capacity as u64;
         Self {
@@ -98,7 +100,8 @@ impl LedgerSubscription {
 
     /// Returns up to `max` items without waiting.
     pub(in crate::flow) fn poll(&mut self, max: usize) -> LedgerPoll {
-        let (mut items, mut bytes) = (Vec::new(), 0);
+        let mut items = Vec::new();
+        let mut bytes = 0;
         if let Some(offset) = self.source.take_reset() {
             self.offset = offset;
         }

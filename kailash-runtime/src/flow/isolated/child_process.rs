@@ -83,7 +83,8 @@ impl FlowPart {
         folder: Option<PathBuf>,
     ) -> Result<(Flow, Vec<UnixListener>)> {
         let workflow = WorkflowBuilder::from(document_of(&document)?).build(registry)?;
-        let (nodes, groups) = (workflow.nodes(), colocation_groups(&workflow));
+        let nodes = workflow.nodes();
+        let groups = colocation_groups(&workflow);
         let lead = nodes.iter().position(|node| node.id == self.node);
         let local_nodes = nodes.iter().zip(groups).filter(|(_, group)| Some(*group) == lead);
         let local_nodes: Vec<Text> = local_nodes.map(|(node, _)| node.id.clone()).collect();

@@ -90,7 +90,8 @@ impl IsolatedRuntime {
             .enumerate()
             .filter(|(index, _)| leads[*index] == *index && !local_nodes.contains(index));
         for (_, node) in leads {
-            let (shared, id) = (Arc::clone(&shared), node.id.clone());
+            let shared = Arc::clone(&shared);
+            let id = node.id.clone();
             tasks.spawn(async move {
                 supervise(shared, id.clone()).await.map_err(|error| match error.place() {
                     Some(_) => error,
@@ -144,7 +145,8 @@ impl SupervisorState {
 
     /// Returns the first command for every process.
     pub(super) fn start_command(&self) -> ParentCommand {
-        let (document, folder) = (self.document.clone(), self.folder.clone());
+        let document = self.document.clone();
+        let folder = self.folder.clone();
         ParentCommand::Start { document, params: (&self.params).into(), folder }
     }
 

@@ -35,7 +35,8 @@ impl ItemEncoder {
         }
         codec::check_depth(&item.value)?;
         let large_value = item.value.as_bytes().filter(|bytes| bytes.len() >= ZERO_COPY_MIN_BYTES);
-        let (before, null) = (self.small.len(), Value::Null);
+        let before = self.small.len();
+        let null = Value::Null;
         let encoded: FrameItem<&Map, &Value> = match large_value {
             Some(bytes) => (codec::metadata(item), u32::try_from(bytes.len()).unwrap_or(u32::MAX), &null),
             None => (codec::metadata(item), 0, &item.value),
@@ -72,7 +73,8 @@ pub(super) fn decode_items(count: u32, small: u32, mut body: Bytes) -> Result<Ve
         return Err(truncated());
     }
     let small = body.split_to(small as usize);
-    let (mut next, mut items) = (codec::decoder::<FrameItem<Map, Value>>(&small), Vec::new());
+    let mut next = codec::decoder::<FrameItem<Map, Value>>(&small);
+    let mut items = Vec::new();
     for _ in 0..count {
         let (metadata, large_length, value) = next()?;
         let value = match large_length as usize {

@@ -16,7 +16,8 @@ use futures_util::task::AtomicWaker;
 /// task, and most polls take a lock.
 pub(in crate::flow) async fn when_woken<F: Future>(future: F) -> F::Output {
     let branch = Arc::new(BranchWaker { is_woken: AtomicBool::new(true), task: AtomicWaker::new() });
-    let (mut future, waker) = (pin!(future), Waker::from(Arc::clone(&branch)));
+    let mut future = pin!(future);
+    let waker = Waker::from(Arc::clone(&branch));
     poll_fn(|cx| {
         branch.task.register(cx.waker());
         if branch.is_woken.swap(false, SeqCst) {
@@ -49,7 +50,8 @@ mod tests {
 
     #[tokio::test]
     async fn branch_is_not_polled_when_another_branch_wakes() {
-        let ((sender, mut receiver), mut polls) = (oneshot::channel(), 0);
+        let (sender, mut receiver) = oneshot::channel();
+        let mut polls = 0;
         let idle = when_woken(poll_fn(|cx| {
             polls += 1;
             receiver.poll_unpin(cx)

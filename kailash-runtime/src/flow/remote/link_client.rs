@@ -92,7 +92,8 @@ impl LinkClient {
     /// # Errors
     /// An error that reconnecting cannot fix, such as data that cannot be decoded.
     pub(in crate::flow) async fn run(self, peers: Arc<dyn PeerConnector>) -> Result<()> {
-        let (mut instance, mut attempt) = (None, 0);
+        let mut instance = None;
+        let mut attempt = 0;
         loop {
             let mut rerouted = peers.rerouted(&self.node);
             let ended = tokio::select! {
@@ -151,7 +152,8 @@ impl LinkClient {
         };
         let (reader, mut writer) = split(transport);
         let mut reader = BufReader::new(ReadTimeout::new(reader, IDLE_TIMEOUT));
-        let (from, flow) = (self.destination.position(*instance), self.scope.fingerprint.clone());
+        let from = self.destination.position(*instance);
+        let flow = self.scope.fingerprint.clone();
         let last = match &self.destination {
             LinkDestination::Memory(_) => None,
             LinkDestination::Ledger(replica) => replica.last_record(),

@@ -127,7 +127,8 @@ impl MemoryLinkSender {
         let budget = if is_ready { limit.saturating_sub(*next) } else { 0 };
         let budget = usize::try_from(budget).unwrap_or(usize::MAX).min(MAX_BATCH_ITEMS);
         let mut encoder = ItemEncoder::default();
-        let (start, mut dropped_before) = (usize::try_from(*next - self.first).unwrap_or(usize::MAX), 0);
+        let start = usize::try_from(*next - self.first).unwrap_or(usize::MAX);
+        let mut dropped_before = 0;
         while (encoder.count as usize) < budget {
             let index = start + encoder.count as usize;
             if index == self.unacked.len() && (encoder.count > 0 || !self.fill(budget)) {

@@ -65,7 +65,8 @@ pub(super) async fn write_with_progress<T: Serialize>(
         blocking(move || Ok(seal(head, body, compresses))).await?
     };
     let wire: usize = pieces.iter().map(Bytes::len).sum();
-    let (mut sent, mut counted) = (0, 0);
+    let mut sent = 0;
+    let mut counted = 0;
     for piece in &pieces {
         for slice in piece.chunks(meter.map_or(MAX_SLICE_BYTES, TransferMeter::slice_bytes)) {
             if let Some(meter) = meter {
@@ -181,7 +182,8 @@ mod tests {
     #[tokio::test]
     async fn damage_to_any_byte_is_noticed() {
         for compresses in [false, cfg!(feature = "compression")] {
-            let (mut sent, body) = (Vec::new(), Bytes::from("abcdefgh".repeat(40)));
+            let mut sent = Vec::new();
+            let body = Bytes::from("abcdefgh".repeat(40));
             let meter = TransferMeter::new(None, compresses);
             write_chunk(&mut sent, &"head", vec![body.slice(..9), body.slice(9..)], Some(&meter))
                 .await
@@ -207,7 +209,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn bandwidth_limit_sets_the_duration() {
-        let (meter, started) = (TransferMeter::new(Some(10_000), false), Instant::now());
+        let meter = TransferMeter::new(Some(10_000), false);
+        let started = Instant::now();
         for _ in 0..5 {
             write_chunk(&mut Vec::new(), &(), vec![vec![1; 20_000].into()], Some(&meter)).await.unwrap();
         }

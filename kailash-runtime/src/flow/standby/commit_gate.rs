@@ -89,7 +89,8 @@ impl CommitGate {
         });
         let state =
             GateState { ledgers: ledgers.collect(), standbys: BTreeMap::new(), purge_holds: 0, error: None };
-        let (appended, stored) = (Notify::new(), Notify::new());
+        let appended = Notify::new();
+        let stored = Notify::new();
         Arc::new(Self { state: Mutex::new(state), releasing: Mutex::new(()), appended, stored })
     }
 
@@ -170,7 +171,8 @@ impl LedgerProgress {
 
     /// Returns a chunk of records from `from` on, or `None` if they must be read from disk.
     pub(super) fn read_tail(&self, from: u64) -> Option<Vec<Bytes>> {
-        let (skipped, mut bytes) = (usize::try_from(from.checked_sub(self.tail_start())?).ok()?, 0);
+        let skipped = usize::try_from(from.checked_sub(self.tail_start())?).ok()?;
+        let mut bytes = 0;
         let fits = |record: &&Bytes| {
             bytes += record.len();
             bytes - record.len() < CHUNK_BYTES
@@ -211,9 +213,11 @@ impl GatedLedger {
         if let Some(error) = &state.error {
             return Err(error.clone());
         }
-        let (gate, number) = (Arc::clone(&self.gate), self.number);
+        let gate = Arc::clone(&self.gate);
+        let number = self.number;
         let ledger = &mut state.ledgers[number];
-        let (first, end) = (ledger.appended, ledger.appended + records.len() as u64);
+        let first = ledger.appended;
+        let end = ledger.appended + records.len() as u64;
         let on_written = move |written: Result<u64>| match written {
             Ok(_) => gate.update(|state| state.ledgers[number].durable = end),
             Err(error) => gate.close(&error),

@@ -114,7 +114,8 @@ mod tests {
 
     #[test]
     fn standby_that_lacks_purged_records_restarts() {
-        let (owner, standby) = (vec![1; 10], vec![1; 4]);
+        let owner = vec![1; 10];
+        let standby = vec![1; 4];
         assert_eq!(adjustment(&owner, 5, standby.position(0).unwrap()).unwrap(), Adjustment::Restart(5));
         assert_eq!(adjustment(&owner, 4, standby.position(0).unwrap()).unwrap(), Adjustment::Keep);
     }

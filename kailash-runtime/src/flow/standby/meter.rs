@@ -64,7 +64,8 @@ impl TransferMeter {
     pub(super) async fn admit(&self, wire: usize, content: usize) {
         if let Some(limit) = self.bytes_per_s {
             let due = {
-                let (mut paid_until, now) = (lock(&self.paid_until), Instant::now());
+                let mut paid_until = lock(&self.paid_until);
+                let now = Instant::now();
                 let start = (*paid_until).max(now.checked_sub(MAX_BURST).unwrap_or(now));
                 *paid_until = start + Duration::from_secs_f64(wire as f64 / limit as f64);
                 *paid_until

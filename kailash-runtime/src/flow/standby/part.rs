@@ -53,11 +53,11 @@ impl MovablePart {
             format!("{:?} {} {:?}\n", node.id.as_str(), node.replicas, path(node.partition_by.as_ref()))
         });
         let links = self.plan.links.iter().map(|link| {
-            let (output, input) = (
-                &self.plan.members[link.from].outputs[link.output],
-                &self.plan.members[link.to].input_names[link.input],
-            );
-            let (from, to, qos) = (link.from, link.to, link.link.qos);
+            let output = &self.plan.members[link.from].outputs[link.output];
+            let input = &self.plan.members[link.to].input_names[link.input];
+            let from = link.from;
+            let to = link.to;
+            let qos = link.link.qos;
             format!("{from} {} {:?} {to} {:?} {qos:?}\n", link.output, output.as_str(), input.as_str())
         });
         hash_of(&nodes.chain(links).collect::<String>()).into()

@@ -120,7 +120,8 @@ impl PartCopy {
                 self.0.ledgers[number].log.restart(next)?
             }
         };
-        let (files, adjusted) = (Arc::clone(&self.0), self.finish(job).await);
+        let files = Arc::clone(&self.0);
+        let adjusted = self.finish(job).await;
         let unload = move || {
             drop(files.ledgers[number].take_loaded());
             Ok(())
@@ -135,7 +136,8 @@ impl PartCopy {
         stored: &Arc<watch::Sender<StoredEnds>>,
         prepared: mpsc::UnboundedSender<Result<Bytes>>,
     ) -> Result<std::convert::Infallible> {
-        let (mut expected, mut purged) = (self.ends(), vec![0; self.0.ledgers.len()]);
+        let mut expected = self.ends();
+        let mut purged = vec![0; self.0.ledgers.len()];
         let unwritten = Arc::new(Semaphore::new(MAX_UNWRITTEN_KIB as usize));
         // A damaged record or a full disk ends the session, so these tasks end with it.
         let mut preparations = tokio::task::JoinSet::new();
@@ -146,7 +148,8 @@ impl PartCopy {
                         (header, body)
                     }
                     (OwnerMessage::Prepare(ranges), _) => {
-                        let (copy, prepared) = (self.clone(), prepared.clone());
+                        let copy = self.clone();
+                        let prepared = prepared.clone();
                         preparations.spawn(async move { prepared.send(copy.prepare(ranges).await).is_ok() });
                         continue;
                     }
@@ -154,8 +157,9 @@ impl PartCopy {
                 };
             let kib = u32::try_from(body.len() >> 10).unwrap_or(u32::MAX).clamp(1, MAX_UNWRITTEN_KIB);
             let permit = Arc::clone(&unwritten).acquire_many_owned(kib).await;
-            let (ledger, stored, end) =
-                (&self.0.ledgers[number], Arc::clone(stored), first + lengths.len() as u64);
+            let ledger = &self.0.ledgers[number];
+            let stored = Arc::clone(stored);
+            let end = first + lengths.len() as u64;
             let on_written = move |written: Result<u64>| {
                 stored.send_modify(|stored| match (written, stored.as_mut()) {
                     (Ok(_), Ok(ends)) => ends[number] = end,

@@ -123,7 +123,8 @@ impl Standby {
         let (reply, theirs) = oneshot::channel();
         requests.send((ranges.clone(), reply)).map_err(|_| ended())?;
         let (ours, theirs) = tokio::join!(self.copy.hash(ranges), theirs);
-        let (ours, theirs) = (ours?, theirs.map_err(|_| ended())?);
+        let ours = ours?;
+        let theirs = theirs.map_err(|_| ended())?;
         if ours != theirs[..] {
             let message = "the copy on the target has another content hash than the original";
             return Err(Error::new(ErrorKind::Conflict, "migration.hash", message).with_retry(Retry::Never));
@@ -135,7 +136,8 @@ impl Standby {
     /// Its code is `standby.ahead` if the standby has released records that this host lacks.
     pub async fn stream(&self, transport: Box<dyn LinkTransport>) -> Error {
         let (reader, mut writer) = split(transport);
-        let (mut reader, _session) = (BufReader::new(reader), SessionGuard(self));
+        let mut reader = BufReader::new(reader);
+        let _session = SessionGuard(self);
         let session = async {
             let (requests, next) = self.find_common_prefix(&mut reader, &mut writer).await?;
             let replies = Mutex::default();
@@ -183,7 +185,8 @@ impl Standby {
             if positions.iter().zip(&ends).any(|(position, end)| position.released > *end) {
                 return Err(refusal("standby.ahead", "the standby has checkpoints that this host has lost"));
             }
-            let (files, reported) = (Arc::clone(&self.copy.0), positions.clone());
+            let files = Arc::clone(&self.copy.0);
+            let reported = positions.clone();
             let adjustments = blocking(move || {
                 let ledgers = files.ledgers.iter().zip(needed).zip(reported);
                 ledgers
@@ -252,7 +255,8 @@ impl Standby {
                 let Some((header, records)) = self.next_records(number, *next).await? else { continue };
                 let first = *next;
                 (*next, is_idle) = (first + records.len() as u64, false);
-                let (message, meter) = (OwnerMessage::Records(header), lock(&self.meter).clone());
+                let message = OwnerMessage::Records(header);
+                let meter = lock(&self.meter).clone();
                 let on_progress = || {
                     // Later chunks only fill a socket buffer, which says nothing about the standby.
                     if self.gate.lock().standbys[&self.id].stored[number] >= first {
@@ -298,7 +302,8 @@ impl Standby {
 
     /// Waits until the session has had work and made no progress for too long.
     async fn stalled(&self) -> Error {
-        let (mut activity, mut checks) = (self.activity.load(Relaxed), 0);
+        let mut activity = self.activity.load(Relaxed);
+        let mut checks = 0;
         loop {
             tokio::time::sleep(STALL_CHECK_INTERVAL).await;
             let (is_awaited, is_idle) = {

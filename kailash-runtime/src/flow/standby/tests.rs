@@ -24,7 +24,9 @@ fn copies<const N: usize>() -> [(TempDir, PartCopy); N] {
 
 /// Starts a session. The task returns the error with which the owner's side ends.
 fn connect(standby: &Arc<Standby>, copy: &PartCopy, epoch: u64) -> JoinHandle<Error> {
-    let ((near, far), standby, copy) = (tokio::io::duplex(1 << 16), Arc::clone(standby), copy.clone());
+    let (near, far) = tokio::io::duplex(1 << 16);
+    let standby = Arc::clone(standby);
+    let copy = copy.clone();
     tokio::spawn(async move { copy.follow(epoch, Box::new(far)).await });
     tokio::spawn(async move { standby.stream(Box::new(near)).await })
 }
@@ -54,7 +56,8 @@ async fn on_disk(copy: &PartCopy) {
 async fn checkpoint_is_released_only_when_the_awaited_standby_has_it() {
     let [(_a, owner), (_b, other)] = copies();
     let primary = owner.lead(1).await.unwrap();
-    let (standby, mut writer) = (awaited(&primary), writer(&primary));
+    let standby = awaited(&primary);
+    let mut writer = writer(&primary);
     set(&mut writer, "n", 1);
     on_disk(&owner).await;
     assert!(writer.flush().now_or_never().is_none());
@@ -77,7 +80,8 @@ async fn checkpoint_is_released_only_when_the_awaited_standby_has_it() {
 async fn promotion_fences_the_old_owner_and_discards_what_it_never_released() {
     let [(_a, old), (_b, new)] = copies();
     let primary = old.lead(1).await.unwrap();
-    let (standby, mut old_writer) = (awaited(&primary), writer(&primary));
+    let standby = awaited(&primary);
+    let mut old_writer = writer(&primary);
     let session = connect(&standby, &new, 1);
     set(&mut old_writer, "n", 1);
     old_writer.flush().await.unwrap();
@@ -131,7 +135,8 @@ async fn new_standby_gets_only_the_needed_records_and_its_loaded_state_follows_s
 #[tokio::test]
 async fn copy_with_other_content_fails_the_validation() {
     let [(_a, owner), (_b, forged)] = copies();
-    let (primary, other) = (owner.lead(1).await.unwrap(), forged.lead(1).await.unwrap());
+    let primary = owner.lead(1).await.unwrap();
+    let other = forged.lead(1).await.unwrap();
     for (primary, value) in [(&primary, 1), (&other, 2)] {
         let mut writer = writer(primary);
         set(&mut writer, "n", value);
@@ -147,7 +152,8 @@ async fn copy_with_other_content_fails_the_validation() {
 async fn owner_that_has_lost_released_records_does_not_erase_them_on_the_standby() {
     let [(_a, owner), (_b, other), (_c, restored)] = copies();
     let primary = owner.lead(1).await.unwrap();
-    let (standby, mut writer) = (awaited(&primary), writer(&primary));
+    let standby = awaited(&primary);
+    let mut writer = writer(&primary);
     connect(&standby, &other, 1);
     for n in 0..3 {
         set(&mut writer, "n", n);

@@ -26,8 +26,8 @@ pub(super) fn link_settings(edge: &Edge) -> Link {
 /// Returns, for each node, the first node of its cycle or the node itself. Nodes with the same entry run in the same
 /// process.
 pub(crate) fn colocation_groups(workflow: &Workflow) -> Vec<usize> {
-    let (edges, all) =
-        (workflow.edges().iter().collect::<Vec<_>>(), (0..workflow.nodes().len()).collect::<Vec<_>>());
+    let edges = workflow.edges().iter().collect::<Vec<_>>();
+    let all = (0..workflow.nodes().len()).collect::<Vec<_>>();
     let component = components(all.len(), &all, &edges);
     all.iter()
         .map(|index| component.iter().position(|other| *other == component[*index]).unwrap_or(*index))
@@ -39,7 +39,8 @@ pub(super) fn cycle_membership(
     workflow: &Workflow,
     is_local: &impl Fn(&Text) -> bool,
 ) -> Result<Vec<Option<usize>>> {
-    let (nodes, edges) = (workflow.nodes(), workflow.edges().iter().collect::<Vec<_>>());
+    let nodes = workflow.nodes();
+    let edges = workflow.edges().iter().collect::<Vec<_>>();
     if edges.iter().all(|edge| edge.cycle.is_none()) {
         return Ok(vec![None; nodes.len()]);
     }

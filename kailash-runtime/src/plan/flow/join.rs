@@ -45,7 +45,8 @@ pub(super) fn validate_join(
 
 /// Returns the node at `index` and all nodes upstream of it.
 fn ancestors(workflow: &Workflow, index: usize) -> BTreeSet<usize> {
-    let (mut visited, mut pending) = (BTreeSet::from([index]), vec![index]);
+    let mut visited = BTreeSet::from([index]);
+    let mut pending = vec![index];
     while let Some(index) = pending.pop() {
         let producers = workflow.edges().iter().filter(|edge| edge.to == index).map(|edge| edge.from);
         pending.extend(producers.filter(|from| visited.insert(*from)));

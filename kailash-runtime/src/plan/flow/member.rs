@@ -74,7 +74,8 @@ impl FlowMember {
     /// Returns whether `other` can replace this node on the same links.
     pub(super) fn is_replaceable_by(&self, other: &Self) -> bool {
         let topology = |node: &Self| {
-            let (ports, names) = (node.ports.clone(), (node.input_names.clone(), node.outputs.clone()));
+            let ports = node.ports.clone();
+            let names = (node.input_names.clone(), node.outputs.clone());
             (node.id.clone(), node.has_thread, node.is_bounded(), node.cycle, ports, names)
         };
         topology(self) == topology(other) && self.flow == other.flow
@@ -101,7 +102,8 @@ pub(super) fn plan_member(
     let suspends = body.as_ref().is_some_and(|body| body.suspends);
     let warmup = body.as_ref().and_then(|body| body.ready.clone());
     let form = body.map(|body| stream_form(workflow, (index, cycles), body)).transpose()?;
-    let (ports, flow) = (linked_inputs(workflow, index), node.options.flow.clone().unwrap_or_default());
+    let ports = linked_inputs(workflow, index);
+    let flow = node.options.flow.clone().unwrap_or_default();
     Ok(FlowMember {
         replicas: replica_count(workflow, index, &flow, &ports)?,
         ports,

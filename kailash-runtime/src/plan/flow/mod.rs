@@ -70,7 +70,8 @@ impl FlowPlan {
             return Err(Issues(missing));
         }
         let cycles = cycle_membership(workflow, &is_local)?;
-        let (mut values, mut input_offsets) = (Vec::new(), Vec::new());
+        let mut values = Vec::new();
+        let mut input_offsets = Vec::new();
         for node in workflow.nodes() {
             input_offsets.push(position(values.len()));
             values.extend(default_inputs(node));

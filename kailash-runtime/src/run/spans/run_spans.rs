@@ -60,7 +60,8 @@ impl RunSpans {
             return None;
         };
         prepare(&span);
-        let (root, limit) = (TimedSpan::new(span), Arc::clone(limit));
+        let root = TimedSpan::new(span);
+        let limit = Arc::clone(limit);
         let open = OpenSpans { root, nodes: HashMap::new(), limit, skipped: 0, missed: 0 };
         Some(Self(Arc::new(SharedSpans { subscriber, open: Mutex::new(Some(open)) })))
     }

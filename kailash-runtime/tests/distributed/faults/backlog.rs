@@ -38,7 +38,8 @@ fn independent_tasks(node: &str, count: usize, priority: Option<Priority>) -> Wo
 
 /// Returns the peak number of tasks in flight for each process.
 fn peak_concurrency(records: &[EffectRecord]) -> HashMap<u32, usize> {
-    let (mut current, mut peak) = (HashMap::<u32, usize>::new(), HashMap::<u32, usize>::new());
+    let mut current = HashMap::<u32, usize>::new();
+    let mut peak = HashMap::<u32, usize>::new();
     for record in records {
         let current = current.entry(record.pid).or_default();
         match &*record.phase {
@@ -117,7 +118,8 @@ async fn incompatible_worker_does_not_delay_tasks_for_a_compatible_one() {
     let command = format!("XPENDING {QUEUE} workers - + {TASKS} nobody");
     let declined = || env.server.query::<Vec<redis::Value>>(&command).len();
     wait_until("the worker has declined many of them", || declined() >= TASKS / 3).await;
-    let (declined, started) = (declined(), Instant::now());
+    let declined = declined();
+    let started = Instant::now();
     env.options = WorkerOptions { edition: 1, ..env.options };
     env.workers.push(env.worker());
     running.await.expect("it completes");

@@ -58,10 +58,13 @@ async fn rolling_restart_of_workers_puts_no_task_in_doubt() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_journaled_run_completes_while_driver_and_workers_are_killed() {
     let seconds = env_number("KAILASH_STORM_SECONDS").map(|seconds| Duration::from_secs(seconds.into()));
-    let (mut env, started, mut kills) = (FaultEnv::with_workers(3), Instant::now(), 0_u32);
+    let mut env = FaultEnv::with_workers(3);
+    let started = Instant::now();
+    let mut kills = 0_u32;
     while seconds.map_or(kills < 3, |seconds| started.elapsed() < seconds) {
-        let (driver, round_start, effects_before) =
-            (env.driver("Keyed", 12), Instant::now(), env.effects.effect_counts("Keyed").len());
+        let driver = env.driver("Keyed", 12);
+        let round_start = Instant::now();
+        let effects_before = env.effects.effect_counts("Keyed").len();
         wait_until("runs make progress", || env.effects.effect_counts("Keyed").len() >= effects_before + 20)
             .await;
         if seconds.is_some() {
@@ -75,7 +78,8 @@ async fn every_journaled_run_completes_while_driver_and_workers_are_killed() {
     }
     let mut last = env.driver("Keyed", 0);
     wait_until("every run ends", || last.has_exited()).await;
-    let (runs, counts) = (env.runs().await, env.effects.effect_counts("Keyed"));
+    let runs = env.runs().await;
+    let counts = env.effects.effect_counts("Keyed");
     let lost: Vec<_> = runs.iter().filter(|run| run.status() != RunStatus::Completed).collect();
     assert!(lost.is_empty(), "{} of {} runs: {lost:?}", lost.len(), runs.len());
     assert_eq!(counts.len(), runs.len(), "each run has one key in the effect log");

@@ -65,11 +65,14 @@ async fn summaries(journal: &Journal) -> Vec<Summary> {
 #[ignore = "runs a driver until its stdin closes"]
 async fn driver_process() {
     override_format(child_option("MAJORS_LATER"));
-    let (folder, concurrent_runs, stop) =
-        (child_option::<PathBuf>("FOLDER"), child_option::<usize>("FLOWS"), stop_on_stdin_close());
-    let (effects, journal) = (EffectLog::new(&folder.join("world"), 1), journal(&folder));
+    let folder = child_option::<PathBuf>("FOLDER");
+    let concurrent_runs = child_option::<usize>("FLOWS");
+    let stop = stop_on_stdin_close();
+    let effects = EffectLog::new(&folder.join("world"), 1);
+    let journal = journal(&folder);
     let settings = Settings { journal: Some(journal.clone()), ..DistributedRuntime::settings() };
-    let (url, route) = (child_option::<String>("URL"), Route::default());
+    let url = child_option::<String>("URL");
+    let route = Route::default();
     let runtime = DistributedRuntime::with_settings(&url, &route, services(&effects), settings).await;
     let runtime = runtime.expect("the broker is reachable");
     let mut running = ActiveRuns::default();

@@ -47,7 +47,9 @@ impl EffectLog {
 
     /// Appends a record in one write, so that a killed process leaves only complete lines.
     fn append(&self, phase: &str, node: &str, cx: &Context) {
-        let (pid, at, unit) = (std::process::id(), now().as_millis(), cx.idempotency_key());
+        let pid = std::process::id();
+        let at = now().as_millis();
+        let unit = cx.idempotency_key();
         let line = format!("{phase} {node} {unit} {pid} {at}\n");
         let file = File::options().append(true).create(true).open(&self.file);
         file.and_then(|mut file| file.write_all(line.as_bytes())).expect("the effect log is writable");
@@ -65,7 +67,9 @@ impl EffectLog {
         let lines = fs::read_to_string(&self.file).unwrap_or_default();
         let parse = |line: &str| {
             let [phase, node, unit, pid, at] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
-            let (phase, node, unit) = (phase.to_owned(), node.to_owned(), unit.to_owned());
+            let phase = phase.to_owned();
+            let node = node.to_owned();
+            let unit = unit.to_owned();
             let at = Duration::from_millis(at.parse().ok()?);
             Some(EffectRecord { phase, node, unit, pid: pid.parse().ok()?, at })
         };
@@ -146,7 +150,8 @@ macro_rules! node {
                         }
                         tokio::time::sleep(half).await;
                         world.append("end", stringify!($type), &cx);
-                        let (n, ballast) = (plus_one(inputs.get(0)), Value::bytes(vec![0; $ballast]));
+                        let n = plus_one(inputs.get(0));
+                        let ballast = Value::bytes(vec![0; $ballast]);
                         Ok(Outputs::one(value!({ "n": n, "ballast": ballast })).into())
                     }
                 }))
@@ -176,8 +181,8 @@ impl<const VERSION: u32> NodeType for VersionedNode<VERSION> {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (effects, time) =
-            (cx.services.require::<EffectLog>("world")?.clone(), Duration::from_millis(self.ms));
+        let effects = cx.services.require::<EffectLog>("world")?.clone();
+        let time = Duration::from_millis(self.ms);
         Ok(Body::future(move |inputs: Inputs, cx: Context| {
             let effects = effects.clone();
             async move {

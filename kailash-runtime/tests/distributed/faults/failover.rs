@@ -28,7 +28,8 @@ async fn replicated(options: &str) -> (RedisServer, RedisServer) {
         let options = format!("--bind 127.0.0.1 --port {port} --repl-diskless-sync-delay 0 {options}");
         (RedisServer::with(&options), port)
     };
-    let ((primary, port), (replica, _)) = (start(), start());
+    let (primary, port) = start();
+    let (replica, _) = start();
     let _: () = replica.query(&format!("REPLICAOF 127.0.0.1 {port}"));
     wait_until("the replica is online", || reports(&primary, "replication", "state=online")).await;
     (primary, replica)

@@ -25,11 +25,14 @@ pub(crate) struct LoadGenerator {
 impl LoadGenerator {
     /// Keeps `count` runs of a workflow in progress.
     pub(crate) fn start(runtime: &DistributedRuntime, workflow: &Workflow, count: usize) -> Self {
-        let (stop, ended) = (CancellationToken::new(), Arc::new(AtomicUsize::new(0)));
+        let stop = CancellationToken::new();
+        let ended = Arc::new(AtomicUsize::new(0));
         let mut loops = JoinSet::new();
         for _ in 0..count {
-            let (runtime, workflow) = (runtime.clone(), workflow.clone());
-            let (stop, ended) = (stop.clone(), Arc::clone(&ended));
+            let runtime = runtime.clone();
+            let workflow = workflow.clone();
+            let stop = stop.clone();
+            let ended = Arc::clone(&ended);
             loops.spawn(async move {
                 let mut outcomes = Vec::new();
                 while !stop.is_cancelled() {

@@ -21,7 +21,8 @@ async fn poison_task_is_dead_lettered_and_other_tasks_complete() {
     let runtime = env.runtime().await;
     let background = LoadGenerator::start(&runtime, &chain_workflow("Keyed", 20), 12);
     background.wait_for_runs(5).await;
-    let (driver, deadly) = (runtime.clone(), single_node_workflow("Deadly"));
+    let driver = runtime.clone();
+    let deadly = single_node_workflow("Deadly");
     let start = StartOptions { priority: Priority::High, ..StartOptions::default() };
     let running = driver.start_with(&deadly, Params::new(), start).expect("the run starts");
     let running = tokio::spawn(async move { running.await });

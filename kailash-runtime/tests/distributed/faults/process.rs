@@ -144,8 +144,8 @@ async fn worker_process() {
         attempts: child_option("ATTEMPTS"),
         ..WorkerSettings::default()
     };
-    let (url, registry) =
-        (child_option::<String>("URL"), Arc::new(registry_with_edition(child_option("EDITION"))));
+    let url = child_option::<String>("URL");
+    let registry = Arc::new(registry_with_edition(child_option("EDITION")));
     let worker = Worker::connect(&url, settings, registry, services(&effects)).await;
     worker.expect("the broker is reachable").run(stop_on_stdin_close()).await.expect("it works");
 }

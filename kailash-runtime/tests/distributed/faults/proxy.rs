@@ -55,8 +55,9 @@ impl FaultProxy {
     pub(crate) async fn to(server: &RedisServer) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("it has one");
-        let (state, delayed_bytes, reset_count) =
-            (watch::Sender::default(), AtomicU64::new(0), AtomicU64::new(0));
+        let state = watch::Sender::default();
+        let delayed_bytes = AtomicU64::new(0);
+        let reset_count = AtomicU64::new(0);
         let inner =
             Arc::new(Inner { socket: Mutex::new(server.socket()), state, delayed_bytes, reset_count });
         let shared = Arc::clone(&inner);

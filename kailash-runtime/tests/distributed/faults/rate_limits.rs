@@ -145,7 +145,8 @@ async fn reclaimed_tasks_precede_tasks_that_wait_for_the_rate_limit() {
     let pid = env.workers[0].pid();
     wait_until("the worker has some tasks", || env.effects.in_flight(pid).len() >= 3).await;
     env.workers.remove(0).kill();
-    let (lost, started) = (env.effects.in_flight(pid), Instant::now());
+    let lost = env.effects.in_flight(pid);
+    let started = Instant::now();
     let restarted = || {
         let records = env.effects.records().into_iter();
         records
@@ -153,7 +154,8 @@ async fn reclaimed_tasks_precede_tasks_that_wait_for_the_rate_limit() {
             .count()
     };
     wait_until("the other worker reclaims the tasks", || restarted() == lost.len()).await;
-    let (elapsed, waiting) = (started.elapsed(), env.server.query::<u64>("XLEN kailash:queue:limited"));
+    let elapsed = started.elapsed();
+    let waiting = env.server.query::<u64>("XLEN kailash:queue:limited");
     println!("{} tasks were reclaimed in {elapsed:?} while {waiting} waited", lost.len());
     assert!(
         lost.len() >= 2 && waiting > 100 && elapsed < Duration::from_secs(5),

@@ -29,7 +29,8 @@ async fn slow_worker_does_not_delay_the_run_and_the_queue_stays_short() {
     }
     let workflow = builder.build(&registry()).expect("the workflow is valid");
     let settings = Settings { max_concurrency: TASKS.1, ..Settings::default() };
-    let (url, route) = (env.server.url(), Route::default());
+    let url = env.server.url();
+    let route = Route::default();
     let connecting = DistributedRuntime::with_settings(&url, &route, services(&env.effects), settings);
     let runtime = connecting.await.expect("the broker is reachable");
     let started = Instant::now();

@@ -135,9 +135,11 @@ pub(super) async fn receive(
     let mut header = [0; REPLY_HEADER_BYTES];
     pipe.read_exact(&mut header).await?;
     let mut header = header.as_slice();
-    let (response_id, failed, state) =
-        (header.read_u64_le().await?, header.read_u8().await?, header.read_u8().await?);
-    let (printed, body) = (u64::from(header.read_u32_le().await?), header.read_u64_le().await?);
+    let response_id = header.read_u64_le().await?;
+    let failed = header.read_u8().await?;
+    let state = header.read_u8().await?;
+    let printed = u64::from(header.read_u32_le().await?);
+    let body = header.read_u64_le().await?;
     if response_id != id || failed > 1 {
         return Err(ReceiveError::Malformed(UNEXPECTED_DATA));
     }

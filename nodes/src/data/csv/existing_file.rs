@@ -70,7 +70,8 @@ impl ExistingFile {
 
     /// Returns the header and the first row below it.
     fn first_rows(&self, options: &CsvWriteOptions) -> Result<Vec<RawRecord>> {
-        let (mut records, mut rows) = (self.records(options)?, Vec::new());
+        let mut records = self.records(options)?;
+        let mut rows = Vec::new();
         records.forward_lines(self.lines_above, |_| Ok(()))?;
         while rows.len() < 2
             && let Some(record) = records.next()?
@@ -111,8 +112,9 @@ impl ExistingFile {
             }
             _ => out.write_all(text).map_err(fail),
         };
-        let (width, delimiter, line_end) =
-            (self.columns.len(), options.rows.delimiter, options.rows.line_end());
+        let width = self.columns.len();
+        let delimiter = options.rows.delimiter;
+        let line_end = options.rows.line_end();
         let separator = format!("{}{}", char::from(delimiter), if self.is_spaced { " " } else { "" });
         let names: String = new
             .iter()
@@ -178,9 +180,11 @@ pub(super) fn check_uncompressed(path: &Path) -> Result<()> {
 
 /// Returns the byte order mark of the file at `path`, and whether the file is otherwise empty.
 fn byte_order_mark(path: &Path) -> Result<(Vec<u8>, bool)> {
-    let (mut head, fail) = (Vec::new(), |error| Error::io(path, error));
+    let mut head = Vec::new();
+    let fail = |error| Error::io(path, error);
     files::open(path)?.take(4).read_to_end(&mut head).map_err(fail)?;
-    let (length, bom_len) = (head.len(), Encoding::from_bom(&head).map_or(0, |(_, bom_len)| bom_len));
+    let length = head.len();
+    let bom_len = Encoding::from_bom(&head).map_or(0, |(_, bom_len)| bom_len);
     head.truncate(bom_len);
     Ok((head, length == bom_len))
 }
@@ -210,7 +214,8 @@ fn check_format(table: &Table, path: &Path, options: &CsvWriteOptions) -> Result
         .at(path.display().to_string())
         .with_hint(format!("set `{name}` to `{actual}`")))
     };
-    let (actual, configured) = (table.format().delimiter(), char::from(options.rows.delimiter));
+    let actual = table.format().delimiter();
+    let configured = char::from(options.rows.delimiter);
     if table.columns().len() > 1 && actual != configured {
         return mismatch("delimiter", &actual.to_string(), &configured.to_string());
     }
@@ -255,7 +260,8 @@ fn find_header(
         let settings = TableSettings { delimiter, skip_lines: Some(lines), ..settings(options) };
         Table::open(path, settings).map(|table| names(&table))
     };
-    let (detected, at_top) = (names(table), names_after(0).unwrap_or_default());
+    let detected = names(table);
+    let at_top = names_after(0).unwrap_or_default();
     let count_matching = |names: &[Text]| names.iter().filter(|name| has_key(name)).count();
     let is_at_top = detected == at_top;
     let other_header =

@@ -134,13 +134,16 @@ impl NodeType for CsvReader {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, settings, max_bytes) =
-            (FileAccess::of(cx), self.settings(), self.max_bytes.unwrap_or(DEFAULT_MAX_BYTES));
-        let (stream_dir, stream_settings) = (dir.clone(), settings.clone());
+        let dir = FileAccess::of(cx);
+        let settings = self.settings();
+        let max_bytes = self.max_bytes.unwrap_or(DEFAULT_MAX_BYTES);
+        let stream_dir = dir.clone();
+        let stream_settings = settings.clone();
         let read_all = move |inputs: Inputs, cx: Context| {
             let request = CsvReadRequest::new(inputs, &dir, settings.clone());
             async move {
-                let (request, task_cx) = (request?, cx.clone());
+                let request = request?;
+                let task_cx = cx.clone();
                 cx.blocking(move || request.read(max_bytes, &task_cx)).await
             }
         };
@@ -209,7 +212,8 @@ impl CsvReadRequest {
 
     fn read(self, max_bytes: u64, cx: &Context) -> Result<Outcome> {
         files::open_bounded(&self.path, max_bytes)?;
-        let (path, decompressed_limit) = (self.path.clone(), self.settings.max_bytes);
+        let path = self.path.clone();
+        let decompressed_limit = self.settings.max_bytes;
         self.read_rows(cx).map_err(|error| match error.code() {
             "file.too_large" => {
                 let message = format!(
@@ -251,7 +255,8 @@ impl CsvReadRequest {
 
 fn read_indexed(mut rows: TableRowReader, index: &str, cx: &Context) -> Result<(Vec<Value>, Map)> {
     let column = rows.column(index)?;
-    let (mut data, mut indexed) = (Vec::new(), Map::new());
+    let mut data = Vec::new();
+    let mut indexed = Map::new();
     let mut bytes = 0;
     while let Some(row) = rows.next_row()? {
         bytes += min_bytes(&row);

@@ -135,7 +135,8 @@ impl RowBuffer {
     ) -> Result<&str> {
         let count = values.len();
         // The first cell nearly always decides both.
-        let (mut is_empty, mut is_header) = (true, count > 1 && count == header.len());
+        let mut is_empty = true;
+        let mut is_header = count > 1 && count == header.len();
         for (index, value) in values.clone().enumerate() {
             let cell = format.format_cell(value, &mut self.cell)?;
             is_empty = is_empty && cell.trim_start().is_empty();

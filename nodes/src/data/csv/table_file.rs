@@ -273,7 +273,8 @@ impl CsvFileWriter {
 
     /// Writes a new file with the existing rows and the new rows, all padded to the same width.
     fn rewrite(mut self) -> Result<()> {
-        let (options, path) = (self.options, &self.path);
+        let options = self.options;
+        let path = &self.path;
         let fail = |error| Error::io(path, error);
         let mut out = AtomicFile::create(path)?;
         match &self.existing {
@@ -286,8 +287,11 @@ impl CsvFileWriter {
             write(&options.rows.format_header(&self.columns))?;
         }
         let rows = BufReader::new(self.out.reopen()?);
-        let (mut widths, mut padding, mut number) = (self.widths.iter().peekable(), String::new(), 0_u64);
-        let (width, delimiter) = (self.columns.len(), String::from(char::from(options.rows.delimiter)));
+        let mut widths = self.widths.iter().peekable();
+        let mut padding = String::new();
+        let mut number = 0_u64;
+        let width = self.columns.len();
+        let delimiter = String::from(char::from(options.rows.delimiter));
         let mut is_header = self.has_header;
         for_each_row(rows, path, |row| {
             if std::mem::take(&mut is_header) {
@@ -320,7 +324,8 @@ fn for_each_row(
     path: &Path,
     mut on_row: impl FnMut(&str) -> Result<()>,
 ) -> Result<()> {
-    let (mut text, mut quotes) = (String::new(), 0);
+    let mut text = String::new();
+    let mut quotes = 0;
     loop {
         let length = text.len();
         if source.read_line(&mut text).map_err(|error| Error::io(path, error))? == 0 {

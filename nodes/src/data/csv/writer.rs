@@ -84,8 +84,11 @@ impl NodeType for CsvWriter {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, this, encoding) = (FileAccess::of(cx), self.clone(), self.encoding()?);
-        let (stage_dir, stage) = (dir.clone(), this.clone());
+        let dir = FileAccess::of(cx);
+        let this = self.clone();
+        let encoding = self.encoding()?;
+        let stage_dir = dir.clone();
+        let stage = this.clone();
         let write_all = move |mut inputs: Inputs, cx: Context| {
             let rows = inputs.list(DATA);
             let request = this.request(inputs, &dir, encoding);

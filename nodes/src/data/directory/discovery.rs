@@ -134,8 +134,10 @@ impl NodeType for FileDiscovery {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, this) = (FileAccess::of(cx), self.clone());
-        let (stream_dir, streamed) = (dir.clone(), self.clone());
+        let dir = FileAccess::of(cx);
+        let this = self.clone();
+        let stream_dir = dir.clone();
+        let streamed = self.clone();
         let list_all = move |inputs: Inputs, cx: Context| {
             let search = this.parse_inputs(inputs, &dir);
             async move {

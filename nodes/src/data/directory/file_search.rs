@@ -103,9 +103,11 @@ impl NodeType for FileSearch {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, this) = (FileAccess::of(cx), self.clone());
+        let dir = FileAccess::of(cx);
+        let this = self.clone();
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
-            let (dir, this) = (dir.clone(), this.clone());
+            let dir = dir.clone();
+            let this = this.clone();
             async move {
                 let mut roots = Vec::new();
                 for root in inputs.list(0)? {
@@ -115,7 +117,8 @@ impl NodeType for FileSearch {
                     };
                     roots.push((path_text::decode(name), dir.readable(name)?));
                 }
-                let (include, exclude) = (read_patterns(&mut inputs, 1)?, read_patterns(&mut inputs, 2)?);
+                let include = read_patterns(&mut inputs, 1)?;
+                let exclude = read_patterns(&mut inputs, 2)?;
                 let task_cx = cx.clone();
                 cx.blocking(move || this.search(&roots, &include, &exclude, &dir.policy, &task_cx)).await
             }
@@ -135,7 +138,8 @@ impl FileSearch {
     ) -> Result<Outcome> {
         let matches_any =
             |name: &str, patterns: &[String]| patterns.iter().any(|pattern| glob_match(pattern, name));
-        let (mut files, mut counts) = (Vec::new(), ScanCounts::default());
+        let mut files = Vec::new();
+        let mut counts = ScanCounts::default();
         for (display_root, root) in roots {
             std::fs::metadata(root).map_err(|error| Error::io(root, error))?;
             let walk = WalkDir::new(root).max_depth(self.max_depth.saturating_add(1)).sort_by_file_name();
@@ -176,7 +180,8 @@ impl FileSearch {
             }
         }
         counts.matching = files.len();
-        let (total, summary) = (files.len(), summary(&files, &counts));
+        let total = files.len();
+        let summary = summary(&files, &counts);
         let outputs = [Value::list(files), summary, counts.to_value(), total.into()];
         Ok(Outcome::Done(outputs.into_iter().map(Some).collect::<Outputs>()))
     }

@@ -42,7 +42,8 @@ pub(super) fn check_configured(setup: &mut Setup<'_>, inputs: &[&str]) {
 
 /// Returns an unterminated opening character, and the text that would terminate it.
 fn find_unclosed(pattern: &[u8]) -> Option<(char, &'static str)> {
-    let (mut offset, mut groups) = (0, 0_usize);
+    let mut offset = 0;
+    let mut groups = 0_usize;
     while let Some(symbol) = pattern.get(offset) {
         offset += 1;
         match symbol {

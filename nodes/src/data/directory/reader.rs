@@ -91,8 +91,10 @@ impl NodeType for DirectoryReader {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, max_files) = (FileAccess::of(cx), self.max_files);
-        let (absolute, mime_types) = (self.absolute_paths, self.mime_types);
+        let dir = FileAccess::of(cx);
+        let max_files = self.max_files;
+        let absolute = self.absolute_paths;
+        let mime_types = self.mime_types;
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {

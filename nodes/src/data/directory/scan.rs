@@ -67,7 +67,8 @@ impl DirectoryQuery {
                 .with_hint("specify a directory"));
         }
         let walk = WalkDir::new(&self.directory).min_depth(1).max_depth(self.depth).follow_root_links(true);
-        let (include_hidden, policy) = (self.include_hidden, self.policy.clone());
+        let include_hidden = self.include_hidden;
+        let policy = self.policy.clone();
         let is_visible: EntryFilter = Box::new(move |entry: &DirEntry| {
             (entry.depth() == 0 || include_hidden || !is_hidden(entry))
                 && policy.check_read(entry.path()).is_ok()

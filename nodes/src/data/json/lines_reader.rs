@@ -57,12 +57,14 @@ impl NodeType for JsonLinesReader {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, max_bytes) = (FileAccess::of(cx), self.max_bytes);
+        let dir = FileAccess::of(cx);
+        let max_bytes = self.max_bytes;
         let source_dir = dir.clone();
         let read_all = move |mut inputs: Inputs, cx: Context| {
             let path = inputs.text(0).and_then(|path| dir.readable(&path));
             async move {
-                let (path, task_cx) = (path?, cx.clone());
+                let path = path?;
+                let task_cx = cx.clone();
                 let rows = cx.blocking(move || {
                     JsonRowReader::new(files::open_bounded(&path, max_bytes)?, &path)?.read_all(&task_cx)
                 });
@@ -164,10 +166,8 @@ mod tests {
         // U+010A contains the byte of a line feed.
         let text = "{\"a\": \"ü € \u{10a} 🦀\"}\r\n".repeat(3000);
         let expected = Value::list(vec![value!({"a": "ü € \u{10a} 🦀"}); 3000]);
-        let (little, big): (Vec<u8>, Vec<u8>) = (
-            text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-            text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-        );
+        let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
         for content in [[b"\xff\xfe", &little[..]].concat(), [b"\xfe\xff", &big[..]].concat()] {
             let (_file, node) = node(content);
             assert_eq!(node.run(value!({})).await.unwrap().get("data"), Some(&expected));

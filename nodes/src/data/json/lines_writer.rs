@@ -44,7 +44,8 @@ impl NodeType for JsonLinesWriter {
         let write_all = move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
-                let (rows, file_path) = (inputs.list(0)?, inputs.text(1)?);
+                let rows = inputs.list(0)?;
+                let file_path = inputs.text(1)?;
                 let path = dir.writable(&file_path)?;
                 write_rows(move || JsonRowWriter::create(&path), rows, file_path, &cx).await
             }

@@ -39,7 +39,8 @@ impl NodeType for JsonReader {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, max_bytes) = (FileAccess::of(cx), self.max_bytes);
+        let dir = FileAccess::of(cx);
+        let max_bytes = self.max_bytes;
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
             let path = inputs.text(0).and_then(|path| dir.readable(&path));
             async move {
@@ -86,7 +87,8 @@ mod tests {
         let text = "[{\"a\": \"ü €\"}]";
         let units =
             |to_bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(to_bytes).collect::<Vec<u8>>();
-        let (little, big) = (units(u16::to_le_bytes), units(u16::to_be_bytes));
+        let little = units(u16::to_le_bytes);
+        let big = units(u16::to_be_bytes);
         for content in [[b"\xff\xfe", &little[..]].concat(), [b"\xfe\xff", &big[..]].concat(), little, big] {
             assert_eq!(read(&content).await.unwrap().get("data"), Some(&value!([{"a": "ü €"}])));
         }

@@ -50,7 +50,8 @@ impl NodeType for JsonWriter {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, create_directories) = (FileAccess::of(cx), self.create_directories);
+        let dir = FileAccess::of(cx);
+        let create_directories = self.create_directories;
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {

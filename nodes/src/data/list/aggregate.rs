@@ -76,7 +76,8 @@ impl NodeType for AggregateNode {
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let plan = Arc::new(AggregatePlan::new(&self.group_by, &self.metrics, self.max_groups));
-        let (stage_plan, optional) = (plan.clone(), self.optional);
+        let stage_plan = plan.clone();
+        let optional = self.optional;
         let aggregate_list = move |mut inputs: Inputs, cx: &Context| {
             let mut groups = GroupTable::default();
             let data = inputs.value(0)?;

@@ -130,7 +130,8 @@ impl Run for FilterBody {
 }
 
 fn filter_list(items: &[Value], predicate: &FilterPredicate<'_>, cx: &Context) -> Result<Vec<Value>> {
-    let (mut selected, mut first) = (Vec::new(), cx.first_index(items.len()));
+    let mut selected = Vec::new();
+    let mut first = cx.first_index(items.len());
     for segment in segments(items) {
         let columnar = segment.batch.and_then(|(columns, rows)| {
             let passed = predicate.matching_rows(columns, rows.clone(), cx)?;

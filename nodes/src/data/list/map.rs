@@ -97,7 +97,9 @@ impl Run for MapBody {
         let required = transform.field.as_ref().filter(|_| !self.optional && transform.expression.is_none());
         required.map_or(Ok(()), |field| field.check_present(&items, cx))?;
         let first = cx.first_index(items.len());
-        let (limit, mut bytes, mut next) = (cx.max_value_bytes(), 0_u64, 0);
+        let limit = cx.max_value_bytes();
+        let mut bytes = 0_u64;
+        let mut next = 0;
         while next < items.len() {
             let Some(segment) = segments(&items[next..]).next() else { break };
             let positions = next..next + segment.items.len();
@@ -185,7 +187,8 @@ impl<'a> MapTransform<'a> {
     /// `None` if the result is not a batch, the field is not a column, a row fails, or the size exceeds `limit`.
     fn apply_columns(&self, columns: &Columns, limit: u64, cx: &Context) -> Option<(Columns, u64)> {
         let rows = columns.all_rows();
-        let (mut values, mut bytes) = (Vec::with_capacity(rows.len()), 0_u64);
+        let mut values = Vec::with_capacity(rows.len());
+        let mut bytes = 0_u64;
         let mut push = |value: Value| {
             bytes = bytes.saturating_add(Size::of(&value, limit).bytes);
             values.push(value);

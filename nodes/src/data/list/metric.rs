@@ -214,7 +214,8 @@ mod tests {
     use super::*;
 
     fn compute(op: MetricOp, values: Value) -> Value {
-        let (field, mut accumulator) = (Field::new("v"), Accumulator::new(op));
+        let field = Field::new("v");
+        let mut accumulator = Accumulator::new(op);
         for value in values.into_list().unwrap() {
             accumulator.add(Some(&field), &value!({"v": value})).unwrap();
         }

@@ -39,7 +39,8 @@ pub(super) fn with_restarts(
     batch: usize,
 ) -> Result<StageRecording> {
     let cx = crate::testing::context(1);
-    let (mut recording, mut stored) = (StageRecording::default(), HashMap::<Text, Value>::new());
+    let mut recording = StageRecording::default();
+    let mut stored = HashMap::<Text, Value>::new();
     tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
         for (index, values) in values.chunks(batch).map(Some).chain([None]).enumerate() {
             let mut stage = open(index);

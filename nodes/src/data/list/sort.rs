@@ -53,7 +53,8 @@ impl NodeType for SortNode {
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        let (comparison, optional) = (self.compare, self.optional);
+        let comparison = self.compare;
+        let optional = self.optional;
         Ok(Body::compute(move |mut inputs: Inputs, cx: &Context| {
             let items = inputs.list(0)?;
             let field = Field::from_input(&inputs, 1);

@@ -73,7 +73,8 @@ impl NodeType for WindowNode {
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let this = *self;
         let split_list = move |mut inputs: Inputs, cx: &Context| {
-            let (mut buffer, mut windows) = (WindowBuffer::new(this), Vec::new());
+            let mut buffer = WindowBuffer::new(this);
+            let mut windows = Vec::new();
             for (index, item) in inputs.list(0)?.into_iter().enumerate() {
                 if index % CANCEL_CHECK_ITEMS == 0 {
                     cx.check()?;

@@ -152,7 +152,8 @@ impl<R: RowReader> RotationCursor<R> {
         if segment.has_moved() {
             return Ok(());
         }
-        let ((current, fingerprint, has_all_rows), path) = (opened?, segment.path.display());
+        let (current, fingerprint, has_all_rows) = opened?;
+        let path = segment.path.display();
         if !has_all_rows && position.fingerprint.is_none() && fingerprint.is_some() {
             tracing::warn!(
                 %path,

@@ -55,7 +55,8 @@ impl<R: RowReader> RotatingSource<R> {
         open: impl Fn(&FileSegment) -> Result<R> + Send + Sync + 'static,
     ) -> Self {
         let open: SegmentOpener<R> = Arc::new(open);
-        let (open_untracked, segment) = (Arc::clone(&open), FileSegment::untracked(&path));
+        let open_untracked = Arc::clone(&open);
+        let segment = FileSegment::untracked(&path);
         let untracked = FileSource::new(BlockingHandle::lazy(move || open_untracked(&segment)), port);
         Self {
             path,
@@ -100,11 +101,14 @@ impl<R: RowReader> Source for RotatingSource<R> {
             Some(cursor) => cursor,
             unopened => {
                 let position = load_position(state, &self.name)?;
-                let (path, policy, open) = (self.path.clone(), self.policy.clone(), Arc::clone(&self.open));
+                let path = self.path.clone();
+                let policy = self.policy.clone();
+                let open = Arc::clone(&self.open);
                 unopened.insert(BlockingHandle::Ready(RotationCursor::new(path, policy, open, position)))
             }
         };
-        let (limit, task_cx) = (out.room(), cx.clone());
+        let limit = out.room();
+        let task_cx = cx.clone();
         let next = cursor.with(cx, move |cursor| cursor.next_batch(limit, &task_cx)).await;
         let Some((rows, position)) = next.map_err(into_permanent_error)? else { return Ok(Progress::End) };
         state.set(ROWS_KEY, position.rows);

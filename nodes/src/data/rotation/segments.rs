@@ -162,7 +162,8 @@ impl SegmentFinder {
         let sibling = |entry: fs::DirEntry| {
             let name = path_text::encode(&entry.file_name()).into_owned();
             let plain_name = name.strip_suffix(".gz").or_else(|| name.strip_suffix(".zst")).unwrap_or(&name);
-            let (suffix, is_compressed) = (plain_name.strip_prefix(&*stem), plain_name != name);
+            let suffix = plain_name.strip_prefix(&*stem);
+            let is_compressed = plain_name != name;
             if name == live_name || (suffix.is_none() && Some(entry.ino()) != inode) {
                 return None;
             }

@@ -53,8 +53,9 @@ impl Emit for LogFixture {
 impl LogFixture {
     /// Creates a log of [`OLD_ROWS`] rows and reads its first batch.
     async fn started(reader: &'static str) -> Self {
-        let (dir, policy, state) =
-            (tempfile::tempdir().unwrap(), NodePolicy::default(), StageState::default());
+        let dir = tempfile::tempdir().unwrap();
+        let policy = NodePolicy::default();
+        let state = StageState::default();
         let mut log = Self { reader, dir, policy, source: None, state, numbers: Vec::new() };
         log.write("app.log", 0..OLD_ROWS);
         assert_eq!(log.pull().await.unwrap(), Progress::More);
@@ -128,7 +129,8 @@ impl LogFixture {
 
     async fn expect(mut self, numbers: impl IntoIterator<Item = u64>) {
         while self.pull().await.unwrap() == Progress::More {}
-        let (read, expected): (_, Vec<u64>) = (&self.numbers, numbers.into_iter().collect());
+        let read = &self.numbers;
+        let expected: Vec<u64> = numbers.into_iter().collect();
         assert!(
             *read == expected,
             "{}: {} rows up to {:?}, not {}",

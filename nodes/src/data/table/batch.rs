@@ -130,7 +130,8 @@ impl Batch {
         if !schema.has_names() || (schema.omits_missing && rows.clone().any(is_short)) {
             return None;
         }
-        let (mut named, mut cells) = (Vec::with_capacity(schema.columns.len()), vec![Cell::Null; rows.len()]);
+        let mut named = Vec::with_capacity(schema.columns.len());
+        let mut cells = vec![Cell::Null; rows.len()];
         for (index, column) in schema.columns.iter().enumerate() {
             let data = if column.kind == ColumnType::Time {
                 let times = rows.clone().map(|row| column.value(self.text(row, index)).ok());

@@ -117,7 +117,9 @@ impl CellBuffer {
         let first = self.rows.last().map_or(0, |row| row.first as usize);
         for cell in self.cells.iter_mut().skip(first).filter(|cell| cell.is_quoted) {
             let Some(text) = self.text.get_mut(cell.start as usize..cell.end as usize) else { continue };
-            let (mut from, mut to, mut is_open) = (0, 0, true);
+            let mut from = 0;
+            let mut to = 0;
+            let mut is_open = true;
             while let Some(byte) = text.get(from).copied() {
                 from += 1;
                 if is_open && byte == b'"' {

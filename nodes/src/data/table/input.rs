@@ -273,7 +273,8 @@ mod tests {
     use super::*;
 
     fn decode(bytes: &[u8], declared: Option<&str>) -> Result<(String, Option<Encoding>)> {
-        let (source, detected) = (Box::new(Cursor::new(bytes.to_vec())), Arc::default());
+        let source = Box::new(Cursor::new(bytes.to_vec()));
+        let detected = Arc::default();
         let declared = declared.map(|name| name.parse().unwrap());
         let mut text = Vec::new();
         let mut reader = Transcoder::new(source, declared, Arc::clone(&detected));

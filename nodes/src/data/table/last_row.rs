@@ -63,7 +63,8 @@ mod tests {
     use crate::data::table::{Table, TableSettings};
 
     fn rows(text: &str, settings: TableSettings) -> Result<usize> {
-        let (mut table, mut rows) = (Table::read(&mut text.as_bytes(), "t.csv".as_ref(), settings)?, 0);
+        let mut table = Table::read(&mut text.as_bytes(), "t.csv".as_ref(), settings)?;
+        let mut rows = 0;
         while let Some(batch) = table.next_batch()? {
             rows += batch.len();
         }

@@ -53,7 +53,10 @@ impl TextLayout {
         settings: LayoutSettings,
         path: &Path,
     ) -> Result<Self> {
-        let (mut offset, mut line, mut delimiter, mut is_fenced) = (0, 0, settings.delimiter, false);
+        let mut offset = 0;
+        let mut line = 0;
+        let mut delimiter = settings.delimiter;
+        let mut is_fenced = false;
         if let Some(lines) = settings.skip_lines {
             (offset, line) = (after_lines(sample, lines), lines);
         } else {
@@ -119,7 +122,9 @@ impl DelimiterCandidate {
         let (header, has_clear_header) = if is_first { (0, true) } else { find_header(&cells) };
         let width = cells.row(header).len();
         let rows = (header + 1..cells.len()).take(SAMPLE_ROWS);
-        let (mut regular, mut typed, mut total) = (0, 0, 0);
+        let mut regular = 0;
+        let mut typed = 0;
+        let mut total = 0;
         for row in rows.clone() {
             regular += usize::from(cells.row(row).len() == width);
             total += cells.row(row).len();
@@ -176,7 +181,8 @@ fn choose<'a>(candidates: &'a [DelimiterCandidate], path: &Path) -> Result<&'a D
             let name = |candidate: &DelimiterCandidate| {
                 char::from(candidate.dialect.delimiter).escape_default().to_string()
             };
-            let (best, other) = (name(best), name(other));
+            let best = name(best);
+            let other = name(other);
             let message = format!("`delimiter: \"{best}\"` and `delimiter: \"{other}\"` both fit the file");
             Err(Error::invalid("table.ambiguous", message)
                 .at(path.display().to_string())
@@ -209,7 +215,8 @@ fn find_header(cells: &CellBuffer) -> (usize, bool) {
         };
         (0..cells.row(header).len()).filter(is_column_typed).count()
     };
-    let (first, second) = (cells.row(0), cells.row(1));
+    let first = cells.row(0);
+    let second = cells.row(1);
     // Group names that span several columns can precede the column names. But a header with a missing name looks the
     // same, and a word in a single numeric column may be a value.
     let has_groups = first.iter().skip(1).any(|cell| !cell.is_quoted && cells.bytes(*cell).is_empty());
@@ -258,7 +265,8 @@ fn is_spaced(cells: &CellBuffer) -> bool {
 /// Returns whether spaces follow delimiters in the header but not in the next row, as with `Amount, EUR` above `12,50`.
 fn has_spaces_in_header_only(cells: &CellBuffer, header: usize) -> bool {
     let is_spaced = |cell: &CellSpan| cells.bytes(*cell).starts_with(b" ");
-    let (names, values) = (cells.row(header), cells.row(header + 1));
+    let names = cells.row(header);
+    let values = cells.row(header + 1);
     names.iter().skip(1).any(is_spaced) && values.len() > 1 && !values.iter().skip(1).any(is_spaced)
 }
 

@@ -184,7 +184,9 @@ impl NumberFormat {
             return parse_plain(text);
         }
         let is_plain = |c: char| c.is_ascii_digit() || matches!(c, 'e' | 'E' | '+' | '-');
-        let (mut normalized, mut group, mut is_grouped) = (String::with_capacity(text.len()), 0, false);
+        let mut normalized = String::with_capacity(text.len());
+        let mut group = 0;
+        let mut is_grouped = false;
         for symbol in text.chars() {
             if thousands
                 .is_some_and(|expected| expected == symbol || is_equivalent_separator(expected, symbol))

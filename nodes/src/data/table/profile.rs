@@ -114,7 +114,8 @@ impl ColumnProfile {
     #[inline]
     fn add_decimal(&mut self, text: &str, decimal: Decimal) {
         let ([b'-', unsigned @ ..] | unsigned) = text.as_bytes();
-        let (integer_digits, has_leading_zero) = (decimal.whole_digits, matches!(unsigned, [b'0', ..]));
+        let integer_digits = decimal.whole_digits;
+        let has_leading_zero = matches!(unsigned, [b'0', ..]);
         self.numbers += 1;
         self.identifiers += u64::from(has_leading_zero && integer_digits > 1);
         if let Some(point) = decimal.point {

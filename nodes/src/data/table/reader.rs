@@ -168,8 +168,12 @@ impl Table {
         if !needs_inference(&self.settings) {
             return Ok(());
         }
-        let (is_stream, has_times) = (self.settings.is_stream, self.settings.has_times());
-        let (mut buffered, mut rows, mut bytes, mut is_complete) = (VecDeque::new(), 0, 0, false);
+        let is_stream = self.settings.is_stream;
+        let has_times = self.settings.has_times();
+        let mut buffered = VecDeque::new();
+        let mut rows = 0;
+        let mut bytes = 0;
+        let mut is_complete = false;
         let mut recycled = None;
         loop {
             if is_stream && (rows >= STREAM_INFERENCE_ROWS || bytes > MAX_RECORD_BYTES) {

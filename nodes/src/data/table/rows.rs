@@ -102,7 +102,8 @@ impl BodyReader {
         let header: Vec<(Vec<u8>, bool)> =
             cells.row(0).iter().map(|cell| (cells.bytes(*cell).to_vec(), cell.is_quoted)).collect();
         let in_header: HashSet<&[u8]> = header.iter().map(|(bytes, _)| bytes.as_slice()).collect();
-        let (mut used_names, mut last_numbers) = (HashSet::new(), HashMap::new());
+        let mut used_names = HashSet::new();
+        let mut last_numbers = HashMap::new();
         for (bytes, is_quoted) in header.iter().take(width) {
             let text = std::str::from_utf8(bytes).map_err(|_| {
                 Error::invalid("csv.utf8", "the header is not UTF-8")
@@ -194,7 +195,9 @@ fn open_scanner(
     let io_error = |error| input::read_error(input.path(), error);
     let source = input::decompress(compression, source, settings.max_bytes);
     let mut text = Transcoder::new(source, settings.declared_encoding()?, Arc::clone(&format.encoding));
-    let (mut sample, mut chunk, mut is_complete) = (Vec::new(), vec![0; SAMPLE_BYTES], false);
+    let mut sample = Vec::new();
+    let mut chunk = vec![0; SAMPLE_BYTES];
+    let mut is_complete = false;
     // For a pipe, two lines must suffice, because more may never arrive.
     let is_file = compression != CompressionFormat::Uncompressed
         || match input {

@@ -125,7 +125,8 @@ impl RowScanner {
 
     fn fill(&mut self, text: &mut Vec<u8>) -> io::Result<()> {
         // Grow in proportion to the buffer, so that a long row is not rescanned too often.
-        let (length, additional) = (text.len(), FILL_BYTES.max(text.len()));
+        let length = text.len();
+        let additional = FILL_BYTES.max(text.len());
         text.resize(length + additional, 0);
         // Read only once, so that available data from a pipe is not delayed.
         let read = self.source.read(&mut text[length..]);
@@ -143,7 +144,9 @@ impl RowScanner {
             return RowScan::Row(next);
         }
         cells.start_row(self.line);
-        let (mut offset, mut breaks, mut has_escapes) = (from, 0, false);
+        let mut offset = from;
+        let mut breaks = 0;
+        let mut has_escapes = false;
         let end = loop {
             if self.dialect.is_spaced && offset > from && cells.text.get(offset) == Some(&b' ') {
                 offset += 1;
@@ -192,7 +195,8 @@ impl RowScanner {
 
     /// Scans the quoted cell whose text starts at `from`.
     fn scan_quoted(&self, text: &[u8], from: usize) -> QuotedScan {
-        let (mut offset, mut needs_unescape) = (from, false);
+        let mut offset = from;
+        let mut needs_unescape = false;
         loop {
             let Some(next) = memchr(b'"', text.get(offset..).unwrap_or_default()) else {
                 return QuotedScan::Unclosed;
@@ -262,7 +266,8 @@ mod tests {
         is_spaced: bool,
     ) -> Result<Vec<(u64, Vec<String>)>> {
         let mut scanner = RowScanner::new(source, CsvDialect { delimiter, is_spaced }, 1);
-        let (mut cells, mut rows) = (CellBuffer::default(), Vec::new());
+        let mut cells = CellBuffer::default();
+        let mut rows = Vec::new();
         loop {
             scanner.read(&mut cells, "t.csv".as_ref())?;
             if cells.len() == 0 {

@@ -289,7 +289,9 @@ impl TableSchema {
             return Ok(Value::list(values.collect::<Result<Vec<_>>>()?));
         };
         // Cloning the template reuses its key table and avoids rehashing.
-        let (mut map, mut index, mut first_error) = (template.clone(), 0, None);
+        let mut map = template.clone();
+        let mut index = 0;
+        let mut first_error = None;
         map.retain(|_, slot| {
             if let Some(column) = self.columns.get(index).filter(|_| index < width) {
                 match value(index, column) {

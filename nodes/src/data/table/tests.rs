@@ -20,7 +20,8 @@ fn typed(column: &str, kind: ColumnType) -> TableSettings {
 
 /// Returns the cell texts of all rows.
 fn texts(table: &mut Table) -> Vec<Vec<String>> {
-    let (columns, mut rows) = (table.columns().len(), Vec::new());
+    let columns = table.columns().len();
+    let mut rows = Vec::new();
     while let Some(batch) = table.next_batch().unwrap() {
         let row = |row| (0..columns).map(|column| batch.text(row, column).to_owned()).collect();
         rows.extend((0..batch.len()).map(row));

@@ -190,11 +190,13 @@ fn parse_clock(text: &str) -> Option<(i8, i8, i8, i32, i64)> {
         .unwrap_or(text.len());
     let (digits, rest) = text.split_at(end);
     let mut parts = digits.splitn(3, ':');
-    let (mut hour, minute) = (parse_two_digits(parts.next()?)?, parse_two_digits(parts.next()?)?);
+    let mut hour = parse_two_digits(parts.next()?)?;
+    let minute = parse_two_digits(parts.next()?)?;
     let seconds = parts.next().unwrap_or("0").replace(',', ".");
     let (second, fraction) = seconds.split_once('.').unwrap_or((&seconds, ""));
     let nanos = format!("{fraction:0<9}").get(..9)?.parse().ok()?;
-    let (mut rest, mut offset) = (rest.trim().to_ascii_uppercase(), 0);
+    let mut rest = rest.trim().to_ascii_uppercase();
+    let mut offset = 0;
     for (name, afternoon) in [("AM", 0), ("PM", 12)] {
         if let Some(remainder) = rest.strip_prefix(name) {
             if !(1..=12).contains(&hour) {

@@ -37,7 +37,8 @@ impl NodeType for FileReader {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, max_bytes) = (FileAccess::of(cx), self.max_bytes);
+        let dir = FileAccess::of(cx);
+        let max_bytes = self.max_bytes;
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
             let path = inputs.text(0).and_then(|path| dir.readable(&path));
             async move {

@@ -72,7 +72,8 @@ impl NodeType for TextReader {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, max_bytes) = (FileAccess::of(cx), self.max_bytes);
+        let dir = FileAccess::of(cx);
+        let max_bytes = self.max_bytes;
         let source_dir = dir.clone();
         let read_all = move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
@@ -87,7 +88,8 @@ impl NodeType for TextReader {
         };
         let source = move |mut inputs: Inputs, _: &Context| {
             let path = source_dir.readable(&inputs.text(0)?)?;
-            let (file, encoding) = (path.display().to_string(), inputs.text(1)?.parse()?);
+            let file = path.display().to_string();
+            let encoding = inputs.text(1)?.parse()?;
             let open = move |file: &FileSegment| {
                 let text = Transcoder::new(file.content()?, Some(encoding), Arc::default());
                 Ok(TextRowReader(LineReader::new(text, &file.path)))

@@ -62,11 +62,14 @@ impl NodeType for TextWriter {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, append, create_directories) = (FileAccess::of(cx), self.append, self.create_directories);
+        let dir = FileAccess::of(cx);
+        let append = self.append;
+        let create_directories = self.create_directories;
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
-                let (file_path, text) = (inputs.text(0)?, inputs.text(1)?);
+                let file_path = inputs.text(0)?;
+                let text = inputs.text(1)?;
                 let path = dir.writable(&file_path)?;
                 let encoding: Encoding = inputs.text(2)?.parse()?;
                 let bytes = cx.blocking(move || {

@@ -222,7 +222,8 @@ fn add_capabilities(profile: &mut HostProfile, capabilities: &Value) -> Result<(
 }
 
 fn check_ranges(candidate: &Candidate) -> Result<()> {
-    let (profile, load) = (&candidate.profile, &candidate.load);
+    let profile = &candidate.profile;
+    let load = &candidate.load;
     let check = |name: &str, number: Option<f64>, min: f64, max: f64| match number {
         Some(number) if !number.is_finite() || number < min || number > max => {
             let range =

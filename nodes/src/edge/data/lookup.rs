@@ -120,7 +120,8 @@ impl DataRequest {
     ///
     /// A collection that cannot give that guarantee fails the search only if it is known to matter for the key.
     pub(super) async fn search(&self, scope: &SearchScope, key: &str) -> Result<KeySearch> {
-        let (consistency, mut holders) = (self.options.consistency, Vec::new());
+        let consistency = self.options.consistency;
+        let mut holders = Vec::new();
         if consistency != DataConsistency::Eventual && self.collection.is_none() {
             let probes = plan(scope, |_| (DataConsistency::Eventual, false));
             holders = self.consult(probes, key, Some(PROBE_TIMEOUT)).await?.matches;

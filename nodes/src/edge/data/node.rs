@@ -91,9 +91,11 @@ impl NodeType for EdgeData {
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let service = cx.services.require::<DataService>("data")?.clone();
-        let (ports, is_idempotent) = (Self::spec().ports, self.is_idempotent);
+        let ports = Self::spec().ports;
+        let is_idempotent = self.is_idempotent;
         Ok(Body::future(move |inputs, cx| {
-            let (service, ports) = (service.clone(), ports.clone());
+            let service = service.clone();
+            let ports = ports.clone();
             async move {
                 let inputs = OperationInputs::new(&ports, OutputForm::Own, &CODES, inputs)?;
                 let action = ACTION.parse(&inputs.operation)?;

@@ -18,7 +18,8 @@ use crate::edge::outputs::OperationOutputs;
 
 impl DataRequest {
     pub(super) async fn read(&self) -> Result<OperationOutputs> {
-        let (key, started) = (self.key()?, Instant::now());
+        let key = self.key()?;
+        let started = Instant::now();
         let scope = self.scope().await?;
         let search = self.search(&scope, key).await?;
         let mut outputs = vec![
@@ -53,7 +54,8 @@ impl DataRequest {
     }
 
     pub(super) async fn list(&self) -> Result<OperationOutputs> {
-        let (range, scope) = (self.range()?, self.scope().await?);
+        let range = self.range()?;
+        let scope = self.scope().await?;
         let mut merged = MergedPages::new();
         for collection in &scope.open {
             let options = self.options_for(&collection.name, self.options.consistency);
@@ -69,7 +71,8 @@ impl DataRequest {
     }
 
     pub(super) async fn conflicts(&self) -> Result<OperationOutputs> {
-        let (range, scope) = (self.range()?, self.scope().await?);
+        let range = self.range()?;
+        let scope = self.scope().await?;
         let mut merged = MergedPages::new();
         for collection in &scope.open {
             let page = self.service.conflicts(&collection.name, &range).await?;

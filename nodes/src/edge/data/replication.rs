@@ -28,7 +28,8 @@ impl DataRequest {
         let name = match &self.collection {
             Some(name) if self.inputs.get("key").is_none() => self.scope().await.map(|_| name.clone())?,
             _ => {
-                let (key, scope) = (self.key()?, self.scope().await?);
+                let key = self.key()?;
+                let scope = self.scope().await?;
                 let search = self.search(&scope, key).await?;
                 let (found, _) = search.newest().ok_or_else(|| search.miss(&scope, key))?;
                 found.collection.name.clone()

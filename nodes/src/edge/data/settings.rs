@@ -152,7 +152,8 @@ pub(super) fn default_name(spec: &CollectionSpec) -> Text {
     if spec.replication_factor != defaults.replication_factor {
         parts.push(format!("r{}", spec.replication_factor));
     }
-    let (base, place) = (parts.join("."), &spec.place);
+    let base = parts.join(".");
+    let place = &spec.place;
     parts.extend(place.zones.iter().map(Text::to_string));
     let name = parts.join(".");
     let is_complete = spec.function.is_none() && place.prefer.is_empty() && place.optimize.is_none();

@@ -97,7 +97,8 @@ impl DataRequest {
     }
 
     pub(super) async fn delete(&self) -> Result<OperationOutputs> {
-        let (mut session, scope) = (WriteSession::new(self)?, self.scope().await?);
+        let mut session = WriteSession::new(self)?;
+        let scope = self.scope().await?;
         let search = self.locate_everywhere(&scope, session.key).await?;
         if search.matches.is_empty()
             && let Some(error) = search.doubt(&scope, session.key)
@@ -144,7 +145,8 @@ impl<'r> WriteSession<'r> {
     /// Returns the collections in which `change` may find its entry. A change that builds on a value must go where that
     /// value is: elsewhere it would start from nothing, and hide it.
     async fn holders(&mut self, change: &Change) -> Result<Vec<KeyMatch>> {
-        let (request, is_resolution) = (self.request, matches!(change, Change::Resolve { .. }));
+        let request = self.request;
+        let is_resolution = matches!(change, Change::Resolve { .. });
         if matches!(change, Change::Put(_)) || request.collection.is_some() && !is_resolution {
             return Ok(Vec::new());
         }
@@ -215,7 +217,8 @@ impl<'r> WriteSession<'r> {
         change: Change,
         consistency: DataConsistency,
     ) -> Result<OperationOutputs> {
-        let (service, options) = (&self.request.service, self.request.options_for(name, consistency));
+        let service = &self.request.service;
+        let options = self.request.options_for(name, consistency);
         let is_strong_addition = spec.strong && matches!(change, Change::Add(_));
         let mut write = Write::new(self.key, change);
         write.idempotency_key = self.request.idempotency_key;

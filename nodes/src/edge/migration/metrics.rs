@@ -9,8 +9,8 @@ use crate::sdk::OutputForm;
 pub(super) fn metrics(view: &ClusterView, form: OutputForm) -> Value {
     let all = || view.migrations.values().map(|stored| &*stored.value);
     let in_phase = |phase| all().filter(move |migration| migration.phase == phase);
-    let (completed, failed) =
-        (in_phase(MigrationPhase::Completed).count(), in_phase(MigrationPhase::Failed).count());
+    let completed = in_phase(MigrationPhase::Completed).count();
+    let failed = in_phase(MigrationPhase::Failed).count();
     let ended = completed + failed;
 
     let mut metrics = Map::new();

@@ -102,7 +102,8 @@ impl MigrationReport<'_> {
     }
 
     fn sdk_plan(&self) -> Value {
-        let (migration, request) = (self.migration, &self.migration.request);
+        let migration = self.migration;
+        let request = &self.migration.request;
         value!({
             "migration_id": (self.id()),
             "source_edge": (request.source.clone()),

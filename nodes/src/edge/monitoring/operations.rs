@@ -97,7 +97,9 @@ fn to_sdk_form(outputs: OperationOutputs, inputs: &OperationInputs) -> Result<Op
 }
 
 fn record(monitoring: &Monitoring, inputs: &OperationInputs) -> Result<OperationOutputs> {
-    let (metric, value, tags) = (metric_name(inputs)?, inputs.required_number("value")?, parse_tags(inputs)?);
+    let metric = metric_name(inputs)?;
+    let value = inputs.required_number("value")?;
+    let tags = parse_tags(inputs)?;
     let series = SeriesKey::new(metric, edge_name(inputs), borrow_tags(&tags))?;
     let samples = monitoring.with(|monitor, now| {
         let id = monitor.series(now, &series)?;
@@ -108,7 +110,8 @@ fn record(monitoring: &Monitoring, inputs: &OperationInputs) -> Result<Operation
 }
 
 async fn query(monitoring: &Monitoring, inputs: &OperationInputs, cx: &Context) -> Result<OperationOutputs> {
-    let (tags, span) = (parse_tags(inputs)?, time_range(inputs)?);
+    let tags = parse_tags(inputs)?;
+    let span = time_range(inputs)?;
     let edge = inputs.text("edge_node").map(str::to_owned);
     let metric = inputs.text("metric_type").map(str::to_owned);
     let monitoring = monitoring.clone();
@@ -137,15 +140,17 @@ async fn query(monitoring: &Monitoring, inputs: &OperationInputs, cx: &Context) 
 }
 
 fn alerts(monitoring: &Monitoring, inputs: &OperationInputs) -> Result<OperationOutputs> {
-    let (span, severity, active_only) =
-        (time_range(inputs)?, parse_severity(inputs)?, inputs.flag("active_only").unwrap_or(false));
+    let span = time_range(inputs)?;
+    let severity = parse_severity(inputs)?;
+    let active_only = inputs.flag("active_only").unwrap_or(false);
     let alerts: Vec<Alert> = monitoring.with(|monitor, now| {
         let since = Some(now.saturating_sub(span));
         let filter = AlertFilter { edge: inputs.text("edge_node"), severity, since, active_only };
         monitor.get_alerts(&filter).into_iter().cloned().collect()
     });
     let active = alerts.iter().filter(|alert| alert.is_active()).count();
-    let (count, alerts) = (alerts.len(), readable(&alerts)?);
+    let count = alerts.len();
+    let alerts = readable(&alerts)?;
     Ok(success([("alerts", alerts), ("count", count.into()), ("active_count", active.into())]))
 }
 
@@ -155,7 +160,8 @@ async fn analytics(
     cx: &Context,
 ) -> Result<OperationOutputs> {
     let span = time_range(inputs)?;
-    let (monitoring, edge) = (monitoring.clone(), edge_name(inputs).to_owned());
+    let monitoring = monitoring.clone();
+    let edge = edge_name(inputs).to_owned();
     let analytics = cx.blocking(move || {
         let evidence = monitoring
             .with(|monitor, now| monitor.evidence(&edge, now.saturating_sub(span), now.saturating_add(1)));
@@ -166,7 +172,8 @@ async fn analytics(
 }
 
 fn set_threshold(monitoring: &Monitoring, inputs: &OperationInputs) -> Result<OperationOutputs> {
-    let (metric, value) = (parse_metric_type(inputs)?, inputs.required_number("threshold_value")?);
+    let metric = parse_metric_type(inputs)?;
+    let value = inputs.required_number("threshold_value")?;
     let severity = parse_severity(inputs)?.unwrap_or(Severity::Warning);
     monitoring.with(|monitor, now| monitor.set_threshold(now, metric, severity, Some(value)))?;
     Ok(success([
@@ -178,12 +185,14 @@ fn set_threshold(monitoring: &Monitoring, inputs: &OperationInputs) -> Result<Op
 }
 
 async fn start(monitoring: &Monitoring, inputs: &OperationInputs, cx: &Context) -> Result<OperationOutputs> {
-    let (retention, cooldown) = (retention(inputs)?, cooldown(inputs)?);
-    let (interval, detect_anomalies) =
-        (inputs.seconds("health_check_interval")?, inputs.is_enabled("anomaly_detection"));
+    let retention = retention(inputs)?;
+    let cooldown = cooldown(inputs)?;
+    let interval = inputs.seconds("health_check_interval")?;
+    let detect_anomalies = inputs.is_enabled("anomaly_detection");
     // Validate the name now. Otherwise every later sample would be rejected silently.
     SeriesKey::new("edge", edge_name(inputs), [])?;
-    let (handle, edge) = (monitoring.clone(), edge_name(inputs).to_owned());
+    let handle = monitoring.clone();
+    let edge = edge_name(inputs).to_owned();
     cx.blocking(move || handle.watch(&edge, interval)).await?;
     monitoring.with(|monitor, _| {
         monitor.keep_for(retention);

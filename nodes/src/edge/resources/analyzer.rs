@@ -159,7 +159,8 @@ fn run(allocation: &Allocation, inputs: &OperationInputs) -> Result<OperationOut
 }
 
 fn record(allocation: &Allocation, inputs: &OperationInputs) -> Result<OperationOutputs> {
-    let (key, used) = (resource_key(inputs)?, inputs.required_number("used")?);
+    let key = resource_key(inputs)?;
+    let used = inputs.required_number("used")?;
     let (available, total) = match (inputs.finite_number("available")?, inputs.finite_number("total")?) {
         (Some(available), Some(total)) => (available, total),
         (Some(available), None) => (available, used + available),

@@ -172,14 +172,14 @@ fn run(allocation: &Allocation, inputs: &OperationInputs) -> Result<OperationOut
             ))
         }
         "calculate_roi" => {
-            let (id, cost) =
-                (inputs.required_integer("optimization_id")?, inputs.required_number("implementation_cost")?);
+            let id = inputs.required_integer("optimization_id")?;
+            let cost = inputs.required_number("implementation_cost")?;
             let analysis = allocation.costs(|costs, _| costs.calculate_roi(id, cost))?;
             Ok(vec![("roi_analysis", readable(&analysis)?)])
         }
         "get_cost_forecast" => {
-            let (months, optimized) =
-                (inputs.required_integer("forecast_months")?, inputs.is_enabled("include_optimizations"));
+            let months = inputs.required_integer("forecast_months")?;
+            let optimized = inputs.is_enabled("include_optimizations");
             let forecast = allocation.costs(|costs, now| {
                 costs.forget_old(now);
                 costs.cost_forecast(months, optimized)
@@ -197,7 +197,8 @@ fn run(allocation: &Allocation, inputs: &OperationInputs) -> Result<OperationOut
 /// Adds the number of months and the totals to a forecast.
 fn forecast_with_totals(forecast: Value, months: u32) -> Value {
     let number = |name| forecast.get(name).and_then(Value::as_f64).unwrap_or_default();
-    let (baseline, savings) = (number("total_baseline_cost"), number("total_projected_savings"));
+    let baseline = number("total_baseline_cost");
+    let savings = number("total_projected_savings");
     let percentage = if baseline > 0.0 { savings / baseline * 100.0 } else { 0.0 };
     let mut forecast = forecast.into_map().unwrap_or_default();
     forecast.insert("forecast_months", months);
@@ -229,8 +230,8 @@ fn with_optimizer<T>(
 ) -> Result<T> {
     let risk_tolerance =
         choice::<RiskTolerance>(inputs, "risk_tolerance", RISK_TOLERANCES)?.unwrap_or_default();
-    let (savings_threshold, cost_history_days) =
-        (inputs.required_number("savings_threshold")?, inputs.required_integer("cost_history_days")?);
+    let savings_threshold = inputs.required_number("savings_threshold")?;
+    let cost_history_days = inputs.required_integer("cost_history_days")?;
     allocation.costs(|costs, now| {
         let current = costs.settings().clone();
         costs.set_settings(OptimizerSettings {
@@ -279,7 +280,8 @@ fn record(allocation: &Allocation, inputs: &OperationInputs) -> Result<Operation
     };
     let cost_history_days = inputs.required_integer("cost_history_days")?;
     let (now, total) = allocation.costs(|costs, now| {
-        let (current, currency) = (costs.settings().clone(), record.currency.clone());
+        let current = costs.settings().clone();
+        let currency = record.currency.clone();
         costs.set_settings(OptimizerSettings { cost_history_days, currency, ..current })?;
         costs.record_cost(&key, now, &record).map(|total| (now, total))
     })?;

@@ -141,11 +141,9 @@ impl NodeType for ResourceScaler {
 fn run(allocation: &Allocation, inputs: &OperationInputs) -> Result<OperationOutputs> {
     match inputs.operation.as_str() {
         "record_usage" => {
-            let (key, usage, capacity) = (
-                resource_key(inputs)?,
-                inputs.required_number("usage")?,
-                inputs.required_number("capacity")?,
-            );
+            let key = resource_key(inputs)?;
+            let usage = inputs.required_number("usage")?;
+            let capacity = inputs.required_number("capacity")?;
             let utilization =
                 allocation.scaler(|scaler, now| scaler.record_usage(&key, now, usage, capacity))?;
             Ok(vec![
@@ -163,8 +161,8 @@ fn run(allocation: &Allocation, inputs: &OperationInputs) -> Result<OperationOut
             forecast => forecast,
         },
         "evaluate_decision" => {
-            let (decision, actual) =
-                (inputs.required_integer("decision_id")?, inputs.required_number("actual_usage")?);
+            let decision = inputs.required_integer("decision_id")?;
+            let actual = inputs.required_number("actual_usage")?;
             let feedback = choice::<Outcome>(inputs, "feedback", OUTCOMES)?;
             let evaluation = allocation.scaler(|scaler, _| -> Result<_> {
                 scaler.set_settings(settings_from_inputs(inputs, scaler.settings())?)?;
@@ -277,7 +275,8 @@ fn prediction_interval(forecast: &Forecast) -> (f64, f64, f64) {
 }
 
 fn forecast(allocation: &Allocation, inputs: &OperationInputs) -> Result<OperationOutputs> {
-    let (key, minutes) = (resource_key(inputs)?, inputs.required_integer::<u32>("forecast_minutes")?);
+    let key = resource_key(inputs)?;
+    let minutes = inputs.required_integer::<u32>("forecast_minutes")?;
     let (now, newest, forecasts) = allocation.scaler(|scaler, now| {
         let newest = scaler.recorded_at(&key).unwrap_or(now);
         // Forecasts start at the newest record, which may be in the past.

@@ -26,7 +26,8 @@ impl StateOperations<'_> {
         timeout: u64,
         lease_ms: u64,
     ) -> Result<OperationOutputs> {
-        let (lease, holder) = (lock_lease(state_id, &name), self.holder());
+        let lease = lock_lease(state_id, &name);
+        let holder = self.holder();
         let clock = self.cx.clock();
         let deadline = clock.monotonic().after(Duration::from_millis(timeout));
         let request = [("lock_name", Value::from(name)), ("timeout_ms", timeout.into())];

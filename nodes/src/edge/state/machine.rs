@@ -109,7 +109,9 @@ impl NodeType for EdgeStateMachine {
         let pool = cx.services.get::<PythonPool>().cloned();
         let ports = Self::spec().ports;
         Ok(Body::future(move |inputs, cx| {
-            let (coordination, pool, ports) = (coordination.clone(), pool.clone(), ports.clone());
+            let coordination = coordination.clone();
+            let pool = pool.clone();
+            let ports = ports.clone();
             async move {
                 let coordinator = &coordination.coordinator().await?.on_behalf_of(&cx);
                 let operations = StateOperations { coordinator, pool: pool.as_ref(), cx: &cx };

@@ -88,7 +88,8 @@ impl StateOperations<'_> {
             }
             "lock" => {
                 let name = required_text(&mut inputs, LOCK_NAME, "lock_name", "lock")?;
-                let (timeout, lease) = (millis(&mut inputs, TIMEOUT_MS)?, millis(&mut inputs, LEASE_MS)?);
+                let timeout = millis(&mut inputs, TIMEOUT_MS)?;
+                let lease = millis(&mut inputs, LEASE_MS)?;
                 self.lock(&state_id, name, timeout, lease).await
             }
             "unlock" => {

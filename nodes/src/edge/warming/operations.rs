@@ -28,7 +28,8 @@ pub(super) const OPERATIONS: OperationSet = OperationSet {
 /// # Errors
 /// Fails on permanent errors, such as invalid inputs.
 pub(super) async fn run(warming: Warming, inputs: OperationInputs, _: Context) -> Result<OperationOutputs> {
-    let (warming, inputs) = (&warming, &inputs);
+    let warming = &warming;
+    let inputs = &inputs;
     let outputs = match inputs.operation.as_str() {
         "record_usage" => record(warming, inputs)?,
         "predict" => predict(warming, inputs).await?,
@@ -92,7 +93,8 @@ fn record(warming: &Warming, inputs: &OperationInputs) -> Result<OperationOutput
 }
 
 async fn predict(warming: &Warming, inputs: &OperationInputs) -> Result<OperationOutputs> {
-    let (auto, limit) = (auto_settings(inputs)?, max_predictions(inputs)?);
+    let auto = auto_settings(inputs)?;
+    let limit = max_predictions(inputs)?;
     let query = PredictionQuery {
         strategy: parse_strategy(inputs)?,
         user_id: inputs.text("user_id"),

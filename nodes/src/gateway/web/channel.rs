@@ -74,8 +74,10 @@ pub(super) struct StreamStatus<'a> {
 
 impl NewestItem {
     fn to_event(&self, stream: &str) -> Event {
-        let (at, is_image) = (self.at, self.is_image);
-        let (value, meta) = (JsonView(&self.value), self.meta.as_ref().map(JsonView));
+        let at = self.at;
+        let is_image = self.is_image;
+        let value = JsonView(&self.value);
+        let meta = self.meta.as_ref().map(JsonView);
         let event = Event::default().id(self.number.to_string());
         let event = event.json_data(ItemEvent { stream, at, picture: is_image, value, meta });
         event.unwrap_or_else(|error| Event::default().comment(error.to_string()))
@@ -85,7 +87,8 @@ impl NewestItem {
 impl StreamChannel {
     /// Creates a stream without items.
     pub(super) fn new(name: Text) -> Self {
-        let (latest, events) = (watch::Sender::default(), broadcast::Sender::new(MAX_QUEUED_EVENTS));
+        let latest = watch::Sender::default();
+        let events = broadcast::Sender::new(MAX_QUEUED_EVENTS);
         Self { name, started: Instant::now(), latest, events }
     }
 
@@ -93,7 +96,8 @@ impl StreamChannel {
     pub(super) fn publish(&self, item: &Item) {
         let at = item.origin.map_or_else(|| SystemClock::default().now(), |origin| origin.at);
         let (image, value) = EncodedImage::split(&item.value);
-        let (is_image, meta) = (image.is_some(), item.meta.clone().map(Value::Map));
+        let is_image = image.is_some();
+        let meta = item.meta.clone().map(Value::Map);
         self.latest.send_if_modified(|latest| {
             latest.items += 1;
             latest.rate.record(self.started.elapsed());
@@ -132,7 +136,8 @@ impl StreamChannel {
 
     /// Returns the status of the stream.
     pub(super) fn status(&self) -> StreamStatus<'_> {
-        let (latest, now) = (self.latest.borrow(), SystemClock::default().now());
+        let latest = self.latest.borrow();
+        let now = SystemClock::default().now();
         let at = latest.newest.as_ref().map(|newest| newest.at);
         StreamStatus {
             name: &self.name,

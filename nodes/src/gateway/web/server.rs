@@ -57,7 +57,8 @@ pub(crate) async fn serve(
     while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
         match listener.accept().await {
             Ok((stream, _)) => {
-                let (routes, shutdown) = (routes.clone(), shutdown.clone());
+                let routes = routes.clone();
+                let shutdown = shutdown.clone();
                 tokio::spawn(async move {
                     serve_connection(stream, routes, shutdown).await;
                     drop(permit);

@@ -30,7 +30,8 @@ pub(super) fn parse_operations(text: &str) -> Result<Vec<GraphQlOperation<'_>>> 
     let mut operations = Vec::new();
     let mut depth = 0_u32;
     // Whether a definition has started, and whether the next token can be its name.
-    let (mut in_definition, mut expects_name) = (false, false);
+    let mut in_definition = false;
+    let mut expects_name = false;
     while let Some(token) = lexer.next()? {
         let may_be_name = std::mem::take(&mut expects_name);
         match token {

@@ -138,11 +138,13 @@ impl NodeType for GraphQl {
             flatten: self.flatten_response,
             auth: self.send_options().input_auth(Self::spec().ports.inputs.len())?,
         });
-        let (source_service, pagination) = (Arc::clone(&service), self.pagination.clone());
+        let source_service = Arc::clone(&service);
+        let pagination = self.pagination.clone();
         let run_once = {
             let pagination = pagination.clone();
             move |inputs: Inputs, cx: Context| {
-                let (service, pagination) = (Arc::clone(&service), pagination.clone());
+                let service = Arc::clone(&service);
+                let pagination = pagination.clone();
                 async move { fetch_all(service, pagination, inputs, &cx).await.map(Into::into) }
             }
         };

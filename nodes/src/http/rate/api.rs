@@ -135,7 +135,9 @@ impl NodeType for RateLimitedApi {
             key: self.limit_key.as_deref().map(Text::from),
             max_wait: duration(self.max_wait_s)?,
         });
-        let (format, status_check, idempotent) = (self.response_format, self.status_check, self.idempotent);
+        let format = self.response_format;
+        let status_check = self.status_check;
+        let idempotent = self.idempotent;
         let auth = self.send_options().input_auth(inputs().len())?;
         let form = OutputForm::Own;
         let runner = Arc::new(RequestRunner { executor, format, status_check, idempotent, auth, form });

@@ -104,7 +104,8 @@ impl RateLimiter {
             LimiterState::Window(sent) => {
                 // Each request is admitted no earlier than one window after the request `max_requests` positions before
                 // it.
-                let (max_requests, window) = (self.limit.max_requests as usize, self.limit.window);
+                let max_requests = self.limit.max_requests as usize;
+                let window = self.limit.window;
                 let mut index = sent.len() + ahead;
                 let mut windows = 0_u32;
                 while index >= sent.len() && index >= max_requests {

@@ -80,7 +80,8 @@ proptest! {
         }
         for (first, from) in sent.iter().enumerate() {
             for (last, to) in sent.iter().enumerate().skip(first) {
-                let (seen, length) = ((last - first + 1) as u64, to - from);
+                let seen = (last - first + 1) as u64;
+                let length = to - from;
                 if sliding {
                     prop_assert!(length >= window || seen <= u64::from(max_requests), "{seen} within {length}");
                 } else {
@@ -102,7 +103,8 @@ proptest! {
     ) {
         let strategy = if sliding { Counting::SlidingWindow } else { Counting::TokenBucket };
         let mut limiter = RateLimiter::new(limit(strategy, max_requests, Duration::from_nanos(window), burst));
-        let (mut now, mut admitted) = (0, 0);
+        let mut now = 0;
+        let mut admitted = 0;
         for step in steps {
             now += step;
             admitted += u32::from(limiter.try_acquire(at(now)).is_ok());

@@ -325,7 +325,8 @@ impl RestService {
             None => PageBudget::new(1, u64::MAX, None),
         };
         let executor = Arc::clone(&self.executor);
-        let (format, form) = (self.format, self.form);
+        let format = self.format;
+        let form = self.form;
         RestPages {
             executor,
             format,

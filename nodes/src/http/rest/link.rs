@@ -26,7 +26,8 @@ fn find_next(mut text: &str) -> Option<String> {
 
 /// Parses the parameters of a link. Returns its relation, whether it has an anchor, and the remaining text.
 fn parse_parameters(mut text: &str) -> (Option<String>, bool, &str) {
-    let (mut relation, mut has_anchor) = (None, false);
+    let mut relation = None;
+    let mut has_anchor = false;
     while let Some(rest) = text.trim_start().strip_prefix(';') {
         let rest = rest.trim_start();
         let end = rest.find(['=', ';', ',']).unwrap_or(rest.len());

@@ -90,7 +90,8 @@ impl PageStream for RestPages {
 /// Builds the `metadata` output for a response.
 pub(super) fn metadata(response: &BufferedResponse, request: &PreparedRequest) -> Map {
     let mut map = Map::with_capacity(8);
-    let (requested, url) = (request.url.as_str(), response.url.to_string());
+    let requested = request.url.as_str();
+    let url = response.url.to_string();
     let has_secret = mask_urls(requested.to_owned()) != requested;
     map.insert("url", if has_secret { mask_urls(url) } else { url });
     map.insert("method", request.method.as_str());

@@ -208,7 +208,8 @@ async fn wait_for_a_concurrent_token_fetch_respects_the_timeout() {
             value!({"base_url": (fixture.server.uri()), "auth": (fixture.auth()), "timeout_s": (seconds)});
         NodeTest::new::<RestClient>(config, &fixture.services).unwrap()
     };
-    let (long_timeout, short_timeout) = (node(60.0), node(0.3));
+    let long_timeout = node(60.0);
+    let short_timeout = node(0.3);
     let long_timeout = long_timeout.run(value!({"resource": "api"}));
     let short_timeout = async {
         // Wait until the other node has requested the token.

@@ -18,7 +18,8 @@ pub(in crate::http) fn source<T: NodeType>(config: &Value, cx: &Context) -> Resu
     let node = registry.get(T::spec().name)?;
     let node = node.configure(config.as_map().unwrap(), &registry, &Nesting::default());
     let node = node.map_err(kailash_core::validate::Issues)?;
-    let (configured, ports) = (node.inputs.iter(), node.ports.inputs.iter());
+    let configured = node.inputs.iter();
+    let ports = node.ports.inputs.iter();
     let inputs: Inputs =
         configured.zip(ports).map(|(configured, port)| configured.clone().or(port.default.clone())).collect();
     let services = Services::default();

@@ -26,9 +26,11 @@ where
     Fut: Future<Output = ()> + Send + 'static,
 {
     let seen: Arc<Mutex<Vec<HeaderMap>>> = Arc::default();
-    let (handler, recorded) = (Arc::new(handler), Arc::clone(&seen));
+    let handler = Arc::new(handler);
+    let recorded = Arc::clone(&seen);
     let address = serve(move |stream| {
-        let (handler, recorded) = (Arc::clone(&handler), Arc::clone(&recorded));
+        let handler = Arc::clone(&handler);
+        let recorded = Arc::clone(&recorded);
         async move {
             #[expect(clippy::result_large_err, reason = "the library defines the signature of the callback")]
             let on_handshake = |request: &Request, mut response: Response| {

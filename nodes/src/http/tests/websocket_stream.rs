@@ -177,7 +177,8 @@ async fn flow_reports_an_invalid_message_and_keeps_the_connection() {
         while let Some(Ok(_)) = socket.next().await {}
     })
     .await;
-    let (config, cx) = (value!({"url": (url), "message_format": "json", "max_messages": 2}), context());
+    let config = value!({"url": (url), "message_format": "json", "max_messages": 2});
+    let cx = context();
     let mut source = source::<WebSocket>(&config, &cx).unwrap();
     let (out, _) = crate::testing::FlowOutput::drain(&mut *source, &cx).await;
     assert_eq!(out.items, [value!(1), value!(2)]);
@@ -227,7 +228,8 @@ async fn drain(source: &mut dyn Source, out: &mut dyn Emit) -> Result<i64> {
 /// Starts a server that sends `messages` and a ping, and releases the consumer when the pong arrives.
 async fn start_flooding_server(messages: Vec<String>, ready: Arc<Notify>) -> String {
     let (url, _) = start_ws_server(move |mut socket: ServerSocket| {
-        let (ready, messages) = (Arc::clone(&ready), messages.clone());
+        let ready = Arc::clone(&ready);
+        let messages = messages.clone();
         async move {
             for message in messages {
                 socket.feed(Message::text(message)).await.unwrap();

@@ -153,7 +153,8 @@ async fn undecodable_message_fails_the_node_or_is_skipped() {
         mock.collect("g", value!({"max_messages": 2})),
         mock.collect("h", value!({"max_messages": 2, "skip_invalid": true}))
     );
-    let (error, outputs) = (strict.unwrap_err(), lenient.unwrap());
+    let error = strict.unwrap_err();
+    let outputs = lenient.unwrap();
     assert_eq!((error.code(), error.place()), ("kafka.value", Some("t[0] at 1")));
     assert_eq!(mock.committed("g", 0), Offset::Invalid, "the failed batch is not committed");
     assert_eq!(collected(&outputs), numbers(1..3));

@@ -108,7 +108,8 @@ async fn a_member_that_waits_longer_than_the_poll_interval_gets_each_message_onc
     let request =
         ConsumerSettings { max_messages: Some(900), ..consumer_settings(mock.cluster.bootstrap_servers()) };
     let mut source = KafkaSource::new(Arc::new(request), vec!["t".into()]);
-    let (cx, mut sink) = (context(1), SlowSink::default());
+    let cx = context(1);
+    let mut sink = SlowSink::default();
     let pulling = async { while source.pull(&cx, &mut sink).await.unwrap() == Progress::More {} };
     tokio::time::timeout(2 * TIMEOUT, pulling).await.unwrap();
     source.finish(&cx).await.unwrap();
@@ -143,7 +144,8 @@ async fn a_member_that_waits_takes_part_in_a_rebalance_and_resumes_its_partition
     let member = async |blocks: bool| {
         let request = Arc::new(consumer_settings(mock.cluster.bootstrap_servers()));
         let mut source = KafkaSource::new(request, vec!["t".into()]);
-        let (cx, mut sink) = (context(1), SharedSink { received: received.clone(), blocks });
+        let cx = context(1);
+        let mut sink = SharedSink { received: received.clone(), blocks };
         while source.pull(&cx, &mut sink).await.unwrap() == Progress::More {}
     };
     let mut blocked = received.subscribe();

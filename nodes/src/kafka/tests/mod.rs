@@ -30,7 +30,8 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the settings of a member of group `g` that reads JSON from the earliest offset.
 pub(super) fn consumer_settings(brokers: String) -> ConsumerSettings {
-    let (brokers, policy) = (Brokers::One(brokers), crate::policy::NodePolicy::default());
+    let brokers = Brokers::One(brokers);
+    let policy = crate::policy::NodePolicy::default();
     ConsumerSettings {
         settings: KafkaSettings { brokers, username: None, password: None, policy },
         group_id: "g".into(),

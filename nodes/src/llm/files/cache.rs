@@ -214,7 +214,8 @@ impl ModelCache {
         progress: impl FnMut(DownloadProgress) + Send,
     ) -> Result<CachedModel> {
         request.validate()?;
-        let (cache, wanted) = (self.clone(), request.clone());
+        let cache = self.clone();
+        let wanted = request.clone();
         let cached = blocking(move || {
             cache.use_if(&wanted.cached_name(), |record| {
                 record.label.origin.as_ref().is_none_or(|origin| *origin == wanted.origin())

@@ -109,7 +109,8 @@ impl FileTransfer<'_> {
 
     async fn attempt(&mut self) -> Result<CachedModel> {
         let mut part = loop {
-            let (folder, file) = (Arc::clone(self.folder), Arc::clone(&self.file));
+            let folder = Arc::clone(self.folder);
+            let file = Arc::clone(&self.file);
             match blocking(move || folder.reserve(&file)).await? {
                 Reservation::Open(part) => break part,
                 Reservation::Stored(model) => {
@@ -135,7 +136,8 @@ impl FileTransfer<'_> {
             }
             part = self.receive(body, part).await?;
         }
-        let (folder, file) = (Arc::clone(self.folder), Arc::clone(&self.file));
+        let folder = Arc::clone(self.folder);
+        let file = Arc::clone(&self.file);
         blocking(move || folder.commit(part, &file)).await
     }
 

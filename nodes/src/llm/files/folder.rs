@@ -70,7 +70,8 @@ enum Evictable {
 impl CacheFolder {
     pub(super) fn new(path: PathBuf, max_bytes: u64) -> Self {
         let root = path.join(".cache");
-        let (index, downloads) = (ModelIndex { folder: root.join("index") }, root.join("downloads"));
+        let index = ModelIndex { folder: root.join("index") };
+        let downloads = root.join("downloads");
         Self { path, root, max_bytes, index, downloads, models_in_use: Vec::new(), pins: Vec::new() }
     }
 
@@ -123,7 +124,8 @@ impl CacheFolder {
     /// Opens the part of `file` if it can fit, unless the cache already has the content. Evicts no model, but
     /// abandoned parts that are in the way.
     pub(super) fn reserve(&self, file: &IncomingFile) -> Result<Reservation> {
-        let (_lock, store) = (self.lock()?, self.store()?);
+        let _lock = self.lock()?;
+        let store = self.store()?;
         if let Some(content) = self.find_intact(&store, file)? {
             let model = self.insert(&store, file.label.clone(), content)?;
             return Ok(Reservation::Stored(Box::new(model)));
@@ -237,7 +239,8 @@ impl CacheFolder {
     /// Checks that the cache may hold `used` bytes, and that the disk has room for `growth` more.
     fn check_fit(&self, file: &IncomingFile, used: u64, growth: u64) -> Result<()> {
         let free = rustix::fs::statvfs(&self.root).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize));
-        let (limit, raise) = (self.max_bytes, "raise the limit (`model_cache.max_gb` on a host)");
+        let limit = self.max_bytes;
+        let raise = "raise the limit (`model_cache.max_gb` on a host)";
         let (reason, hint) = match free {
             _ if file.len > limit => (format!("the limit of the model cache is {limit} bytes"), raise),
             _ if used > limit => (
@@ -266,7 +269,8 @@ impl CacheFolder {
             Some(Checksum::GitBlob(digits)) => Some(digits.clone()),
             _ => None,
         };
-        let (_lock, store) = (self.lock()?, self.store()?);
+        let _lock = self.lock()?;
+        let store = self.store()?;
         self.make_room(&store, file, &part)?;
         let artifact = store.adopt(hashed)?;
         let location = ContentLocation::Artifact(artifact.hash);
@@ -286,7 +290,8 @@ impl CacheFolder {
 
     /// Names a file that stays where it is. A file of the cache remains an artifact, so that eviction sees its uses.
     pub(super) fn link(&self, label: ModelLabel, mut content: ModelContent) -> Result<CachedModel> {
-        let (_lock, store) = (self.lock()?, self.store()?);
+        let _lock = self.lock()?;
+        let store = self.store()?;
         let is_linked = |hash: &ArtifactHash| match &content.location {
             ContentLocation::UserFile(path) => {
                 fs::canonicalize(store.content_path(hash)).is_ok_and(|own| own == *path)
@@ -335,7 +340,8 @@ impl CacheFolder {
         if !self.downloads.is_dir() && !self.index.folder.is_dir() {
             return Ok(0);
         }
-        let (_lock, store) = (self.lock()?, self.store()?);
+        let _lock = self.lock()?;
+        let store = self.store()?;
         let count = self.index.clear()?;
         store.list()?.iter().try_for_each(|artifact| store.remove(&artifact.hash).map(drop))?;
         for part in list_parts(&self.downloads)? {

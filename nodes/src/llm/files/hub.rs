@@ -97,7 +97,8 @@ impl HubClient {
     }
 
     pub(super) async fn metadata(&self, url: &Url) -> Result<FileMetadata> {
-        let (mut len, mut checksum) = (None, None);
+        let mut len = None;
+        let mut checksum = None;
         let mut inspect = |response: &Response| {
             let headers = response.headers();
             let own = response.status().is_success().then_some(headers);
@@ -139,7 +140,8 @@ impl HubClient {
         is_enough: &mut (dyn FnMut(&Response) -> bool + Send),
     ) -> Result<Response> {
         let limit = silence_limit();
-        let (mut url, mut authorization) = (first.clone(), self.authorization()?);
+        let mut url = first.clone();
+        let mut authorization = self.authorization()?;
         for _ in 0..=MAX_REDIRECTS {
             let is_hub = url.origin() == first.origin();
             authorization = authorization.filter(|_| is_hub);
@@ -219,7 +221,8 @@ pub(super) fn response_error(url: &Url, message: &str) -> Error {
 }
 
 fn status_error(response: &Response, is_hub: bool) -> Error {
-    let (headers, url) = (response.headers(), response.url());
+    let headers = response.headers();
+    let url = response.url();
     let delay = requested_delay(response.status(), headers, &SystemClock::default());
     let delay = delay.or_else(|| until_limit_resets(headers));
     let general = status(response.status(), headers, url, delay, true, false);

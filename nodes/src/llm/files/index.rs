@@ -131,7 +131,8 @@ impl ModelIndex {
 
     /// Stores a record durably, in place of an earlier one of that name.
     pub(super) fn insert(&self, label: ModelLabel, content: ModelContent) -> Result<ModelRecord> {
-        let (path, cached_at) = (self.path(&label.name), SystemClock::default().now());
+        let path = self.path(&label.name);
+        let cached_at = SystemClock::default().now();
         let record = ModelRecord { format: FORMAT, label, content, cached_at, last_used: epoch() };
         let mut file = AtomicFile::private(&path)?;
         let written = serde_json::to_vec(&record).map_err(Into::into).and_then(|json| file.write_all(&json));

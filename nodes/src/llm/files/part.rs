@@ -114,7 +114,8 @@ impl PartWriter {
     }
 
     pub(super) fn append(&mut self, bytes: &[u8]) -> Result<()> {
-        let (file, end) = (&self.file.0, self.offset + bytes.len() as u64);
+        let file = &self.file.0;
+        let end = self.offset + bytes.len() as u64;
         file.write_all_at(bytes, self.offset).map_err(|error| Error::io(&self.path, error))?;
         if end / SYNC_BYTES > self.offset / SYNC_BYTES {
             file.sync_data().map_err(|error| Error::io(&self.path, error))?;

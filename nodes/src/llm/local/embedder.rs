@@ -107,7 +107,8 @@ impl LocalEmbedder {
         if !source::is_folder(model) {
             return source::in_cache(&self.cache, model, listener).await;
         }
-        let (folder, policy) = (self.folder.checked(model)?, self.policy.clone());
+        let folder = self.folder.checked(model)?;
+        let policy = self.policy.clone();
         blocking(move || source::in_folder(&folder, &policy)).await
     }
 }
@@ -135,11 +136,13 @@ impl LanguageModel for LocalEmbedder {
             return Ok(result);
         }
         let encoder = self.encoder(model).await?;
-        let (tokenizing, texts) = (Arc::clone(&encoder), texts.to_vec());
+        let tokenizing = Arc::clone(&encoder);
+        let texts = texts.to_vec();
         // One job for each batch, so that a cancelled request stops soon and concurrent ones take turns.
         for batch in blocking(move || tokenizing.batches(&texts)).await? {
             result.tokens += batch.iter().map(|text| text.tokens.len() as u64).sum::<u64>();
-            let (encoder, turn) = (Arc::clone(&encoder), Arc::clone(&self.compute).lock_owned().await);
+            let encoder = Arc::clone(&encoder);
+            let turn = Arc::clone(&self.compute).lock_owned().await;
             let vectors = blocking(move || {
                 let _turn = turn;
                 encoder.embed(&batch)
@@ -159,7 +162,8 @@ impl LanguageModel for LocalEmbedder {
             let Some(encoder) = slot.get() else { continue };
             let cached =
                 models.iter().position(|model| model.name == *name).map(|position| models.remove(position));
-            let (name, context_length) = (name.clone(), Some(encoder.max_tokens as u64));
+            let name = name.clone();
+            let context_length = Some(encoder.max_tokens as u64);
             models.push(ModelInfo { name, context_length, loaded: Some(true), ..cached.unwrap_or_default() });
         }
         models.sort_by(|a, b| a.name.cmp(&b.name));

@@ -42,7 +42,8 @@ impl SentenceEncoder {
         let tokenizer = BertTokenizer::parse(&read_file(&tokenizer, MAX_JSON_BYTES)?)?;
         let model = Model::load(read_file(&weights, MAX_WEIGHTS_BYTES)?).map_err(model_error)?;
         let input = |name| model.node_id(name).map_err(model_error);
-        let (input_ids, attention_mask) = (input("input_ids")?, input("attention_mask")?);
+        let input_ids = input("input_ids")?;
+        let attention_mask = input("attention_mask")?;
         let token_type_ids = model.find_node("token_type_ids");
         let output =
             ["last_hidden_state", "token_embeddings"].into_iter().find_map(|name| model.find_node(name));

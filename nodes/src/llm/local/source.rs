@@ -106,7 +106,8 @@ async fn ensure(
 
 /// Returns the repositories whose files are all in `cache`. Blocks.
 pub(super) fn cached_models(cache: &ModelCache) -> Result<Vec<ModelInfo>> {
-    let (files, mut models) = (cache.list()?, Vec::new());
+    let files = cache.list()?;
+    let mut models = Vec::new();
     for weights in &files {
         if let Some(repository) = weights.name.strip_suffix(WEIGHTS).and_then(|name| name.strip_suffix('/'))
             && files.iter().any(|file| file.name == format!("{repository}/{TOKENIZER}"))

@@ -126,7 +126,8 @@ impl BertTokenizer {
 
     /// Returns at most `max_tokens` tokens for the start of `text`, including the two delimiters.
     pub(super) fn encode(&self, text: &str, max_tokens: usize) -> Result<Vec<TokenId>> {
-        let (mut tokens, mut word) = (vec![self.delimiters.0], String::new());
+        let mut tokens = vec![self.delimiters.0];
+        let mut word = String::new();
         let mut rest = &text[..text.floor_char_boundary(MAX_TEXT_BYTES)];
         while let Some(c) = rest.chars().next().filter(|_| tokens.len() < max_tokens) {
             if let Some(added) =

@@ -81,7 +81,8 @@ impl StepAction {
     }
 
     fn options(&self) -> NodeOptions {
-        let (retry, breaker) = (self.retry.clone(), self.breaker.clone());
+        let retry = self.retry.clone();
+        let breaker = self.breaker.clone();
         NodeOptions { retry, breaker, timeout_ms: self.timeout_ms, ..NodeOptions::default() }
     }
 
@@ -97,7 +98,8 @@ impl StepAction {
                 (WORKFLOW, config)
             }
         };
-        let (id, type_name) = (id.into(), type_name.into());
+        let id = id.into();
+        let type_name = type_name.into();
         NodeDraft { id, type_name, config, options: self.options(), ..NodeDraft::default() }
     }
 

@@ -151,7 +151,8 @@ fn with_internal_types(registry: &Registry) -> Result<Registry> {
 /// Returns the inputs of the saga and their feeds.
 fn inputs(draft: &SagaDraft, workflow: &Workflow, setup: &mut Setup<'_>) -> (Vec<Input>, Vec<Feed>) {
     let index = NestedWorkflowIndex::new(workflow);
-    let (mut inputs, mut feeds) = (Vec::new(), Vec::new());
+    let mut inputs = Vec::new();
+    let mut feeds = Vec::new();
     for (outer, (name, ends)) in draft.inputs.iter().enumerate() {
         let location = ends.first().map_or("config.steps", |(_, location)| location);
         let mapped =

@@ -108,7 +108,8 @@ impl SagaDraft {
         later: Option<&Text>,
         issues: &mut Vec<Issue>,
     ) -> Result<()> {
-        let (undo, unwound) = (step_node_id(&step.id, "undo"), step_node_id(&step.id, "unwound"));
+        let undo = step_node_id(&step.id, "undo");
+        let unwound = step_node_id(&step.id, "unwound");
         let place = format!("{}.{COMPENSATION}", step.location);
         self.add_action(
             &undo,
@@ -144,7 +145,8 @@ impl SagaDraft {
     fn add_action(&mut self, id: &Text, part: ActionContext<'_>, issues: &mut Vec<Issue>) -> Result<()> {
         let ActionContext { step, act, place, gates, before, later } = part;
         let own_step = (*id != step.id).then_some(step.id.as_str());
-        let (mut fed, mut picked) = (Vec::new(), Vec::new());
+        let mut fed = Vec::new();
+        let mut picked = Vec::new();
         for (name, origin) in act.inputs() {
             let input_location = format!("{place}.inputs.{name}");
             let InputOrigin { root, path } = match InputOrigin::parse(origin, before, own_step) {
@@ -188,7 +190,8 @@ impl SagaDraft {
     }
 
     fn add_node(&mut self, id: &Text, type_name: &str, config: Map) {
-        let (id, type_name) = (id.clone(), type_name.into());
+        let id = id.clone();
+        let type_name = type_name.into();
         self.document.nodes.push(NodeDraft { id, type_name, config, ..NodeDraft::default() });
     }
 

@@ -64,7 +64,8 @@ impl NodeType for UnwindNode {
         let step = Text::from(&self.step);
         Ok(Body::inline(move |mut inputs, _| {
             if inputs.get(0).is_some() {
-                let (compensated, failed_compensations) = (Vec::new(), Vec::new());
+                let compensated = Vec::new();
+                let failed_compensations = Vec::new();
                 let error = inputs.map(0)?;
                 let initial =
                     UnwindReport { failed_step: step.clone(), error, compensated, failed_compensations };

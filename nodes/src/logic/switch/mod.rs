@@ -196,9 +196,11 @@ impl NodeType for Switch {
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        let (cases, expression) = (self.cases(), self.compiled.clone());
+        let cases = self.cases();
+        let expression = self.compiled.clone();
         let passes_result = self.pass_condition_result;
-        let (compare, optional) = (self.compare, self.optional);
+        let compare = self.compare;
+        let optional = self.optional;
         let body = Body::compute(move |mut inputs: Inputs, cx| {
             let operator = match inputs.get(OPERATOR).and_then(Value::as_str) {
                 Some(name) => name.parse()?,

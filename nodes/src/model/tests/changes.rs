@@ -41,7 +41,8 @@ mod needs_postgres {
         ]);
         for fixture in ModelFixture::both().await {
             for edge_enabled in [true, false] {
-                let (old, a) = (fixture.model(edge_enabled, 1, first_fields()), value!("a"));
+                let old = fixture.model(edge_enabled, 1, first_fields());
+                let a = value!("a");
                 old.create(&map(value!({"id": "a", "title": "bolt", "weight": 3, "shelf": "top"})))
                     .await
                     .unwrap();

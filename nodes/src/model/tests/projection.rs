@@ -35,7 +35,8 @@ async fn rows_of_a_dropped_model_go_with_its_next_write() {
 #[tokio::test]
 async fn stored_definition_with_a_hostile_name_is_refused() {
     let fixture = ModelFixture::sqlite();
-    let (model, data) = (stock(&fixture), &fixture.service.data);
+    let model = stock(&fixture);
+    let data = &fixture.service.data;
     model.prepare().await.unwrap();
     let mut spec = data.collection("model.item").unwrap().spec;
     spec.model =
@@ -125,7 +126,8 @@ mod needs_postgres {
     #[tokio::test]
     async fn host_that_loses_access_erases_its_table() {
         for fixture in ModelFixture::both().await {
-            let (model, data) = (stock(&fixture), &fixture.service.data);
+            let model = stock(&fixture);
+            let data = &fixture.service.data;
             model.create(&map(value!({"id": "a", "stock": 1}))).await.unwrap();
             assert_eq!(ids(&model, value!({}), &[]).await, "a");
             let mut spec = data.collection("model.item").unwrap().spec;

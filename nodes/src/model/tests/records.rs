@@ -145,7 +145,8 @@ mod needs_postgres {
         let long: String = (0..200_u8).map(|n| blake3::hash(&[n]).to_hex().to_string()).collect();
         for fixture in ModelFixture::both().await {
             for edge_enabled in [true, false] {
-                let (model, key) = (fixture.model(edge_enabled, 1, all_types()), Value::from(HOSTILE));
+                let model = fixture.model(edge_enabled, 1, all_types());
+                let key = Value::from(HOSTILE);
                 let mut record = map(value!({
                     "id": HOSTILE, "order": (long.as_str()), "count": (i64::MIN), "price": 0.1, "sold": true,
                     "at": "2026-01-31T13:00:00.1234567+01:00", "image": (Value::bytes(vec![0_u8, 255])),

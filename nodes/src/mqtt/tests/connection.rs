@@ -44,7 +44,8 @@ async fn a_subscription_continues_after_use_another_server() {
 async fn no_message_is_lost_when_a_broker_exceeds_the_receive_maximum() {
     const COUNT: u16 = 3000;
     let publish = |id: u16| {
-        let (head, payload) = ([0x32, 10, 0, 1, b't'], id.to_string());
+        let head = [0x32, 10, 0, 1, b't'];
+        let payload = id.to_string();
         [&head, &id.to_be_bytes()[..], &[0], payload.as_bytes()].concat()
     };
     let ids = 1000..1000 + COUNT;
@@ -84,7 +85,8 @@ async fn a_connection_takes_less_than_two_megabytes() {
 #[tokio::test]
 async fn messages_held_by_the_receive_maximum_are_sent_in_one_write() {
     // Receive Maximum 2. The peer acknowledges two messages for each read, and a stray acknowledgement is an error.
-    let (connack, both): (&[u8], &[u8]) = (&[0x20, 6, 0, 0, 3, 0x21, 0, 2], &[0x40, 2, 0, 1, 0x40, 2, 0, 2]);
+    let connack: &[u8] = &[0x20, 6, 0, 0, 3, 0x21, 0, 2];
+    let both: &[u8] = &[0x40, 2, 0, 1, 0x40, 2, 0, 2];
     let config = value!({"broker": (scripted_peer(vec![vec![connack, both, both, both]]).await)});
     let node = NodeTest::new::<MqttPublish>(config, &Services::default()).unwrap();
     let outputs = node.run(value!({"topic": "t", "messages": [1, 2, 3, 4, 5, 6]})).await.unwrap();

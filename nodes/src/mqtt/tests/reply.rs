@@ -115,7 +115,8 @@ mod needs_mosquitto {
         let mut flow = ReplyFlow::new(&broker);
         let requesting = async {
             broker.wait_for_log("Sending SUBACK").await;
-            let (one, two) = (request(&broker, "one", Some(b"\0\xff")), request(&broker, "two", Some(b"2")));
+            let one = request(&broker, "one", Some(b"\0\xff"));
+            let two = request(&broker, "two", Some(b"2"));
             tokio::join!(one, two, request(&broker, "three", None))
         };
         let ((), (one, two, three)) = tokio::join!(flow.respond(3), requesting);

@@ -177,7 +177,9 @@ fn scan_chain(file: &mut File, path: &Path, mut visit: impl FnMut(&ChainTip, &Va
     let fail = |error| Error::io(path, error);
     file.seek(SeekFrom::Start(0)).map_err(fail)?;
     let mut reader = BufReader::new(file);
-    let (mut tip, mut bytes, mut line) = (ChainTip::empty(), 0, Vec::new());
+    let mut tip = ChainTip::empty();
+    let mut bytes = 0;
+    let mut line = Vec::new();
     loop {
         line.clear();
         let max_bytes = MAX_LINE_BYTES as u64 + 2;

@@ -120,7 +120,8 @@ impl NodeType for AuditLog {
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let logs = cx.services.get::<AuditLogs>().cloned().unwrap_or_default();
-        let (files, names) = (FileAccess::of(cx), self.redact.clone());
+        let files = FileAccess::of(cx);
+        let names = self.redact.clone();
         Ok(Body::future(move |inputs: Inputs, cx: Context| {
             let request = AuditRequest::new(inputs, &files, &names, &cx);
             let logs = logs.clone();
@@ -148,7 +149,8 @@ impl AuditRequest {
             return Ok(Self::Verify(path, expected.and_then(|hash| hash.as_str().map(Text::from))));
         }
         files.policy.check_write(&path)?;
-        let (unit, key) = (cx.unit(), Text::from(cx.idempotency_key()));
+        let unit = cx.unit();
+        let key = Text::from(cx.idempotency_key());
         let action = inputs.take(ACTION).filter(is_present);
         let action = action.ok_or_else(|| Error::missing("audit.action", "a record needs `action`"))?;
         let mut record = Map::with_capacity(10);

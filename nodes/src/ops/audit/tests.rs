@@ -50,7 +50,8 @@ fn log(dir: &Path) -> Vec<Value> {
 
 #[tokio::test]
 async fn record_has_its_fields_and_redacts_secrets() {
-    let (dir, logs) = (tempfile::tempdir().unwrap(), AuditLogs::default());
+    let dir = tempfile::tempdir().unwrap();
+    let logs = AuditLogs::default();
     let inputs = value!({
         "action": "login", "actor": "ann", "resource": "door", "outcome": "denied",
         "details": {"password": "hunter2", "from": "here"},
@@ -85,9 +86,11 @@ async fn repeated_unit_is_deduplicated_across_processes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_appends_form_one_chain() {
-    let (dir, logs) = (Arc::new(tempfile::tempdir().unwrap()), AuditLogs::default());
+    let dir = Arc::new(tempfile::tempdir().unwrap());
+    let logs = AuditLogs::default();
     let writers = (0..40).map(|number| {
-        let (dir, logs) = (Arc::clone(&dir), logs.clone());
+        let dir = Arc::clone(&dir);
+        let logs = logs.clone();
         tokio::spawn(async move { append(dir.path(), &logs, number).await.unwrap() })
     });
     for writer in writers.collect::<Vec<_>>() {
@@ -113,7 +116,8 @@ async fn incomplete_last_line_is_truncated() {
 
 #[tokio::test]
 async fn changed_line_is_detected_and_blocks_appends() {
-    let (dir, logs) = (tempfile::tempdir().unwrap(), AuditLogs::default());
+    let dir = tempfile::tempdir().unwrap();
+    let logs = AuditLogs::default();
     for number in 1..=3 {
         append(dir.path(), &logs, number).await.unwrap();
     }
@@ -131,7 +135,8 @@ async fn changed_line_is_detected_and_blocks_appends() {
 
 #[tokio::test]
 async fn change_of_the_only_record_is_detected() {
-    let (dir, logs) = (tempfile::tempdir().unwrap(), AuditLogs::default());
+    let dir = tempfile::tempdir().unwrap();
+    let logs = AuditLogs::default();
     append(dir.path(), &logs, 1).await.unwrap();
     let path = dir.path().join("audit.jsonl");
     let text = fs::read_to_string(&path).unwrap();
@@ -159,7 +164,8 @@ async fn truncation_is_detected_with_the_expected_hash() {
 
 #[tokio::test]
 async fn lines_after_the_expected_hash_are_valid() {
-    let (dir, logs) = (tempfile::tempdir().unwrap(), AuditLogs::default());
+    let dir = tempfile::tempdir().unwrap();
+    let logs = AuditLogs::default();
     let first = append(dir.path(), &logs, 1).await.unwrap().get("hash").cloned();
     for number in 2..=3 {
         append(dir.path(), &logs, number).await.unwrap();
@@ -177,7 +183,8 @@ async fn lines_after_the_expected_hash_are_valid() {
 
 #[tokio::test]
 async fn least_recently_used_file_is_closed() {
-    let (dir, logs) = (tempfile::tempdir().unwrap(), AuditLogs::default());
+    let dir = tempfile::tempdir().unwrap();
+    let logs = AuditLogs::default();
     let write = async |logs: &AuditLogs, file: usize, number: u128| {
         let inputs = value!({"action": "a", "file_path": (format!("{file}.jsonl"))});
         run(dir.path(), logs, number, value!({}), inputs).await
@@ -194,7 +201,8 @@ async fn least_recently_used_file_is_closed() {
 
 #[tokio::test]
 async fn invalid_requests_are_rejected() {
-    let (dir, logs) = (tempfile::tempdir().unwrap(), AuditLogs::default());
+    let dir = tempfile::tempdir().unwrap();
+    let logs = AuditLogs::default();
     for (inputs, code) in [
         (value!({}), "audit.action"),
         (value!({"operation": "forget", "action": "a"}), "audit.operation"),
@@ -216,7 +224,8 @@ async fn invalid_requests_are_rejected() {
 
 #[tokio::test]
 async fn moved_log_is_recreated() {
-    let (dir, logs) = (tempfile::tempdir().unwrap(), AuditLogs::default());
+    let dir = tempfile::tempdir().unwrap();
+    let logs = AuditLogs::default();
     append(dir.path(), &logs, 1).await.unwrap();
     fs::rename(dir.path().join("audit.jsonl"), dir.path().join("old.jsonl")).unwrap();
     assert_eq!(append(dir.path(), &logs, 2).await.unwrap().get("seq"), Some(&value!(1)));

@@ -111,7 +111,8 @@ impl EdgeCache {
     /// # Errors
     /// Kind `Limit`, code `cache.too_large`, if the value exceeds the capacity. The key then has no value.
     pub fn put(&self, key: &str, value: impl Into<Value>, ttl: Option<Duration>) -> Result<()> {
-        let (value, ttl) = (value.into(), ttl.unwrap_or(self.default_ttl));
+        let value = value.into();
+        let ttl = ttl.unwrap_or(self.default_ttl);
         let (mut entries, now) = self.cache.lock();
         let is_stored = entries.set(&Text::default(), &key.into(), value, Some(ttl), now);
         if is_stored { Ok(()) } else { Err(too_large(key)) }
@@ -138,7 +139,8 @@ impl EdgeCache {
     /// Returns the size and the hit counts.
     #[must_use]
     pub fn stats(&self) -> EdgeCacheStats {
-        let (hits, misses) = (self.hits.load(Ordering::Relaxed), self.misses.load(Ordering::Relaxed));
+        let hits = self.hits.load(Ordering::Relaxed);
+        let misses = self.misses.load(Ordering::Relaxed);
         EdgeCacheStats {
             size: self.cache.lock().0.size().0,
             max_size: self.settings.max_entries,
@@ -195,7 +197,8 @@ impl EdgeCache {
     /// unchanged.
     pub fn load_from_disk(&self, path: impl AsRef<Path>) -> Result<usize> {
         let content = self.read(path.as_ref())?;
-        let (age, namespace) = (self.clock.now().saturating_since(content.saved_at), Text::default());
+        let age = self.clock.now().saturating_since(content.saved_at);
+        let namespace = Text::default();
         let (mut entries, now) = self.cache.lock();
         let mut added = 0;
         for SavedCacheEntry { key, value, ttl_ms, .. } in content.entries {

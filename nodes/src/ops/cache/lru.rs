@@ -55,7 +55,8 @@ impl ReplayedChange {
 impl LruCache {
     /// Creates an empty cache.
     pub(super) fn new(max_entries: usize, max_bytes: usize) -> Self {
-        let (entries, by_last_use) = (HashMap::new(), BTreeMap::new());
+        let entries = HashMap::new();
+        let by_last_use = BTreeMap::new();
         Self {
             max_entries,
             max_bytes,
@@ -114,7 +115,8 @@ impl LruCache {
         self.bytes += bytes;
         self.by_last_use.insert(self.use_counter, id.clone());
         let expires_at = ttl.map(|ttl| now.after(ttl));
-        let (first_use, last_use) = (self.use_counter, self.use_counter);
+        let first_use = self.use_counter;
+        let last_use = self.use_counter;
         self.by_expiry.extend(expires_at.map(|at| ((at, first_use), id.clone())));
         self.entries.insert(id, CacheEntry { value, bytes, expires_at, first_use, last_use, restored: None });
         true
@@ -293,7 +295,8 @@ mod tests {
     #[test]
     fn restored_value_yields_to_newer_values_and_later_changes_of_its_run() {
         let mut cache = LruCache::new(10, 1 << 20);
-        let (n, a) = (text("n"), text("a"));
+        let n = text("n");
+        let a = text("a");
         let change =
             |run, at| ReplayedChange { run: RunId::from_u128(run), at: Timestamp::from_unix_millis(at) };
         cache.restore(&n, &a, 1.into(), None, at(0), change(1, 10));
@@ -313,9 +316,11 @@ mod tests {
     proptest! {
         #[test]
         fn bounds_and_accounting_hold(steps in prop::collection::vec((0_u8..4, 0_u8..12, 0_usize..400, 0_u64..9), 1..200)) {
-            let (mut cache, n) = (LruCache::new(5, 1500), text("n"));
+            let mut cache = LruCache::new(5, 1500);
+            let n = text("n");
             for (time, (operation, key, size, ttl)) in steps.into_iter().enumerate() {
-                let (key, now) = (text(&key.to_string()), at(time as u64));
+                let key = text(&key.to_string());
+                let now = at(time as u64);
                 match operation {
                     0 | 1 => {
                         let ttl = (ttl > 0).then(|| Duration::from_secs(ttl));

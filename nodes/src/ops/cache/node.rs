@@ -283,7 +283,8 @@ impl CacheBody {
     fn get_many(&self, keys: Value) -> Result<CacheOutputs> {
         let keys =
             keys.into_list().map_err(|_| operation::missing_input("cache.input", "get_many", "keys"))?;
-        let (mut values, mut missing) = (Map::with_capacity(keys.len()), Vec::new());
+        let mut values = Map::with_capacity(keys.len());
+        let mut missing = Vec::new();
         let (mut entries, now) = self.cache.lock();
         for key in keys {
             let Value::Str(key) = key else {
@@ -295,7 +296,8 @@ impl CacheBody {
                 None => missing.push(key.into()),
             }
         }
-        let (hit, count) = (Some(missing.is_empty()), Some(values.len()));
+        let hit = Some(missing.is_empty());
+        let count = Some(values.len());
         Ok(CacheOutputs {
             hit,
             count,

@@ -59,7 +59,8 @@ async fn tcp(address: &str, policy: &NodePolicy) -> Result<Map> {
 /// Checks the free space of the file system at `path`. Blocks.
 fn disk(path: &Path, min_free_bytes: u64, min_free_percent: f64) -> Result<Map> {
     let stat = statvfs(path).map_err(|error| Error::io(path, error.into()))?;
-    let (free, total) = (stat.f_bavail * stat.f_frsize, stat.f_blocks * stat.f_frsize);
+    let free = stat.f_bavail * stat.f_frsize;
+    let total = stat.f_blocks * stat.f_frsize;
     #[expect(clippy::cast_precision_loss, reason = "a percentage needs no more digits")]
     let percent = if total == 0 { 0.0 } else { free as f64 * 100.0 / total as f64 };
     if free < min_free_bytes || percent < min_free_percent {

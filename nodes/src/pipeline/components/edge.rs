@@ -57,7 +57,8 @@ fn json_transform(setup: &StageSetup<'_>) -> Result<Arc<dyn Component>> {
         return Err(invalid_setting("mapping", &format!("has a target of more than {MAX_DEPTH} parts")));
     }
     inline(move |call, _| {
-        let (source, mut result) = (input_or_all(call, "source"), Map::new());
+        let source = input_or_all(call, "source");
+        let mut result = Map::new();
         for (target, path) in &mapping {
             if !insert_dotted(&mut result, target, find_dotted(&source, path)) {
                 return Err(invalid_setting(
@@ -133,7 +134,8 @@ fn variable_set(setup: &StageSetup<'_>) -> Result<Arc<dyn Component>> {
     let templates: Vec<_> =
         texts.map(|(name, text)| Ok((name.clone(), EdgeTemplate::parse(text)?))).collect::<Result<_>>()?;
     inline(move |call, _| {
-        let (inputs, mut result) = (Value::from(call.inputs.clone()), variables.clone());
+        let inputs = Value::from(call.inputs.clone());
+        let mut result = variables.clone();
         let mut budget = WorkBudget::default();
         for (name, template) in &templates {
             let text = template.render(&inputs)?;

@@ -79,7 +79,8 @@ impl FilterCriteria<'_> {
         };
         let passing = items.iter().zip(verdicts).filter(|(_, verdict)| *verdict != self.is_inverted);
         let passing: Vec<_> = passing.map(|(item, _)| item.clone()).collect();
-        let (count, removed) = (passing.len(), items.len() - passing.len());
+        let count = passing.len();
+        let removed = items.len() - passing.len();
         let reason = format!("Filtered {removed} items, {count} passed");
         Ok(value!({"passed": (count > 0), "data": passing, "filtered_count": removed, "reason": reason}))
     }
@@ -113,7 +114,8 @@ impl FilterCriteria<'_> {
                 Some((_, Ok(true))) => {}
                 Some((_, Err(EvalFailure::Fatal(error)))) => return Err(error),
                 Some((actual, _)) => {
-                    let (expected, actual) = (python::to_text(expected)?, python::to_text(actual)?);
+                    let expected = python::to_text(expected)?;
+                    let actual = python::to_text(actual)?;
                     budget.scan(&expected)?;
                     return Ok((false, format!("Field '{name}': expected {expected}, got {actual}")));
                 }

@@ -144,7 +144,8 @@ impl<'a> TermEvaluator<'a> {
             found.values.push(value);
             return Ok(());
         };
-        let (source, outer) = (self.value(&clause.source)?, self.locals.len());
+        let source = self.value(&clause.source)?;
+        let outer = self.locals.len();
         for value in items(&source, &mut self.budget)?.iter() {
             self.bind(&clause.names, value)?;
             if self.all_hold(&clause.tests)? {
@@ -164,7 +165,8 @@ impl<'a> TermEvaluator<'a> {
             return Ok(());
         }
         let parts = items(value, &mut self.budget)?;
-        let (expected, count) = (names.len(), parts.len());
+        let expected = names.len();
+        let count = parts.len();
         if count > expected {
             return raise(format!("too many values to unpack (expected {expected})"));
         }

@@ -48,7 +48,8 @@ pub(super) fn brace_format(
     arguments: &CallArguments,
     budget: &mut WorkBudget,
 ) -> EvalResult<Value> {
-    let (mut text, mut positions) = (String::new(), 0..);
+    let mut text = String::new();
+    let mut positions = 0..;
     for piece in split_format(pattern)? {
         match piece {
             FormatPiece::Literal(literal) => text.push_str(literal),
@@ -67,7 +68,8 @@ pub(super) fn brace_format(
 /// Returns `pattern % arguments`. A list counts as a tuple.
 pub(super) fn percent_format(pattern: &str, arguments: &Value, budget: &mut WorkBudget) -> EvalResult<Value> {
     let mut values = arguments.as_list().unwrap_or(std::slice::from_ref(arguments)).iter();
-    let (mut text, mut rest) = (String::new(), pattern);
+    let mut text = String::new();
+    let mut rest = pattern;
     while let Some((before, field)) = rest.split_once('%') {
         text.push_str(before);
         let (flags, tail) =

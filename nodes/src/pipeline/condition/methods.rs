@@ -64,7 +64,8 @@ pub(super) fn call(
             budget.container(pairs.collect::<Value>())?
         }
         (Value::List(items), "count") => {
-            let (wanted, mut count) = (arguments.required(0, name)?, 0);
+            let wanted = arguments.required(0, name)?;
+            let mut count = 0;
             for item in items.iter() {
                 count += usize::from(equal(item, &wanted, budget)?);
             }
@@ -133,7 +134,8 @@ fn on_text(text: &str, name: &str, arguments: &CallArguments, budget: &mut WorkB
         "removeprefix" => text.strip_prefix(first()?.as_str()).unwrap_or(text).to_owned(),
         "removesuffix" => text.strip_suffix(first()?.as_str()).unwrap_or(text).to_owned(),
         "replace" => {
-            let (old, new) = (first()?, as_text(&arguments.required(1, name)?)?);
+            let old = first()?;
+            let new = as_text(&arguments.required(1, name)?)?;
             let count = text.matches(old.as_str()).take(limit(arguments.get(2, "count"))?).count();
             budget.reserve_text(count.saturating_mul(new.len()))?;
             text.replacen(old.as_str(), &new, count)
@@ -159,7 +161,8 @@ fn on_text(text: &str, name: &str, arguments: &CallArguments, budget: &mut WorkB
             return has_affix(window, name, &affixes, budget);
         }
         "count" => {
-            let (part, window) = (first()?, search_window(text, arguments)?);
+            let part = first()?;
+            let window = search_window(text, arguments)?;
             return Ok(window.map_or(0, |(_, window)| window.matches(part.as_str()).count()).into());
         }
         "find" | "rfind" | "index" | "rindex" => {
@@ -204,7 +207,8 @@ fn search_range(length: usize, arguments: &CallArguments) -> EvalResult<Option<R
         let distance = usize::try_from(index.unsigned_abs()).unwrap_or(usize::MAX);
         Ok(if index < 0 { length.saturating_sub(distance) } else { distance })
     };
-    let (start, end) = (bound(1, 0)?, bound(2, length)?.min(length));
+    let start = bound(1, 0)?;
+    let end = bound(2, length)?.min(length);
     Ok((start <= end).then_some(start..end))
 }
 
@@ -291,7 +295,8 @@ fn title(text: &str) -> String {
 
 /// Changes the case of each character. `is_upper` receives the previous character and the current one.
 fn recase(text: &str, is_upper: impl Fn(Option<char>, char) -> bool) -> String {
-    let (mut out, mut previous) = (String::with_capacity(text.len()), None);
+    let mut out = String::with_capacity(text.len());
+    let mut previous = None;
     for c in text.chars() {
         if is_upper(previous.replace(c), c) {
             out.extend(c.to_uppercase());
@@ -305,7 +310,8 @@ fn recase(text: &str, is_upper: impl Fn(Option<char>, char) -> bool) -> String {
 /// `isdigit` and its relatives.
 fn is_of_class(text: &str, name: &str) -> bool {
     let all = |test: fn(char) -> bool| !text.is_empty() && text.chars().all(test);
-    let (has_lower, has_upper) = (text.contains(char::is_lowercase), text.contains(char::is_uppercase));
+    let has_lower = text.contains(char::is_lowercase);
+    let has_upper = text.contains(char::is_uppercase);
     match name {
         "isalpha" => all(char::is_alphabetic),
         "isalnum" => all(char::is_alphanumeric),

@@ -183,7 +183,8 @@ pub(crate) fn order(
         (Value::Bool(_), _, Some((a, b))) | (_, Value::Bool(_), Some((a, b))) => Ok(a.partial_cmp(&b)),
         (Value::Str(_), Value::Str(_), _) | (_, _, Some(_)) => Ok(a.partial_cmp(b)),
         _ => {
-            let (a, b) = (type_name(a), type_name(b));
+            let a = type_name(a);
+            let b = type_name(b);
             raise(format!("'{symbol}' not supported between instances of '{a}' and '{b}'"))
         }
     }

@@ -54,7 +54,8 @@ pub(crate) fn arithmetic(symbol: &str, a: &Value, b: &Value, budget: &mut WorkBu
         ("+", Value::Str(a), Value::Str(b)) => budget.text([a.as_str(), b.as_str()].concat()),
         ("+", Value::List(a), Value::List(b)) => budget.container([a.as_slice(), b.as_slice()].concat()),
         ("+", Value::Str(_) | Value::List(_), _) => {
-            let (a, b) = (type_name(a), type_name(b));
+            let a = type_name(a);
+            let b = type_name(b);
             raise(format!("can only concatenate {a} (not \"{b}\") to {a}"))
         }
         ("*", Value::Str(_) | Value::List(_), _) => repeat(a, b, budget),
@@ -69,7 +70,8 @@ pub(crate) fn arithmetic(symbol: &str, a: &Value, b: &Value, budget: &mut WorkBu
             (_, Some((a, b))) if !matches!(symbol, "&" | "|" | "^" | "<<" | ">>") => on_floats(symbol, a, b),
             _ => {
                 let symbol = if symbol == "**" { "** or pow()" } else { symbol };
-                let (a, b) = (type_name(a), type_name(b));
+                let a = type_name(a);
+                let b = type_name(b);
                 raise(format!("unsupported operand type(s) for {symbol}: '{a}' and '{b}'"))
             }
         },
@@ -150,7 +152,8 @@ pub(super) fn compare(symbol: &str, a: Operand, b: Operand, budget: &mut WorkBud
         }
         ("==" | "!=", Operand::Set(_), _) | ("==" | "!=", _, Operand::Set(_)) => None,
         ("==" | "!=" | "is" | "is not", a, b) => {
-            let (a, b) = (a.into_value(), b.into_value());
+            let a = a.into_value();
+            let b = b.into_value();
             let can_match = !symbol.starts_with("is") || a.kind() == b.kind();
             (can_match && equal(&a, &b, budget)?).then_some(Ordering::Equal)
         }

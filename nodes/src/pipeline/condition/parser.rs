@@ -221,7 +221,8 @@ impl TermParser<'_> {
         if self.eat("]") {
             return Ok(Term::Index(Box::new([container, start])));
         }
-        let (stop, step) = (self.slice_bound()?, self.slice_bound()?);
+        let stop = self.slice_bound()?;
+        let step = self.slice_bound()?;
         self.require("]")?;
         Ok(Term::Slice(Box::new([container, start, stop, step])))
     }
@@ -283,7 +284,8 @@ impl TermParser<'_> {
     }
 
     fn clauses(&mut self) -> EvalResult<Vec<ForClause>> {
-        let (depth, mut clauses) = (self.depth, Vec::new());
+        let depth = self.depth;
+        let mut clauses = Vec::new();
         while self.eat("for") {
             self.deepen()?;
             let has_parentheses = self.eat("(");
@@ -296,7 +298,8 @@ impl TermParser<'_> {
                 self.require(")")?;
             }
             self.require("in")?;
-            let (source, mut tests) = (self.operation(OR)?, Vec::new());
+            let source = self.operation(OR)?;
+            let mut tests = Vec::new();
             while self.eat("if") {
                 tests.push(self.operation(OR)?);
             }

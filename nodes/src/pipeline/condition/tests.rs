@@ -103,7 +103,8 @@ fn exception_drops_only_its_item() {
 
 #[test]
 fn edge_dialect_has_inputs_and_methods_but_no_functions() {
-    let (items, inputs) = ([value!("ab")], value!({"start": "a"}).into_map().unwrap());
+    let items = [value!("ab")];
+    let inputs = value!({"start": "a"}).into_map().unwrap();
     let test = |source| Condition::parse_edge(source).unwrap().test_each(&items, &inputs).unwrap();
     assert_eq!(test("item.startswith(start)"), [Some(true)]);
     assert_eq!(test("len(item) > 1"), [None]);

@@ -55,8 +55,9 @@ pub(super) fn catch_body(node: ControlNode) -> Body {
         let node = Arc::clone(&node);
         async move {
             let number = |field| node.state(field, &inputs).as_u64().unwrap_or_default();
-            let (retries, max_retries, delay_ms) =
-                (number("retries"), number("max_retries"), number("delay_ms"));
+            let retries = number("retries");
+            let max_retries = number("max_retries");
+            let delay_ms = number("delay_ms");
             if retries >= max_retries || !node.runtime.layout.halt(&inputs).is_some_and(Halt::is_error) {
                 return catch(&node, &inputs);
             }

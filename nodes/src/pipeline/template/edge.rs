@@ -19,7 +19,8 @@ impl EdgeTemplate {
     /// Kind `Limit`, code `pipeline.template.limit`.
     pub(crate) fn parse(text: &str) -> Result<Self> {
         let mut placeholders = Vec::new();
-        let (mut start, mut from) = (0, 0);
+        let mut start = 0;
+        let mut from = 0;
         while let Some(offset) = text[from..].find("{{") {
             let open = from + offset;
             let rest = &text[open + 2..];

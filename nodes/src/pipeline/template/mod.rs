@@ -164,7 +164,8 @@ impl TemplatePart {
         if before.trim().is_empty() && after.trim().is_empty() {
             return Some(Self::Lone(Reference::parse(path)));
         }
-        let (mut pieces, mut rest) = (Vec::new(), text);
+        let mut pieces = Vec::new();
+        let mut rest = text;
         while let Some((before, path, after)) = split_placeholder(rest) {
             pieces
                 .extend([TextPiece::Literal(before.into()), TextPiece::Placeholder(Reference::parse(path))]);

@@ -165,7 +165,8 @@ pub(crate) fn slice_positions(
     let (low, high) = if step > 0 { (0, length) } else { (-1, length - 1) };
     let clamp = |bound: i64| if bound < 0 { bound + length } else { bound }.clamp(low, high);
     let (first, end) = if step > 0 { (low, high) } else { (high, low) };
-    let (first, end) = (start.map_or(first, clamp), stop.map_or(end, clamp));
+    let first = start.map_or(first, clamp);
+    let end = stop.map_or(end, clamp);
     std::iter::successors(Some(first), move |position| position.checked_add(step))
         .take_while(move |&position| if step > 0 { position < end } else { position > end })
         .filter_map(|position| usize::try_from(position).ok())

@@ -71,7 +71,8 @@ impl Compiler<'_> {
         after: &[Port],
     ) -> Result<CompiledStage> {
         let Definition { stages, structure, output_stage, .. } = around.pipeline;
-        let (stage, members) = (&stages[position], structure.members[position].concat());
+        let stage = &stages[position];
+        let members = structure.members[position].concat();
         let id = around.node_id(&stage.id);
         let (open, mut inner) = self.open_block(stage, ControlStep::OpenLoop, around, after)?;
         if let Some(item) = &around.item {

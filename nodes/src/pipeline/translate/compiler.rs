@@ -112,7 +112,8 @@ impl<'s> Compiler<'s> {
         }
         let mut controls: BTreeMap<usize, Port> = BTreeMap::new();
         // The stage outside all blocks that each id belongs to, and the stages that no other one follows yet.
-        let (mut owners, mut last) = (BTreeMap::<Text, usize>::new(), BTreeSet::new());
+        let mut owners = BTreeMap::<Text, usize>::new();
+        let mut last = BTreeSet::new();
         // A `return` ends all later waves, whether or not they depend on it.
         let mut returns: Vec<usize> = Vec::new();
         for wave in &structure.waves {

@@ -114,7 +114,8 @@ impl Definition {
             return Err(abstract_error(&format!("the pipeline `{name}`")).at("abstract"));
         }
         let dialect = dialect::detect(fields, entries(fields, "stages")?);
-        let (mut stages, mut warnings) = (Vec::new(), Vec::new());
+        let mut stages = Vec::new();
+        let mut warnings = Vec::new();
         for list in ["stages", "compositions"] {
             for (index, entry) in entries(fields, list)?.iter().enumerate() {
                 let place = format!("{list}[{index}]");

@@ -109,7 +109,8 @@ impl Structure {
                 if waves[target] >= waves[block] && !earlier.contains(&target) {
                     dependencies[target].insert(block);
                 } else {
-                    let (target, branch) = (&stages[target].id, &stages[block].id);
+                    let target = &stages[target].id;
+                    let branch = &stages[block].id;
                     warnings.push(format!(
                         "stage `{target}` runs before `{branch}`, which therefore cannot skip it"
                     ));
@@ -134,7 +135,8 @@ struct StageIndex<'d> {
 
 impl<'d> StageIndex<'d> {
     fn new(stages: &'d [StageDefinition]) -> Result<Self> {
-        let (mut positions, mut links) = (HashMap::new(), 0);
+        let mut positions = HashMap::new();
+        let mut links = 0;
         for (position, stage) in stages.iter().enumerate() {
             if positions.insert(stage.id.as_str(), position).is_some() {
                 return Err(stage.locate(&invalid("another stage has the same id")));
@@ -224,7 +226,8 @@ impl<'d> StageIndex<'d> {
 
 /// Returns all stages in the order of the definition, except that each follows those that `before` lists for it.
 fn sort(before: &Relation, stages: &[StageDefinition]) -> Result<Vec<usize>> {
-    let (mut is_visited, mut is_sorted) = (vec![false; before.len()], vec![false; before.len()]);
+    let mut is_visited = vec![false; before.len()];
+    let mut is_sorted = vec![false; before.len()];
     let mut order = Vec::with_capacity(before.len());
     for root in 0..before.len() {
         if std::mem::replace(&mut is_visited[root], true) {
@@ -267,7 +270,8 @@ fn wave_numbers(dependencies: &Relation, stages: &[StageDefinition]) -> Result<V
 
 /// Returns the stages to which `relation` leads from `start` in one or more steps.
 fn reachable(relation: &Relation, start: usize) -> BTreeSet<usize> {
-    let (mut is_reached, mut pending) = (vec![false; relation.len()], vec![start]);
+    let mut is_reached = vec![false; relation.len()];
+    let mut pending = vec![start];
     while let Some(stage) = pending.pop() {
         pending
             .extend(relation[stage].iter().filter(|next| !std::mem::replace(&mut is_reached[**next], true)));

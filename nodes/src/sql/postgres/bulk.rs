@@ -68,9 +68,12 @@ impl PostgresConnection {
 
 /// Returns the row source of the statement: `SELECT CAST(r.c1 AS INT4), .. FROM unnest($1::text[], ..) AS r(c1, ..)`.
 fn unnest_source(types: &[PgTypeInfo]) -> String {
-    let (mut casts, mut lists, mut names) = (String::new(), String::new(), String::new());
+    let mut casts = String::new();
+    let mut lists = String::new();
+    let mut names = String::new();
     for (index, type_info) in types.iter().enumerate() {
-        let (comma, number) = (if index == 0 { "" } else { ", " }, index + 1);
+        let comma = if index == 0 { "" } else { ", " };
+        let number = index + 1;
         write(&mut casts, format_args!("{comma}CAST(r.c{number} AS {})", bind::type_name(type_info)));
         write(&mut lists, format_args!("{comma}${number}::text[]"));
         write(&mut names, format_args!("{comma}c{number}"));
@@ -83,7 +86,9 @@ fn encode_text_array<'a>(
     type_info: &PgTypeInfo,
     values: impl Iterator<Item = &'a Value>,
 ) -> kailash_core::Result<Vec<u8>> {
-    let (mut count, mut has_nulls, mut items) = (0_i32, 0_i32, Vec::new());
+    let mut count = 0_i32;
+    let mut has_nulls = 0_i32;
+    let mut items = Vec::new();
     for value in values {
         count += 1;
         if value.is_null() {

@@ -9,7 +9,8 @@ pub(super) fn decode(bytes: &[u8]) -> Option<String> {
     let (micros, rest) = bytes.split_first_chunk()?;
     let (days, months) = rest.split_first_chunk()?;
     let micros = i64::from_be_bytes(*micros);
-    let (days, months) = (i32::from_be_bytes(*days), i32::from_be_bytes(months.try_into().ok()?));
+    let days = i32::from_be_bytes(*days);
+    let months = i32::from_be_bytes(months.try_into().ok()?);
     let mut text = String::from("P");
     let mut part = |number: i64, unit: char| {
         if number != 0 {
@@ -31,7 +32,8 @@ pub(super) fn decode(bytes: &[u8]) -> Option<String> {
         let rest = micros % (60 * MICROS_PER_SECOND);
         if rest != 0 {
             let sign = if rest < 0 { "-" } else { "" };
-            let (seconds, fraction) = ((rest / MICROS_PER_SECOND).abs(), (rest % MICROS_PER_SECOND).abs());
+            let seconds = (rest / MICROS_PER_SECOND).abs();
+            let fraction = (rest % MICROS_PER_SECOND).abs();
             let fraction = format!(".{fraction:06}");
             write(
                 &mut text,

@@ -4,7 +4,10 @@
 /// hold.
 pub(super) fn decode(bytes: &[u8]) -> Option<String> {
     let mut words = bytes.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
-    let (count, weight, sign, scale) = (words.next()?, words.next()?, words.next()?, words.next()?);
+    let count = words.next()?;
+    let weight = words.next()?;
+    let sign = words.next()?;
+    let scale = words.next()?;
     match sign {
         0xC000 => return Some("NaN".into()),
         0xD000 => return Some("Infinity".into()),

@@ -22,7 +22,8 @@ pub(super) fn date(bytes: [u8; 4]) -> Option<String> {
 /// Decodes a TIME: microseconds since midnight.
 pub(super) fn time(bytes: [u8; 8]) -> String {
     let micros = i64::from_be_bytes(bytes);
-    let (seconds, fraction) = (micros / MICROS_PER_SECOND, micros % MICROS_PER_SECOND);
+    let seconds = micros / MICROS_PER_SECOND;
+    let fraction = micros % MICROS_PER_SECOND;
     let text = format!("{:02}:{:02}:{:02}.{fraction:06}", seconds / 3600, seconds / 60 % 60, seconds % 60);
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }

@@ -70,7 +70,8 @@ mod needs_postgres {
     async fn exhausted_pool_is_reported() {
         let db = TestDatabase::postgres().await;
         let config = value!({"pool_size": 1, "timeout_s": 0.3});
-        let (slow, next) = (db.node(value!({"pool_size": 1, "timeout_s": 20})), db.node(config));
+        let slow = db.node(value!({"pool_size": 1, "timeout_s": 20}));
+        let next = db.node(config);
         let blocked = async {
             let query =
                 "SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query LIKE '%sleep(_00)%'";

@@ -41,7 +41,8 @@ async fn node_passes_json_and_bytes() {
     let data = value!({"a": [1, 2.5, "ü", null]});
     let json = node(value!({"base64": (STANDARD.encode(echo("call")) + "\n")})).unwrap();
     assert_eq!(call(&json, data.clone()).await.unwrap(), data);
-    let (bytes, data) = (node(value!({"wat": (echo("call_bytes"))})).unwrap(), Value::bytes(vec![0, 255]));
+    let bytes = node(value!({"wat": (echo("call_bytes"))})).unwrap();
+    let data = Value::bytes(vec![0, 255]);
     assert_eq!(call(&bytes, data.clone()).await.unwrap(), data);
 }
 
@@ -165,7 +166,8 @@ async fn requests_reach_only_granted_hosts_and_follow_no_redirects() {
         (memory (export "memory") 1)
         (func (export "alloc") (param i32) (result i32) (i32.const 0))
         (func (export "call") (param i32 i32) (result i64) (call $http (local.get 0) (local.get 1))))"#;
-    let (granted, other) = (MockServer::start().await, MockServer::start().await);
+    let granted = MockServer::start().await;
+    let other = MockServer::start().await;
     let redirect = ResponseTemplate::new(307).insert_header("location", other.uri()).set_body_string("moved");
     let expected = Mock::given(matchers::method("POST")).and(matchers::header("x-unit", "C"));
     expected.and(matchers::body_string("25")).respond_with(redirect).mount(&granted).await;

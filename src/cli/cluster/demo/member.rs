@@ -35,7 +35,8 @@ pub(super) struct DemoMember {
 impl DemoMember {
     pub(super) fn start(root: &Path, number: u8, first: &str, peers: &str) -> Result<Self> {
         let name = format!("edge-{number}");
-        let (data, http) = (root.join(&name), free_address()?);
+        let data = root.join(&name);
+        let http = free_address()?;
         crate::host::private_folder(&data).map_err(Refusal::from)?;
         let peers = (peers.to_owned(), first.to_owned());
         let child = spawn(&name, &data, &peers, &http)?;

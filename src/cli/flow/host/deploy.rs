@@ -170,9 +170,11 @@ fn deploy_to_cluster(args: &DeployArgs, loaded: HostDocument, rules: &[String]) 
     }
     let place = parse_rules(&workflow, rules).map_err(Refusal::from)?;
     warn_of_unpinned_files(&workflow, &place)?;
-    let (clients, name) = (args.engines.clients()?, encode_segment(workflow.name()));
+    let clients = args.engines.clients()?;
+    let name = encode_segment(workflow.name());
     let deployed = async {
-        let (client, path) = (&clients[0], format!("flows/{name}"));
+        let client = &clients[0];
+        let path = format!("flows/{name}");
         let _: IgnoredAny = client.send_json(Method::PUT, &format!("workflows/{name}"), &document).await?;
         let request = json!({ "parameters": parameters, "place": place });
         client.send_json::<FlowDetails>(Method::PUT, &path, &request).await
@@ -210,7 +212,8 @@ fn deploy_to_engines(args: &DeployArgs, loaded: HostDocument) -> Result<()> {
         .engines
         .assign_nodes(&nodes, &FlowRuntime::cycle_groups(&workflow), &args.at)
         .map_err(Refusal::from)?;
-    let (clients, secret) = (args.engines.clients()?, random_hex::<32>().map_err(Refusal::from)?);
+    let clients = args.engines.clients()?;
+    let secret = random_hex::<32>().map_err(Refusal::from)?;
     let name = encode_segment(workflow.name());
     let deployed = async {
         // Register the workflow on all hosts first, so that an unsupported one fails before any host starts the flow.

@@ -94,8 +94,8 @@ mod tests {
     use super::*;
 
     fn engines(engines: &str) -> EngineOptions {
-        let (host, engines) =
-            (HostOptions::default(), engines.split_terminator(',').map(str::to_owned).collect());
+        let host = HostOptions::default();
+        let engines = engines.split_terminator(',').map(str::to_owned).collect();
         EngineOptions { host, engines }
     }
 

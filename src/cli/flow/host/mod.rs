@@ -40,7 +40,8 @@ pub(super) struct FlowArgs {
 impl FlowArgs {
     /// Fetches the flow from each host, with `None` for a host whose request fails. Fails only if all requests fail.
     async fn fetch(&self, clients: &[HostClient]) -> Result<Vec<Option<FlowDetails>>, ClientError> {
-        let (path, mut last_error) = (format!("flows/{}", encode_segment(&self.name)), None);
+        let path = format!("flows/{}", encode_segment(&self.name));
+        let mut last_error = None;
         let mut flows = Vec::new();
         for client in clients {
             let response = client.get_json(&path, &[]).await;
@@ -65,7 +66,8 @@ pub(super) struct ListArgs {
 
 /// Runs `kailash flow stop`, `restart` or `remove`. Sends the request to every host, even if one of them fails.
 pub(super) fn change(args: &FlowArgs, action: &str) -> Result<ExitCode> {
-    let (path, mut first_error) = (format!("flows/{}", encode_segment(&args.name)), None);
+    let path = format!("flows/{}", encode_segment(&args.name));
+    let mut first_error = None;
     for client in args.engines.clients()? {
         let changed = if action == "remove" {
             let removed = block_on(client.send_empty(Method::DELETE, &path))?;
@@ -93,7 +95,8 @@ fn print_status(flow: &FlowOverview) -> std::io::Result<()> {
 pub(super) fn list(args: &ListArgs) -> Result<ExitCode> {
     let client = args.host.client()?;
     let FlowListResponse { flows } = block_on(client.get_json("flows", &[]))?.map_err(Refusal::from)?;
-    let (mut out, paint) = (out(), TermPainter::stdout());
+    let mut out = out();
+    let paint = TermPainter::stdout();
     if args.json {
         writeln!(out, "{}", serde_json::to_string(&flows)?)?;
     } else if flows.is_empty() {
@@ -147,7 +150,8 @@ pub(super) fn logs(args: &FlowArgs) -> Result<ExitCode> {
         }
         for node in flow.nodes {
             if let Some(error) = node.error {
-                let (node, failed) = (sanitize(&node.node), node.failed);
+                let failed = node.failed;
+                let node = sanitize(&node.node);
                 writeln!(out, "node {node}: {failed} items failed, the last with {}", sanitize(&error))?;
             }
         }

@@ -102,7 +102,9 @@ impl HostClient {
 
     /// Fetches the journaled history of a run. It is empty if the host has no journal.
     pub(super) async fn history(&self, run: RunId) -> Result<Vec<UnitHistoryEntry>, ClientError> {
-        let (path, mut entries, mut from) = (format!("runs/{run}/history"), Vec::new(), Some(0));
+        let path = format!("runs/{run}/history");
+        let mut entries = Vec::new();
+        let mut from = Some(0);
         while let Some(position) = from {
             let page = self.get_json::<HistoryResponse>(&path, &[("from", position.to_string())]).await?;
             entries.extend(page.history);

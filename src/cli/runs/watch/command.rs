@@ -153,7 +153,8 @@ struct ScreenWatcher {
 
 impl ScreenWatcher {
     async fn watch(mut self) -> Result<ExitCode> {
-        let (clock, mut resized) = (SystemClock::default(), signal(SignalKind::window_change())?);
+        let clock = SystemClock::default();
+        let mut resized = signal(SignalKind::window_change())?;
         // Open the screen only after the first update.
         let Some(first) = self.updates.recv().await else { return Ok(ExitCode::FAILURE) };
         if let FeedUpdate::Refused(issue) = first {
@@ -163,7 +164,8 @@ impl ScreenWatcher {
         let mut screen = Some(AlternateScreen::open()?);
         let mut frames = tokio::time::interval(FRAME_INTERVAL);
         frames.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut refused, mut stop) = (None, false);
+        let mut refused = None;
+        let mut stop = false;
         while self.model.final_status().is_none() && refused.is_none() && !stop {
             tokio::select! {
                 biased;

@@ -75,7 +75,8 @@ impl EventFeed {
     /// Sends updates until the receiver closes or the host rejects a request. An unreachable host is fatal only before
     /// the first connection.
     pub(super) async fn run(self) {
-        let (mut failures, mut has_connected) = (0, false);
+        let mut failures = 0;
+        let mut has_connected = false;
         loop {
             let mut connected = false;
             let Err(end) = self.follow(&mut connected).await;
@@ -105,7 +106,9 @@ impl EventFeed {
         let mut events = self.client.events(self.run).await?;
         self.send_snapshot().await?;
         *connected = true;
-        let (mut parser, mut snapshot_at, mut missed) = (SseParser::default(), Instant::now(), false);
+        let mut parser = SseParser::default();
+        let mut snapshot_at = Instant::now();
+        let mut missed = false;
         loop {
             for message in self.messages(&mut events, &mut parser).await? {
                 missed |= message.event == "lagged";

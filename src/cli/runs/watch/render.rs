@@ -99,7 +99,8 @@ impl WatchRenderer {
         let elapsed =
             run.started.map(|started| format_duration(now.saturating_since(started))).unwrap_or_default();
         let failed = run.count(NodeState::Failed);
-        let (id_cells, activity) = (id_and_workflow(run, name_width), describe_activity(run));
+        let id_cells = id_and_workflow(run, name_width);
+        let activity = describe_activity(run);
         let prefix = format!("{id_cells}  {elapsed:>8}  {:>9}  ", node_counts(run));
         let failed_text = format!("{:>6}", if failed > 0 { failed.to_string() } else { String::new() });
         let left = self.width.saturating_sub(columns(&prefix) + 8);
@@ -291,7 +292,8 @@ fn bar(done: u64, total: Option<u64>) -> String {
 
 /// Formats a duration in at most eight columns.
 pub(super) fn format_duration(duration: Duration) -> String {
-    let (millis, seconds) = (duration.as_secs_f64() * 1e3, duration.as_secs());
+    let millis = duration.as_secs_f64() * 1e3;
+    let seconds = duration.as_secs();
     match seconds {
         0 if millis < 10.0 => format!("{millis:.1} ms"),
         0 => format!("{millis:.0} ms"),

@@ -122,11 +122,14 @@ async fn serve(seed: u64) -> (SharedHub, String) {
 #[tokio::test]
 async fn each_result_reaches_the_hub_or_the_dead_letters_whatever_fails() {
     for seed in 0..4 {
-        let ((hub, url), data) = (serve(seed).await, tempfile::tempdir().unwrap());
-        let (settings, mut random) = ([url.as_str(), "edge.api_key=k"], StdRng::seed_from_u64(seed));
+        let (hub, url) = serve(seed).await;
+        let data = tempfile::tempdir().unwrap();
+        let settings = [url.as_str(), "edge.api_key=k"];
+        let mut random = StdRng::seed_from_u64(seed);
         let mut running = start(data.path(), &settings).await;
         cache_echo(&running.1).await;
-        let (mut wanted, mut unwanted) = (BTreeSet::new(), BTreeSet::new());
+        let mut wanted = BTreeSet::new();
+        let mut unwanted = BTreeSet::new();
         for step in 1..=150 {
             match random.random_range(0..20) {
                 0 => unwanted.insert(echo(&running.1, UNWANTED).await),
@@ -197,7 +200,8 @@ async fn dropped_results_exclude_those_that_the_hub_got_before_a_crash() {
 
 #[tokio::test]
 async fn alerts_warnings_and_samples_reach_the_hub() {
-    let ((hub, url), data) = (serve(0).await, tempfile::tempdir().unwrap());
+    let (hub, url) = serve(0).await;
+    let data = tempfile::tempdir().unwrap();
     hub.lock().unwrap().fault_rate = 0.0;
     hub.lock().unwrap().is_strict = false;
     let (host, device) = start(data.path(), &[&url, "edge.api_key=k", "monitor.interval_s=1"]).await;

@@ -47,7 +47,8 @@ async fn echo(device: &Device, text: &str) -> RunId {
 
 /// Returns the stored results, oldest first.
 async fn all_results(device: &Device) -> Vec<StoredResult> {
-    let (mut all, mut filter) = (Vec::new(), ResultFilter { limit: 7, ..ResultFilter::default() });
+    let mut all = Vec::new();
+    let mut filter = ResultFilter { limit: 7, ..ResultFilter::default() };
     loop {
         let page = device.results(filter.clone()).await.unwrap();
         all.extend(page.results);

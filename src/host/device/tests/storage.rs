@@ -67,7 +67,9 @@ async fn run_that_is_submitted_as_a_workflow_is_stored_and_an_unstored_one_is_no
     device.execute("echo", text_input("a"), options).await.unwrap();
     let registered = host.workflows.newest("echo").unwrap();
     let params: Params = kailash_nodes::pipeline::params(&registered.workflow, text_input("b"));
-    let (workflow, version, priority) = (registered.workflow, registered.number, Default::default());
+    let workflow = registered.workflow;
+    let version = registered.number;
+    let priority = Default::default();
     let request = Request { workflow, version, params, priority, key: None, listened: false, parent: None };
     let run = host.runs.execute(request).await.unwrap().ended.run;
     assert_eq!(all_ids(&device).await, [run]);
@@ -117,7 +119,8 @@ async fn full_outbox_drops_and_counts_its_oldest_results() {
         runs.push(echo(&device, &"x".repeat(20_000)).await);
         assert!(folder_bytes(&data.path().join("results/log")) <= (1 << 20) + 64_000);
     }
-    let (status, kept) = (device.status(), all_ids(&device).await);
+    let status = device.status();
+    let kept = all_ids(&device).await;
     assert!((40..=52).contains(&kept.len()), "{} results", kept.len());
     assert_eq!(kept, runs[runs.len() - kept.len()..]);
     assert_eq!(
@@ -154,7 +157,8 @@ async fn full_outbox_rejects_runs_until_results_are_delivered() {
     let data = tempfile::tempdir().unwrap();
     let (_host, device) = start(data.path(), &["edge.outbox_mb=1", "edge.when_full=reject_runs"]).await;
     cache_echo(&device).await;
-    let (text, mut accepted) = ("x".repeat(20_000), 0);
+    let text = "x".repeat(20_000);
+    let mut accepted = 0;
     let error = loop {
         match device.execute("echo", text_input(&text), ExecuteOptions::default()).await {
             Ok(_) if accepted < 60 => accepted += 1,

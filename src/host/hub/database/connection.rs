@@ -197,7 +197,8 @@ impl Drop for HubConnection {
 /// Splits `rows` into statements, each with its parameters.
 fn statements(sql: &str, rows: Vec<Vec<SqlParam>>) -> Vec<(String, Vec<SqlParam>)> {
     let tuple = format!("({})", vec!["?"; rows.first().map_or(0, Vec::len)].join(","));
-    let (mut rows, mut statements) = (rows.into_iter(), Vec::new());
+    let mut rows = rows.into_iter();
+    let mut statements = Vec::new();
     while let Some(exponent) = rows.len().min(MAX_STATEMENT_ROWS).checked_ilog2() {
         let values = format!("VALUES {}", vec![tuple.as_str(); 1 << exponent].join(","));
         statements

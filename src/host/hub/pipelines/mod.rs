@@ -70,7 +70,8 @@ impl PipelineRow {
                    published = excluded.published, earlier = excluded.earlier, target = excluded.target, \
                    updated_ms = excluded.updated_ms";
         self.updated_at = Timestamp::from_unix_millis(now.unix_millis());
-        let (earlier, target) = (to_json(&self.earlier)?, to_json(&self.target)?);
+        let earlier = to_json(&self.earlier)?;
+        let target = to_json(&self.target)?;
         let row = params![&self.name, self.latest, self.published, earlier, target, now];
         transaction.execute(sql, row).await.map(drop)
     }

@@ -43,7 +43,8 @@ impl Hub {
         let version = request.version.unwrap_or(stored.latest);
         let row = stored.version(&mut connection, version, "hash, content").await?;
         drop(connection);
-        let (hash, content) = (row.text("hash")?, row.msgpack::<SharedPipeline>("content")?);
+        let hash = row.text("hash")?;
+        let content = row.msgpack::<SharedPipeline>("content")?;
         let sample = || content.document.get("sample_input").and_then(Value::as_map).cloned();
         let inputs = request.inputs.or_else(sample).unwrap_or_default();
         let workflow = self.build(content).await?.map_err(RunError::Refused)?;

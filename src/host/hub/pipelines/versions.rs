@@ -61,7 +61,8 @@ impl Hub {
         }
         pipeline.latest += 1;
         pipeline.save(&mut transaction, self.now()).await?;
-        let (version, created_at) = (pipeline.latest, pipeline.updated_at);
+        let version = pipeline.latest;
+        let created_at = pipeline.updated_at;
         let sql = "INSERT INTO hub_versions (pipeline, version, hash, created_ms, has_stages, content) \
                    VALUES (?, ?, ?, ?, ?, ?)";
         transaction.execute(sql, params![name, version, &hash, created_at, has_stages, encoded]).await?;
@@ -133,7 +134,8 @@ impl Hub {
                 .with_retry(Retry::Never)
                 .with_hint("remove one that is no longer needed"));
         }
-        let (name, updated_at) = (name.into(), self.now());
+        let name = name.into();
+        let updated_at = self.now();
         Ok(PipelineRow { name, latest: 0, published: 0, earlier: Vec::new(), target: None, updated_at })
     }
 }

@@ -81,15 +81,17 @@ impl ReplicaLease<'_> {
 
     /// Stores the changes durably.
     async fn save(&mut self) -> Result<()> {
-        let (hub, state) = (self.hub, self.get()?);
+        let hub = self.hub;
+        let state = self.get()?;
         if state.unsaved.is_empty() {
             return Ok(());
         }
-        let (size, token) = (state.replica.size(), random_token()?);
+        let size = state.replica.size();
+        let token = random_token()?;
         let total = |records: &[Bytes]| records.iter().map(|record| record.len() as u64).sum::<u64>();
         let mut records = state.unsaved.clone();
-        let (mut count, mut bytes) =
-            (state.stored_records + records.len(), state.stored_bytes + total(&records));
+        let mut count = state.stored_records + records.len();
+        let mut bytes = state.stored_bytes + total(&records);
         let compacts = count > MAX_RECORDS || bytes > 2 * size.bytes + MIN_OUTDATED_BYTES;
         if compacts {
             records = state.replica.snapshot().collect::<Result<_>>()?;
@@ -147,8 +149,8 @@ impl Hub {
         for row in rows {
             records.push(Bytes::copy_from_slice(row.bytes("record")?));
         }
-        let (stored_records, stored_bytes) =
-            (records.len(), records.iter().map(|record| record.len() as u64).sum());
+        let stored_records = records.len();
+        let stored_bytes = records.iter().map(|record| record.len() as u64).sum();
 
         let mut settings = Settings::new(HUB, MergeType::LastWrite);
         // The hub's version is shown, whatever the device's clock says; the other is reported as a conflict.

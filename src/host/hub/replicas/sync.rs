@@ -34,7 +34,8 @@ impl Hub {
         {
             return Err(limit(format!("a batch of changes may have {MAX_BATCH_BYTES} bytes, not {bytes}")));
         }
-        let (pull, batch) = (Pull::decode(request.pull)?, request.batch.map(Batch::decode).transpose()?);
+        let pull = Pull::decode(request.pull)?;
+        let batch = request.batch.map(Batch::decode).transpose()?;
         let catalog = self.catalog(state.catalog_token).await?;
         let releases: Vec<_> = catalog.assigned(&state.name, &state.labels).collect();
 
@@ -64,9 +65,11 @@ impl Hub {
     /// Writes the releases that the device lacks or that differ from those written last, and deletes the pipelines that
     /// are no longer assigned. The device's edit of any other pipeline stays.
     async fn deliver(&self, state: &mut DeviceReplica, releases: &[&PipelineRelease]) -> Result<()> {
-        let (mut delivered, mut writes) = (BTreeMap::new(), Vec::new());
+        let mut delivered = BTreeMap::new();
+        let mut writes = Vec::new();
         for release in releases {
-            let (name, stamp) = (release.name(), release.stamp());
+            let name = release.name();
+            let stamp = release.stamp();
             let key = key_of(name);
             if state.delivered.get(name) != Some(&stamp) || !matches!(state.replica.get(&key), Ok(Some(_))) {
                 let content = self.released_content(release).await?.ok_or_else(changed_meanwhile)?;
@@ -101,7 +104,8 @@ fn admit(state: &mut DeviceReplica, batch: Batch, now: Timestamp, max_bytes: u64
     let record = state.replica.admit(DEVICE, batch, now)?;
     // The stored size also covers what the size in memory does not count, such as the list of sessions. Up to twice the
     // memory, it may be outdated records.
-    let (memory, history) = (state.replica.size().bytes, state.stored_bytes / 3);
+    let memory = state.replica.size().bytes;
+    let history = state.stored_bytes / 3;
     let used = if has_entries { memory.max(history) } else { history };
     if used >= max_bytes && record.as_ref().is_some_and(|record| record.needs_storage()) {
         let message =

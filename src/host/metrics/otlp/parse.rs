@@ -86,7 +86,8 @@ fn parse_labels(text: &str) -> Option<(Labels<'_>, &str)> {
 
 /// Unescapes `text` up to the closing quote. Also returns the text after that quote, if there is one.
 fn unescape(text: &str) -> (String, Option<&str>) {
-    let (mut value, mut chars) = (String::new(), text.chars());
+    let mut value = String::new();
+    let mut chars = text.chars();
     while let Some(character) = chars.next() {
         match character {
             '"' => return (value, Some(chars.as_str())),
@@ -116,7 +117,8 @@ mod tests {
     #[test]
     fn labels_with_special_characters_round_trip() {
         let mut registry = Registry::with_prefix("kailash");
-        let (requests, waiting) = (Labelled::<Vec<(String, String)>, Counter>::default(), <Gauge>::default());
+        let requests = Labelled::<Vec<(String, String)>, Counter>::default();
+        let waiting = <Gauge>::default();
         registry.register("asked", "What was asked", requests.clone());
         registry.register("waiting", "What waits", waiting.clone());
         let label = |name: &str, value: &str| (name.to_owned(), value.to_owned());
@@ -136,7 +138,8 @@ mod tests {
 
     #[test]
     fn a_histogram_lists_its_sum_and_count_before_its_buckets() {
-        let (mut registry, duration) = (Registry::default(), Histogram::new([0.5]));
+        let mut registry = Registry::default();
+        let duration = Histogram::new([0.5]);
         registry.register_with_unit("took", "Time", Unit::Seconds, duration.clone());
         [0.25, 0.25, 2.0].into_iter().for_each(|seconds| duration.observe(seconds));
         let mut text = String::new();

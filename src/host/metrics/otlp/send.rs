@@ -140,7 +140,8 @@ impl MetricsExporter {
         let body = ExportMetricsServiceResponse::decode(body).unwrap_or_default();
         match body.partial_success {
             Some(partial) if partial.rejected_data_points > 0 => {
-                let (count, reason) = (partial.rejected_data_points, partial.error_message);
+                let count = partial.rejected_data_points;
+                let reason = partial.error_message;
                 Err(failed(format!("the collector rejected {count} points: {reason}")))
             }
             _ => Ok(()),

@@ -102,8 +102,10 @@ impl Manifest {
         if !(1..=MAX_ENTRIES).contains(&entries.len()) || !entries[0].path.is_empty() {
             return Err(invalid_request("the list of files is too long, or has no root"));
         }
-        let (mut folders, mut bytes) = (HashSet::new(), 0_u64);
-        let (mut shared, mut exact) = (blake3::Hasher::new(), blake3::Hasher::new());
+        let mut folders = HashSet::new();
+        let mut bytes = 0_u64;
+        let mut shared = blake3::Hasher::new();
+        let mut exact = blake3::Hasher::new();
         for (index, entry) in entries.iter().enumerate() {
             let path = entry.path.as_str();
             let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
@@ -130,7 +132,8 @@ impl Manifest {
 
     /// Lists the file or folder `root`. Blocks.
     pub(super) fn scan(root: &Path) -> Result<Self> {
-        let (mut entries, mut pending) = (Vec::new(), vec![String::new()]);
+        let mut entries = Vec::new();
+        let mut pending = vec![String::new()];
         while let Some(relative) = pending.pop() {
             let path = join(root, &relative);
             let metadata = path.symlink_metadata().map_err(|error| read_error(&path, &error))?;
@@ -155,13 +158,15 @@ impl Manifest {
 
     /// Reads all files and returns their BLAKE3 hash. For a single file, that is the hash of its bytes. Blocks.
     pub(super) fn content_hash(&self, root: &Path, turn: &CancellationToken) -> Result<Text> {
-        let (mut tree, mut buffer) = (blake3::Hasher::new(), vec![0; HASH_BUFFER_BYTES]);
+        let mut tree = blake3::Hasher::new();
+        let mut buffer = vec![0; HASH_BUFFER_BYTES];
         for entry in &self.entries {
             entry.hash_name(&mut tree);
             if entry.is_folder() {
                 continue;
             }
-            let (mut file, mut hasher) = (entry.open(root)?.take(entry.bytes), blake3::Hasher::new());
+            let mut file = entry.open(root)?.take(entry.bytes);
+            let mut hasher = blake3::Hasher::new();
             loop {
                 check_turn(turn)?;
                 match file.read(&mut buffer).map_err(|error| read_error(&entry.path_in(root), &error))? {

@@ -100,7 +100,8 @@ impl FileStore {
     /// Returns the size of a workload, unless it is missing or no migration may move it from here.
     async fn size(&self, workload: &Workload) -> Result<Option<u64>> {
         until_unchanged(|| {
-            let (data, workload) = (self.data.clone(), workload.clone());
+            let data = self.data.clone();
+            let workload = workload.clone();
             blocking(move || original::size(&data, &workload))
         })
         .await

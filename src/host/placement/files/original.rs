@@ -70,7 +70,8 @@ impl ChunkReader {
 
     /// Returns up to `limit` bytes with their pieces. There are none at the end.
     pub(super) fn read(&mut self, root: &Path, limit: usize) -> Result<(Vec<FilePiece>, Bytes)> {
-        let (mut pieces, mut body) = (Vec::new(), Vec::new());
+        let mut pieces = Vec::new();
+        let mut body = Vec::new();
         while let (Some(entry), Some(offset)) =
             (self.manifest.entries.get(self.next), self.offsets.get_mut(self.next))
             && body.len() < limit

@@ -152,7 +152,8 @@ impl FileSender<'_> {
     /// Lists the original, and sends it until the receiver has every listed byte.
     async fn send_current(&self) -> Result<(Arc<Manifest>, FilesOffer)> {
         let manifest = Arc::new(self.turn.run(|folder, _| original::scan(folder)).await?);
-        let (offer, written) = (self.offer(manifest.digest.clone()).await?, AtomicU64::new(0));
+        let offer = self.offer(manifest.digest.clone()).await?;
+        let written = AtomicU64::new(0);
         self.reconnecting(&written, || self.send_missing(&manifest, &offer, &written)).await?;
         Ok((manifest, offer))
     }
@@ -174,7 +175,8 @@ impl FileSender<'_> {
             offsets.iter().fold(0_u64, |sum, offset| sum.saturating_add(*offset)),
             Ordering::Relaxed,
         );
-        let (mut reader, mut in_flight) = (ChunkReader::new(Arc::clone(manifest), offsets), 0);
+        let mut reader = ChunkReader::new(Arc::clone(manifest), offsets);
+        let mut in_flight = 0;
         loop {
             let read = self
                 .turn
@@ -251,7 +253,8 @@ impl FileSender<'_> {
     }
 
     fn hash_error(&self, own: &str, other: &str) -> Error {
-        let (workload, host) = (&self.turn.folder.workload, self.peer.host());
+        let workload = &self.turn.folder.workload;
+        let host = self.peer.host();
         let message = format!("`{workload}` has the hash {own}, but its copy on host `{host}` has {other}");
         Error::new(ErrorKind::Conflict, "migration.hash", message)
             .with_hint("check the disks of both hosts, and start a new migration")

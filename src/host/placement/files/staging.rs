@@ -162,7 +162,8 @@ impl<'a> StagedCopy<'a> {
 
     /// Gives the sealed copy its name.
     pub(super) fn commit(&self, offer: &FilesOffer) -> Result<()> {
-        let (folder, state) = (self.folder, self.admit(offer)?);
+        let folder = self.folder;
+        let state = self.admit(offer)?;
         // In a rollback, a late clean-up must not delete what returns.
         folder.keep_original()?;
         if state != NameState::Present {
@@ -218,8 +219,8 @@ fn finish(path: &Path, entry: &ManifestEntry) -> io::Result<bool> {
             let mode = metadata.permissions().mode();
             file.set_permissions(Permissions::from_mode(mode | ((mode & 0o444) >> 2)))?;
         }
-        let (seconds, nanos) =
-            (Duration::from_secs(entry.modified.0.unsigned_abs()), entry.modified.1.unsigned_abs());
+        let seconds = Duration::from_secs(entry.modified.0.unsigned_abs());
+        let nanos = entry.modified.1.unsigned_abs();
         let time = if entry.modified.0 < 0 {
             UNIX_EPOCH.checked_sub(seconds)
         } else {

@@ -36,10 +36,12 @@ impl FilesPeer for LocalPeer {
     }
 
     async fn send(&self, request: FilesRequest) -> Result<PeerStream> {
-        let ((near, relay_in), (relay_out, far)) = (tokio::io::duplex(4096), tokio::io::duplex(4096));
-        let (store, fault) = (self.store.clone(), self.fault.lock().unwrap().take());
-        let ((mut from_near, mut to_near), (mut from_far, mut to_far)) =
-            (tokio::io::split(relay_in), tokio::io::split(relay_out));
+        let (near, relay_in) = tokio::io::duplex(4096);
+        let (relay_out, far) = tokio::io::duplex(4096);
+        let store = self.store.clone();
+        let fault = self.fault.lock().unwrap().take();
+        let (mut from_near, mut to_near) = tokio::io::split(relay_in);
+        let (mut from_far, mut to_far) = tokio::io::split(relay_out);
         tokio::spawn(async move {
             if matches!(fault, Some(StreamFault::Silence)) {
                 std::future::pending::<()>().await;
@@ -174,7 +176,8 @@ async fn a_folder_moves_with_empty_entries_and_its_executable_bits() {
     (0..1100).for_each(|number| write(&fixture.source, &format!("many/{number}"), "x"));
     fs::create_dir(path_in(&fixture.source).join("hollow")).unwrap();
     fs::set_permissions(path_in(&fixture.source).join("run"), fs::Permissions::from_mode(0o755)).unwrap();
-    let (expected, size) = (tree(&fixture.source), fixture.source.size(&workload()).await.unwrap());
+    let expected = tree(&fixture.source);
+    let size = fixture.source.size(&workload()).await.unwrap();
     fixture.forward().copy().await.unwrap();
     fixture.forward().synchronize(true).await.unwrap();
     assert!(tree(&fixture.target).is_empty(), "the copy has no name before the cut-over");

@@ -30,7 +30,8 @@ impl Turns {
             ended.cancel();
             lock.upgrade()
         });
-        let (lock, ended) = (previous.unwrap_or_default(), CancellationToken::new());
+        let lock = previous.unwrap_or_default();
+        let ended = CancellationToken::new();
         locks.insert(folder.path.clone(), (Arc::downgrade(&lock), ended.clone()));
         Turn { folder: Arc::new(folder), lock, ended }
     }
@@ -57,7 +58,9 @@ impl Turn {
         &self,
         operation: impl FnOnce(&MoveFolder, &CancellationToken) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let (folder, lock, ended) = (Arc::clone(&self.folder), Arc::clone(&self.lock), self.ended.clone());
+        let folder = Arc::clone(&self.folder);
+        let lock = Arc::clone(&self.lock);
+        let ended = self.ended.clone();
         blocking(move || {
             let _exclusive = lock.lock().unwrap_or_else(PoisonError::into_inner);
             check_turn(&ended)?;

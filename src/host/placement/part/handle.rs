@@ -135,9 +135,13 @@ impl PartHandle {
     }
 
     pub(in super::super) fn report(&self) -> PartReport {
-        let (state_bytes, nodes) = (self.bytes(), self.stats().into_iter().map(Into::into).collect());
-        let (id, log, snapshot) = (self.id.clone(), lock(&self.log).clone().into(), self.snapshot.borrow());
-        let (activity, results) = (snapshot.activity.clone(), snapshot.results.clone());
+        let state_bytes = self.bytes();
+        let nodes = self.stats().into_iter().map(Into::into).collect();
+        let id = self.id.clone();
+        let log = lock(&self.log).clone().into();
+        let snapshot = self.snapshot.borrow();
+        let activity = snapshot.activity.clone();
+        let results = snapshot.results.clone();
         PartReport { id, activity, restarts: snapshot.restarts, state_bytes, nodes, results, log }
     }
 

@@ -141,7 +141,8 @@ impl PartMover {
 
     /// Refuses a node whose state would not move with it.
     async fn check_state_is_saved(&self) -> Result<()> {
-        let (handle, deadline) = (self.handle()?, Instant::now() + Duration::from_secs(1));
+        let handle = self.handle()?;
+        let deadline = Instant::now() + Duration::from_secs(1);
         loop {
             let control = handle.snapshot.borrow().control.clone();
             let Some(node) = control.and_then(|control| control.node_with_unsaved_state()) else {
@@ -216,7 +217,8 @@ impl Movable for PartMover {
             cx.peers.send(&cx.to.host, &StreamRequest::Started { part: self.id.clone(), epoch }).await?;
         // The target reads now what it would otherwise read during the pause.
         self.with_link(cx, async |link| link.standby.prepare(false).await).await?;
-        let (handle, migration) = (self.handle()?, Some(cx.to.migration.clone()));
+        let handle = self.handle()?;
+        let migration = Some(cx.to.migration.clone());
         let was_idle =
             matches!(handle.snapshot.borrow().activity, PartActivity::Ended | PartActivity::Failed(_));
         let stopped = handle.hand_over(cx.to.host.clone(), migration, cx.request.is_emergency()).await?;

@@ -41,7 +41,8 @@ pub(super) async fn run_nodes(
     part: Arc<PartHandle>,
     mut stop: watch::Receiver<Option<StopRequest>>,
 ) -> Result<NodesExit> {
-    let (deployment, epoch) = (part.id.deployment, routes.epoch);
+    let deployment = part.id.deployment;
+    let epoch = routes.epoch;
     let start = move || Ok(definition.part.start(deployment, &primary, Arc::new(routes))?);
     let flow = blocking(start).await?;
     let control = flow.control();

@@ -40,7 +40,8 @@ impl PeerConnector for PartRoutes {
     }
 
     fn rerouted(&self, node: &str) -> BoxFuture<'static, ()> {
-        let (agent, view) = (Arc::clone(&self.agent), self.agent.view());
+        let agent = Arc::clone(&self.agent);
+        let view = self.agent.view();
         let producer = self.producer(&view, node);
         let epoch = move |view: &ClusterView| Some(view.parts.get(producer.as_ref()?)?.value.epoch);
         let known = epoch(&view);

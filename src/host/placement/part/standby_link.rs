@@ -73,7 +73,8 @@ impl StandbyLink {
         part: Arc<PartHandle>,
         epoch: u64,
     ) -> Infallible {
-        let (mut down_since, mut delay) = (Instant::now(), RECONNECT_DELAY.0);
+        let mut down_since = Instant::now();
+        let mut delay = RECONNECT_DELAY.0;
         let request = StreamRequest::Standby { part: part.id.clone(), epoch };
         loop {
             let Err(error) = self.run_session(&peers, &request, &part).await;

@@ -91,8 +91,9 @@ struct Situation<'v> {
 impl PartWorker {
     async fn run(mut self) {
         let agent = Arc::clone(&self.agent);
-        let (mut views, mut leases, mut phases) =
-            (agent.views.subscribe(), agent.lease.subscribe(), agent.phase.subscribe());
+        let mut views = agent.views.subscribe();
+        let mut leases = agent.lease.subscribe();
+        let mut phases = agent.phase.subscribe();
         loop {
             let view = Arc::clone(&views.borrow_and_update());
             let (Some(flow), Some(stored)) = (view.flow_of(&self.part.id), view.parts.get(&self.part.id))
@@ -218,7 +219,8 @@ impl PartWorker {
 
     /// Builds the nodes and opens the copy, unless that has been done.
     async fn prepare(&mut self, situation: &Situation<'_>) -> Result<()> {
-        let (Situation { flow, assignment, .. }, id) = (*situation, self.part.id.clone());
+        let Situation { flow, assignment, .. } = *situation;
+        let id = self.part.id.clone();
         if self.copy.as_ref().is_some_and(PartCopy::is_broken) {
             self.copy = None;
             return Err(kailash_core::log::disk_error(
@@ -228,12 +230,15 @@ impl PartWorker {
         }
         let wanted = assignment.version.min(flow.value.version);
         if self.definition.as_ref().is_none_or(|definition| definition.version < wanted) {
-            let (agent, flow, part) = (Arc::clone(&self.agent), flow.clone(), id.part.clone());
+            let agent = Arc::clone(&self.agent);
+            let flow = flow.clone();
+            let part = id.part.clone();
             self.definition =
                 Some(Arc::new(blocking(move || PartDefinition::new(&agent, &flow.value, &part)).await?));
         }
         if let (None, Some(definition)) = (&self.copy, &self.definition) {
-            let (folder, ledgers) = (copy_folder(&self.agent.folder, &id), definition.part.ledgers());
+            let folder = copy_folder(&self.agent.folder, &id);
+            let ledgers = definition.part.ledgers();
             let open = move || {
                 mark_if_copied(&folder)?;
                 PartCopy::open(&folder, id.deployment, &ledgers)
@@ -294,7 +299,8 @@ impl PartWorker {
         if self.write.is_some() {
             return;
         }
-        let (agent, id) = (Arc::clone(&self.agent), self.part.id.clone());
+        let agent = Arc::clone(&self.agent);
+        let id = self.part.id.clone();
         let write = async move {
             let change =
                 ViewChange::Part { id: id.clone(), expected: Some(revision), value: Some(next.clone()) };

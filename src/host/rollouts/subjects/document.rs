@@ -93,8 +93,10 @@ impl DocumentVersions {
 
     /// Validates the document of `version`, and builds its workflow.
     pub(crate) async fn build(&self, name: &str, version: &SubjectVersion) -> Result<Workflow, Issues> {
-        let (workflows, kind, name, version) =
-            (self.workflows.clone(), self.kind, Text::from(name), version.clone());
+        let workflows = self.workflows.clone();
+        let kind = self.kind;
+        let name = Text::from(name);
+        let version = version.clone();
         let built = task::spawn_blocking(move || build(&workflows, kind, name, &version)).await;
         built.map_err(|error| Error::internal(format!("cannot build a workflow: {error}")))?
     }

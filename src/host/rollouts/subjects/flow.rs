@@ -143,7 +143,8 @@ mod tests {
 
     #[test]
     fn queue_that_a_node_leaves_untouched_becomes_latency() {
-        let (mut sampler, start) = (VersionSampler::default(), Instant::now());
+        let mut sampler = VersionSampler::default();
+        let start = Instant::now();
         let mut sample = |seconds, received, queued| {
             let mut counts =
                 FlowCounts { items: received + queued, failures: 0, nodes: vec![Default::default()] };

@@ -132,7 +132,8 @@ impl Runs {
 
     /// Resumes a run for which this host is the successor. A run that is waiting suspends itself again.
     pub(in crate::host) async fn accept_hand_over(&self, run: RunId) -> Result<()> {
-        let (cluster, mut attempts) = (self.shared_storage(run)?, 0);
+        let cluster = self.shared_storage(run)?;
+        let mut attempts = 0;
         loop {
             self.cluster().refresh_now(self, run).await?;
             if !cluster.journals.check_successor(run)? {
@@ -180,7 +181,8 @@ impl Runs {
         suspended: Arc<RunOutcome>,
     ) -> Result<Arc<RunOutcome>> {
         let run = suspended.run;
-        let (cluster, mut last_running) = (self.shared_storage(run)?, Instant::now());
+        let cluster = self.shared_storage(run)?;
+        let mut last_running = Instant::now();
         while !self.is_draining() && last_running.elapsed() < STALL_TIMEOUT {
             let mut changed = pin!(self.0.changed.notified());
             changed.as_mut().enable();

@@ -18,7 +18,8 @@ impl ClusterStorage {
         if let Some(first) = runs.lock().table.run_for_key(key)? {
             return Ok(Some(first));
         }
-        let (scope, payload) = (format!("{:032x}", key.scope), format!("{:032x}", key.payload));
+        let scope = format!("{:032x}", key.scope);
+        let payload = format!("{:032x}", key.payload);
         let (first, first_payload) = self.journals.reserve(run, &scope, &payload).await?;
         if first == run {
             return Ok(None);

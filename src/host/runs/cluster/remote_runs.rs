@@ -357,10 +357,13 @@ mod tests {
         let config =
             Layers::new().settings([data.as_str(), "journal.enabled=false"]).unwrap().config().unwrap();
         let host = Host::start(config).await.unwrap();
-        let (runs, run) = (host.runs.clone(), RunId::generate());
+        let runs = host.runs.clone();
+        let run = RunId::generate();
         let at = Timestamp::from_unix_millis;
-        let (status, until) = (RunStatus::Suspended, Some(at(4_000_000_000_000)));
-        let (workflow, priority) = ("flow".into(), Priority::Normal);
+        let status = RunStatus::Suspended;
+        let until = Some(at(4_000_000_000_000));
+        let workflow = "flow".into();
+        let priority = Priority::Normal;
         let summary = RunSummary {
             workflow,
             version: 1,

@@ -65,7 +65,8 @@ fn flipped_byte_loses_only_its_own_write() {
 fn wrong_length_that_reaches_the_end_hides_no_records() {
     let disk = write_log(&[1, 1, 1, 1]);
     let layout = layout(&scan_disk(&disk));
-    let (offset, end) = (layout[1].1.start, layout[3].1.end);
+    let offset = layout[1].1.start;
+    let end = layout[3].1.end;
     let len = u32::try_from(end - offset - record::HEADER_BYTES).unwrap();
     disk.damage(&segment_names(&disk)[0], |bytes| {
         bytes[offset + 4..offset + 8].copy_from_slice(&len.to_le_bytes());

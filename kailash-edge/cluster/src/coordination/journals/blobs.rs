@@ -86,7 +86,9 @@ impl Journals {
     async fn hold(&self, holder: &str, blob: &BlobRef) -> Result<CommandResponse> {
         loop {
             let fence = self.fence().await?;
-            let (hash, len, max_bytes) = (blob.hash.clone(), blob.len, self.0.max_bytes);
+            let hash = blob.hash.clone();
+            let len = blob.len;
+            let max_bytes = self.0.max_bytes;
             let command = JournalCommand::Hold {
                 holder: holder.into(),
                 hash,

@@ -102,7 +102,8 @@ impl Journals {
         let mut written = if in_doubt { self.count_applied(run, expected, records).await? } else { 0 };
         loop {
             // Propose even an empty batch, because the append also checks that this host still owns the run.
-            let (position, rest) = (expected + written as u64, &records[written..]);
+            let position = expected + written as u64;
+            let rest = &records[written..];
             let batch = &rest[..batch_len(rest)];
             match self.append_batch(run, position, batch).await {
                 Ok(()) => written += batch.len(),
@@ -218,7 +219,8 @@ mod tests {
     async fn repeated_append_succeeds_only_for_the_current_driver() {
         let cluster = TestCluster::with_voters(1).await;
         let journals = Journals::new(cluster.coordinator(0).clone(), 1 << 20);
-        let (run, records) = (RunId::from_u128(1), vec![Bytes::from_static(b"begun")]);
+        let run = RunId::from_u128(1);
+        let records = vec![Bytes::from_static(b"begun")];
         journals.append(run, 0, records.clone()).await.unwrap();
         journals.appends_in_doubt().insert(run, 0);
         journals.append(run, 0, records.clone()).await.unwrap();

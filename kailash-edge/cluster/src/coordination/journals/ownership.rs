@@ -101,7 +101,8 @@ impl Journals {
     pub async fn reserve(&self, run: RunId, key: &str, payload: &str) -> Result<(RunId, Text)> {
         for _ in 0..MAX_LEASE_ATTEMPTS {
             let fence = self.fence().await?;
-            let (key, payload) = (key.into(), payload.into());
+            let key = key.into();
+            let payload = payload.into();
             match self.propose(JournalCommand::Reserve { run, key, payload, fence: fence.clone() }).await {
                 Err(error) if error.code() == "lease.lost" => self.mark_lost(&fence),
                 result => match result?.answer {
@@ -172,7 +173,8 @@ impl Journals {
     /// Failed or damaged storage; kind `Unavailable`, code `coordinate.no_quorum`.
     pub async fn remove_orphans(&self) -> Result<()> {
         let machine = &self.0.coordinator.0.machine;
-        let (prefix, mut after) = (Space::Journal.key(""), Space::Journal.key(""));
+        let prefix = Space::Journal.key("");
+        let mut after = Space::Journal.key("");
         loop {
             let page = machine.scan(&prefix, &after, SCAN_PAGE_SIZE)?;
             let Some((last, _)) = page.last() else { break };
@@ -187,13 +189,15 @@ impl Journals {
                 }
             }
         }
-        let (prefix, mut after) = (Space::Holder.key(""), Space::Holder.key(""));
+        let prefix = Space::Holder.key("");
+        let mut after = Space::Holder.key("");
         loop {
             let page = machine.scan(&prefix, &after, SCAN_PAGE_SIZE)?;
             let Some((last, _)) = page.last() else { return Ok(()) };
             after = last.clone();
             for (key, held) in &page {
-                let (holder, held) = (name_of(key), Holder::decode(held)?);
+                let holder = name_of(key);
+                let held = Holder::decode(held)?;
                 let has_journal =
                     holder.parse::<RunId>().is_ok_and(|run| matches!(self.head(run), Ok(Some(_)) | Err(_)));
                 if !has_journal && self.has_ended(&held.driver)? {
@@ -311,7 +315,8 @@ impl Journals {
     /// Acquires this member's driver lease with a new token. Runs that it drove before a restart then have no owner.
     async fn acquire_lease(&self) -> Result<Fence> {
         let coordinator = &self.0.coordinator;
-        let (lease, host) = (driver_lease(coordinator.member()), coordinator.host());
+        let lease = driver_lease(coordinator.member());
+        let host = coordinator.host();
         let ttl = u64::try_from(HOST_TIMEOUT.as_millis()).unwrap_or(u64::MAX);
         for _ in 0..MAX_LEASE_ATTEMPTS {
             let acquire = Command::Acquire { lease: lease.clone(), holder: host.clone(), ttl };
@@ -319,7 +324,8 @@ impl Journals {
                 Err(error) if error.code() == "lease.held" => {
                     let held = coordinator.holder(&lease, Consistency::Linearizable).await?.value;
                     let Some(held) = held else { continue };
-                    let (lease, to) = (lease.clone(), host.clone());
+                    let lease = lease.clone();
+                    let to = host.clone();
                     coordinator.propose(Command::HandOver { lease, token: held.token, to }).await
                 }
                 result => result,

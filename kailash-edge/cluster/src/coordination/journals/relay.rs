@@ -54,7 +54,8 @@ impl Journals {
         let Some(driver) = driver.filter(|driver| *driver != coordinator.member()) else {
             return Err(not_owner_error(run));
         };
-        let (peer, request) = (coordinator.0.peers.member(driver), PeerRequest::Run { run, ask: request });
+        let peer = coordinator.0.peers.member(driver);
+        let request = PeerRequest::Run { run, ask: request };
         match peer.forward(&request, coordinator.span(), coordinator.0.settings.patience).await {
             Ok(PeerResponse::Run) => Ok(()),
             Ok(_) => Err(unexpected_response()),

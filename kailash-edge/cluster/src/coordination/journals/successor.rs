@@ -23,7 +23,8 @@ impl Journals {
     /// # Errors
     /// Kind `Unavailable`, code `coordinate.no_quorum`; failed or damaged storage.
     pub async fn name_successor(&self, run: RunId, host: &Text) -> Result<()> {
-        let (coordinator, lease) = (&self.0.coordinator, successor_lease(run));
+        let coordinator = &self.0.coordinator;
+        let lease = successor_lease(run);
         let ttl = u64::try_from(HOST_TIMEOUT.as_millis()).unwrap_or(u64::MAX);
         match coordinator.holder(&lease, Consistency::Linearizable).await?.value {
             Some(held) if held.holder == *host => {
@@ -62,7 +63,8 @@ impl Journals {
     /// # Errors
     /// Kind `Conflict`, code [`TAKEN_OVER`], if another host is; failed or damaged storage.
     pub fn check_successor(&self, run: RunId) -> Result<bool> {
-        let (coordinator, lease) = (&self.0.coordinator, successor_lease(run));
+        let coordinator = &self.0.coordinator;
+        let lease = successor_lease(run);
         let record =
             coordinator.0.machine.with_state(|machine, _| LeaseRecord::find(&machine.keys, &lease))?;
         match record.and_then(|record| record.holder) {
@@ -103,7 +105,8 @@ mod tests {
     #[tokio::test]
     async fn only_the_named_successor_passes_the_check() {
         let cluster = TestCluster::with_voters(1).await;
-        let (journals, run) = (Journals::new(cluster.coordinator(0).clone(), 1 << 20), RunId::from_u128(1));
+        let journals = Journals::new(cluster.coordinator(0).clone(), 1 << 20);
+        let run = RunId::from_u128(1);
         assert!(!journals.check_successor(run).unwrap());
         for _ in 0..2 {
             journals.name_successor(run, &"other".into()).await.unwrap();

@@ -190,7 +190,8 @@ async fn route<A: PeerHandler>(
                 valid.inspect_err(|error| tracing::debug!(target: "kailash_edge::coordinate::net::server", %error, "an append stream has failed"))
             });
             let entries = entries.take_while(|message| std::future::ready(message.is_ok()));
-            let (stream_handler, peer) = (Arc::clone(handler), peer.clone());
+            let stream_handler = Arc::clone(handler);
+            let peer = peer.clone();
             let entries = entries.filter_map(move |message| {
                 stream_handler.heard(&peer);
                 std::future::ready(message.ok())

@@ -24,7 +24,8 @@ const INSTALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends `snapshot` to `peer`, with the leader's `vote`.
 pub(super) async fn send(peer: &Peer, vote: Vote, snapshot: SnapshotFile) -> Result<SnapshotResponse<Types>> {
-    let (head, size) = (frame::encode(&vote)?, snapshot.size());
+    let head = frame::encode(&vote)?;
+    let size = snapshot.size();
     let chunks = stream::iter((0..size).step_by(CHUNK_BYTES)).map(move |offset| {
         let length = usize::try_from(size - offset).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
         snapshot.bytes(offset, length).map(Bytes::from)

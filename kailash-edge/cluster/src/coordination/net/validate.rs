@@ -51,7 +51,8 @@ fn membership(membership: &Membership) -> Result<()> {
 
 /// Checks entries that a leader sends.
 pub(super) fn append(request: &AppendEntriesRequest<Types>) -> Result<()> {
-    let (mut previous, committed) = (request.prev_log_id.as_ref(), request.leader_commit.as_ref());
+    let mut previous = request.prev_log_id.as_ref();
+    let committed = request.leader_commit.as_ref();
     leader(&request.vote, previous)?;
     leader(&request.vote, committed)?;
     same_log(previous, committed)?;
@@ -71,7 +72,8 @@ pub(super) fn append(request: &AppendEntriesRequest<Types>) -> Result<()> {
 
 /// Checks the metadata of a snapshot that a leader sends.
 pub(super) fn snapshot(vote: &Vote, meta: &SnapshotMeta) -> Result<()> {
-    let (last, members) = (meta.last_log_id.as_ref(), meta.last_membership.log_id().as_ref());
+    let last = meta.last_log_id.as_ref();
+    let members = meta.last_membership.log_id().as_ref();
     leader(vote, last)?;
     same_log(members, last)?;
     require(members.is_some() && members <= last, "a snapshot without its membership")?;

@@ -76,7 +76,8 @@ impl<T> Sender<T> {
     /// Creates a channel without receivers.
     pub fn new(value: T) -> Self {
         let content = RwLock::new(VersionedValue { value, version: 0 });
-        let (senders, receivers) = (AtomicUsize::new(1), AtomicUsize::new(0));
+        let senders = AtomicUsize::new(1);
+        let receivers = AtomicUsize::new(0);
         Self(Arc::new(WatchShared { content, changed: Notify::new(), senders, receivers }))
     }
 
@@ -234,7 +235,8 @@ mod tests {
         let woken = Arc::new(Mutex::new(Vec::new()));
         let mut tasks = Vec::new();
         for n in 0..50 {
-            let (mut receiver, woken) = (sender.subscribe(), Arc::clone(&woken));
+            let mut receiver = sender.subscribe();
+            let woken = Arc::clone(&woken);
             tasks.push(tokio::spawn(async move {
                 receiver.changed().await.unwrap();
                 woken.lock().unwrap().push(n);

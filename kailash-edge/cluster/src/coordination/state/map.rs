@@ -48,7 +48,10 @@ impl Entry {
             return Err(Error::internal("cannot decode an entry of the replicated map"));
         }
         let mut number = || bytes.get_u64_le();
-        let (version, created, modified, ttl) = (number(), number(), number(), number());
+        let version = number();
+        let created = number();
+        let modified = number();
+        let ttl = number();
         Ok(Self { version, created, modified, ttl: Some(ttl).filter(|ttl| *ttl > 0), value: Encoded(bytes) })
     }
 
@@ -147,7 +150,8 @@ pub(super) fn increment<K: Keys>(
             let message = format!("`{key}` or the increment is not a number, or their sum is out of range");
             return Ok(Err(Refusal::conflict("map.number", message)));
         };
-        let (old, new) = (Encoded::of(&old)?, Encoded::of(&sum)?);
+        let old = Encoded::of(&old)?;
+        let new = Encoded::of(&sum)?;
         let details = WriteDetails { old: Some(old), new: Some(new.clone()), length: 0 };
         Ok(Ok(EntryUpdate { value: new, ttl: existing.and_then(|entry| entry.ttl), details }))
     })

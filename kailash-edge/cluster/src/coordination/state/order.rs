@@ -28,7 +28,8 @@ pub(super) fn propose<K: Keys>(
     if let Some(EventPosition { position, index }) = positions.lookup(&id)? {
         return Ok(Ok(CommandResponse::Accepted { index, place: position, at: cx.at }));
     }
-    let (first, position) = (positions.count, positions.assign(&id));
+    let first = positions.count;
+    let position = positions.assign(&id);
     positions.store(first)?;
     cx.keys.put(Space::Accepted.key(&group), proposal.0.clone());
     cx.emit_change(ChangeKind::Accepted { group, proposer, proposal });

@@ -93,7 +93,8 @@ impl LogStore {
             }
             None => purged,
         };
-        let (recent, recent_bytes) = (VecDeque::new(), 0);
+        let recent = VecDeque::new();
+        let recent_bytes = 0;
         let state = State { vote, vote_file, purged, purged_file, first_index, last, recent, recent_bytes };
         Ok(Self(Arc::new(Inner {
             log,
@@ -260,7 +261,8 @@ impl RaftLogStorage<Types> for LogStore {
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         // openraft treats a saved vote as proof that all earlier entries are durable, and acknowledges them.
         self.0.wait_for_writer(self.0.backlog.drained()).await?;
-        let (inner, vote) = (Arc::clone(&self.0), *vote);
+        let inner = Arc::clone(&self.0);
+        let vote = *vote;
         let store = move || {
             let mut state = inner.lock();
             state.vote_file.store(&vote)?;
@@ -290,7 +292,8 @@ impl RaftLogStorage<Types> for LogStore {
             drop(self.0.log.restart(first).map_err(io_error)?);
             self.0.lock().first_index = first;
         }
-        let (backlog, bytes) = (Arc::clone(&self.0.backlog), records.iter().map(Bytes::len).sum());
+        let backlog = Arc::clone(&self.0.backlog);
+        let bytes = records.iter().map(Bytes::len).sum();
         backlog.add(bytes);
         let on_written = Box::new(move |written: Result<u64>| {
             let written = written.and_then(|at| match first {
@@ -322,7 +325,8 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         self.0.wait_for_queue().await?;
-        let (inner, first_index) = (Arc::clone(&self.0), upto.index + 1);
+        let inner = Arc::clone(&self.0);
+        let first_index = upto.index + 1;
         let store_purged = move || {
             let mut state = inner.lock();
             state.purged_file.store(&upto)?;

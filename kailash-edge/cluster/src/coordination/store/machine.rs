@@ -74,9 +74,13 @@ impl MachineStore {
         snapshot::remove_all_except(&*disk, snapshot.as_ref().map(SnapshotFile::name))?;
         let state = State::from_snapshot(snapshot)?;
         let next = state.next();
-        let (history, progress) = (Mutex::new(History::starting_at(next)), watch::Sender::new(next));
-        let (timer_updates, changed_runs) = (Mutex::default(), Mutex::new(ChangedRuns::all()));
-        let (state, naming_lock, closed) = (RwLock::new(state), Mutex::default(), CancellationToken::new());
+        let history = Mutex::new(History::starting_at(next));
+        let progress = watch::Sender::new(next);
+        let timer_updates = Mutex::default();
+        let changed_runs = Mutex::new(ChangedRuns::all());
+        let state = RwLock::new(state);
+        let naming_lock = Mutex::default();
+        let closed = CancellationToken::new();
         Ok(Self(Arc::new(Inner {
             disk,
             state,

@@ -31,7 +31,8 @@ async fn peer_with_a_wrong_token_is_rejected() {
 
 #[tokio::test]
 async fn host_of_another_cluster_is_rejected() {
-    let (one, other) = (TestCluster::with_voters(1).await, TestCluster::with_voters(1).await);
+    let one = TestCluster::with_voters(1).await;
+    let other = TestCluster::with_voters(1).await;
     let error = one.coordinator(0).join(&[other.hosts[0].address()], true).await.unwrap_err();
     assert_eq!(error.code(), "peer.cluster");
 }

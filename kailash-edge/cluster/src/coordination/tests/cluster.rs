@@ -121,17 +121,20 @@ impl TestHost {
             observing: self.observer.clone(),
             ..Settings::default()
         };
-        let (clock, partitioned, dial_count) =
-            (Arc::new(SystemClock::default()), PartitionFlag::default(), Arc::default());
+        let clock = Arc::new(SystemClock::default());
+        let partitioned = PartitionFlag::default();
+        let dial_count = Arc::default();
         let dial = dial(Arc::clone(&partitioned), Arc::clone(&dial_count));
         let opened = Coordinator::open(Arc::new(self.disk.clone()), settings, dial, clock).await;
         let (coordinator, service) = opened.unwrap();
         let listener = TcpListener::bind(self.address).await.unwrap();
-        let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
+        let stop = CancellationToken::new();
+        let tasks = TaskTracker::new();
         // Keep serving peers until the member has transferred its leadership.
         let stop_serving = CancellationToken::new();
         tasks.spawn({
-            let (stop, stop_serving) = (stop.clone(), stop_serving.clone());
+            let stop = stop.clone();
+            let stop_serving = stop_serving.clone();
             async move {
                 service.run(stop).await;
                 stop_serving.cancel();
@@ -139,7 +142,8 @@ impl TestHost {
         });
         let handler = Arc::new(coordinator.clone());
         let listening = tokio::spawn({
-            let (tasks, partitioned) = (tasks.clone(), Arc::clone(&partitioned));
+            let tasks = tasks.clone();
+            let partitioned = Arc::clone(&partitioned);
             async move {
                 loop {
                     let (stream, _) = listener.accept().await.unwrap();

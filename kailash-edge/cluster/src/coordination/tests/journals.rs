@@ -70,8 +70,10 @@ async fn cluster_blobs_pass_the_blob_store_checks() {
 async fn host_declared_dead_cannot_write_to_its_former_runs() {
     let mut cluster = TestCluster::with_voters(3).await;
     let leader = cluster.leader().await;
-    let (crashed, successor) = ((leader + 1) % 3, (leader + 2) % 3);
-    let (run, record) = (RunId::from_u128(1), |text: &'static str| vec![Bytes::from_static(text.as_bytes())]);
+    let crashed = (leader + 1) % 3;
+    let successor = (leader + 2) % 3;
+    let run = RunId::from_u128(1);
+    let record = |text: &'static str| vec![Bytes::from_static(text.as_bytes())];
     let first = Journals::new(cluster.coordinator(crashed).clone(), MAX_BYTES);
     first.append(run, 0, record("begun")).await.unwrap();
     let value = first.put(&run.to_string(), vec![7; 600 << 10].into(), "x").await.unwrap();
@@ -110,8 +112,10 @@ async fn host_declared_dead_cannot_write_to_its_former_runs() {
 async fn lagging_host_keeps_a_lease_that_it_has_not_applied_yet() {
     let cluster = TestCluster::with_voters(3).await;
     let at = cluster.leader().await;
-    let (leading, following) = (cluster.coordinator(at), cluster.coordinator((at + 1) % 3));
-    let (journals, lease) = (Journals::new(following.clone(), MAX_BYTES), driver_lease(following.member()));
+    let leading = cluster.coordinator(at);
+    let following = cluster.coordinator((at + 1) % 3);
+    let journals = Journals::new(following.clone(), MAX_BYTES);
+    let lease = driver_lease(following.member());
     let granted = async || leading.holder(&lease, Consistency::StaleOk).await.unwrap().value.unwrap();
     for _ in 0..10 {
         journals.discard_lease();
@@ -149,7 +153,8 @@ async fn oversized_blob_is_rejected_and_orphans_are_removed() {
 async fn run_does_not_start_if_its_blobs_were_stored_under_an_ended_lease() {
     let cluster = TestCluster::with_voters(1).await;
     let journals = Journals::new(cluster.coordinator(0).clone(), MAX_BYTES);
-    let (run, record) = (RunId::from_u128(1), vec![Bytes::from_static(b"begun")]);
+    let run = RunId::from_u128(1);
+    let record = vec![Bytes::from_static(b"begun")];
     journals.put(&run.to_string(), vec![1; 1000].into(), "x").await.unwrap();
     // The host pauses, and another host removes the orphans.
     journals.discard_lease();

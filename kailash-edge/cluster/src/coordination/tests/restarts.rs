@@ -45,7 +45,8 @@ async fn the_first_host_joins_its_cluster_after_losing_its_disk() {
 async fn an_invitation_with_another_token_is_ignored() {
     let mut cluster = TestCluster::with_voters(2).await;
     restart_without_disk(&mut cluster, 1, "another token").await;
-    let (dialed, outsider) = (cluster.hosts[0].dial_count(), cluster.coordinator(1));
+    let dialed = cluster.hosts[0].dial_count();
+    let outsider = cluster.coordinator(1);
     while cluster.hosts[0].dial_count() < dialed + 3 {
         sleep(Duration::from_millis(20)).await;
     }

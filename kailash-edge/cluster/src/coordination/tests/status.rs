@@ -60,7 +60,8 @@ async fn every_member_reports_the_group_status_and_detects_its_own_partition() {
     let observer = Arc::new(RecordingObserver::default());
     let mut cluster = TestCluster::with_observer(3, observer.clone()).await;
     let leader = cluster.leader().await;
-    let (one, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let one = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     for at in [leader, one, other] {
         let all = |status: &Status| {
             status.quorum

@@ -87,7 +87,8 @@ impl TimeEstimator {
     /// Adopts the leader's time, which it read between `sent` and `received`. An estimate within that range is
     /// unchanged.
     pub(super) fn follow(&mut self, leader: Times, sent: i64, received: i64) {
-        let (earliest, latest) = (leader.plus(-received), leader.plus(-sent));
+        let earliest = leader.plus(-received);
+        let latest = leader.plus(-sent);
         let own = self.cluster.unwrap_or_else(|| leader.plus(-sent.midpoint(received)));
         let wall = own.wall.max(earliest.wall).min(latest.wall);
         let steady = own.steady.max(earliest.steady).min(latest.steady);
@@ -193,7 +194,8 @@ mod tests {
             let voters: Vec<MemberId> = (0..self.members.len() as u64).collect();
             for _ in 0..2 * seconds {
                 self.now += SECOND / 2;
-                let (now, leader) = (self.now, self.leader);
+                let now = self.now;
+                let leader = self.leader;
                 for at in (0..voters.len()).filter(|at| self.down != Some(*at)) {
                     let report = self.members[at].report(EPOCH + now + self.errors[at], now);
                     self.members[leader].record(voters[at], report, now);
@@ -287,7 +289,8 @@ mod tests {
     fn delayed_response_does_not_move_a_follower() {
         let mut group = TestGroup::new(&[0; 3]);
         group.run(2);
-        let (sent, response) = (group.now, group.members[0].times(group.now).unwrap());
+        let sent = group.now;
+        let response = group.members[0].times(group.now).unwrap();
         group.now += 6 * SECOND;
         group.members[1].follow(response, sent, group.now);
         group.assert_errors(0, 0);

@@ -89,7 +89,8 @@ impl Coordinator {
 
     /// Records the report of a follower, and returns the cluster time if this member knows it.
     pub(super) fn handle_time_report(&self, from: MemberId, report: TimeReport) -> Option<Times> {
-        let (now, mut estimator) = (self.monotonic_micros(), self.0.time.lock());
+        let now = self.monotonic_micros();
+        let mut estimator = self.0.time.lock();
         estimator.record(from, report, now);
         estimator.times(now)
     }
@@ -107,7 +108,8 @@ impl Coordinator {
     async fn synchronize_once(&self) -> bool {
         let status = self.status();
         let Some(leader) = status.leader.filter(|_| status.quorum) else { return true };
-        let (wall, sent) = (self.0.clock.now().unix_micros(), self.monotonic_micros());
+        let wall = self.0.clock.now().unix_micros();
+        let sent = self.monotonic_micros();
         let report = self.0.time.lock().report(wall, sent);
         if status.role == Role::Leader {
             let voters = status.members.iter().filter(|member| member.voter);

@@ -124,7 +124,8 @@ fn count_choices(draft: &PlanDraft<'_>, request: &PlacementRequest) -> usize {
 fn take_next(queue: &mut Vec<PendingPart>, candidates: &[Candidate]) -> Option<PendingPart> {
     let mut shares = BTreeMap::new();
     let ranked = queue.iter().enumerate().map(|(index, part)| {
-        let (rules, flow) = (&part.request.rules, part.id.flow.as_str());
+        let rules = &part.request.rules;
+        let flow = part.id.flow.as_str();
         let belongs = |workload: &Text| workload.strip_prefix(flow).is_some_and(|rest| rest.starts_with('/'));
         let share = match rules.policy {
             Some(AllocationPolicy::FairShare) => {

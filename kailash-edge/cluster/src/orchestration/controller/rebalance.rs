@@ -84,7 +84,8 @@ impl Rebalancer {
         now: Monotonic,
         wall_time: Timestamp,
     ) -> Option<Migration> {
-        let (view, hosts) = (draft.view, draft.leaseholders());
+        let view = draft.view;
+        let hosts = draft.leaseholders();
         self.histories.retain(|id, _| draft.parts().contains_key(id));
         let mut due = Vec::new();
         for (id, assignment) in draft.parts() {

@@ -21,7 +21,8 @@ pub(crate) struct ResourceCatalog {
 
 impl ResourceCatalog {
     pub(crate) fn new(profiles: &[&HostProfile]) -> Self {
-        let (mut resources, mut models) = (BTreeSet::new(), BTreeSet::new());
+        let mut resources = BTreeSet::new();
+        let mut models = BTreeSet::new();
         for profile in profiles {
             resources.extend(profile.capacity.keys().filter(|name| *name != GPU));
             models.extend(&profile.gpu_type);
@@ -63,7 +64,8 @@ impl ResourceCatalog {
 
     /// Returns the thousandths of each resource, and those of GPUs.
     fn split(&self, resources: &ResourceAmounts) -> (Vec<u64>, u64) {
-        let (mut amounts, mut gpu) = (vec![0; self.resources.len() + 1], 0);
+        let mut amounts = vec![0; self.resources.len() + 1];
+        let mut gpu = 0;
         for (name, amount) in resources {
             let slot = if name == GPU { &mut gpu } else { &mut amounts[self.index(name)] };
             *slot = thousandths(*amount).max(*slot);

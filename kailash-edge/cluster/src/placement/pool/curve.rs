@@ -24,7 +24,8 @@ impl DemandCurve {
     /// Returns `x -> E[min(1, x / sample)]`: the share of a sample that `x` covers.
     pub(super) fn coverage(samples: impl Iterator<Item = (f64, f64)> + Clone) -> Self {
         let mut curve = Self::histogram(samples);
-        let (mut above, mut slope) = (0.0, 0.0);
+        let mut above = 0.0;
+        let mut slope = 0.0;
         for (step, value) in curve.values.iter_mut().enumerate().rev() {
             let mass = std::mem::replace(value, 1.0 - above + slope * step as f64);
             above += mass;

@@ -105,7 +105,9 @@ impl FragmentationModel {
     }
 
     pub(crate) fn outlook(&self, vacancy: &Vacancy) -> GpuOutlook {
-        let (mut fill, mut whole, mut largest) = (0.0, 0, 0);
+        let mut fill = 0.0;
+        let mut whole = 0;
+        let mut largest = 0;
         for &free in &vacancy.gpus {
             fill += self.fill[usize::from(free)];
             whole += usize::from(free == UNIT);
@@ -123,7 +125,8 @@ impl FragmentationModel {
     /// Returns the thousandths of a GPU that `demand` costs later workloads beyond what it takes. It must fit.
     /// The result is negative if it uses capacity that was stranded.
     pub(crate) fn stranding(&self, vacancy: &Vacancy, outlook: &GpuOutlook, demand: &Demand) -> f64 {
-        let (mut fill, mut whole) = (outlook.fill, outlook.whole);
+        let mut fill = outlook.fill;
+        let mut whole = outlook.whole;
         let taken = demand.gpu_total() as f64;
         if demand.share == UNIT {
             (fill, whole) = (fill - taken, whole - demand.gpus);
@@ -145,7 +148,8 @@ impl FragmentationModel {
         if fill <= 0.0 {
             return 0.0;
         }
-        let (mut supplied, mut fitting) = (1.0_f64, 1.0_f64);
+        let mut supplied = 1.0_f64;
+        let mut fitting = 1.0_f64;
         for companion in &self.companions {
             let free = amount(companion.index) as f64;
             supplied = supplied.min(companion.supplied.at(free / fill));

@@ -98,7 +98,8 @@ impl ResourcePool {
         demands.sort_unstable_by_key(|(name, _)| *name);
         let stride = demands.len().div_ceil(WINDOW).max(1);
         let recent = demands.into_iter().step_by(stride).map(|(_, demand)| demand.clone()).collect();
-        let (groups, model) = (BTreeMap::new(), FragmentationModel::learn(&[], &[]));
+        let groups = BTreeMap::new();
+        let model = FragmentationModel::learn(&[], &[]);
         let mut pool =
             Self { catalog, scale, hosts, groups, locations, recent, until_learning: 0, model, turn: 0 };
         pool.learn();
@@ -119,8 +120,8 @@ impl ResourcePool {
                 .with_hint("give each workload its own name, or release it first"));
         }
         let demand = self.catalog.demand(&rules.resources, &rules.gpu_types);
-        let (policy, priority) =
-            (rules.policy.unwrap_or_default(), rules.priority.unwrap_or(DEFAULT_PRIORITY));
+        let policy = rules.policy.unwrap_or_default();
+        let priority = rules.priority.unwrap_or(DEFAULT_PRIORITY);
         self.observe(&demand);
         let (host, preempted) = match self.select(&demand, policy) {
             Some(host) => (host, Vec::new()),

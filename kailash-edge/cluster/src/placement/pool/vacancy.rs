@@ -108,7 +108,8 @@ impl Vacancy {
     /// Returns the mean share of `scale` that is left after `demand`, over the resources that it asks for.
     /// It must fit.
     pub(crate) fn leftover(&self, demand: &Demand, scale: &ResourceScale) -> f64 {
-        let (mut sum, mut count) = (0.0, 0_u32);
+        let mut sum = 0.0;
+        let mut count = 0_u32;
         for (index, &needed) in demand.amounts.iter().enumerate() {
             if needed > 0 {
                 sum += (self.amounts[index] - needed) as f64 / scale.amounts[index] as f64;

@@ -173,7 +173,8 @@ impl HostProcess {
     }
 
     fn renew_lease(&mut self, turn: &mut HostTurn<'_>) {
-        let (env, host) = (&mut *turn.env, turn.host);
+        let env = &mut *turn.env;
+        let host = turn.host;
         if env.now >= self.next_renewal && turn.snapshot.view.needs_leases() && env.has_quorum(host) {
             self.next_renewal = env.now + if turn.lease.is_some() { LEASE_TTL / 4 } else { 150 };
             let held = self.lease.map(|(token, _)| token);
@@ -182,7 +183,8 @@ impl HostProcess {
     }
 
     fn run_controller(&mut self, view: usize, turn: &mut HostTurn<'_>) {
-        let (env, host) = (&mut *turn.env, turn.host);
+        let env = &mut *turn.env;
+        let host = turn.host;
         let was_leader = self.leadership.is_some();
         if env.store.leader == Some(host) && !was_leader {
             let mut settings = ControllerSettings::default();

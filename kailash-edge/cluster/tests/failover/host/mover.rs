@@ -72,7 +72,8 @@ impl MigrationTask {
         copies: &[PartCopy],
         turn: &mut HostTurn<'_>,
     ) -> Result<bool> {
-        let (snapshot, request) = (turn.snapshot, &migration.request);
+        let snapshot = turn.snapshot;
+        let request = &migration.request;
         if step == MigrationStep::Begin {
             migration.check_exclusive(&snapshot.view)?;
             if snapshot.view.hosts[&request.target].profile.is_none() {
@@ -82,7 +83,8 @@ impl MigrationTask {
         let mut is_done = true;
         for part in migration.batch().iter().map(part_of) {
             let record = snapshot.parts[part].as_ref().expect("an assignment");
-            let (assignment, runner) = (&*record.value, &mut parts[part]);
+            let assignment = &*record.value;
+            let runner = &mut parts[part];
             let own_target = assignment.target.as_ref().filter(|target| target.migration == migration.id);
             is_done &= match step {
                 MigrationStep::Begin if assignment.owner != request.source => {
@@ -131,7 +133,8 @@ fn transfer(
     copy: &PartCopy,
     turn: &mut HostTurn<'_>,
 ) -> Result<bool> {
-    let (assignment, target) = (&*record.value, migration.move_target());
+    let assignment = &*record.value;
+    let target = migration.move_target();
     if assignment.owner == target.host {
         return Ok(true);
     }

@@ -109,7 +109,8 @@ impl PartRunner {
     /// Syncs, releases, runs the nodes and streams their records.
     pub(super) fn move_data(&mut self, copy: &mut PartCopy, turn: &mut HostTurn<'_>) {
         let (Some(lead), Some(record)) = (&mut self.lead, &turn.snapshot.parts[self.part]) else { return };
-        let (assignment, awaited) = (&*record.value, self.machine.awaited());
+        let assignment = &*record.value;
+        let awaited = self.machine.awaited();
         if turn.env.rng.chance(70) {
             copy.synced = copy.log.len();
         }
@@ -140,7 +141,8 @@ impl PartRunner {
     /// Asks the machine, and applies its step.
     pub(super) fn decide(&mut self, copy: &mut PartCopy, turn: &mut HostTurn<'_>) {
         let Some(record) = &turn.snapshot.parts[self.part] else { return };
-        let (assignment, now) = (&*record.value, turn.env.now);
+        let assignment = &*record.value;
+        let now = turn.env.now;
         self.is_handing_over = self.is_handing_over && !self.gate.is_open(record.revision, turn.env);
         if self.is_handing_over {
             return;
@@ -214,7 +216,8 @@ impl PartRunner {
     ) -> bool {
         let may_write = self.gate.enter(record.revision, turn.env);
         if may_write {
-            let (id, expected) = (part_id(self.part), Some(record.revision));
+            let id = part_id(self.part);
+            let expected = Some(record.revision);
             turn.env.write(
                 turn.host,
                 &turn.snapshot.view,
@@ -268,7 +271,8 @@ impl PartRunner {
 
 impl EpochRun {
     fn new(assignment: &Assignment, inherited: usize, now: u64) -> Self {
-        let (epoch, version) = (assignment.epoch, assignment.version);
+        let epoch = assignment.epoch;
+        let version = assignment.version;
         let mut run =
             Self { epoch, version, inherited, counts: None, released: 0, output_at: 0, sessions: vec![] };
         run.follow(assignment, now);

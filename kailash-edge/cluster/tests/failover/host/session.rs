@@ -105,7 +105,9 @@ impl OutboundSession {
         limits: Option<&MoveTarget>,
         turn: &mut HostTurn<'_>,
     ) {
-        let (now, log, released) = (turn.env.now, &owner.copy.log, owner.copy.released);
+        let now = turn.env.now;
+        let log = &owner.copy.log;
+        let released = owner.copy.released;
         if self.awaits_answer {
             let timeout = if self.synced.is_some() { STALL_TIMEOUT } else { HEARTBEAT_INTERVAL };
             if now < self.sent_at + timeout {

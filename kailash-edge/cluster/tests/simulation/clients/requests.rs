@@ -32,7 +32,8 @@ impl ClientPool {
                 self.put(client, host, world, key, Expect::Any)
             }
             50..62 => {
-                let (key, expect) = (register(world), Expect::Version(client.last_version));
+                let key = register(world);
+                let expect = Expect::Version(client.last_version);
                 self.put(client, host, world, key, expect)
             }
             62..66 => {
@@ -149,8 +150,8 @@ impl ClientPool {
             }
             4..7 => {
                 let fence = Some(Fence { lease: lease.clone(), token });
-                let (key, value) =
-                    (format!("{GUARDED_PREFIX}{lease}").into(), encoded(&Value::from(token.0)));
+                let key = format!("{GUARDED_PREFIX}{lease}").into();
+                let value = encoded(&Value::from(token.0));
                 let put = Command::Put { key, value, expect: Expect::Any, ttl: None, fence };
                 send(host, world, put, RequestKind::Guarded)
             }

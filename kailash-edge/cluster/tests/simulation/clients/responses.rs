@@ -30,7 +30,9 @@ impl ClientPool {
         world.coverage.add(counter, 1);
         let code =
             response.as_ref().map_or("lost", |response| response.as_ref().err().map_or("ok", Error::code));
-        let (number, host, kind) = (client.number, pending.host, &pending.kind);
+        let number = client.number;
+        let host = pending.host;
+        let kind = &pending.kind;
         let stamp = self.stamps;
         world.trace.log(
             world.now,

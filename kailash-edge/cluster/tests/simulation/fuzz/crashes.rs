@@ -32,7 +32,8 @@ async fn append(client: &mut RawClient, member: u64, leader: Vote, indices: Rang
 /// Sends 30 entries of term 1, a conflicting snapshot of term 2, and entries after it. Returns how many of these three
 /// steps were acknowledged.
 async fn replace_log(member: &TestMember) -> u32 {
-    let (mut client, member_id) = (RawClient::authenticated(member).await, member.coordinator.member());
+    let mut client = RawClient::authenticated(member).await;
+    let member_id = member.coordinator.member();
     if !append(&mut client, member_id, Vote::new_committed(1, PEER), 0..30).await {
         return 0;
     }
@@ -48,8 +49,8 @@ async fn recover(disk: &SimulatedDisk) -> (u64, u64, Option<u64>) {
     let member = TestMember::open(disk.clone(), no_dial()).await;
     // The status is empty until the group has run once.
     sleep(Duration::from_millis(1)).await;
-    let (status, (applied, _)) =
-        (member.coordinator.status(), member.coordinator.digest().expect("the disk works"));
+    let status = member.coordinator.status();
+    let (applied, _) = member.coordinator.digest().expect("the disk works");
     member.process_disk.detach();
     member.coordinator.stop().await.expect("the member stops");
     (status.term, applied, status.last_log)

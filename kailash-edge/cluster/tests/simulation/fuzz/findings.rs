@@ -63,14 +63,18 @@ fn journal_commands_refuse_huge_lengths_and_names() {
         let token = Token(member.coordinator.propose(acquire()).await.expect("the lease is free").index);
         let fence = Fence { lease: "lease".into(), token };
         let hold = |hash: &str, len| {
-            let (holder, hash, fence) = ("holder".into(), hash.into(), fence.clone());
+            let holder = "holder".into();
+            let hash = hash.into();
+            let fence = fence.clone();
             Command::Journal(JournalCommand::Hold { holder, hash, len, most: 1 << 30, fence })
         };
         member.coordinator.propose(hold("small", 4)).await.expect("the journal has space");
         assert_eq!(rejection_code(&member, hold("huge", u64::MAX)).await, "journal.full");
         let long = "k".repeat(70_000);
         assert_eq!(rejection_code(&member, hold(&long, 4)).await, "coordinate.name");
-        let (run, key, payload) = (RunId::from_u128(1), long.as_str().into(), "payload".into());
+        let run = RunId::from_u128(1);
+        let key = long.as_str().into();
+        let payload = "payload".into();
         let reserve = Command::Journal(JournalCommand::Reserve { run, key, payload, fence });
         assert_eq!(rejection_code(&member, reserve).await, "coordinate.name");
         member.snapshot().await;
@@ -82,7 +86,8 @@ fn journal_commands_refuse_huge_lengths_and_names() {
 fn an_outdated_snapshot_is_not_loaded_at_the_next_start() {
     once(async || {
         let member = TestMember::follower().await;
-        let (mut client, member_id) = (RawClient::authenticated(&member).await, member.coordinator.member());
+        let mut client = RawClient::authenticated(&member).await;
+        let member_id = member.coordinator.member();
         for last in [9, 5] {
             let snapshot =
                 [framed(&pack(&vote())), messages::snapshot(member_id, last, |header| header)].concat();

@@ -42,7 +42,8 @@ fn connection() -> Vec<u8> {
         let length = u8::try_from(payload.len()).expect("the payload is short");
         [&[0, 0, length, kind, flags, 0, 0, 0, stream], payload].concat()
     };
-    let (settings, headers) = (frame(4, 0, 0, &[0, 4, 0, 1, 0, 0]), b"\x83\x86\x44\x06/hello\x41\x04peer");
+    let settings = frame(4, 0, 0, &[0, 4, 0, 1, 0, 0]);
+    let headers = b"\x83\x86\x44\x06/hello\x41\x04peer";
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
     [preface, settings, frame(1, 4, 1, headers), frame(0, 1, 1, &pack(&hello()))].concat()
 }

@@ -73,7 +73,8 @@ impl TestMember {
     }
 
     pub(super) async fn put(&self) -> Result<()> {
-        let (key, value) = ("probe".into(), Encoded::of(&Value::Int(1))?);
+        let key = "probe".into();
+        let value = Encoded::of(&Value::Int(1))?;
         let put = Command::Put { key, value, expect: Expect::Any, ttl: None, fence: None };
         self.coordinator.propose(put).await.map(drop)
     }

@@ -60,8 +60,12 @@ pub(super) fn acquire() -> Command {
 
 /// One command of each kind. `token` is that of [`acquire`].
 pub(super) fn commands(value: &Encoded, token: Token) -> Vec<Command> {
-    let (key, lease, name) = (|| Text::from("key"), || Text::from("lease"), || Text::from("name"));
-    let (fence, value, max_bytes) = (|| Fence { lease: lease(), token }, || value.clone(), 1 << 30);
+    let key = || Text::from("key");
+    let lease = || Text::from("lease");
+    let name = || Text::from("name");
+    let fence = || Fence { lease: lease(), token };
+    let value = || value.clone();
+    let max_bytes = 1 << 30;
     let event = |id: &str, after| NewEvent { id: Some(id.into()), after, data: value() };
     let bytes = Bytes::from_static(b"data");
     let journaling = [

@@ -48,8 +48,11 @@ fn variable(name: &str) -> Option<u64> {
 /// Runs `cases` cases, or as many as fit into `KAILASH_FUZZ_SECONDS`, and fails with the first seed of each finding.
 #[expect(clippy::needless_pass_by_value, reason = "callers write the closure in place")]
 fn fuzz(cases: u64, case: impl AsyncFn(&mut Mutator)) {
-    let (first, seconds) = (variable("KAILASH_FUZZ_SEED").unwrap_or(1), variable("KAILASH_FUZZ_SECONDS"));
-    let (started, mut completed, mut findings) = (Instant::now(), 0, BTreeMap::new());
+    let first = variable("KAILASH_FUZZ_SEED").unwrap_or(1);
+    let seconds = variable("KAILASH_FUZZ_SECONDS");
+    let started = Instant::now();
+    let mut completed = 0;
+    let mut findings = BTreeMap::new();
     while seconds.map_or(completed < cases, |seconds| started.elapsed().as_secs() < seconds)
         && findings.len() < MAX_FINDINGS
     {

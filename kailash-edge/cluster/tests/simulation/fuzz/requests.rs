@@ -66,7 +66,8 @@ fn mutated_requests_leave_the_leader_running() {
 fn mutated_raft_messages_leave_a_follower_running() {
     fuzz(200, async |mutator| {
         let member = TestMember::follower().await;
-        let (mut client, member_id) = (RawClient::authenticated(&member).await, member.coordinator.member());
+        let mut client = RawClient::authenticated(&member).await;
+        let member_id = member.coordinator.member();
         let candidate = pack(&(Vote::new(3, PEER), Some(log_id(2)), false));
         let (path, body) = match mutator.below(8) {
             0 => (mutator.pick(&["/vote", "/pre-vote"]), mutator.message(candidate)),
@@ -105,7 +106,8 @@ fn mutated_raft_messages_leave_a_follower_running() {
 fn the_unmutated_raft_messages_are_accepted() {
     super::once(async || {
         let member = TestMember::follower().await;
-        let (mut client, member_id) = (RawClient::authenticated(&member).await, member.coordinator.member());
+        let mut client = RawClient::authenticated(&member).await;
+        let member_id = member.coordinator.member();
         client.post("/append", framed(&messages::append(member_id))).await;
         tokio::time::sleep(Duration::from_millis(20)).await;
         assert_eq!(member.coordinator.status().applied, Some(2));

@@ -45,7 +45,8 @@ impl MockPeer {
     /// Connects every address to this peer, in memory.
     fn dial(self) -> Dial {
         Arc::new(move |_| {
-            let ((near, far), peer) = (tokio::io::duplex(1 << 16), self.clone());
+            let (near, far) = tokio::io::duplex(1 << 16);
+            let peer = self.clone();
             let service = service_fn(move |request| peer.clone().respond(request));
             let server = http2::Builder::new(TokioExecutor::new());
             tokio::spawn(server.serve_connection(TokioIo::new(far), service));
@@ -139,7 +140,8 @@ fn response(path: &str, request: &[u8]) -> Vec<u8> {
 /// Runs a member through its roles with the peer. Returns the member and the number of successful operations.
 async fn run_with_peer(peer: MockPeer) -> (TestMember, usize) {
     let member = TestMember::open(SimulatedDisk::default(), peer.dial()).await;
-    let (coordinator, step_timeout) = (&member.coordinator, Duration::from_millis(300));
+    let coordinator = &member.coordinator;
+    let step_timeout = Duration::from_millis(300);
     let joined = timeout(step_timeout, coordinator.join(&["fuzzer".into()], true)).await;
     let mut succeeded = usize::from(matches!(joined, Ok(Ok(_))));
     let append = framed(&messages::append(coordinator.member()));

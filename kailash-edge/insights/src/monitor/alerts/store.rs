@@ -280,7 +280,8 @@ mod tests {
 
     #[test]
     fn warning_does_not_hide_a_later_critical_alert() {
-        let (mut store, api) = (AlertStore::default(), latency("api"));
+        let mut store = AlertStore::default();
+        let api = latency("api");
         report(&mut store, 0, &api, Severity::Warning);
         report(&mut store, 1, &api, Severity::Critical);
         report(&mut store, 2, &api, Severity::Critical);
@@ -313,7 +314,8 @@ mod tests {
 
     #[test]
     fn flapping_value_reopens_the_same_alert() {
-        let (mut store, api) = (AlertStore::default(), latency("api"));
+        let mut store = AlertStore::default();
+        let api = latency("api");
         for second in 0..100 {
             report(&mut store, second * 2, &api, Severity::Error);
             resolve(&mut store, second * 2 + 1, &api, Severity::Error);

@@ -18,7 +18,8 @@ pub(super) fn for_series(
     }
     let worse = if metric.lower_is_worse() { Direction::Decreasing } else { Direction::Increasing };
     if let Some(change) = analysis.changes.last().filter(|change| is_worse(metric, change)) {
-        let (before, after) = (metric.show(change.before), metric.show(change.after));
+        let before = metric.show(change.before);
+        let after = metric.show(change.after);
         let verb = if metric.lower_is_worse() { "fell" } else { "rose" };
         return Some(format!(
             "{name} {verb} abruptly from {before} to {after}: check what changed at {}",
@@ -61,7 +62,8 @@ pub(super) fn for_quantiles(
         MetricType::ErrorRate | MetricType::Availability => "investigate the failures",
         MetricType::CacheHitRate => "check whether the cache is too small or its keys are too specific",
     };
-    let (value, threshold) = (metric.show(value), metric.show(threshold));
+    let value = metric.show(value);
+    let threshold = metric.show(threshold);
     Some(format!(
         "{metric}: {share} of the values are {side} {value}, the {severity} threshold is {threshold}: {action}"
     ))

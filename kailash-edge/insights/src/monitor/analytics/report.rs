@@ -113,7 +113,9 @@ impl Evidence {
                 metric.and_then(|metric| advice::for_quantiles(metric, statistics, &self.thresholds)),
             );
         }
-        let (edge_node, anomalies, omitted) = (self.edge_node, self.anomalies, self.omitted);
+        let edge_node = self.edge_node;
+        let anomalies = self.anomalies;
+        let omitted = self.omitted;
         Analytics { edge_node, metrics_summary, trends, anomalies, recommendations, omitted }
     }
 

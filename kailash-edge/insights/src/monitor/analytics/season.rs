@@ -36,7 +36,8 @@ impl std::fmt::Display for Season {
 #[must_use]
 pub fn season(points: &[Point]) -> Option<Season> {
     let points = &points[points.len().saturating_sub(MAX_POINTS)..];
-    let (first, last) = (points.first()?, points.last()?);
+    let first = points.first()?;
+    let last = points.last()?;
     let length = seconds(first.at, last.at);
     if points.len() < 4 * MIN_CYCLES || length <= 0.0 {
         return None;
@@ -44,7 +45,8 @@ pub fn season(points: &[Point]) -> Option<Season> {
     let grid = resample(points, length)?;
     let count = grid.len();
     let autocorrelation = |lag: usize| {
-        let (ahead, behind) = (&grid[lag..], &grid[..count - lag]);
+        let ahead = &grid[lag..];
+        let behind = &grid[..count - lag];
         let size = |part: &[f64]| part.iter().map(|value| value * value).sum::<f64>();
         let product: f64 = ahead.iter().zip(behind).map(|(a, b)| a * b).sum();
         let sizes = (size(ahead) * size(behind)).sqrt();
@@ -116,7 +118,8 @@ mod tests {
     #[test]
     fn autocorrelated_noise_and_constants_have_no_period() {
         let found = (0..100).filter(|seed| {
-            let (mut noise, mut value) = (noise(seed + 31), 0.0);
+            let mut noise = noise(seed + 31);
+            let mut value = 0.0;
             let wander = |_| {
                 value = value * 0.8 + noise();
                 value

@@ -56,7 +56,8 @@ pub enum Direction {
 #[must_use]
 pub fn trend(points: &[Point]) -> Option<Trend> {
     let points = &points[points.len().saturating_sub(MAX_POINTS)..];
-    let (first, last) = (points.first()?, points.last()?);
+    let first = points.first()?;
+    let last = points.last()?;
     let length = seconds(first.at, last.at);
     if points.len() < MIN_POINTS || length <= 0.0 {
         return None;
@@ -188,7 +189,8 @@ pub(super) mod tests {
     #[test]
     fn autocorrelated_noise_rarely_has_a_trend() {
         let found = (0..100).filter(|seed| {
-            let (mut noise, mut value) = (noise(seed + 99), 0.0);
+            let mut noise = noise(seed + 99);
+            let mut value = 0.0;
             let wander = |_| {
                 value = value * 0.7 + noise();
                 value

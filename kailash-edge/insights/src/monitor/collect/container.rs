@@ -59,7 +59,8 @@ impl CgroupReader {
 
     /// Returns the fraction of the CPU limit used since the previous call; `None` on the first call or without a limit.
     pub(super) fn cpu_usage(&mut self, now: i64) -> Option<f64> {
-        let (cores, time) = (self.cores()?, self.cpu_time()?);
+        let cores = self.cores()?;
+        let time = self.cpu_time()?;
         let (previous_at, previous) = self.last_cpu_time.replace((now, time))?;
         let elapsed = now.saturating_sub(previous_at);
         (elapsed > 0).then(|| (time - previous).max(0.0) / elapsed as f64 / cores)

@@ -40,7 +40,8 @@ fn restored(records: &[bytes::Bytes], second: i64) -> Monitor {
 fn log_suffix_with_a_complete_round_restores_everything() {
     let mut monitor = new_monitor();
     monitor.keep_journal();
-    let (mut records, mut rounds) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut rounds = Vec::new();
     for second in 0..500 {
         for edge in 0..10 {
             record(&mut monitor, second, &format!("edge {edge}"), (second * 7 % 13) as f64 / 50.0);
@@ -68,7 +69,8 @@ fn crash_loses_only_unflushed_data() {
     let path = folder.path().join("monitor");
     let copy = folder.path().join("copy");
     let opened = JournalStorage::open(&path, new_monitor(), START).unwrap();
-    let (mut monitor, mut storage) = (opened.monitor, opened.kept);
+    let mut monitor = opened.monitor;
+    let mut storage = opened.kept;
     assert!(opened.damage.is_none());
     record(&mut monitor, 0, "west", 3.0);
     monitor.set_threshold(START, MetricType::Throughput, Severity::Error, Some(7.0)).unwrap();

@@ -54,7 +54,8 @@ impl Aggregate {
     ///
     /// The squared deviations are merged as in Chan, Golub and LeVeque (1979).
     pub fn merge(&mut self, later: &Self) {
-        let (ours, theirs) = (self.count as f64, later.count as f64);
+        let ours = self.count as f64;
+        let theirs = later.count as f64;
         let delta = later.mean() - self.mean();
         let between = delta * delta * (ours * theirs / (ours + theirs));
         self.squares = finite(self.squares + later.squares + between);

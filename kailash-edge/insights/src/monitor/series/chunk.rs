@@ -104,7 +104,8 @@ impl ChunkEncoder {
         let leading = xor.leading_zeros().min(31);
         let trailing = xor.trailing_zeros();
         let (window_leading, length) = self.previous.windows[column];
-        let (window_leading, length) = (u32::from(window_leading), u32::from(length));
+        let window_leading = u32::from(window_leading);
+        let length = u32::from(length);
         let significant = 64 - leading - trailing;
         // A new window costs eleven bits, so reuse the old one unless it wastes more.
         if length > 0
@@ -179,7 +180,8 @@ impl ChunkDecoder<'_> {
         }
         let [last, min, max, sum] =
             [self.read_value(0)?, self.read_value(1)?, self.read_value(2)?, self.read_value(3)?];
-        let (count, squares) = (self.read_value(4)?, self.read_value(5)?);
+        let count = self.read_value(4)?;
+        let squares = self.read_value(5)?;
         Some(Aggregate { at, count: count as u64, min, max, sum, last, squares })
     }
 

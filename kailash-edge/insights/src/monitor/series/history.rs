@@ -231,8 +231,10 @@ mod tests {
 
     #[test]
     fn long_retention_keeps_a_full_year() {
-        let (resolutions, spacing) = (resolution::for_retention(400 * DAY), 300 * SECOND);
-        let (mut history, samples) = (SeriesHistory::default(), 390 * DAY / spacing);
+        let resolutions = resolution::for_retention(400 * DAY);
+        let spacing = 300 * SECOND;
+        let mut history = SeriesHistory::default();
+        let samples = 390 * DAY / spacing;
         for sample in 0..samples {
             if history.record(sample * spacing, (sample as f64).sin()) {
                 history.age(sample * spacing, &resolutions);

@@ -82,7 +82,8 @@ impl Sketch {
     #[must_use]
     pub fn from_bytes(mut bytes: &[u8]) -> Option<Self> {
         let zeros = varint::read(&mut bytes)?;
-        let (positive, negative) = (LogBins::read(&mut bytes)?, LogBins::read(&mut bytes)?);
+        let positive = LogBins::read(&mut bytes)?;
+        let negative = LogBins::read(&mut bytes)?;
         bytes.is_empty().then_some(Self { positive, negative, zeros })
     }
 }

@@ -134,7 +134,8 @@ impl Analyzer {
     /// # Errors
     /// [`AnalysisError::Settings`].
     pub fn set_settings(&mut self, settings: AnalyzerSettings) -> Result<(), AnalysisError> {
-        let (old_slot_micros, Self { settings, .. }) = (self.slot_micros(), Self::new(settings)?);
+        let old_slot_micros = self.slot_micros();
+        let Self { settings, .. } = Self::new(settings)?;
         self.settings = settings;
         let new_slot_micros = self.slot_micros();
         if new_slot_micros != old_slot_micros {
@@ -273,7 +274,8 @@ impl Analyzer {
 
     /// Evicts the resources whose newest record is older than `before`, and returns their number.
     pub fn forget_idle(&mut self, before: i64) -> usize {
-        let (count_before, slot) = (self.resources.len(), before.div_euclid(self.slot_micros()));
+        let count_before = self.resources.len();
+        let slot = before.div_euclid(self.slot_micros());
         self.resources.retain(|_, tracked| tracked.window.newest() >= slot);
         count_before - self.resources.len()
     }

@@ -69,8 +69,10 @@ pub(crate) fn imbalance(snapshots: &[ResourceSnapshot<'_>]) -> Vec<Imbalance> {
         let order = |left: &&&ResourceSnapshot<'_>, right: &&&ResourceSnapshot<'_>| {
             left.utilization.total_cmp(&right.utilization)
         };
-        let (busiest, idlest) = (edges.iter().max_by(order)?, edges.iter().min_by(order)?);
-        let (high, low) = (busiest.utilization, idlest.utilization);
+        let busiest = edges.iter().max_by(order)?;
+        let idlest = edges.iter().min_by(order)?;
+        let high = busiest.utilization;
+        let low = idlest.utilization;
         let [busiest, idlest] = [busiest, idlest].map(|edge| edge.key.edge_node().to_owned());
         let reason =
             format!("{name} is {:.0} % used on {busiest} and {:.0} % on {idlest}", high * 100.0, low * 100.0);

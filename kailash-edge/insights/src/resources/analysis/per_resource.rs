@@ -92,7 +92,8 @@ pub(crate) fn patterns(key: &ResourceKey, points: &[UtilizationPoint], threshold
 fn period(values: &[f64]) -> Option<(usize, f64)> {
     let mean = values.iter().sum::<f64>() / values.len() as f64;
     let correlation = |lag: usize| {
-        let (early, late) = (&values[..values.len() - lag], &values[lag..]);
+        let early = &values[..values.len() - lag];
+        let late = &values[lag..];
         let sum = |pairs: &[f64], other: &[f64]| -> f64 {
             pairs.iter().zip(other).map(|(left, right)| (left - mean) * (right - mean)).sum()
         };

@@ -38,7 +38,8 @@ impl CostOptimizer {
     /// [`CostError::Settings`].
     pub fn new(settings: OptimizerSettings, prices: PriceTable) -> Result<Self, CostError> {
         settings.validate()?;
-        let (ledgers, optimizations) = (BTreeMap::new(), BTreeMap::new());
+        let ledgers = BTreeMap::new();
+        let optimizations = BTreeMap::new();
         Ok(Self { settings, prices, ledgers, optimizations, next_optimization: 1 })
     }
 
@@ -120,7 +121,8 @@ impl CostOptimizer {
         strategy: CostStrategy,
     ) -> Option<Optimization> {
         let (cost, hours) = ledger.totals();
-        let (monthly_hours, per_hour) = (ledger.monthly_hours(), cost / hours);
+        let monthly_hours = ledger.monthly_hours();
+        let per_hour = cost / hours;
         if !(hours > 0.0 && cost > 0.0) {
             return None;
         }

@@ -15,7 +15,8 @@ impl CostOptimizer {
         let offers = selected.filter_map(|(key, ledger)| {
             let price = self.current_price(ledger)?;
             let hours = ledger.monthly_hours();
-            let (current, spot) = (price.on_demand * hours, price.spot? * hours);
+            let current = price.on_demand * hours;
+            let spot = price.spot? * hours;
             let max_risk = self.settings.risk_tolerance.max_interruption_risk();
             let strategy = match price.interruption {
                 Some(risk) if risk <= max_risk => "run on spot, with on-demand machines as a fallback",
@@ -44,7 +45,8 @@ impl CostOptimizer {
         });
         let offers = selected.filter_map(|(key, ledger)| {
             let price = self.current_price(ledger)?;
-            let (monthly_cost, hours) = (price.reserved? * HOURS_PER_MONTH, ledger.monthly_hours());
+            let monthly_cost = price.reserved? * HOURS_PER_MONTH;
+            let hours = ledger.monthly_hours();
             let on_demand_equivalent = price.on_demand * hours;
             Some(ReservationRecommendation {
                 key: key.clone(),

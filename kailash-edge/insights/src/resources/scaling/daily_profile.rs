@@ -48,9 +48,11 @@ impl<'h> DailyProfile<'h> {
 fn correlation(pairs: &[(f64, f64)]) -> f64 {
     let count = pairs.len() as f64;
     let mean = |side: fn(&(f64, f64)) -> f64| pairs.iter().map(side).sum::<f64>() / count;
-    let (left, right) = (mean(|pair| pair.0), mean(|pair| pair.1));
+    let left = mean(|pair| pair.0);
+    let right = mean(|pair| pair.1);
     let sums = pairs.iter().fold([0.0; 3], |[covariance, left_variance, right_variance], (x, y)| {
-        let (x, y) = (x - left, y - right);
+        let x = x - left;
+        let y = y - right;
         [covariance + x * y, left_variance + x * x, right_variance + y * y]
     });
     let similarity = sums[0] / (sums[1] * sums[2]).sqrt();

@@ -58,7 +58,8 @@ impl Forecast {
     #[must_use]
     pub fn quantile(&self, level: f64) -> f64 {
         let above = LEVELS.partition_point(|candidate| *candidate < level).clamp(1, LEVELS.len() - 1);
-        let (low, high) = (LEVELS[above - 1], LEVELS[above]);
+        let low = LEVELS[above - 1];
+        let high = LEVELS[above];
         let fraction = ((level - low) / (high - low)).clamp(0.0, 1.0);
         self.quantiles[above - 1] + fraction * (self.quantiles[above] - self.quantiles[above - 1])
     }

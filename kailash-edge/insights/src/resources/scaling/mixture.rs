@@ -109,7 +109,8 @@ impl QuantileMixture {
         for (index, quantile) in quantiles.iter_mut().enumerate() {
             let best = self.losses.iter().map(|losses| losses[index]).fold(f32::INFINITY, f32::min);
             let best = f64::from(best.max(f32::MIN_POSITIVE));
-            let (mut sum, mut weights) = (0.0, 0.0);
+            let mut sum = 0.0;
+            let mut weights = 0.0;
             for (forecast, point) in points.iter().enumerate() {
                 let excess_loss = f64::from(self.losses[forecast][index]) / best - 1.0;
                 let weight = (-SHARPNESS * excess_loss.max(0.0)).exp();

@@ -38,7 +38,8 @@ impl ElasticNetModel {
         let mut sorted = values.to_vec();
         sorted.sort_by(f64::total_cmp);
         let margin = sorted.len() / 200;
-        let (lowest, highest) = (sorted[margin], sorted[sorted.len() - 1 - margin]);
+        let lowest = sorted[margin];
+        let highest = sorted[sorted.len() - 1 - margin];
         let clipped: Vec<f64> = values.iter().map(|value| value.clamp(lowest, highest)).collect();
 
         // The last column is the target.
@@ -49,8 +50,10 @@ impl ElasticNetModel {
             let inputs = features(&clipped, row + LOOKBACK_STEPS, ahead, time_of_day);
             example.assign(&Array1::from_iter(inputs.into_iter().chain([clipped[target]])));
         }
-        let (means, spread) = (examples.mean_axis(Axis(0))?, examples.std_axis(Axis(0), 0.0));
-        let (target_mean, scale) = (means[FEATURE_COUNT], spread[FEATURE_COUNT]);
+        let means = examples.mean_axis(Axis(0))?;
+        let spread = examples.std_axis(Axis(0), 0.0);
+        let target_mean = means[FEATURE_COUNT];
+        let scale = spread[FEATURE_COUNT];
         if !(scale > 0.0 && scale.is_finite()) {
             return None;
         }

@@ -138,7 +138,8 @@ impl Scaler {
     pub fn forecast(&self, key: &ResourceKey, minutes: u32) -> Result<Vec<Forecast>, ScalingError> {
         let forecaster = self.forecaster(key).ok_or_else(|| ScalingError::Unknown { key: key.clone() })?;
         let anchors = Horizon::ALL.map(|horizon| forecaster.forecast(horizon));
-        let (last, profile) = (minutes.clamp(5, 1440) / 5, forecaster.daily_profile());
+        let last = minutes.clamp(5, 1440) / 5;
+        let profile = forecaster.daily_profile();
         Ok((1..=last).map(|step| interpolate(&anchors, &profile, step * 300)).collect())
     }
 
@@ -226,7 +227,8 @@ fn reasoning(plan: &CapacityPlan, current: f64) -> String {
 
 fn interpolate(anchors: &[Forecast; 4], profile: &DailyProfile<'_>, ahead_seconds: u32) -> Forecast {
     let upper = anchors.partition_point(|forecast| forecast.ahead_seconds < ahead_seconds).clamp(1, 3);
-    let (low, high) = (&anchors[upper - 1], &anchors[upper]);
+    let low = &anchors[upper - 1];
+    let high = &anchors[upper];
     let fraction =
         f64::from(ahead_seconds - low.ahead_seconds) / f64::from(high.ahead_seconds - low.ahead_seconds);
     let mut quantiles = low.quantiles;

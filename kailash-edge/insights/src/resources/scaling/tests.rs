@@ -69,7 +69,9 @@ fn feedback_shifts_later_decisions() {
 /// Simulates `steps` five-minute steps of `demand`. Returns the number of steps from `from` on in which demand exceeded
 /// capacity.
 fn shortages(steps: i64, from: i64, demand: impl Fn(i64) -> f64) -> usize {
-    let (mut scaler, mut capacity, mut short) = (scaler(), 10.0, 0);
+    let mut scaler = scaler();
+    let mut capacity = 10.0;
+    let mut short = 0;
     for step in 0..steps {
         short += usize::from(step >= from && demand(step) > capacity);
         scaler.record_usage(&key(), step * STEP, demand(step), capacity).unwrap();
@@ -97,9 +99,11 @@ fn new_resource_is_not_starved() {
 fn capacity_covers_the_next_record_at_any_spacing() {
     for spacing in [1, 2, 6, 12, 36] {
         let mut scaler = Scaler::new(ScalerSettings { regression: false, ..Default::default() }).unwrap();
-        let (mut capacity, mut short) = (100.0, 0);
+        let mut capacity = 100.0;
+        let mut short = 0;
         for record in 0..200 {
-            let (at, usage) = (record * spacing * STEP, 50.0 + (record * 7919 % 101) as f64 / 5.0);
+            let at = record * spacing * STEP;
+            let usage = 50.0 + (record * 7919 % 101) as f64 / 5.0;
             short += usize::from(record >= 50 && usage > capacity);
             scaler.record_usage(&key(), at, usage, capacity).unwrap();
             capacity =

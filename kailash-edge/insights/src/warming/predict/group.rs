@@ -47,7 +47,8 @@ impl GroupHistories {
         }
         let estimates =
             members.iter().filter_map(|(name, history)| Some((&**name, history.estimate(window)?)));
-        let (mut no_use, mut best) = (1.0, None::<(&str, UseEstimate)>);
+        let mut no_use = 1.0;
+        let mut best = None::<(&str, UseEstimate)>;
         for (name, estimate) in estimates {
             no_use *= 1.0 - estimate.probability;
             if best.is_none_or(|(_, other)| other.probability < estimate.probability) {

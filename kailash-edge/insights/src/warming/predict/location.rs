@@ -91,7 +91,9 @@ mod tests {
     #[test]
     fn nearby_points_share_a_cluster() {
         let point = |latitude, longitude| GeoPoint::new(latitude, longitude).unwrap();
-        let (berlin, potsdam, munich) = (point(52.52, 13.405), point(52.4, 13.06), point(48.137, 11.575));
+        let berlin = point(52.52, 13.405);
+        let potsdam = point(52.4, 13.06);
+        let munich = point(48.137, 11.575);
         let distance = berlin.distance(munich);
         assert!((distance - 504.0).abs() < 2.0, "{distance}");
         let mut clusters = LocationClusters::default();

@@ -116,7 +116,8 @@ impl UseHistory {
         let oldest = now.saturating_sub(history);
         let in_history = |session: &&UseSession| session.end >= oldest && session.begin <= now;
         let sessions: Vec<UseSession> = self.sessions.iter().filter(in_history).copied().collect();
-        let (first, last) = (sessions.first()?, sessions.last()?);
+        let first = sessions.first()?;
+        let last = sessions.last()?;
         let idle = now.saturating_sub(last.end).max(0);
         let mut counts = TrialCounts { idle, horizon, ..TrialCounts::default() };
         let mut tally = WeightedTrials::default();

@@ -53,9 +53,12 @@ impl World {
 
     /// Chooses a change of `key`, and registers its operations.
     fn plan(&mut self, index: usize, key: usize) -> Change {
-        let (host, merge) = (&self.hosts[index], self.oracle.merge);
-        let (known, reading) = (host.known, &host.readings[key]);
-        let (exists, shown) = (reading.entry.is_some(), self.oracle.shown(key, reading, known.possible));
+        let host = &self.hosts[index];
+        let merge = self.oracle.merge;
+        let known = host.known;
+        let reading = &host.readings[key];
+        let exists = reading.entry.is_some();
+        let shown = self.oracle.shown(key, reading, known.possible);
         let written = self.oracle.select(host.written, |it| it.key == key);
         let blind = Operation { key, past: known, ..Operation::default() };
         let replacing = match merge {
@@ -98,7 +101,8 @@ impl World {
     }
 
     fn plan_resolution(&mut self, index: usize, replacing: Operation) -> Change {
-        let (key, possible) = (replacing.key, replacing.past.possible);
+        let key = replacing.key;
+        let possible = replacing.past.possible;
         let reading = &self.hosts[index].readings[key];
         let conflict = reading.conflict.as_ref().unwrap();
         let seen = match self.defect {

@@ -80,7 +80,8 @@ impl World {
             host.backups.push(backup);
         }
         if self.strikes(Fault::Partition, 15) {
-            let (side, ticks) = (self.rng.seed(), self.rng.between(10, 80));
+            let side = self.rng.seed();
+            let ticks = self.rng.between(10, 80);
             self.network.partition = (side, self.tick + ticks);
         }
         if self.strikes(Fault::Snapshot, 30) {
@@ -109,8 +110,9 @@ impl World {
     pub(super) fn restart(&mut self, index: usize) -> Verdict {
         self.log(format!("{} restarts", HOSTS[index]));
         let site = &mut self.hosts[index].site;
-        let (digest, head, merged) =
-            (site.replica.digest(), site.replica.head(), site.replica.merged().clone());
+        let digest = site.replica.digest();
+        let head = site.replica.head();
+        let merged = site.replica.merged().clone();
         site.restart();
         let is_same =
             (digest, head, &merged) == (site.replica.digest(), site.replica.head(), site.replica.merged());

@@ -61,11 +61,12 @@ fn required_counters() -> Vec<String> {
 
 #[test]
 fn replicas_converge_and_keep_acknowledged_writes() {
-    let (first, seeds) =
-        (env_number("KAILASH_SEED").unwrap_or(0), env_number("KAILASH_SEEDS").unwrap_or(DEFAULT_SEEDS));
+    let first = env_number("KAILASH_SEED").unwrap_or(0);
+    let seeds = env_number("KAILASH_SEEDS").unwrap_or(DEFAULT_SEEDS);
     let threads = thread::available_parallelism().map_or(1, NonZero::get);
     let run_share = |share: usize| {
-        let (mut coverage, mut failures) = (Coverage::new(), Vec::new());
+        let mut coverage = Coverage::new();
+        let mut failures = Vec::new();
         for seed in (first..first.saturating_add(seeds)).skip(share).step_by(threads) {
             let mut world = World::new(seed, None);
             if let Err(violation) = world.run() {
@@ -78,7 +79,8 @@ fn replicas_converge_and_keep_acknowledged_writes() {
         }
         (coverage, failures)
     };
-    let (mut coverage, mut failures) = (Coverage::new(), Vec::new());
+    let mut coverage = Coverage::new();
+    let mut failures = Vec::new();
     thread::scope(|scope| {
         let shares: Vec<_> = (0..threads).map(|share| scope.spawn(move || run_share(share))).collect();
         for (counts, found) in shares.into_iter().map(|share| share.join().expect("no panic")) {

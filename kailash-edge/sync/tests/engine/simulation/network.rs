@@ -141,7 +141,8 @@ impl World {
 
     fn receive(&mut self, message: &Message, batch: Batch, sender: Knowledge) -> Verdict {
         let Message { requester, peer, request, .. } = *message;
-        let (is_last, deltas) = (batch.is_last(), batch.len());
+        let is_last = batch.is_last();
+        let deltas = batch.len();
         let answered = self.network.answered.entry((requester, peer)).or_default();
         let is_overtaken = request < *answered;
         *answered = request.max(*answered);
@@ -167,7 +168,8 @@ impl World {
         *known =
             known.union(if is_last { sender } else { Knowledge { possible: sender.possible, ..before } });
         if deltas > 0 || *known != before || self.hosts[requester].site.replica.head() != head {
-            let (to, from) = (HOSTS[requester], HOSTS[peer]);
+            let to = HOSTS[requester];
+            let from = HOSTS[peer];
             self.log(format!("{to} gets {deltas} from {from} (request {request}, last: {is_last})"));
             self.demote(requester, &applied);
             self.observe(requester)?;

@@ -63,8 +63,10 @@ pub(super) struct World {
 impl World {
     pub(super) fn new(seed: u64, defect: Option<HostDefect>) -> Self {
         let mut rng = SimRng::new(seed);
-        let (merge, strategy) = (MERGE_TYPES[(seed % 6) as usize], STRATEGIES[(seed / 6 % 3) as usize]);
-        let (replicas, keys) = (rng.between(2, 5) as usize, rng.between(1, 3) as usize);
+        let merge = MERGE_TYPES[(seed % 6) as usize];
+        let strategy = STRATEGIES[(seed / 6 % 3) as usize];
+        let replicas = rng.between(2, 5) as usize;
+        let keys = rng.between(1, 3) as usize;
         let hosts = HOSTS[..replicas].iter().map(|host| {
             let mut settings = settings(host, merge);
             (settings.strategy, settings.home) = (strategy, HOSTS[0].into());
@@ -110,7 +112,8 @@ impl World {
                 let host = self.any_host();
                 self.write(host)?;
             }
-            let (requester, peer) = (self.any_host(), self.any_host());
+            let requester = self.any_host();
+            let peer = self.any_host();
             if requester != peer && self.rng.chance(60) {
                 self.send_pull(requester, peer);
             }
@@ -156,7 +159,8 @@ impl World {
 
     /// Reads all keys of a host that has changed, and checks its ordinary and its causal reads.
     pub(super) fn observe(&mut self, index: usize) -> Verdict {
-        let (SimHost { site, known, readings, .. }, oracle) = (&mut self.hosts[index], &self.oracle);
+        let SimHost { site, known, readings, .. } = &mut self.hosts[index];
+        let oracle = &self.oracle;
         let host = HOSTS[index];
         for (key, reading) in readings.iter_mut().enumerate() {
             *reading =
@@ -167,7 +171,8 @@ impl World {
             |known| readings.iter().enumerate().try_for_each(|(key, it)| oracle.check(key, it, known));
         check(*known).map_err(|problem| format!("on {host}, {problem}"))?;
 
-        let (mut causes, mut refused) = (Knowledge { possible: known.possible, ..Knowledge::default() }, 0);
+        let mut causes = Knowledge { possible: known.possible, ..Knowledge::default() };
+        let mut refused = 0;
         for (key, reading) in readings.iter().enumerate() {
             if site.causal_token(KEYS[key]).is_some() || self.defect == Some(HostDefect::SkipsCausalCheck) {
                 causes = causes.union(oracle.causes(key, reading, known.possible));
@@ -196,8 +201,8 @@ impl World {
             }
         }
         let first = &self.hosts[0];
-        let (digest, conflicts) =
-            (first.site.replica.digest(), first.site.replica.conflicts("", 10).unwrap());
+        let digest = first.site.replica.digest();
+        let conflicts = first.site.replica.conflicts("", 10).unwrap();
         if !conflicts.iter().eq(first.readings.iter().filter_map(|reading| reading.conflict.as_ref())) {
             return Err(format!("the list of conflicts is wrong: {conflicts:?}"));
         }

@@ -49,7 +49,8 @@ impl ChunkReader {
         mut to_pipe: impl AsyncWrite + Unpin,
         received: &ReceivedBytes,
     ) -> Result<()> {
-        let (mut count, mut empty_reads) = (0_u64, 0);
+        let mut count = 0_u64;
+        let mut empty_reads = 0;
         while empty_reads < READ_WAIT.1 {
             let entries = self.read_chunks(MAX_CHUNKS_PER_READ).await?;
             empty_reads = if entries.is_empty() { empty_reads + 1 } else { 0 };

@@ -47,9 +47,11 @@ impl ChunkWriter {
         mut from_pipe: impl AsyncRead + Unpin,
         received: &ReceivedBytes,
     ) -> Result<()> {
-        let (mut local, mut remote) = (received.local.subscribe(), received.remote.subscribe());
+        let mut local = received.local.subscribe();
+        let mut remote = received.remote.subscribe();
         let mut heartbeat = interval_at(Instant::now() + HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL);
-        let (mut chunk, mut sent) = (Vec::with_capacity(HEADER_BYTES + MAX_PAYLOAD_BYTES), 0_u64);
+        let mut chunk = Vec::with_capacity(HEADER_BYTES + MAX_PAYLOAD_BYTES);
+        let mut sent = 0_u64;
         loop {
             chunk.clear();
             chunk.extend_from_slice(&[0_u8; HEADER_BYTES]);

@@ -59,7 +59,8 @@ impl RedisSockets {
 
     /// Requests a connection to the process that runs `node`, and waits until it accepts.
     async fn dial(&self, node: &str) -> Result<Box<dyn LinkTransport>> {
-        let (id, list) = (RunId::generate().to_string(), self.request_list(node));
+        let id = RunId::generate().to_string();
+        let list = self.request_list(node);
         let mut endpoint = RedisEndpoint::open(&self.payload, &id, EndpointRole::Client).await?;
         let mut request = redis::pipe();
         request.cmd("RPUSH").arg(&list).arg(&id);

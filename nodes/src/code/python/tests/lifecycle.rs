@@ -116,7 +116,9 @@ async fn idle_worker_is_evicted() {
 async fn worker_is_replaced_after_max_calls() {
     let pool =
         PythonPool::new(PythonSettings { max_workers: 1, calls_per_worker: 2, ..PythonSettings::default() });
-    let (first, second, third) = (pid(&pool).await, pid(&pool).await, pid(&pool).await);
+    let first = pid(&pool).await;
+    let second = pid(&pool).await;
+    let third = pid(&pool).await;
     assert_eq!(first, second);
     assert_ne!(second, third);
 }

@@ -81,7 +81,8 @@ impl GroupTable {
         rows: &[u32],
         positions: &mut Vec<usize>,
     ) -> Result<()> {
-        let (mut by_number, mut key) = (Vec::new(), String::new());
+        let mut by_number = Vec::new();
+        let mut key = String::new();
         for (number, row) in key_numbers(keys, rows).into_iter().zip(rows) {
             if number as usize == by_number.len() {
                 key.clear();

@@ -56,7 +56,8 @@ impl DurableAggregate {
 
     /// Adds an item to all metrics of its group, or to none if one fails. Returns the index of the group.
     fn add(&mut self, item: &Value) -> Result<usize> {
-        let (plan, groups) = (&*self.plan, &mut self.groups);
+        let plan = &*self.plan;
+        let groups = &mut self.groups;
         // Failure depends only on the item, so a trial with new accumulators detects it before any state changes.
         let mut trial = new_accumulators(plan).into_iter().zip(&plan.metrics);
         if let Err(error) =
@@ -228,7 +229,8 @@ mod tests {
         ) {
             let ops = ["count", "sum", "mean", "std", "min", "max", "first", "last"];
             let items: Vec<Value> = rows.into_iter().map(|(g, v)| value!({"g": g, "v": v})).collect();
-            let (plan, mut groups) = (plan(&ops), GroupTable::default());
+            let plan = plan(&ops);
+            let mut groups = GroupTable::default();
             for item in &items {
                 groups.add(&plan, item).unwrap();
             }

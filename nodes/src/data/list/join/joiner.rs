@@ -111,7 +111,8 @@ pub(super) fn join(
     cx: &Context,
 ) -> Result<(Value, u64)> {
     let table = plan.build_table(right, cx)?;
-    let (mut columns, mut check) = (ColumnSet::default(), KeyCheck::new(&plan.left));
+    let mut columns = ColumnSet::default();
+    let mut check = KeyCheck::new(&plan.left);
     for (index, row) in left.iter().enumerate() {
         if index.is_multiple_of(CANCEL_CHECK_ITEMS) {
             cx.check()?;
@@ -124,7 +125,8 @@ pub(super) fn join(
     let mut joiner = HashJoiner::new(plan, table, columns)?;
 
     // Count before building rows: keys that repeat on both sides can produce more rows than fit in memory.
-    let (mut matches, mut count) = (Vec::with_capacity(left.len()), 0);
+    let mut matches = Vec::with_capacity(left.len());
+    let mut count = 0;
     for (index, row) in left.iter().enumerate() {
         if index.is_multiple_of(CANCEL_CHECK_ITEMS) {
             cx.check()?;

@@ -177,7 +177,8 @@ impl NodeType for JoinNode {
         let plan = Arc::new(self.plan());
         let stage_plan = Arc::clone(&plan);
         let join_lists = move |mut inputs: Inputs, cx: &Context| {
-            let (left, right) = (inputs.list(LEFT)?, inputs.list(RIGHT)?);
+            let left = inputs.list(LEFT)?;
+            let right = inputs.list(RIGHT)?;
             let (rows, unmatched) = joiner::join(&plan, left, right, cx)?;
             Ok(Outcome::Done([rows, unmatched.into()].into_iter().map(Some).collect::<Outputs>()))
         };

@@ -41,7 +41,9 @@ impl JoinStage {
     async fn open(&mut self, first: &[Item], cx: &Context) -> Result<HashJoiner> {
         let mut left = ColumnSet::default();
         first.iter().filter_map(|item| item.value.as_map()).for_each(|row| left.add(row));
-        let (plan, right, task_cx) = (Arc::clone(&self.plan), std::mem::take(&mut self.right), cx.clone());
+        let plan = Arc::clone(&self.plan);
+        let right = std::mem::take(&mut self.right);
+        let task_cx = cx.clone();
         cx.blocking(move || HashJoiner::new(&plan, plan.build_table(right, &task_cx)?, left)).await
     }
 

@@ -83,7 +83,8 @@ impl Stage for DurableWindow {
         cx: &Context,
         out: &mut dyn Emit,
     ) -> Result<()> {
-        let (count, mut all) = (items.len(), std::mem::take(&mut self.restored));
+        let count = items.len();
+        let mut all = std::mem::take(&mut self.restored);
         all.extend(items);
         self.buffer.process(port, all, cx, out).await?;
         self.store(count)

@@ -13,7 +13,8 @@ proptest::proptest! {
 
     #[test]
     fn fast_path_matches_the_general_profile(text in "-?[0-9]{1,5}([.,][0-9]{1,4})?|[019.,' eEa:+-]{1,6}|true") {
-        let (mut fast, mut general) = (ColumnProfile::default(), ColumnProfile { cells: 1, ..ColumnProfile::default() });
+        let mut fast = ColumnProfile::default();
+        let mut general = ColumnProfile { cells: 1, ..ColumnProfile::default() };
         fast.add(&text, false);
         general.add_any(&text, false);
         proptest::prop_assert_eq!(format!("{fast:?}"), format!("{general:?}"));

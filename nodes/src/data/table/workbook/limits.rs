@@ -87,7 +87,8 @@ impl WorkbookLimits {
     pub(super) fn check_ods_cells(self, content: impl Read) -> Result<()> {
         let mut reader = quick_xml::Reader::from_reader(BufReader::new(content));
         reader.config_mut().expand_empty_elements = true;
-        let (mut buffer, mut size) = (Vec::new(), OdsSize::default());
+        let mut buffer = Vec::new();
+        let mut size = OdsSize::default();
         loop {
             buffer.clear();
             let start = reader.buffer_position();

@@ -117,7 +117,8 @@ fn open<R: Read + Seek>(mut source: R, head: &[u8], limits: WorkbookLimits) -> R
     let mut archive = zip::ZipArchive::new(&mut source).map_err(damaged_error)?;
     limits.check_archive(&mut archive)?;
     let has = |name: &str| archive.index_for_name(name).is_some();
-    let (is_ods, is_xlsx) = (has("content.xml"), has("[Content_Types].xml") && !has("xl/workbook.bin"));
+    let is_ods = has("content.xml");
+    let is_xlsx = has("[Content_Types].xml") && !has("xl/workbook.bin");
     if is_ods {
         limits.check_ods_cells(archive.by_name("content.xml").map_err(damaged_error)?)?;
     }

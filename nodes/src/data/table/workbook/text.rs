@@ -75,7 +75,8 @@ impl SheetText {
             return Err(damaged_error(format!("cell {} is out of order", cell_name((row, column)))));
         }
         let (last_row, last_column) = self.last.unwrap_or_default();
-        let (lines, commas) = (row - last_row, if row == last_row { column - last_column } else { column });
+        let lines = row - last_row;
+        let commas = if row == last_row { column - last_column } else { column };
         if (self.text.len() + cell.len()) as u64 + u64::from(lines) + u64::from(commas) > self.max_bytes {
             return Err(limits::too_large_error());
         }
@@ -147,7 +148,8 @@ fn format_time(time: &ExcelDateTime) -> String {
 }
 
 fn format_clock(millis: i64) -> String {
-    let (sign, seconds) = (if millis < 0 { "-" } else { "" }, millis.unsigned_abs() / 1000);
+    let sign = if millis < 0 { "-" } else { "" };
+    let seconds = millis.unsigned_abs() / 1000;
     let clock = format!("{sign}{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60);
     match millis.unsigned_abs() % 1000 {
         0 => clock,
@@ -157,7 +159,8 @@ fn format_clock(millis: i64) -> String {
 
 /// Returns the spreadsheet name of a cell, such as `AB12`.
 pub(super) fn cell_name((row, column): (u32, u32)) -> String {
-    let (mut letters, mut remaining) = (String::new(), u64::from(column) + 1);
+    let mut letters = String::new();
+    let mut remaining = u64::from(column) + 1;
     while remaining > 0 {
         letters.insert(0, char::from(b'A' + ((remaining - 1) % 26) as u8));
         remaining = (remaining - 1) / 26;

@@ -85,7 +85,8 @@ async fn named_collection_keeps_the_settings_that_a_node_omits() {
 
 #[tokio::test]
 async fn named_collection_reports_the_settings_that_differ() {
-    let (fixture, items) = (DataFixture::new(), json!({"collection": "items"}));
+    let fixture = DataFixture::new();
+    let items = json!({"collection": "items"});
     fixture.write("k", json!(1), items.clone()).await;
     for (input, value) in [
         ("merge", json!("counter")),
@@ -120,7 +121,8 @@ async fn named_collection_reports_the_settings_that_differ() {
 
 /// Brings in a write of `k` that the host `depot` made without knowing the entry.
 async fn write_concurrently(fixture: &DataFixture, collection: &str, merge: MergeType, number: i64) {
-    let (settings, clock) = (Settings::new("depot", merge), Arc::new(SystemClock::default()));
+    let settings = Settings::new("depot", merge);
+    let clock = Arc::new(SystemClock::default());
     let mut depot = Store::open(settings, MemoryStorage::default(), clock).unwrap();
     depot.write(Write::new("k", Change::Put(value!(number)))).await.unwrap();
     fixture.service().store(collection).await.unwrap().pull_from("depot", &mut depot).await.unwrap();
@@ -138,7 +140,8 @@ async fn conflict_shows_all_versions_until_it_is_resolved() {
         fixture.write("k", json!(1), json!({"conflict_resolution": "local_wins"})).await;
         write_concurrently(&fixture, "default.local_wins", MergeType::LastWrite, 2).await;
         let read = fixture.run(json!({"key": "k"})).await;
-        let (conflict, versions) = (&read["conflict"], read["conflict"]["versions"].as_array().unwrap());
+        let conflict = &read["conflict"];
+        let versions = read["conflict"]["versions"].as_array().unwrap();
         assert_eq!((&read["data"], versions.len()), (&json!(1), 2), "{read}");
         let of = |host: &str| versions.iter().find(|version| version["host"] == host).unwrap();
         assert_outputs(of("local"), &json!({"value": 1, "is_shown": true}));
@@ -158,7 +161,8 @@ async fn conflict_shows_all_versions_until_it_is_resolved() {
 
 #[tokio::test]
 async fn function_merges_concurrent_values() {
-    let (fixture, peaks) = (DataFixture::new(), json!({"collection": "peaks", "key": "k"}));
+    let fixture = DataFixture::new();
+    let peaks = json!({"collection": "peaks", "key": "k"});
     fixture.write("k", json!(9), json!({"collection": "peaks", "function": "values|sum"})).await;
     write_concurrently(&fixture, "peaks", MergeType::Function, 4).await;
     assert_eq!(fixture.run(peaks.clone()).await["data"], 13);
@@ -192,7 +196,8 @@ async fn replicate_and_sync_report_each_target_and_key() {
 
 #[tokio::test]
 async fn causal_read_fails_without_the_writes_of_its_token() {
-    let (here, elsewhere) = (DataFixture::new(), DataFixture::new());
+    let here = DataFixture::new();
+    let elsewhere = DataFixture::new();
     for collection in [json!(null), json!("items")] {
         here.write("k", json!(1), json!({"collection": collection})).await;
         let token = &elsewhere.write("k", json!(2), json!({"collection": collection})).await["token"];

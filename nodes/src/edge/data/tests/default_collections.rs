@@ -126,7 +126,8 @@ async fn list_pages_through_the_newest_entries_of_all_collections() {
             fixture.write(key, json!(factor), json!({"replication_factor": factor})).await;
         }
     }
-    let (mut listed, mut next) = (Vec::new(), json!(""));
+    let mut listed = Vec::new();
+    let mut next = json!("");
     while !next.is_null() {
         let page =
             fixture.run(json!({"action": "list", "prefix": "p/", "limit": 2, "start_after": next})).await;

@@ -23,7 +23,8 @@ impl DataFixture {
 
     /// Creates a fixture whose host `local` has the settings that `adjust` makes.
     async fn with_host(adjust: impl FnOnce(&mut DataHost)) -> Self {
-        let (fixture, mut profile) = (Self::new(), HostProfile::default());
+        let fixture = Self::new();
+        let mut profile = HostProfile::default();
         profile.id = "local".into();
         let mut host = DataHost::new(profile, Coordination::temporary());
         adjust(&mut host);

@@ -17,8 +17,10 @@ const HELLO_GIT_ID: &str = "ce013625030ba8dba906f756967f9e9ca394464a";
 
 #[tokio::test]
 async fn download_is_verified_stored_once_and_usable_offline() {
-    let (fixture, weights) = (CacheFixture::new(10 << 20).await, content(1_200_000));
-    let (cache, file) = (&fixture.cache, "gguf/phi-2.Q4_K_M.gguf");
+    let fixture = CacheFixture::new(10 << 20).await;
+    let weights = content(1_200_000);
+    let cache = &fixture.cache;
+    let file = "gguf/phi-2.Q4_K_M.gguf";
     fixture.hub.put(file, &weights);
     let mut received = Vec::new();
     let model =
@@ -87,7 +89,8 @@ async fn wrong_content_is_never_stored() {
 
 #[tokio::test]
 async fn broken_transfer_resumes_for_as_long_as_it_advances() {
-    let (fixture, weights) = (CacheFixture::new(1 << 20).await, content(1000));
+    let fixture = CacheFixture::new(1 << 20).await;
+    let weights = content(1000);
     fixture.hub.put("a.bin", &weights);
     fixture.hub.inject((0..5).map(|_| HubFault::Break(100)).chain([HubFault::IgnoreRange]));
     assert_eq!(fs::read(fixture.download("a.bin").await.unwrap().path).unwrap(), weights);
@@ -97,7 +100,8 @@ async fn broken_transfer_resumes_for_as_long_as_it_advances() {
 #[tokio::test]
 async fn later_call_resumes_and_restarts_if_the_part_was_damaged() {
     for (is_damaged, offsets) in [(false, &[400][..]), (true, &[400, 0][..])] {
-        let (fixture, weights) = (CacheFixture::new(1 << 20).await, content(1000));
+        let fixture = CacheFixture::new(1 << 20).await;
+        let weights = content(1000);
         fixture.hub.put("a.bin", &weights);
         fixture.hub.inject([400, 0, 0, 0].map(HubFault::Break));
         assert_eq!(code(fixture.download("a.bin").await), "http.io");
@@ -115,11 +119,14 @@ async fn later_call_resumes_and_restarts_if_the_part_was_damaged() {
 
 #[tokio::test]
 async fn running_download_keeps_its_space_and_a_waiting_one_takes_over() {
-    let (fixture, weights) = (CacheFixture::new(1_000_000).await, content(900_000));
+    let fixture = CacheFixture::new(1_000_000).await;
+    let weights = content(900_000);
     fixture.hub.put("a.bin", &weights);
     fixture.hub.put("b.bin", &content(200_000));
     fixture.hub.inject([HubFault::Stall(800_000)]);
-    let (started, waiting, wanted) = (Notify::new(), Notify::new(), request("a.bin"));
+    let started = Notify::new();
+    let waiting = Notify::new();
+    let wanted = request("a.bin");
     // Shares only the folder with the first cache, as another process does.
     let other =
         ModelCache::open(fixture.cache.folder(), 1_000_000).unwrap().with_hub_url(&fixture.hub.url).unwrap();

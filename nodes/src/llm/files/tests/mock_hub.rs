@@ -53,15 +53,14 @@ pub(crate) fn sha256(content: &[u8]) -> String {
 
 impl MockHub {
     pub(crate) async fn start() -> Self {
-        let (hub, cdn) = (
-            TcpListener::bind("127.0.0.1:0").await.unwrap(),
-            TcpListener::bind("127.0.0.1:0").await.unwrap(),
-        );
+        let hub = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let cdn = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let [url, cdn_url] =
             [&hub, &cdn].map(|listener| format!("http://{}", listener.local_addr().unwrap()));
         let state = Arc::<Mutex<HubState>>::default();
         for listener in [hub, cdn] {
-            let (state, cdn_url) = (Arc::clone(&state), cdn_url.clone());
+            let state = Arc::clone(&state);
+            let cdn_url = cdn_url.clone();
             tokio::spawn(async move {
                 while let Ok((stream, _)) = listener.accept().await {
                     tokio::spawn(respond(stream, Arc::clone(&state), cdn_url.clone()));
@@ -161,7 +160,8 @@ fn route(request: &str, state: &mut HubState, cdn_url: &str) -> HubResponse {
 }
 
 async fn respond(stream: TcpStream, state: Arc<Mutex<HubState>>, cdn_url: String) -> std::io::Result<()> {
-    let (mut stream, mut request) = (BufReader::new(stream), String::new());
+    let mut stream = BufReader::new(stream);
+    let mut request = String::new();
     while stream.read_line(&mut request).await? > 2 {}
     let HubResponse { head, block, mut start, end, stalls } =
         route(&request, &mut state.lock().unwrap(), &cdn_url);

@@ -21,7 +21,8 @@ struct CacheFixture {
 
 impl CacheFixture {
     async fn new(max_bytes: u64) -> Self {
-        let (hub, folder) = (MockHub::start().await, tempfile::tempdir().unwrap());
+        let hub = MockHub::start().await;
+        let folder = tempfile::tempdir().unwrap();
         let cache = ModelCache::open(folder.path().join("cache"), max_bytes).unwrap();
         Self { cache: cache.with_hub_url(&hub.url).unwrap().with_token("hf_secret"), hub, folder }
     }

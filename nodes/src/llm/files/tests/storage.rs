@@ -46,7 +46,8 @@ async fn eviction_takes_the_least_recently_used_after_the_download() {
 #[tokio::test]
 async fn files_of_the_user_survive_eviction_removal_and_clearing() {
     let fixture = CacheFixture::new(100).await;
-    let (cache, own) = (&fixture.cache, fixture.user_file("own.gguf", &[7; 500]));
+    let cache = &fixture.cache;
+    let own = fixture.user_file("own.gguf", &[7; 500]);
     assert_eq!(cache.add_local(&own, None, false).unwrap().artifact, None);
     add_copy(&fixture, "a", 100);
     let mut kept = vec![own.clone(), fixture.folder.path().join("a")];

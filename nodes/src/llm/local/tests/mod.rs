@@ -109,7 +109,8 @@ async fn node_embeds_with_the_default_model_without_a_network_and_counts_tokens(
 
 #[tokio::test]
 async fn weights_of_a_model_with_another_tokenizer_are_not_downloaded() {
-    let (hub, folder) = (MockHub::start().await, tempfile::tempdir().unwrap());
+    let hub = MockHub::start().await;
+    let folder = tempfile::tempdir().unwrap();
     hub.put("tokenizer.json", br#"{"normalizer": {"type": "Precompiled"}}"#);
     hub.put("onnx/model.onnx", b"weights");
     let cache = ModelCache::open(folder.path(), 1 << 20).unwrap().with_hub_url(&hub.url).unwrap();
@@ -120,7 +121,8 @@ async fn weights_of_a_model_with_another_tokenizer_are_not_downloaded() {
 
 #[tokio::test]
 async fn folder_is_read_once_and_sets_its_own_limit() {
-    let (files, folder) = (real_files().await, tempfile::tempdir().unwrap());
+    let files = real_files().await;
+    let folder = tempfile::tempdir().unwrap();
     let model = folder.path().join("encoder");
     fs::create_dir(&model).unwrap();
     symlink(files.tokenizer, model.join("tokenizer.json")).unwrap();
@@ -143,7 +145,8 @@ async fn folder_is_read_once_and_sets_its_own_limit() {
 
 #[tokio::test]
 async fn unusable_models_are_rejected_with_a_reason() {
-    let (hub, folder) = (MockHub::start().await, tempfile::tempdir().unwrap());
+    let hub = MockHub::start().await;
+    let folder = tempfile::tempdir().unwrap();
     let cache =
         ModelCache::open(folder.path().join("cache"), 1 << 20).unwrap().with_hub_url(&hub.url).unwrap();
     let embedder = LocalEmbedder::new(cache.clone());

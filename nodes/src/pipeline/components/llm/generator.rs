@@ -41,8 +41,8 @@ fn studio_question(call: &ComponentCall) -> Result<ModelQuestion> {
 }
 
 fn prepare_edge(setup: &StageSetup<'_>) -> Result<Arc<dyn Component>> {
-    let (prompt, system_prompt) =
-        (template(setup.literal, "prompt")?, template(setup.literal, "system_prompt")?);
+    let prompt = template(setup.literal, "prompt")?;
+    let system_prompt = template(setup.literal, "system_prompt")?;
     asking(setup, move |call| {
         let inputs = Value::from(call.inputs.clone());
         Ok(ModelQuestion::new(

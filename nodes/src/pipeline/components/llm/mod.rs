@@ -112,7 +112,8 @@ impl Component for ModelStage {
     fn work(self: Arc<Self>, services: &Services) -> Result<ComponentWork> {
         let models = LanguageModels::of(services);
         Ok(ComponentWork::Future(Box::new(move |call, _| {
-            let (stage, models) = (Arc::clone(&self), models.clone());
+            let stage = Arc::clone(&self);
+            let models = models.clone();
             Box::pin(async move { stage.ask(&models, &call).await })
         })))
     }

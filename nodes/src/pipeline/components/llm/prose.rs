@@ -71,7 +71,8 @@ fn summarizer(call: &ComponentCall) -> Result<ModelQuestion> {
 fn translator(call: &ComponentCall) -> Result<ModelQuestion> {
     let fields = Fields::new(&call.settings);
     let (text, sections) = subject(fields)?;
-    let (source, target) = (fields.filled("source_language")?, fields.required::<Text>("target_language")?);
+    let source = fields.filled("source_language")?;
+    let target = fields.required::<Text>("target_language")?;
     let prompt = sections.setting("Its language", fields, "source_language")?.setting(
         "Background",
         fields,
@@ -95,7 +96,8 @@ fn translator(call: &ComponentCall) -> Result<ModelQuestion> {
 fn rewriter(call: &ComponentCall) -> Result<ModelQuestion> {
     let fields = Fields::new(&call.settings);
     let (text, sections) = subject(fields)?;
-    let (style, tone) = (fields.or("style", Text::from("improve"))?, fields.optional::<Text>("tone")?);
+    let style = fields.or("style", Text::from("improve"))?;
+    let tone = fields.optional::<Text>("tone")?;
     let prompt = sections.text("Goal", &style).setting("Tone", fields, "tone")?.setting(
         "Readers",
         fields,

@@ -61,9 +61,11 @@ impl JmesQuery {
 
 /// Bounds the depth of the tree, and replaces each JSON literal with its position in the returned list.
 fn scan(source: &str) -> Result<(String, Vec<Value>)> {
-    let (mut text, mut literals) = (String::with_capacity(source.len()), Vec::new());
+    let mut text = String::with_capacity(source.len());
+    let mut literals = Vec::new();
     // The depth at each open bracket, to which a comma returns.
-    let (mut open, mut depth) = (Vec::new(), 0);
+    let mut open = Vec::new();
+    let mut depth = 0;
     let mut rest = source;
     while let Some(c) = rest.chars().next() {
         let length = if matches!(c, '\'' | '"' | '`') { quoted_length(rest, c)? } else { c.len_utf8() };

@@ -130,7 +130,8 @@ impl<'a> QuerySearch<'a> {
         right: &Ast,
         data: &Value,
     ) -> EvalResult<Value> {
-        let (left, right) = (self.visit(left, data)?, self.visit(right, data)?);
+        let left = self.visit(left, data)?;
+        let right = self.visit(right, data)?;
         let (symbol, accepts): (_, fn(std::cmp::Ordering) -> bool) = match comparator {
             Comparator::Equal | Comparator::NotEqual => {
                 let can_match = left.as_bool().is_some() == right.as_bool().is_some();

@@ -128,7 +128,8 @@ fn on_number(schema: &Value, keyword: &str, rule: &Value, data: &Value) -> Resul
 }
 
 fn on_count(keyword: &str, rule: &Value, count: usize) -> Result<Option<&'static str>> {
-    let (bound, count) = (rule.as_f64().ok_or_else(|| malformed_keyword(keyword))?, count as f64);
+    let bound = rule.as_f64().ok_or_else(|| malformed_keyword(keyword))?;
+    let count = count as f64;
     let is_minimum = keyword.starts_with("min");
     let complaint = match keyword {
         _ if is_minimum && bound == 1.0 => "should be non-empty",

@@ -50,7 +50,8 @@ impl SchemaPattern {
             }
             Ok(matcher)
         };
-        let (mut parts, mut rest) = (Vec::new(), pattern.strip_prefix('^').unwrap_or(""));
+        let mut parts = Vec::new();
+        let mut rest = pattern.strip_prefix('^').unwrap_or("");
         while parts.len() < MAX_LOOKAHEADS
             && (rest.starts_with("(?=") || rest.starts_with("(?!"))
             && let Some(end) = group_end(rest)
@@ -109,7 +110,9 @@ impl PatternMatcher {
 
 /// Returns the offset of the parenthesis that closes the group at the start of `pattern`.
 fn group_end(pattern: &str) -> Option<usize> {
-    let (mut depth, mut is_in_class, mut is_escaped) = (0_usize, false, false);
+    let mut depth = 0_usize;
+    let mut is_in_class = false;
+    let mut is_escaped = false;
     pattern.bytes().position(|byte| {
         match byte {
             _ if is_escaped => is_escaped = false,

@@ -119,11 +119,14 @@ fn pretty(value: &Value, indent: usize, after: usize, is_root: bool) -> Result<S
 
 /// Breaks a text into literals after its line ends and spaces. Returns `None` if it stays in one piece.
 fn pretty_text(text: &str, indent: usize, after: usize, is_root: bool) -> Option<String> {
-    let (indent, after) = (indent + usize::from(is_root), after + usize::from(is_root));
+    let indent = indent + usize::from(is_root);
+    let after = after + usize::from(is_root);
     if indent > 4 * WIDTH {
         return None;
     }
-    let (mut chunks, mut start, mut end) = (Vec::new(), 0, 0);
+    let mut chunks = Vec::new();
+    let mut start = 0;
+    let mut end = 0;
     let mut chars = text.char_indices().peekable();
     while let Some((offset, c)) = chars.next() {
         let next = chars.peek().map(|(_, next)| *next);

@@ -65,7 +65,8 @@ fn cyclic_and_multiplying_references_end_at_a_limit() {
 fn long_type_lists_and_large_choices_count_as_work() {
     let mut names = vec![Value::from("null"); 20_000];
     names[0] = Value::from("string");
-    let (names, text) = (Value::list(names), Value::from("x".repeat(1 << 20)));
+    let names = Value::list(names);
+    let text = Value::from("x".repeat(1 << 20));
     let data = Value::list(vec![text.clone(); 4000]);
     let choices = Value::list(vec![text]);
     for schema in [value!({"items": {"type": names}}), value!({"items": {"enum": choices}})] {

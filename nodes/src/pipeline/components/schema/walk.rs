@@ -119,7 +119,8 @@ impl<'a> SchemaWalk<'a> {
     }
 
     fn apply(&mut self, check: &mut KeywordCheck<'_>) -> Result<()> {
-        let (root, data) = (self.root, check.data);
+        let root = self.root;
+        let data = check.data;
         let is_current = root.draft == SchemaDraft::Current;
         match (check.keyword, data) {
             ("$ref", _) => {
@@ -161,7 +162,8 @@ impl<'a> SchemaWalk<'a> {
     }
 
     fn combine(&mut self, check: &mut KeywordCheck<'_>) -> Result<()> {
-        let (mut causes, mut accepting) = (Vec::new(), Vec::new());
+        let mut causes = Vec::new();
+        let mut accepting = Vec::new();
         for (index, schema) in check.rules()?.iter().enumerate() {
             let before = causes.len();
             self.descend((schema, Some(index.into())), (check.data, None), &mut causes)?;
@@ -250,7 +252,8 @@ impl<'a> SchemaWalk<'a> {
                 extras.push(name);
             }
         }
-        let (names, is_single) = (sorted_names(extras.iter().copied()), extras.len() == 1);
+        let names = sorted_names(extras.iter().copied());
+        let is_single = extras.len() == 1;
         let message = match patterns {
             _ if extras.is_empty() => return Ok(()),
             Some(patterns) => {
@@ -311,8 +314,8 @@ impl<'a> SchemaWalk<'a> {
             return Ok(());
         }
         let count = |name: &str| check.schema.get(name).and_then(Value::as_list).map(<[Value]>::len);
-        let (is_additional, is_current) =
-            (check.keyword == "additionalItems", self.root.draft == SchemaDraft::Current);
+        let is_additional = check.keyword == "additionalItems";
+        let is_current = self.root.draft == SchemaDraft::Current;
         let start = match (is_additional, is_current) {
             (true, _) => count("items").unwrap_or(items.len()),
             (false, true) => count("prefixItems").unwrap_or(0),
@@ -343,7 +346,8 @@ impl<'a> SchemaWalk<'a> {
         }
         let is_current = self.root.draft == SchemaDraft::Current;
         let bound = |name: &str| check.schema.get(name).and_then(Value::as_u64).filter(|_| is_current);
-        let (min, max) = (bound("minContains").unwrap_or(1), bound("maxContains").unwrap_or(u64::MAX));
+        let min = bound("minContains").unwrap_or(1);
+        let max = bound("maxContains").unwrap_or(u64::MAX);
         let message = match count {
             _ if (min..=max).contains(&count) => return Ok(()),
             0 if is_current => {

@@ -33,7 +33,8 @@ impl PartWorker {
     /// Brings the nodes into the state that the situation asks for. Returns the assignment to write, if any. It may end
     /// the epoch.
     pub(super) fn control_nodes(&mut self, situation: &Situation<'_>) -> Option<Assignment> {
-        let (assignment, definition) = (situation.assignment, self.definition.clone()?);
+        let assignment = situation.assignment;
+        let definition = self.definition.clone()?;
         if self.hand_over.is_some() {
             return self.continue_hand_over(situation);
         }
@@ -162,7 +163,8 @@ impl PartWorker {
         &mut self,
         Situation { view, assignment, .. }: &Situation<'_>,
     ) -> Option<Assignment> {
-        let (request, lead) = (self.hand_over.as_ref()?, self.lead.as_mut()?);
+        let request = self.hand_over.as_ref()?;
+        let lead = self.lead.as_mut()?;
         lead.stop_nodes(request.stop);
         let deadline = request.made_at + 2 * request.stop.limit;
         let link = lead.link(&request.to);
@@ -211,7 +213,8 @@ impl PartWorker {
 
     pub(super) fn record_exit(&mut self, exit: Result<NodesExit>) {
         let Some(lead) = &mut self.lead else { return };
-        let (mut results, mut restarts) = (kailash_core::Map::new(), 0);
+        let mut results = kailash_core::Map::new();
+        let mut restarts = 0;
         let (state, activity, event) = match exit {
             Ok(NodesExit::Stopped) => (NodesState::Stopped, PartActivity::Stopped, "stopped".to_owned()),
             Ok(NodesExit::Ended(outputs)) => {
@@ -220,7 +223,8 @@ impl PartWorker {
             }
             Err(error) => {
                 restarts = 1;
-                let (activity, event) = (PartActivity::Failed((&error).into()), format!("failed: {error}"));
+                let activity = PartActivity::Failed((&error).into());
+                let event = format!("failed: {error}");
                 let retry_at = Instant::now() + self.backoff.next_delay(error.clone());
                 (NodesState::Failed { error, retry_at }, activity, event)
             }

@@ -58,7 +58,8 @@ const RESPONSE: &[u8] =
 
 fn receive(stream: &TcpStream) -> ExportRequest {
     let mut reader = BufReader::new(stream);
-    let (mut line, mut headers) = (String::new(), BTreeMap::new());
+    let mut line = String::new();
+    let mut headers = BTreeMap::new();
     reader.read_line(&mut line).unwrap();
     let path = line.split(' ').nth(1).unwrap().to_owned();
     loop {
@@ -69,7 +70,9 @@ fn receive(stream: &TcpStream) -> ExportRequest {
     }
     let mut body = vec![0; headers["content-length"].parse().unwrap()];
     reader.read_exact(&mut body).unwrap();
-    let (mut resource, mut spans, mut metrics) = (BTreeMap::new(), Vec::new(), Vec::new());
+    let mut resource = BTreeMap::new();
+    let mut spans = Vec::new();
+    let mut metrics = Vec::new();
     for batch in ProtoMessage::read(&body).messages(1) {
         resource.extend(batch.messages(1).iter().flat_map(|resource| attributes(resource, 1)));
         for scope in batch.messages(2) {
@@ -176,7 +179,8 @@ fn take<'b>(bytes: &mut &'b [u8], count: usize) -> &'b [u8] {
 }
 
 fn varint(bytes: &mut &[u8]) -> u64 {
-    let (mut value, mut shift) = (0, 0);
+    let mut value = 0;
+    let mut shift = 0;
     loop {
         let byte = take(bytes, 1)[0];
         value |= u64::from(byte & 0x7f) << shift;

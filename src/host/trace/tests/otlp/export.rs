@@ -67,7 +67,9 @@ fn the_collector_receives_the_spans_of_a_run_under_its_remote_parent() {
         let found = request.spans.iter().find(|span| span.name == name);
         found.unwrap_or_else(|| panic!("{name}: {:?}", request.spans))
     };
-    let (run, node, fail) = (named("ingest"), named("read"), named("fail"));
+    let run = named("ingest");
+    let node = named("read");
+    let fail = named("fail");
     assert_eq!(request.spans.len(), 3);
     assert_eq!(
         (run.trace.as_slice(), run.parent.as_slice()),

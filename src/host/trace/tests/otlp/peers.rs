@@ -41,7 +41,8 @@ impl TracedHost {
         ];
         let settings = own.iter().chain(settings).map(String::as_str);
         let config = Layers::new().settings(settings).unwrap().config().unwrap();
-        let ((requests, request_receiver), (response_sender, responses)) = (unbounded_channel(), channel());
+        let (requests, request_receiver) = unbounded_channel();
+        let (response_sender, responses) = channel();
         let thread = thread::spawn(move || {
             let endpoint = config.telemetry.otlp_endpoint.clone().unwrap();
             let (layer, exporter) = export(&endpoint, &config.telemetry).unwrap();
@@ -71,7 +72,9 @@ async fn serve_requests(
     let host = Host::start(config).await.unwrap();
     while let Some(parent) = requests.recv().await {
         let workflow = host.workflows.build(read(FLOW, Syntax::Json).unwrap()).unwrap();
-        let (params, priority, parent) = (Params::new(), Priority::Normal, Some(parent));
+        let params = Params::new();
+        let priority = Priority::Normal;
+        let parent = Some(parent);
         let request = Request { workflow, version: 0, params, priority, key: None, listened: false, parent };
         let outcome = host.runs.submit(request).await.unwrap().ended().await.unwrap();
         assert_eq!(outcome.status, RunStatus::Completed, "{outcome:?}");
@@ -89,7 +92,8 @@ fn the_peer_requests_of_a_node_appear_in_its_trace() {
     let first = TracedHost::start("edge-1", &[endpoint_setting.clone(), format!("cluster.listen={address}")]);
     let joins =
         [endpoint_setting, "cluster.listen=127.0.0.1:0".to_owned(), format!("cluster.join=[\"{address}\"]")];
-    let (owner, other) = (TracedHost::start("edge-2", &joins), TracedHost::start("edge-3", &joins));
+    let owner = TracedHost::start("edge-2", &joins);
+    let other = TracedHost::start("edge-3", &joins);
     let parent_in = |trace| TraceParent { trace, span: 0xdef, sampled: true };
     assert_eq!(owner.run(parent_in(1)), Value::from("edge-2"));
     assert_eq!(other.run(parent_in(2)), Value::from("edge-2"));
@@ -104,8 +108,10 @@ fn the_peer_requests_of_a_node_appear_in_its_trace() {
         let found = spans.iter().find(|(at, span)| at == host && span.name == name);
         &found.unwrap_or_else(|| panic!("{host} {name}: {spans:#?}")).1
     };
-    let (run, node) = (named("edge-3", "count"), named("edge-3", "n"));
-    let (lookup, state) = (named("edge-1", "read_index"), named("edge-2", "state.increment"));
+    let run = named("edge-3", "count");
+    let node = named("edge-3", "n");
+    let lookup = named("edge-1", "read_index");
+    let state = named("edge-2", "state.increment");
     let change = named("edge-1", "propose");
     assert_eq!(node.parent, run.id);
     for (span, parent, from) in [(lookup, node, "edge-3"), (state, node, "edge-3"), (change, state, "edge-2")]

@@ -42,14 +42,16 @@ fn drive(expected: u64, is_suspended: bool, driver: &Fence) -> Command {
 }
 
 fn reserve(run: u128, payload: &str, driver: &Fence) -> Command {
-    let (run, payload) = (RunId::from_u128(run), payload.into());
+    let run = RunId::from_u128(run);
+    let payload = payload.into();
     Command::Journal(JournalCommand::Reserve { run, key: "key".into(), payload, fence: driver.clone() })
 }
 
 #[test]
 fn takeover_needs_an_expired_lease_and_fences_the_old_driver() {
     let mut harness = TestMachine::default();
-    let (first, second) = (harness.driver("1"), harness.driver("2"));
+    let first = harness.driver("1");
+    let second = harness.driver("2");
     harness.apply(append(0, "begun", &first)).unwrap();
     assert_eq!(harness.code(append(1, "x", &second)), TAKEN_OVER);
     assert_eq!(harness.code(drive(1, false, &second)), TAKEN_OVER, "the first driver still holds its lease");
@@ -70,7 +72,8 @@ fn takeover_needs_an_expired_lease_and_fences_the_old_driver() {
 #[test]
 fn suspended_run_is_taken_over_at_its_current_length() {
     let mut harness = TestMachine::default();
-    let (first, second) = (harness.driver("1"), harness.driver("2"));
+    let first = harness.driver("1");
+    let second = harness.driver("2");
     harness.apply(append(0, "parked", &first)).unwrap();
     harness.apply(append(1, "resumed", &first)).unwrap();
     assert_eq!(harness.code(drive(1, true, &second)), "run_log.position", "the run has advanced since");
@@ -84,7 +87,8 @@ fn suspended_run_is_taken_over_at_its_current_length() {
 #[test]
 fn idempotency_key_maps_to_one_run_until_the_run_is_deleted() {
     let mut harness = TestMachine::default();
-    let (first, second) = (harness.driver("1"), harness.driver("2"));
+    let first = harness.driver("1");
+    let second = harness.driver("2");
     let run = |harness: &mut TestMachine, command| match harness.apply(command).unwrap() {
         CommandResponse::Submitted { run, payload } => (run, payload.to_string()),
         other => panic!("{other:?}"),
@@ -133,7 +137,8 @@ fn full_journals_reject_new_runs_and_large_records_but_not_small_records_or_leas
     let mut harness = TestMachine::default();
     let driver = harness.driver("1");
     let append_sized = |run: u128, expected, size: usize| {
-        let (run, records) = (RunId::from_u128(run), vec![vec![0; size].into()]);
+        let run = RunId::from_u128(run);
+        let records = vec![vec![0; size].into()];
         Command::Journal(JournalCommand::Append {
             run,
             expected,
@@ -148,7 +153,8 @@ fn full_journals_reject_new_runs_and_large_records_but_not_small_records_or_leas
         "journal.full",
         "the rest is reserved for running runs"
     );
-    let (holder, hash) = ("value".into(), "hash".into());
+    let holder = "value".into();
+    let hash = "hash".into();
     let value = JournalCommand::Hold { holder, hash, len: 800, most: MAX_BYTES, fence: driver.clone() };
     assert_eq!(harness.code(Command::Journal(value)), "journal.full", "the reserve is only for records");
     harness.apply(append_sized(1, 1, 800)).unwrap();
@@ -173,7 +179,8 @@ fn blob_is_deleted_with_its_last_holder() {
     let driver = harness.driver("1");
     let before = harness.machine.keys.clone();
     let hold = |holder: &str| {
-        let (holder, hash) = (holder.into(), "hash".into());
+        let holder = holder.into();
+        let hash = "hash".into();
         Command::Journal(JournalCommand::Hold {
             holder,
             hash,

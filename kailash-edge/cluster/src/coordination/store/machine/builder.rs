@@ -36,7 +36,8 @@ impl StateSnapshotBuilder {
 
     /// Writes the snapshot and makes it the base of the state.
     fn build(&self) -> Result<SnapshotFile> {
-        let (store, disk) = (&self.store.0, &*self.store.0.disk);
+        let store = &self.store.0;
+        let disk = &*self.store.0.disk;
         if let Some(installed) = self.superseded_by(&store.read()) {
             return Ok(installed);
         }

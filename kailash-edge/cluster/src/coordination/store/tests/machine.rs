@@ -94,7 +94,8 @@ async fn send(source: &mut MachineStore, store: &mut MachineStore) {
 #[tokio::test]
 async fn received_snapshot_is_valid_only_after_installation() {
     let disk = SimulatedDisk::default();
-    let (mut source, store) = (open(&SimulatedDisk::default()), open(&disk));
+    let mut source = open(&SimulatedDisk::default());
+    let store = open(&disk);
     put(&mut source, 0, "k", value!(1)).await;
     let received = receive(&store, &snapshot_bytes(&mut source).await);
     assert_eq!(get(&open(&disk.after_power_loss(1)), "k"), None);
@@ -118,7 +119,8 @@ async fn an_outdated_snapshot_under_a_later_name_does_not_replace_the_state() {
 #[tokio::test]
 async fn a_local_snapshot_keeps_the_file_of_one_that_is_about_to_be_installed() {
     let disk = SimulatedDisk::default();
-    let (mut source, mut store) = (open(&SimulatedDisk::default()), open(&disk));
+    let mut source = open(&SimulatedDisk::default());
+    let mut store = open(&disk);
     put(&mut store, 0, "k", value!("old")).await;
     put(&mut source, 5, "k", value!("new")).await;
     let received = receive(&store, &snapshot_bytes(&mut source).await);
@@ -149,7 +151,8 @@ async fn snapshot_stores_request_indices_where_the_first_release_ignores_them() 
 
 #[tokio::test]
 async fn installed_snapshot_replaces_the_whole_state() {
-    let (local_disk, source_disk) = (SimulatedDisk::default(), SimulatedDisk::default());
+    let local_disk = SimulatedDisk::default();
+    let source_disk = SimulatedDisk::default();
     let mut source = open(&source_disk);
     put(&mut source, 0, "new", value!(1)).await;
     let mut store = open(&local_disk);
@@ -162,8 +165,10 @@ async fn installed_snapshot_replaces_the_whole_state() {
 
 #[tokio::test]
 async fn superseded_local_snapshot_does_not_revert_the_state() {
-    let (local_disk, source_disk) = (SimulatedDisk::default(), SimulatedDisk::default());
-    let (mut source, mut store) = (open(&source_disk), open(&local_disk));
+    let local_disk = SimulatedDisk::default();
+    let source_disk = SimulatedDisk::default();
+    let mut source = open(&source_disk);
+    let mut store = open(&local_disk);
     for store in [&mut source, &mut store] {
         put(store, 0, "k", value!("old")).await;
     }

@@ -24,7 +24,8 @@ struct DeferredLog {
 
 impl DeferredLog {
     async fn new() -> Self {
-        let (disk, queued) = (SimulatedDisk::default(), Arc::<Mutex<Vec<Work>>>::default());
+        let disk = SimulatedDisk::default();
+        let queued = Arc::<Mutex<Vec<Work>>>::default();
         let queue = Arc::clone(&queued);
         disk.set_runner(Some(Arc::new(move |_, work| queue.lock().unwrap().push(work))));
         Self { log: open(&disk).await.unwrap(), disk, queued }
@@ -79,7 +80,8 @@ async fn writes_after_a_blocked_entry_wait_until_the_member_stops() {
     deferred.disk.set_capacity(Some(1000));
     deferred.append(0, 100_000).await.unwrap();
     deferred.write();
-    let (mut vote, mut log) = (pin!(deferred.vote()), deferred.log.clone());
+    let mut vote = pin!(deferred.vote());
+    let mut log = deferred.log.clone();
     let mut truncate = pin!(log.truncate_after(None));
     assert!(vote.as_mut().now_or_never().is_none() && truncate.as_mut().now_or_never().is_none());
     deferred.log.close();
