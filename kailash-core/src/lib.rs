@@ -18,6 +18,8 @@ pub mod expr;
 pub mod format;
 pub mod id;
 pub mod import;
+#[doc(hidden)]
+pub mod locks;
 pub mod log;
 pub mod node;
 pub mod path_text;

@@ -1,10 +1,11 @@
 //! [`Graph`]: a workflow under construction.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use kailash_core::{
     NodeFunction, Registry, Text, Value, Workflow,
     exec::FailurePolicy,
+    locks::MutexExt,
     validate::{Issue, Issues},
 };
 
@@ -83,7 +84,7 @@ impl Graph {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, GraphDraft> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 
     pub(super) fn is_same(&self, other: &Self) -> bool {

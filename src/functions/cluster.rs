@@ -9,12 +9,13 @@ use std::{
 use kailash_core::{
     Result, Text, Value,
     exec::{Clock, Monotonic, SystemClock},
+    locks::MutexExt,
 };
 use kailash_edge::fleet::{self, FleetHost, FunctionMove, HEARTBEAT_TIMEOUT, HostSelector};
 use serde::Serialize;
 
 use super::{
-    CallMetrics, EdgeDeployment, EdgeFunction, EdgeNode, EdgeNodeStatus, FunctionRuntime, lock,
+    CallMetrics, EdgeDeployment, EdgeFunction, EdgeNode, EdgeNodeStatus, FunctionRuntime,
     member::{ClusterMember, no_node, selector_of, unknown_node},
 };
 
@@ -319,7 +320,7 @@ impl EdgeCluster {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, ClusterMembers> {
-        lock(&self.members)
+        self.members.locked()
     }
 
     fn deploy_to(&self, member: &ClusterMember, function: &EdgeFunction) -> Result<EdgeDeployment> {

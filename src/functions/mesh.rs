@@ -10,12 +10,13 @@ use std::{
 use kailash_core::{
     Error, Registry, Result, RunId, Services, Text, Value, Workflow,
     exec::{Clock, Monotonic, SystemClock},
+    locks::MutexExt,
     workflow::Params,
 };
 use kailash_runtime::{LocalRuntime, Runtime, StartOptions, task};
 use tokio::sync::{Semaphore, watch};
 
-use super::{CallMetrics, DeployedFunction, EdgeFunction, FunctionRuntime, errors, lock, member::no_node};
+use super::{CallMetrics, DeployedFunction, EdgeFunction, FunctionRuntime, errors, member::no_node};
 use crate::Graph;
 
 const MAX_CALLS_PER_PEER: usize = 100;
@@ -98,7 +99,7 @@ pub struct EdgeMesh {
 
 impl fmt::Debug for EdgeMesh {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("EdgeMesh").field("peers", &lock(&self.peers).len()).finish_non_exhaustive()
+        f.debug_struct("EdgeMesh").field("peers", &self.peers.locked().len()).finish_non_exhaustive()
     }
 }
 
@@ -131,7 +132,7 @@ impl EdgeMesh {
 
     /// Adds a peer, unless the mesh has one with this id.
     pub fn add_peer(&self, id: &str) {
-        let mut peers = lock(&self.peers);
+        let mut peers = self.peers.locked();
         if !peers.iter().any(|peer| peer.runtime.host() == id) {
             let runtime = FunctionRuntime::with(id, Arc::clone(&self.clock), self.metrics.clone());
             peers.push(MeshPeer { runtime, calls: Arc::new(Semaphore::new(MAX_CALLS_PER_PEER)) });
@@ -161,7 +162,7 @@ impl EdgeMesh {
     /// The error of the call, or `fleet.task_missing` if the task is unknown or its result has expired.
     pub async fn retrieve_result(&self, task: RunId) -> Result<Value> {
         let result = {
-            let mut tasks = lock(&self.tasks);
+            let mut tasks = self.tasks.locked();
             tasks.expire(self.clock.monotonic());
             tasks.results.get(&task).cloned()
         };
@@ -195,7 +196,7 @@ impl EdgeMesh {
 
     /// Discards expired results, and returns the number of those that remain.
     pub fn kept_results(&self) -> usize {
-        let mut tasks = lock(&self.tasks);
+        let mut tasks = self.tasks.locked();
         tasks.expire(self.clock.monotonic());
         tasks.finished.len()
     }
@@ -206,7 +207,7 @@ impl EdgeMesh {
         input: Value,
         keeps_result: bool,
     ) -> Result<(DispatchedTask, PendingResult)> {
-        let peers = lock(&self.peers);
+        let peers = self.peers.locked();
         let peer =
             peers.iter().rev().max_by_key(|peer| peer.calls.available_permits()).ok_or_else(no_node)?;
         let permit = Arc::clone(&peer.calls).try_acquire_owned().map_err(|_| no_node())?;
@@ -214,7 +215,7 @@ impl EdgeMesh {
         let deployed = peer.load(function)?;
         drop(peers);
 
-        let mut starting = lock(&self.starting);
+        let mut starting = self.starting.locked();
         starting.next_ticket += 1;
         let ticket = starting.next_ticket;
         let run = self.runtime.start_with(
@@ -228,7 +229,7 @@ impl EdgeMesh {
         let id = run.id();
         let (sender, result) = watch::channel(None);
         if keeps_result {
-            lock(&self.tasks).results.insert(id, result.clone());
+            self.tasks.locked().results.insert(id, result.clone());
         }
         let tasks = Arc::clone(&self.tasks);
         let clock = Arc::clone(&self.clock);
@@ -236,7 +237,7 @@ impl EdgeMesh {
             let outcome = run.await.map_err(Error::from);
             drop(permit);
             if keeps_result {
-                let mut tasks = lock(&tasks);
+                let mut tasks = tasks.locked();
                 let now = clock.monotonic();
                 tasks.finished.push_back((now, id));
                 tasks.expire(now);
@@ -249,7 +250,7 @@ impl EdgeMesh {
 }
 
 async fn run_call(starting: &Mutex<StartingCalls>, ticket: i64) -> Result<Value> {
-    let call = lock(starting).calls.remove(&ticket);
+    let call = starting.locked().calls.remove(&ticket);
     let (function, input) = call.ok_or_else(|| Error::internal("a dispatched call was started twice"))?;
     Ok(function.invoke(input).await?.output)
 }

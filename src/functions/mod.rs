@@ -54,9 +54,3 @@ pub use {
         fleet::{FleetHostStatus as EdgeNodeStatus, FunctionMove, HealthAdvice, HealthCheck},
     },
 };
-
-/// Locks `mutex` even if a holder panicked: each critical section in this module leaves its data valid.
-#[cfg(feature = "edge")]
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

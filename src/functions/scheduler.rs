@@ -1,8 +1,8 @@
 //! [`EdgeScheduler`]: runs functions of an [`EdgeCluster`] by the state machine of a host's schedules.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
-use kailash_core::{Error, ErrorKind, Result, Text, Value, exec::Timestamp};
+use kailash_core::{Error, ErrorKind, Result, Text, Value, exec::Timestamp, locks::MutexExt};
 use serde::Serialize;
 
 use super::EdgeCluster;
@@ -63,7 +63,7 @@ struct JobRun<'a> {
 
 impl Drop for JobRun<'_> {
     fn drop(&mut self) {
-        let mut list = self.scheduler.lock();
+        let mut list = self.scheduler.jobs.locked();
         let Some(job) = list.jobs.iter_mut().find(|job| job.number == self.number) else { return };
         job.is_running = false;
         let cancelled = || Err(Error::new(ErrorKind::Cancelled, "schedule.lost", "the tick was cancelled"));
@@ -86,7 +86,7 @@ impl EdgeScheduler {
         let id = id.into();
         let function = function.into();
         let progress = ScheduleProgress::new(&rule, self.now());
-        let mut list = self.lock();
+        let mut list = self.jobs.locked();
         list.jobs.retain(|job| job.id != id);
         list.added += 1;
         let number = list.added;
@@ -95,13 +95,13 @@ impl EdgeScheduler {
 
     /// Removes a job, and returns whether it existed.
     pub fn remove_job(&self, id: &str) -> bool {
-        let jobs = &mut self.lock().jobs;
+        let jobs = &mut self.jobs.locked().jobs;
         jobs.iter().position(|job| job.id == id).map(|index| jobs.remove(index)).is_some()
     }
 
     /// Pauses or resumes a job, and returns whether it exists.
     pub fn set_paused(&self, id: &str, paused: bool) -> bool {
-        let mut list = self.lock();
+        let mut list = self.jobs.locked();
         let Some(job) = list.jobs.iter_mut().find(|job| job.id == id) else { return false };
         job.progress.set_paused(&job.rule, paused, self.now());
         true
@@ -110,14 +110,14 @@ impl EdgeScheduler {
     /// Returns the progress of a job.
     #[must_use]
     pub fn job(&self, id: &str) -> Option<ScheduleProgress> {
-        self.lock().jobs.iter().find(|job| job.id == id).map(|job| job.progress.clone())
+        self.jobs.locked().jobs.iter().find(|job| job.id == id).map(|job| job.progress.clone())
     }
 
     /// Returns the ids of the jobs that are due.
     #[must_use]
     pub fn due_jobs(&self) -> Vec<Text> {
         let now = self.now();
-        self.lock().jobs.iter_mut().filter_map(|job| job.is_due(now).then(|| job.id.clone())).collect()
+        self.jobs.locked().jobs.iter_mut().filter_map(|job| job.is_due(now).then(|| job.id.clone())).collect()
     }
 
     /// Runs the due jobs in order, and returns how many succeeded. A job tries each node that has its function until
@@ -136,7 +136,7 @@ impl EdgeScheduler {
     /// Returns the counts.
     #[must_use]
     pub fn summary(&self) -> SchedulerSummary {
-        let jobs = &self.lock().jobs;
+        let jobs = &self.jobs.locked().jobs;
         SchedulerSummary {
             total_jobs: jobs.len(),
             enabled_jobs: jobs.iter().filter(|job| job.progress.is_enabled()).count(),
@@ -148,7 +148,7 @@ impl EdgeScheduler {
     /// Starts a run, unless a concurrent tick has.
     fn begin(&self, id: &str) -> Option<(JobRun<'_>, Text, Value)> {
         let now = self.now();
-        let mut list = self.lock();
+        let mut list = self.jobs.locked();
         let job = list.jobs.iter_mut().find(|job| job.id == id)?;
         job.is_due(now).then(|| {
             job.progress.begin(&job.rule, now);
@@ -175,9 +175,5 @@ impl EdgeScheduler {
 
     fn now(&self) -> Timestamp {
         self.cluster.clock().now()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, JobList> {
-        self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

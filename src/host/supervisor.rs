@@ -9,6 +9,7 @@ use std::{
 use kailash_core::{
     Error, Result, Retry,
     exec::{Backoff, Jitter, RetryPolicy},
+    locks::MutexExt,
     node::BoxFuture,
 };
 use kailash_runtime::task;
@@ -148,7 +149,7 @@ impl Supervisor {
 
     /// Removes the most recently started task.
     fn pop_last(&self) -> Option<SupervisedTask> {
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner).pop()
+        self.tasks.locked().pop()
     }
 }
 

@@ -5,10 +5,10 @@ use std::{
     fs::{self, File},
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
-use kailash_core::{Error, Result, log::ReadOnlyFolder};
+use kailash_core::{Error, Result, locks::MutexExt, log::ReadOnlyFolder};
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric},
@@ -86,7 +86,7 @@ impl UnusableFiles {
     pub(super) fn report(&self, path: &Path, consequence: impl Display, error: Error) {
         let path = path.display().to_string();
         tracing::error!(code = CODE, %error, hint = error.hint(), %path, %consequence, "cannot use a file");
-        let mut reports = self.lock();
+        let mut reports = self.reports.locked();
         reports.count += 1;
         if reports.listed.len() < MAX_LISTED {
             // Omits the error's message, which may quote the file: keys with the scope `read` can see findings.
@@ -146,7 +146,7 @@ impl UnusableFiles {
 
     pub(super) fn count(&self) -> usize {
         let is_keys_file_unusable = self.keys.file_error().is_some();
-        self.lock().count + usize::from(is_keys_file_unusable)
+        self.reports.locked().count + usize::from(is_keys_file_unusable)
     }
 
     pub(super) fn findings(&self) -> Vec<Finding> {
@@ -154,17 +154,15 @@ impl UnusableFiles {
             let hint = "restore it from a backup; the host needs no restart";
             Finding::warning(CODE, format!("API keys are rejected: {error}"), hint)
         });
-        keys.into_iter().chain(self.lock().listed.iter().map(|(finding, _)| finding.clone())).collect()
+        keys.into_iter()
+            .chain(self.reports.locked().listed.iter().map(|(finding, _)| finding.clone()))
+            .collect()
     }
 
     /// Returns the errors, each with the path of its file.
     pub(super) fn errors(&self) -> Vec<Error> {
         let keys = self.keys.file_error();
-        keys.into_iter().chain(self.lock().listed.iter().map(|(_, error)| error.clone())).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, FileReports> {
-        self.reports.lock().unwrap_or_else(PoisonError::into_inner)
+        keys.into_iter().chain(self.reports.locked().listed.iter().map(|(_, error)| error.clone())).collect()
     }
 }
 

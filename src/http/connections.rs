@@ -9,7 +9,7 @@ use std::{
     hash::Hash,
     net::IpAddr,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     task::Poll,
@@ -17,6 +17,7 @@ use std::{
 };
 
 use futures_util::task::AtomicWaker;
+use kailash_core::locks::MutexExt;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
@@ -80,10 +81,6 @@ struct ConnectionRegistration {
 /// Keeps a connection from counting as idle.
 pub(super) struct InUseGuard(ClientConnection);
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl ConnectionTracker {
     pub(super) fn new(section: &HttpSection) -> Arc<Self> {
         Arc::new(Self {
@@ -98,11 +95,11 @@ impl ConnectionTracker {
 
     /// Registers a connection. Returns `None` if the limit is reached and no idle connection can be evicted yet.
     pub(super) fn try_add(self: &Arc<Self>, address: IpAddr) -> Option<ClientConnection> {
-        let is_full = lock(&self.open).by_id.len() >= self.max_in_use + SPARE_CONNECTIONS;
+        let is_full = self.open.locked().by_id.len() >= self.max_in_use + SPARE_CONNECTIONS;
         if is_full && !self.close_one_idle() {
             return None;
         }
-        let mut open = lock(&self.open);
+        let mut open = self.open.locked();
         open.next_id += 1;
         let usage =
             Mutex::new(ConnectionUsage { users: 0, is_new: true, idle_since: Instant::now(), key: None });
@@ -168,14 +165,14 @@ impl ConnectionTracker {
         predicate: impl Fn(&ConnectionUsage) -> bool,
     ) -> Vec<(Arc<ConnectionEntry>, ConnectionUsage)> {
         let snapshot = |entry: &Arc<ConnectionEntry>| {
-            let usage = lock(&entry.usage);
+            let usage = entry.usage.locked();
             (usage.users == 0 && predicate(&usage)).then(|| (Arc::clone(entry), usage.clone()))
         };
-        lock(&self.open).by_id.values().filter_map(snapshot).collect()
+        self.open.locked().by_id.values().filter_map(snapshot).collect()
     }
 
     fn close(&self, entry: &ConnectionEntry) {
-        lock(&self.open).by_id.remove(&entry.id);
+        self.open.locked().by_id.remove(&entry.id);
         entry.is_evicted.store(true, Ordering::Release);
         entry.waker.wake();
     }
@@ -195,7 +192,7 @@ impl ClientConnection {
 
     /// Keeps the connection of a request in use beyond its response, for a stream.
     pub(super) fn hold(&self) -> InUseGuard {
-        let mut usage = lock(&self.0.entry.usage);
+        let mut usage = self.0.entry.usage.locked();
         if usage.users == 0 {
             self.0.connections.in_use.fetch_add(1, Ordering::Relaxed);
         }
@@ -205,13 +202,13 @@ impl ClientConnection {
 
     /// Counts the connection against the idle limit of `key` from now on.
     pub(super) fn set_key(&self, key: &Arc<Key>) {
-        lock(&self.0.entry.usage).key = Some(Arc::clone(key));
+        self.0.entry.usage.locked().key = Some(Arc::clone(key));
     }
 
     /// Returns a permit for an evicted connection to finish its response. Returns `None` if it cannot be sending one,
     /// or no permit is free.
     pub(super) fn linger(&self) -> Option<SemaphorePermit<'_>> {
-        let usage = lock(&self.0.entry.usage);
+        let usage = self.0.entry.usage.locked();
         let may_send = (!usage.is_new || usage.users > 0) && !self.0.entry.is_aborted.load(Ordering::Acquire);
         self.0.connections.lingering.try_acquire().ok().filter(|_| may_send)
     }
@@ -235,7 +232,7 @@ impl ClientConnection {
 
 impl Drop for InUseGuard {
     fn drop(&mut self) {
-        let mut usage = lock(&self.0.0.entry.usage);
+        let mut usage = self.0.0.entry.usage.locked();
         usage.users -= 1;
         if usage.users == 0 {
             (usage.is_new, usage.idle_since) = (false, Instant::now());
@@ -246,6 +243,6 @@ impl Drop for InUseGuard {
 
 impl Drop for ConnectionRegistration {
     fn drop(&mut self) {
-        lock(&self.connections.open).by_id.remove(&self.entry.id);
+        self.connections.open.locked().by_id.remove(&self.entry.id);
     }
 }

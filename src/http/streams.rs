@@ -1,13 +1,9 @@
 //! Limits the number of open event streams, and ends a stream when its key is revoked or expires.
 
-use std::{
-    collections::HashMap,
-    num::NonZeroUsize,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, num::NonZeroUsize, sync::Mutex, time::Duration};
 
 use futures_util::{Stream, StreamExt};
+use kailash_core::locks::MutexExt;
 use kailash_runtime::task;
 use tokio_util::sync::CancellationToken;
 
@@ -31,12 +27,6 @@ struct OpenStreams {
     by_client: HashMap<ClientId, usize>,
 }
 
-impl StreamCounts {
-    fn lock(&self) -> MutexGuard<'_, OpenStreams> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// A permit for one open stream.
 pub(super) struct StreamPermit {
     app: App,
@@ -51,7 +41,7 @@ impl StreamPermit {
     /// Code `http.streams` at the limit of the host, of the address or of the key.
     pub(super) fn acquire(app: &App, caller: &Caller) -> Result<Self, Problem> {
         let config = &app.0.config;
-        let mut counts = app.0.streams.lock();
+        let mut counts = app.0.streams.0.locked();
         let limit_reached = |subject: &str, limit: usize| {
             Problem::busy(
                 "http.streams",
@@ -113,7 +103,7 @@ impl StreamPermit {
 
 impl Drop for StreamPermit {
     fn drop(&mut self) {
-        let mut counts = self.app.0.streams.lock();
+        let mut counts = self.app.0.streams.0.locked();
         counts.total -= 1;
         for client in self.caller.clients() {
             if let Some(count) = counts.by_client.remove(&client).filter(|count| *count > 1) {

@@ -3,7 +3,7 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, OnceLock, PoisonError,
+        Arc, Mutex, OnceLock,
         mpsc::{self, RecvTimeoutError},
     },
     time::Duration,
@@ -13,6 +13,7 @@ use kailash_core::{
     Error, ErrorKind, Event, Result, RunId, Services, Text, Value, Workflow,
     event::EventKind,
     exec::{Clock, Timestamp},
+    locks::MutexExt,
     node::Body,
     validate::Issues,
     workflow::Params,
@@ -138,7 +139,7 @@ impl TestEnvironment {
         if let Some(mistake) = probes.iter().find_map(|probe| probe.mistake.get()) {
             return Err(mistake.clone());
         }
-        let failures = std::mem::take(&mut *failures.lock().unwrap_or_else(PoisonError::into_inner));
+        let failures = std::mem::take(&mut *failures.locked());
         TestRun::new(outcome, self.index, &probes, failures, clock.elapsed()).map(Ok)
     }
 }
@@ -169,7 +170,7 @@ fn failure_hook(failures: Arc<Mutex<HashMap<Text, UnitFailure>>>) -> Hook {
             && code.as_str() != "node.within"
         {
             let failure = UnitFailure { kind: *kind, code: code.clone(), message: message.clone() };
-            failures.lock().unwrap_or_else(PoisonError::into_inner).insert(unit.clone(), failure);
+            failures.locked().insert(unit.clone(), failure);
         }
     })
 }

@@ -1,12 +1,13 @@
 //! The probe of a node: records its calls and injects its failures.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, Mutex, OnceLock},
     time::Duration,
 };
 
 use kailash_core::{
     Error, Map, Result, Text, UnitId, Value,
+    locks::MutexExt,
     node::{Context, Inputs, Outcome, Outputs, Wake},
 };
 
@@ -55,15 +56,11 @@ impl NodeProbe {
         Self { node, behavior, clock, mistake: OnceLock::new(), calls: Mutex::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<NodeCall>> {
-        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records the start of a call.
     pub(super) fn begin(&self, inputs: &Inputs, cx: &Context) -> CallId {
         let unit = cx.unit();
         let started = self.clock.elapsed();
-        let mut calls = self.lock();
+        let mut calls = self.calls.locked();
         if inputs.woken().is_some()
             && let Some(position) = calls.iter().rposition(|call| call.unit == unit)
         {
@@ -84,7 +81,9 @@ impl NodeProbe {
     pub(super) fn begin_stream(&self, inputs: &Inputs, cx: &Context) -> CallId {
         let call = self.begin(inputs, cx);
         for port in &self.node.streamed_inputs {
-            self.lock()[call.0].inputs.insert(self.node.inputs[*port].clone(), Value::list(Vec::new()));
+            self.calls.locked()[call.0]
+                .inputs
+                .insert(self.node.inputs[*port].clone(), Value::list(Vec::new()));
         }
         call
     }
@@ -99,20 +98,20 @@ impl NodeProbe {
 
     /// Returns the inputs of `call` so far.
     pub(super) fn inputs(&self, call: CallId) -> Map {
-        self.lock()[call.0].inputs.clone()
+        self.calls.locked()[call.0].inputs.clone()
     }
 
     /// Records items that arrived at input `port`.
     pub(super) fn receive(&self, call: CallId, port: usize, items: impl Iterator<Item = Value>) {
         if let Some(name) = self.node.inputs.get(port) {
-            append(&mut self.lock()[call.0].inputs, name, items);
+            append(&mut self.calls.locked()[call.0].inputs, name, items);
         }
     }
 
     /// Records items that left output `port`.
     pub(super) fn emit(&self, call: CallId, port: usize, items: impl Iterator<Item = Value>) {
         if let Some(output) = self.node.ports.outputs.get(port) {
-            append(&mut self.lock()[call.0].outputs, &output.name, items);
+            append(&mut self.calls.locked()[call.0].outputs, &output.name, items);
         }
     }
 
@@ -121,7 +120,7 @@ impl NodeProbe {
         match self.check(call, outcome)? {
             Outcome::Done(outputs) => self.finish(call, Ok(outputs)).map(Outcome::Done),
             Outcome::Suspend(wake) => {
-                self.lock()[call.0].state = CallState::Suspended(wake.clone());
+                self.calls.locked()[call.0].state = CallState::Suspended(wake.clone());
                 Ok(Outcome::Suspend(wake))
             }
         }
@@ -133,7 +132,7 @@ impl NodeProbe {
         let ports = self.node.ports.outputs.iter().enumerate();
         let named =
             ports.filter_map(|(port, output)| Some((output.name.clone(), outputs.get(port)?.clone())));
-        self.lock()[call.0].outputs.extend(named);
+        self.calls.locked()[call.0].outputs.extend(named);
         self.end(call, CallState::Done);
         Ok(outputs)
     }
@@ -145,14 +144,14 @@ impl NodeProbe {
 
     fn end(&self, call: CallId, state: CallState) {
         let now = self.clock.elapsed();
-        let mut calls = self.lock();
+        let mut calls = self.calls.locked();
         let call = &mut calls[call.0];
         (call.state, call.finished) = (state, Some(now));
     }
 
     /// Returns the calls, ordered by item and iteration. The order in which concurrent items start may vary.
     pub(super) fn calls(&self) -> Vec<NodeCall> {
-        let mut calls = self.lock().clone();
+        let mut calls = self.calls.locked().clone();
         // A path has no step for the first iteration of an outer cycle.
         let longest = calls.iter().map(|call| call.unit.path.len()).max().unwrap_or_default();
         calls.sort_by_cached_key(|call| {

@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use kailash_core::locks::MutexExt;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -264,7 +265,7 @@ impl Drop for Browser {
         // Close the browser gracefully, so that it stops writing to its folder before the folder is removed.
         let close = json!({"id": 0, "method": "Browser.close"});
         let sent = self.stdin.write_all(format!("{close}\0").as_bytes());
-        let received = self.inbox.received.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let received = self.inbox.received.locked();
         if sent.is_ok() {
             drop(
                 self.inbox

@@ -4,7 +4,7 @@ use std::{
     fs::{self, File},
     io::{self, Read, Seek, SeekFrom},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 use super::{
@@ -15,7 +15,7 @@ use super::{
     part::FolderPart,
     store::read_error,
 };
-use crate::{Error, ErrorKind, Result, Retry, log::disk_error};
+use crate::{Error, ErrorKind, Result, Retry, locks::MutexExt, log::disk_error};
 
 /// Stores artifacts in a folder that only its owner can read. Artifacts and parts survive a power loss.
 ///
@@ -166,7 +166,7 @@ impl FolderArtifactStore {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Option<u64>> {
-        self.stored_bytes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stored_bytes.locked()
     }
 
     pub(super) fn error(&self, error: &io::Error) -> Error {

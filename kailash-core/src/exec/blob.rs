@@ -6,8 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::run_log::lock;
-use crate::{Error, Result, Text};
+use crate::{Error, Result, Text, locks::MutexExt};
 
 /// A content-addressed reference to a blob. Identical content is stored once.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -65,7 +64,7 @@ struct StoredBlob {
 impl BlobStore for MemoryBlobStore {
     async fn put(&self, holder: &str, content: Bytes, media: &str) -> Result<BlobRef> {
         let blob = BlobRef::of(&content, media);
-        let mut blobs = lock(&self.0);
+        let mut blobs = self.0.locked();
         let stored =
             blobs.entry(blob.hash.clone()).or_insert_with(|| StoredBlob { content, holders: Vec::new() });
         if !stored.holders.iter().any(|h| h == holder) {
@@ -75,7 +74,7 @@ impl BlobStore for MemoryBlobStore {
     }
 
     async fn get(&self, blob: &BlobRef) -> Result<Bytes> {
-        let blobs = lock(&self.0);
+        let blobs = self.0.locked();
         let stored = blobs.get(&blob.hash);
         stored
             .map(|stored| stored.content.clone())
@@ -83,7 +82,7 @@ impl BlobStore for MemoryBlobStore {
     }
 
     async fn release(&self, holder: &str) -> Result<()> {
-        lock(&self.0).retain(|_, stored| {
+        self.0.locked().retain(|_, stored| {
             stored.holders.retain(|h| h != holder);
             !stored.holders.is_empty()
         });

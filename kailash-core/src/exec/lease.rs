@@ -10,8 +10,8 @@ use std::{
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
-use super::{Clock, Monotonic, run_log::lock};
-use crate::{Error, ErrorKind, Result, Text};
+use super::{Clock, Monotonic};
+use crate::{Error, ErrorKind, Result, Text, locks::MutexExt};
 
 /// A fencing token, which increases with every grant of a key. A resource rejects writes with a lower token than it has
 /// seen.
@@ -86,7 +86,7 @@ impl MemoryLease {
 #[async_trait]
 impl Lease for MemoryLease {
     async fn acquire(&self, key: &str, holder: &str, ttl: Duration) -> Result<Grant> {
-        let mut table = lock(&self.table);
+        let mut table = self.table.locked();
         if let Some((grant, _)) = self.active_grant(&mut table, key) {
             let message = format!("`{key}` is held by `{}`", grant.holder);
             return Err(
@@ -100,7 +100,7 @@ impl Lease for MemoryLease {
     }
 
     async fn renew(&self, grant: &Grant, ttl: Duration) -> Result<()> {
-        let mut table = lock(&self.table);
+        let mut table = self.table.locked();
         match self.active_grant(&mut table, &grant.key) {
             Some((current, expires_at)) if current.token == grant.token => {
                 *expires_at = self.clock.monotonic().after(ttl);
@@ -115,7 +115,7 @@ impl Lease for MemoryLease {
     }
 
     async fn release(&self, grant: &Grant) -> Result<()> {
-        let mut table = lock(&self.table);
+        let mut table = self.table.locked();
         if table.grants.get(&grant.key).is_some_and(|(current, _)| current.token == grant.token) {
             table.grants.remove(&grant.key);
         }
@@ -123,7 +123,7 @@ impl Lease for MemoryLease {
     }
 
     async fn holder(&self, key: &str) -> Result<Option<Grant>> {
-        let mut table = lock(&self.table);
+        let mut table = self.table.locked();
         Ok(self.active_grant(&mut table, key).map(|(grant, _)| grant.clone()))
     }
 }

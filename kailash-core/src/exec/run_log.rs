@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Mutex};
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use crate::{Error, ErrorKind, Result, RunId};
+use crate::{Error, ErrorKind, Result, RunId, locks::MutexExt};
 
 /// A record of a run's journal: an opaque body and its sequence number. Numbers are consecutive from 0.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,7 +79,7 @@ pub struct MemoryRunLog(Mutex<BTreeMap<RunId, Vec<Bytes>>>);
 impl RunLog for MemoryRunLog {
     async fn append(&self, run: RunId, expected: u64, records: Vec<Bytes>) -> Result<()> {
         check_record(&records)?;
-        let mut runs = lock(&self.0);
+        let mut runs = self.0.locked();
         let length = runs.get(&run).map_or(0, |journal| journal.len() as u64);
         if length != expected {
             let message = format!("the journal has {length} records, not {expected}");
@@ -90,30 +90,25 @@ impl RunLog for MemoryRunLog {
     }
 
     async fn read(&self, run: RunId, from: u64, limit: usize) -> Result<Vec<Entry>> {
-        let runs = lock(&self.0);
+        let runs = self.0.locked();
         let journal = runs.get(&run).map(Vec::as_slice).unwrap_or_default();
         let entries = (0_u64..).zip(journal).map(|(seq, body)| Entry { seq, body: body.clone() });
         Ok(entries.skip_while(|entry| entry.seq < from).take(limit).collect())
     }
 
     async fn last(&self, run: RunId) -> Result<Option<Entry>> {
-        let runs = lock(&self.0);
+        let runs = self.0.locked();
         let journal = runs.get(&run).map(Vec::as_slice).unwrap_or_default();
         Ok((0_u64..).zip(journal).last().map(|(seq, body)| Entry { seq, body: body.clone() }))
     }
 
     async fn runs(&self, after: Option<RunId>, limit: usize) -> Result<Vec<RunId>> {
-        let runs = lock(&self.0);
+        let runs = self.0.locked();
         Ok(runs.keys().filter(|run| after.is_none_or(|after| **run > after)).take(limit).copied().collect())
     }
 
     async fn prune(&self, run: RunId) -> Result<()> {
-        lock(&self.0).remove(&run);
+        self.0.locked().remove(&run);
         Ok(())
     }
-}
-
-/// Locks `mutex`, ignoring poisoning: a panic elsewhere does not invalidate plain data.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }

@@ -5,11 +5,13 @@
 
 use std::{
     ops::Deref,
-    sync::{Mutex, OnceLock, PoisonError},
+    sync::{Mutex, OnceLock},
     time::{Duration, Instant},
 };
 
 use minijinja::Error;
+
+use crate::locks::MutexExt;
 
 /// Longer sources are always cached: they cost more to compile, and the parser needs more stack for them.
 const MAX_UNCACHED_SOURCE_BYTES: usize = 512;
@@ -59,7 +61,7 @@ impl<T> LazyProgram<T> {
 
     /// Records a use, and returns the number of uses in the current window.
     fn count_use(&self, now: Instant) -> u32 {
-        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.recent.locked();
         if now.saturating_duration_since(recent.0) > USAGE_WINDOW {
             *recent = (now, 0);
         }

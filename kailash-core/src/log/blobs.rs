@@ -11,7 +11,7 @@ use std::{
     io::{self, ErrorKind, Write},
     os::unix::fs::{MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
 };
 
 use async_trait::async_trait;
@@ -21,6 +21,7 @@ use super::disk::{PRIVATE_FILE_MODE, create_private_folder};
 use crate::{
     Error, Result,
     exec::{BlobRef, BlobStore},
+    locks::MutexExt,
 };
 
 /// The extension of a content file while it is being written.
@@ -56,7 +57,7 @@ impl FolderBlobStore {
     /// # Errors
     /// A storage failure.
     pub fn keep_only<'h>(&self, holders: impl IntoIterator<Item = &'h str>) -> Result<usize> {
-        let mut size = self.lock();
+        let mut size = self.cached_size.locked();
         *size = None;
         let io_error = |error| Error::io(&self.root, error);
         for file in list_paths(&self.root.join("content")).map_err(io_error)? {
@@ -81,7 +82,7 @@ impl FolderBlobStore {
     /// # Errors
     /// A storage failure.
     pub fn size(&self) -> Result<u64> {
-        let mut size = self.lock();
+        let mut size = self.cached_size.locked();
         let bytes = size.map_or_else(|| folder_size(&self.root.join("content")), Ok);
         Ok(*size.insert(bytes.map_err(|error| Error::io(&self.root, error))?))
     }
@@ -105,10 +106,6 @@ impl FolderBlobStore {
     /// Returns the folder of `holder`, whose name may be any text.
     fn holder(&self, holder: &str) -> PathBuf {
         self.root.join("holders").join(blake3::hash(holder.as_bytes()).to_hex().as_str())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<u64>> {
-        self.cached_size.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn store_blob(
@@ -181,7 +178,7 @@ impl BlobStore for FolderBlobStore {
     async fn put(&self, holder: &str, content: Bytes, media: &str) -> Result<BlobRef> {
         let blob = BlobRef::of(&content, media);
         let holder = self.holder(holder);
-        let stored = self.store_blob(&holder, &blob.hash, &content, &mut self.lock());
+        let stored = self.store_blob(&holder, &blob.hash, &content, &mut self.cached_size.locked());
         stored.map_err(|error| Error::io(&self.root, error))?;
         Ok(blob)
     }
@@ -208,6 +205,7 @@ impl BlobStore for FolderBlobStore {
 
     async fn release(&self, holder: &str) -> Result<()> {
         let holder = self.holder(holder);
-        self.release_holder(&holder, &mut self.lock()).map_err(|error| Error::io(&holder, error))
+        self.release_holder(&holder, &mut self.cached_size.locked())
+            .map_err(|error| Error::io(&holder, error))
     }
 }

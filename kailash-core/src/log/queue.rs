@@ -2,13 +2,13 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{Condvar, Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
 
-use crate::{Error, ErrorKind, Result, Retry};
+use crate::{Error, ErrorKind, Result, Retry, locks::MutexExt};
 
 /// The number of queued bytes above which further jobs are rejected.
 const MAX_QUEUED_BYTES: usize = 64 << 20;
@@ -78,16 +78,12 @@ pub(super) struct JobQueue {
 }
 
 impl JobQueue {
-    fn lock(&self) -> MutexGuard<'_, QueueState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Appends a job to the queue.
     ///
     /// # Errors
     /// Kind `Limit`, code `log.busy`, while the queue is full. The job's callback is then dropped without being called.
     pub(super) fn push(&self, job: WriterJob) -> Result<()> {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         let bytes = job_bytes(&job);
         if state.bytes > MAX_QUEUED_BYTES {
             let message = format!("the log's write queue is full ({} bytes)", state.bytes);
@@ -112,7 +108,7 @@ impl JobQueue {
         expected: usize,
         max_delay: Duration,
     ) -> Option<VecDeque<WriterJob>> {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         while state.jobs.is_empty() && !state.closed {
             state.wake_threshold = 1;
             state = self.job_added.wait(state).unwrap_or_else(PoisonError::into_inner);
@@ -132,12 +128,12 @@ impl JobQueue {
     /// Removes the first jobs that fit into `max_bytes`, without waiting. Returns at least one unless the queue is
     /// empty.
     pub(super) fn try_take(&self, max_bytes: usize) -> VecDeque<WriterJob> {
-        self.lock().take(max_bytes)
+        self.state.locked().take(max_bytes)
     }
 
     /// Applies [`take_purges`] to the queued jobs.
     pub(super) fn take_purges(&self) -> Vec<(PurgeRange, JobCallback)> {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         let purges = take_purges(&mut state.jobs).0;
         state.bytes -= purges.len();
         purges
@@ -145,14 +141,14 @@ impl JobQueue {
 
     /// Sleeps for `delay` or until the queue is closed. Returns whether it is still open.
     pub(super) fn pause(&self, delay: Duration) -> bool {
-        let state = self.lock();
+        let state = self.state.locked();
         let open = self.job_added.wait_timeout_while(state, delay, |state| !state.closed);
         !open.unwrap_or_else(PoisonError::into_inner).0.closed
     }
 
     /// Closes the queue. The writer exits after it has processed the queued jobs.
     pub(super) fn close(&self) {
-        self.lock().closed = true;
+        self.state.locked().closed = true;
         self.job_added.notify_one();
     }
 }

@@ -10,7 +10,7 @@ use std::{
     collections::BTreeMap,
     ops::Bound,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -23,6 +23,7 @@ use super::{Disk, LogSettings, SegmentLog, record, segment::data_loss_error};
 use crate::{
     Error, ErrorKind, Result, RunId,
     exec::{Entry, RunLog, check_record},
+    locks::MutexExt,
 };
 
 pub(super) const KIND_RECORD: u8 = 0;
@@ -68,10 +69,6 @@ enum JournalState {
 
 /// The placeholder for a record whose log index is not known yet.
 const UNKNOWN_INDEX: u64 = u64::MAX;
-
-fn lock(index: &Mutex<RunIndex>) -> MutexGuard<'_, RunIndex> {
-    index.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 impl RunIndex {
     /// Adds a record that is stored at `log_index`.
@@ -151,13 +148,13 @@ impl SegmentRunLog {
     /// Returns the size of the log on disk and the size of the records of unpruned runs, both in bytes.
     #[must_use]
     pub fn size(&self) -> (u64, u64) {
-        (self.log.segments().iter().map(|(_, bytes)| bytes).sum(), lock(&self.index).live_bytes)
+        (self.log.segments().iter().map(|(_, bytes)| bytes).sum(), self.index.locked().live_bytes)
     }
 
     /// Returns the size on disk of the unpruned runs, including record headers.
     #[must_use]
     pub fn live_bytes(&self) -> u64 {
-        lock(&self.index).live_on_disk()
+        self.index.locked().live_on_disk()
     }
 
     /// Returns the share of `run` in [`SegmentRunLog::live_bytes`].
@@ -166,7 +163,7 @@ impl SegmentRunLog {
         let bytes = |journal: &JournalIndex| {
             journal.bytes + (journal.log_indices.len() * record::HEADER_BYTES) as u64
         };
-        lock(&self.index).runs.get(&run).map_or(0, bytes)
+        self.index.locked().runs.get(&run).map_or(0, bytes)
     }
 
     /// Compacts the log until it has at most `bytes` bytes, or until almost all of it is live.
@@ -186,7 +183,7 @@ impl SegmentRunLog {
         let (sender, receiver) = oneshot::channel();
         let index = Arc::clone(&self.index);
         let callback = move |written: Result<u64>| {
-            on_complete(&mut lock(&index), &written);
+            on_complete(&mut index.locked(), &written);
             // The caller may have stopped waiting.
             drop(sender.send(written));
         };
@@ -206,7 +203,7 @@ impl SegmentRunLog {
             let segments = self.log.segments();
             let total: u64 = segments.iter().map(|(_, bytes)| bytes).sum();
             // One pass at most: the records from `end` on include the copies.
-            let should_compact = self.log.first() < end && total > max_bytes(&lock(&self.index));
+            let should_compact = self.log.first() < end && total > max_bytes(&self.index.locked());
             let (true, Some((first, _)), Some((second, _))) =
                 (should_compact, segments.first(), segments.get(1))
             else {
@@ -229,7 +226,7 @@ impl SegmentRunLog {
             scanned.push((log_index, Bytes::copy_from_slice(bytes)));
             Ok(())
         })?;
-        let index = lock(&self.index);
+        let index = self.index.locked();
         let mut moving = Vec::new();
         let mut records = Vec::new();
         for (log_index, bytes) in scanned {
@@ -278,7 +275,7 @@ impl RunLog for SegmentRunLog {
     async fn append(&self, run: RunId, expected: u64, records: Vec<Bytes>) -> Result<()> {
         check_record(&records)?;
         let appended = {
-            let mut index = lock(&self.index);
+            let mut index = self.index.locked();
             let journal = index.runs.get(&run);
             let length = journal.map_or(0, |journal| journal.log_indices.len() as u64);
             check_idle(journal)?;
@@ -309,7 +306,7 @@ impl RunLog for SegmentRunLog {
 
     async fn read(&self, run: RunId, from: u64, limit: usize) -> Result<Vec<Entry>> {
         let log_indices: Vec<u64> = {
-            let index = lock(&self.index);
+            let index = self.index.locked();
             let log_indices =
                 index.runs.get(&run).map(|journal| journal.log_indices.as_slice()).unwrap_or_default();
             let from = usize::try_from(from).unwrap_or(usize::MAX).min(log_indices.len());
@@ -325,13 +322,13 @@ impl RunLog for SegmentRunLog {
     }
 
     async fn last(&self, run: RunId) -> Result<Option<Entry>> {
-        let length = lock(&self.index).runs.get(&run).map_or(0, |journal| journal.log_indices.len() as u64);
+        let length = self.index.locked().runs.get(&run).map_or(0, |journal| journal.log_indices.len() as u64);
         let Some(last) = length.checked_sub(1) else { return Ok(None) };
         Ok(self.read(run, last, 1).await?.pop())
     }
 
     async fn runs(&self, after: Option<RunId>, limit: usize) -> Result<Vec<RunId>> {
-        let index = lock(&self.index);
+        let index = self.index.locked();
         let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
         let started = index.runs.range(range).filter(|(_, journal)| !journal.log_indices.is_empty());
         Ok(started.map(|(run, _)| *run).take(limit).collect())
@@ -339,7 +336,7 @@ impl RunLog for SegmentRunLog {
 
     async fn prune(&self, run: RunId) -> Result<()> {
         let tombstone = {
-            let mut index = lock(&self.index);
+            let mut index = self.index.locked();
             let journal = index.runs.get(&run);
             check_idle(journal)?;
             if journal.is_none() {
@@ -371,7 +368,7 @@ impl SegmentRunLog {
         }
         let position = usize::try_from(seq).unwrap_or(usize::MAX);
         let moved =
-            lock(&self.index).runs.get(&run).and_then(|journal| journal.log_indices.get(position).copied());
+            self.index.locked().runs.get(&run).and_then(|journal| journal.log_indices.get(position).copied());
         match moved {
             Some(moved) => Ok(self.log.read(moved)?.filter(is_expected)),
             None => Ok(None),

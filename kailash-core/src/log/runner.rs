@@ -2,13 +2,14 @@
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
 use super::writer::{DISK_FULL_RETRY, LogWriter};
+use crate::locks::MutexExt;
 
 /// A step of a log's writer.
 pub type Work = Box<dyn FnOnce() + Send>;
@@ -44,7 +45,7 @@ impl ScheduledWriter {
 
     fn run_step(self: &Arc<Self>) {
         self.is_scheduled.store(false, Ordering::SeqCst);
-        let is_full = self.writer.lock().unwrap_or_else(PoisonError::into_inner).drain();
+        let is_full = self.writer.locked().drain();
         if is_full {
             self.schedule(DISK_FULL_RETRY);
         }
@@ -52,7 +53,7 @@ impl ScheduledWriter {
 
     /// Writes the queued jobs now, without waiting for the runner.
     pub(super) fn finish(&self) {
-        self.writer.lock().unwrap_or_else(PoisonError::into_inner).finish();
+        self.writer.locked().finish();
     }
 }
 

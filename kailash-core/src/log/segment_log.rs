@@ -4,7 +4,7 @@ use std::{
     collections::VecDeque,
     future::Future,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     task::{Context, Poll},
     thread::{self, JoinHandle},
     time::Duration,
@@ -22,7 +22,7 @@ use super::{
     segment::{RECORDS_OFFSET, Segment, damaged, segment_name},
     writer::LogWriter,
 };
-use crate::{Error, Result};
+use crate::{Error, Result, locks::MutexExt};
 
 /// Settings of a [`SegmentLog`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,7 +82,7 @@ pub(super) struct SharedLog {
 
 impl SharedLog {
     pub(super) fn lock(&self) -> MutexGuard<'_, LogState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.locked()
     }
 
     /// Returns the index of the next record.

@@ -3,7 +3,7 @@
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -15,6 +15,7 @@ use crate::{
     Error, ErrorKind, Result, RunId, UnitId,
     event::EventKind,
     exec::{Clock, Monotonic, Priority},
+    locks::MutexExt,
 };
 
 /// The key of a unit within its run: the frame of its scope and its node index in that frame.
@@ -106,13 +107,13 @@ impl StreamProgress {
 
     /// Sets the warning that the runtime logs if the stream ends unsettled. Only the first call has an effect.
     pub fn warn_at_end(&self, warning: impl FnOnce() -> Error) {
-        self.warning.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_with(warning);
+        self.warning.locked().get_or_insert_with(warning);
     }
 
     /// Takes the warning of an ended stream, unless the stream was settled. For runtime implementations.
     #[must_use]
     pub fn take_warning(&self) -> Option<Error> {
-        self.warning.lock().unwrap_or_else(PoisonError::into_inner).take().filter(|_| !self.is_settled())
+        self.warning.locked().take().filter(|_| !self.is_settled())
     }
 }
 

@@ -7,10 +7,13 @@ use std::{
     collections::{BTreeMap, btree_map::Entry},
     io,
     ops::Range,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
-use crate::log::{Disk, DiskFile, Runner};
+use crate::{
+    locks::MutexExt,
+    log::{Disk, DiskFile, Runner},
+};
 
 const SECTOR_BYTES: usize = 512;
 
@@ -37,19 +40,15 @@ struct FileContent {
     dirty: Range<usize>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl SimulatedDisk {
     /// Returns a copy of the disk as it would be after a power loss now: all synced bytes, and the unsynced ones that
     /// `seed` selects. The original is unchanged.
     #[must_use]
     pub fn after_power_loss(&self, seed: u64) -> Self {
         let mut random = SplitMix64(seed);
-        let state = lock(&self.0);
+        let state = self.0.locked();
         let files = state.files.iter().filter_map(|(name, content)| {
-            let survived = lock(content).after_power_loss(&mut random)?;
+            let survived = content.locked().after_power_loss(&mut random)?;
             let content = FileContent { bytes: survived.clone(), synced: Some(survived), dirty: 0..0 };
             Some((name.clone(), Arc::new(Mutex::new(content))))
         });
@@ -58,23 +57,23 @@ impl SimulatedDisk {
 
     /// Limits the total size of all files to `capacity` bytes. `None` removes the limit.
     pub fn set_capacity(&self, capacity: Option<usize>) {
-        lock(&self.0).capacity = capacity;
+        self.0.locked().capacity = capacity;
     }
 
     /// Sets whether later syncs fail.
     pub fn set_sync_fails(&self, fails: bool) {
-        lock(&self.0).sync_fails = fails;
+        self.0.locked().sync_fails = fails;
     }
 
     /// Sets the `runner` that replaces the writer thread of logs that are opened on this disk from now on.
     pub fn set_runner(&self, runner: Option<Runner>) {
-        lock(&self.0).runner = runner;
+        self.0.locked().runner = runner;
     }
 
     /// Returns the number of successful syncs.
     #[must_use]
     pub fn syncs(&self) -> u64 {
-        lock(&self.0).syncs
+        self.0.locked().syncs
     }
 
     /// Corrupts a file by applying `change` to its bytes.
@@ -83,7 +82,7 @@ impl SimulatedDisk {
     /// The file does not exist.
     pub fn damage(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
         let content = self.content(name)?;
-        let mut content = lock(&content);
+        let mut content = content.locked();
         change(&mut content.bytes);
         content.dirty = 0..content.bytes.len();
         content.sync();
@@ -91,7 +90,7 @@ impl SimulatedDisk {
     }
 
     fn content(&self, name: &str) -> io::Result<Arc<Mutex<FileContent>>> {
-        lock(&self.0).files.get(name).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.0.locked().files.get(name).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 }
 
@@ -156,12 +155,12 @@ impl FileContent {
 
 impl Disk for SimulatedDisk {
     fn list(&self) -> io::Result<Vec<String>> {
-        Ok(lock(&self.0).files.keys().cloned().collect())
+        Ok(self.0.locked().files.keys().cloned().collect())
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let content = Arc::<Mutex<FileContent>>::default();
-        match lock(&self.0).files.entry(name.to_owned()) {
+        match self.0.locked().files.entry(name.to_owned()) {
             Entry::Occupied(_) => return Err(io::ErrorKind::AlreadyExists.into()),
             Entry::Vacant(entry) => drop(entry.insert(Arc::clone(&content))),
         }
@@ -173,12 +172,12 @@ impl Disk for SimulatedDisk {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        lock(&self.0).files.remove(name);
+        self.0.locked().files.remove(name);
         Ok(())
     }
 
     fn runner(&self) -> Option<Runner> {
-        lock(&self.0).runner.clone()
+        self.0.locked().runner.clone()
     }
 }
 
@@ -189,17 +188,17 @@ struct SimulatedFile {
 
 impl DiskFile for SimulatedFile {
     fn size(&self) -> io::Result<u64> {
-        Ok(lock(&self.content).bytes.len() as u64)
+        Ok(self.content.locked().bytes.len() as u64)
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let free_bytes = {
-            let state = lock(&self.disk.0);
-            let used: usize = state.files.values().map(|content| lock(content).bytes.len()).sum();
+            let state = self.disk.0.locked();
+            let used: usize = state.files.values().map(|content| content.locked().bytes.len()).sum();
             state.capacity.map_or(usize::MAX, |capacity| capacity.saturating_sub(used))
         };
         let offset = usize::try_from(offset).map_err(io::Error::other)?;
-        let mut content = lock(&self.content);
+        let mut content = self.content.locked();
         let existing = content.bytes.len().checked_sub(offset).ok_or(io::ErrorKind::InvalidInput)?;
         let fits = bytes.len().min(existing.saturating_add(free_bytes));
         content.write(offset, &bytes[..fits]);
@@ -207,7 +206,7 @@ impl DiskFile for SimulatedFile {
     }
 
     fn read(&self, offset: u64, length: usize) -> io::Result<Vec<u8>> {
-        let content = lock(&self.content);
+        let content = self.content.locked();
         let start = usize::try_from(offset).map_err(io::Error::other)?;
         let bytes = content.bytes.get(start..start + length);
         bytes.map(<[u8]>::to_vec).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
@@ -215,17 +214,17 @@ impl DiskFile for SimulatedFile {
 
     fn cut(&self, size: u64) -> io::Result<()> {
         let size = usize::try_from(size).map_err(io::Error::other)?;
-        lock(&self.content).bytes.truncate(size);
+        self.content.locked().bytes.truncate(size);
         Ok(())
     }
 
     fn sync(&self) -> io::Result<()> {
-        let mut state = lock(&self.disk.0);
+        let mut state = self.disk.0.locked();
         if state.sync_fails {
             return Err(io::Error::other("input/output error"));
         }
         state.syncs += 1;
-        lock(&self.content).sync();
+        self.content.locked().sync();
         Ok(())
     }
 }

@@ -1,9 +1,9 @@
 //! The port through which a [`Store`](crate::Store) keeps its records, and an implementation in memory.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use kailash_core::Result;
+use kailash_core::{Result, locks::MutexExt};
 
 /// A durable list of records. Its methods block, and one thread calls them.
 pub trait Storage: Send {
@@ -33,19 +33,13 @@ pub trait Storage: Send {
 #[derive(Clone, Debug, Default)]
 pub struct MemoryStorage(Arc<Mutex<(Vec<Bytes>, u64)>>);
 
-impl MemoryStorage {
-    fn lock(&self) -> MutexGuard<'_, (Vec<Bytes>, u64)> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Storage for MemoryStorage {
     fn load(&mut self) -> Result<Vec<Bytes>> {
-        Ok(self.lock().0.clone())
+        Ok(self.0.locked().0.clone())
     }
 
     fn append(&mut self, record: Bytes) -> Result<()> {
-        let (records, bytes) = &mut *self.lock();
+        let (records, bytes) = &mut *self.0.locked();
         *bytes += record.len() as u64;
         records.push(record);
         Ok(())
@@ -54,11 +48,11 @@ impl Storage for MemoryStorage {
     fn replace(&mut self, records: &mut dyn Iterator<Item = Result<Bytes>>) -> Result<()> {
         let records = records.collect::<Result<Vec<_>>>()?;
         let bytes = records.iter().map(|record| record.len() as u64).sum();
-        *self.lock() = (records, bytes);
+        *self.0.locked() = (records, bytes);
         Ok(())
     }
 
     fn bytes(&self) -> u64 {
-        self.lock().1
+        self.0.locked().1
     }
 }

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Deref,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, mpsc},
+    sync::{Arc, Mutex, MutexGuard, RwLock, mpsc},
     time::Duration,
 };
 
@@ -11,6 +11,7 @@ use bytes::Bytes;
 use kailash_core::{
     Error, ErrorKind, Result, Text,
     exec::{Clock, Monotonic},
+    locks::{MutexExt, RwLockExt},
 };
 use tokio::sync::{Semaphore, oneshot, watch};
 
@@ -94,7 +95,7 @@ impl Store {
     /// be called before.
     #[must_use]
     pub fn replica(&self) -> impl Deref<Target = Replica> {
-        self.shared.replica.read().unwrap_or_else(PoisonError::into_inner)
+        self.shared.replica.read_locked()
     }
 
     /// Replaces the settings, such as the strategy or a limit.
@@ -102,7 +103,7 @@ impl Store {
     /// # Errors
     /// Kind `Conflict`, code `sync.merge`, for another merge type.
     pub fn reconfigure(&self, settings: Settings) -> Result<()> {
-        let mut replica = self.shared.replica.write().unwrap_or_else(PoisonError::into_inner);
+        let mut replica = self.shared.replica.write_locked();
         replica.check_merge(settings.merge, "the new definition")?;
         replica.settings = settings;
         Ok(())
@@ -211,7 +212,7 @@ impl Store {
     }
 
     pub(crate) fn peers(&self) -> MutexGuard<'_, BTreeMap<Text, PeerState>> {
-        self.shared.peers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.peers.locked()
     }
 
     async fn submit<T>(&self, job: impl FnOnce(oneshot::Sender<Result<T>>) -> Job) -> Result<T> {

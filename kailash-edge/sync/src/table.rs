@@ -5,11 +5,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
 };
 
 use indexmap::IndexMap;
-use kailash_core::Text;
+use kailash_core::{Text, locks::MutexExt};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -299,7 +299,7 @@ impl Table {
         after: &str,
         visit: impl FnOnce(&mut dyn Iterator<Item = &Text>) -> T,
     ) -> T {
-        let mut sorted = self.sorted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sorted = self.sorted.locked();
         if sorted.len() < self.keys.len() {
             let new = sorted.len() as u32..self.keys.len() as u32;
             sorted.extend(new);

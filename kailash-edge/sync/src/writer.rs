@@ -2,11 +2,15 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, PoisonError, RwLockReadGuard, mpsc},
+    sync::{Arc, RwLockReadGuard, mpsc},
     time::Duration,
 };
 
-use kailash_core::{Result, Text, exec::Monotonic};
+use kailash_core::{
+    Result, Text,
+    exec::Monotonic,
+    locks::{MutexExt, RwLockExt},
+};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::{Applied, Batch, Receipt, Record, Replica, Storage, Write, store::StoreState};
@@ -123,7 +127,7 @@ impl StoreWriter {
         if record.needs_storage() {
             self.storage.append(record.encode()?)?;
         }
-        let applied = self.shared.replica.write().unwrap_or_else(PoisonError::into_inner).apply(record);
+        let applied = self.shared.replica.write_locked().apply(record);
         self.shared.changed.send_replace(());
         Ok(applied)
     }
@@ -131,7 +135,7 @@ impl StoreWriter {
     /// Collects garbage, if a search for it is due.
     fn collect(&mut self) {
         // A first peer may pull before it is listed.
-        let has_served = || !self.shared.peers.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
+        let has_served = || !self.shared.peers.locked().is_empty();
         if self.collector.is_none() || self.replica().is_solitary() && has_served() {
             return;
         }
@@ -164,7 +168,7 @@ impl StoreWriter {
 
     /// Replaces the records with a snapshot once most of them are outdated. Reads continue meanwhile.
     fn compact(&mut self) {
-        let replica = self.shared.replica.read().unwrap_or_else(PoisonError::into_inner);
+        let replica = self.shared.replica.read_locked();
         let bytes = self.storage.bytes();
         if bytes < self.snapshot_after || !replica.needs_snapshot(bytes) {
             return;
@@ -177,6 +181,6 @@ impl StoreWriter {
     }
 
     fn replica(&self) -> RwLockReadGuard<'_, Replica> {
-        self.shared.replica.read().unwrap_or_else(PoisonError::into_inner)
+        self.shared.replica.read_locked()
     }
 }

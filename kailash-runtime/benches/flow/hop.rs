@@ -3,13 +3,14 @@
 use std::{
     fmt,
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use async_trait::async_trait;
 use kailash_core::{
     Registry, Result,
+    locks::MutexExt,
     node::{Context, Emit, Item, Outputs, Stage},
     workflow::Qos,
 };
@@ -58,9 +59,9 @@ impl HopConfig {
         nodes::register_with(&mut registry, self.load, move || Box::new(stage.clone()))?;
         let flow = split_flow::start(&nodes::hop(self.qos).build(&registry)?, &["to"], peers, folder)?;
         tokio::time::sleep(WARM_UP).await;
-        *recorder.lock() = ArrivalRecorder::new(self.load);
+        *recorder.0.locked() = ArrivalRecorder::new(self.load);
         tokio::time::sleep(time).await;
-        let stats = recorder.lock().stats();
+        let stats = recorder.0.locked().stats();
         split_flow::shutdown(sender, flow).await?;
         stats
     }
@@ -81,17 +82,11 @@ impl fmt::Display for HopConfig {
 #[derive(Clone)]
 struct RecordingStage(Arc<Mutex<ArrivalRecorder>>);
 
-impl RecordingStage {
-    fn lock(&self) -> MutexGuard<'_, ArrivalRecorder> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 #[async_trait]
 impl Stage for RecordingStage {
     async fn process(&mut self, _: usize, items: Vec<Item>, _: &Context, _: &mut dyn Emit) -> Result<()> {
         let created = items.iter().filter_map(|item| item.origin).map(|origin| origin.at);
-        self.lock().record(items.len(), created);
+        self.0.locked().record(items.len(), created);
         Ok(())
     }
 

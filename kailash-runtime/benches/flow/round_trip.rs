@@ -8,13 +8,14 @@
 use std::{
     io::{Read, Write},
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
 use async_trait::async_trait;
 use kailash_core::{
     Kind, Registry, Result, Services, Text, Value, Workflow, WorkflowBuilder,
+    locks::MutexExt,
     node::{
         Backpressure, Body, Context, Emit, Input, Inputs, Item, Output, Outputs, Progress, Source, Spec,
         Stage,
@@ -182,12 +183,8 @@ struct ProbeState {
 }
 
 impl RoundTripProbe {
-    fn lock(&self) -> MutexGuard<'_, Vec<Duration>> {
-        self.0.durations.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn take(&self) -> Vec<Duration> {
-        std::mem::take(&mut *self.lock())
+        std::mem::take(&mut *self.0.durations.locked())
     }
 }
 
@@ -197,7 +194,7 @@ impl Source for RoundTripProbe {
         let sent_at = Instant::now();
         out.emit(0, vec![Value::bytes(vec![7_u8; ITEM_BYTES]).into()]).await?;
         self.0.returned.notified().await;
-        self.lock().push(sent_at.elapsed());
+        self.0.durations.locked().push(sent_at.elapsed());
         Ok(Progress::More)
     }
 

@@ -26,8 +26,3 @@ pub use metrics::{CallMetrics, InvocationRecord};
 pub use runtime::{FunctionRuntime, RuntimeSummary};
 pub use slot::{DeployedFunction, Invocation};
 pub use stats::CallStats;
-
-/// Locks `mutex` even if a holder panicked: each critical section in this crate leaves its data valid.
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

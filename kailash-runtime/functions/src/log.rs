@@ -6,10 +6,11 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use kailash_core::exec::{Clock, SystemClock, Timestamp};
+use kailash_core::{
+    exec::{Clock, SystemClock, Timestamp},
+    locks::MutexExt,
+};
 use serde::{Deserialize, Serialize};
-
-use crate::lock;
 
 const MAX_LINES: usize = 256;
 const MAX_LINE_BYTES: usize = 1024;
@@ -54,7 +55,7 @@ impl FunctionLog {
     pub fn append(&self, text: &str) {
         let time = self.clock.now();
         let newest: Vec<&str> = text.lines().rev().take(MAX_LINES).collect();
-        let mut lines = lock(&self.lines);
+        let mut lines = self.lines.locked();
         for line in newest.into_iter().rev() {
             let sequence = lines.back().map_or(1, |last| last.sequence + 1);
             if lines.len() == MAX_LINES {
@@ -70,7 +71,7 @@ impl FunctionLog {
     /// Returns the lines after the one numbered `sequence`, oldest first; 0 returns all.
     #[must_use]
     pub fn after(&self, sequence: u64) -> Vec<LogLine> {
-        lock(&self.lines).iter().filter(|line| line.sequence > sequence).cloned().collect()
+        self.lines.locked().iter().filter(|line| line.sequence > sequence).cloned().collect()
     }
 }
 

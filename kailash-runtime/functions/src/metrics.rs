@@ -6,10 +6,10 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{Text, exec::Timestamp};
+use kailash_core::{Text, exec::Timestamp, locks::MutexExt};
 use serde::{Deserialize, Serialize};
 
-use crate::{CallStats, lock};
+use crate::CallStats;
 
 pub(crate) type SharedStats = Arc<Mutex<CallStats>>;
 
@@ -55,7 +55,7 @@ impl CallMetrics {
     pub fn record(&self, record: &InvocationRecord) {
         let key = (record.function_id.clone(), record.node_id.clone());
         let duration = Duration::try_from_secs_f64(record.duration_ms / 1000.0).unwrap_or_default();
-        lock(lock(&self.0).entry(key).or_default()).record(duration, record.success);
+        self.0.locked().entry(key).or_default().locked().record(duration, record.success);
     }
 
     /// Returns the sum of the series that match; `None` matches every function or host.
@@ -63,9 +63,9 @@ impl CallMetrics {
     pub fn stats(&self, function: Option<&str>, host: Option<&str>) -> CallStats {
         let matches = |filter: Option<&str>, name: &Text| filter.is_none_or(|filter| filter == name.as_str());
         let mut sum = CallStats::default();
-        for (key, stats) in lock(&self.0).iter() {
+        for (key, stats) in self.0.locked().iter() {
             if matches(function, &key.0) && matches(host, &key.1) {
-                sum.merge(&lock(stats));
+                sum.merge(&stats.locked());
             }
         }
         sum
@@ -74,18 +74,18 @@ impl CallMetrics {
     /// Returns the function, the host and the statistics of each series.
     #[must_use]
     pub fn series(&self) -> Vec<(Text, Text, CallStats)> {
-        let series = lock(&self.0);
-        series.iter().map(|(key, stats)| (key.0.clone(), key.1.clone(), lock(stats).clone())).collect()
+        let series = self.0.locked();
+        series.iter().map(|(key, stats)| (key.0.clone(), key.1.clone(), stats.locked().clone())).collect()
     }
 
     /// Replaces a series with an empty one, so that a late call of the previous version is not counted in it.
     pub(crate) fn restart(&self, function: &Text, host: &Text) -> SharedStats {
         let stats = SharedStats::default();
-        lock(&self.0).insert((function.clone(), host.clone()), Arc::clone(&stats));
+        self.0.locked().insert((function.clone(), host.clone()), Arc::clone(&stats));
         stats
     }
 
     pub(crate) fn remove(&self, function: &Text, host: &Text) {
-        lock(&self.0).remove(&(function.clone(), host.clone()));
+        self.0.locked().remove(&(function.clone(), host.clone()));
     }
 }

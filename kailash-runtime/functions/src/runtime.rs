@@ -9,10 +9,11 @@ use std::{
 use kailash_core::{
     Result, Text, Value,
     exec::{Clock, SystemClock},
+    locks::MutexExt,
 };
 use serde::Serialize;
 
-use crate::{CallMetrics, CallStats, DeployedFunction, EdgeFunction, FunctionLog, LogLine, errors, lock};
+use crate::{CallMetrics, CallStats, DeployedFunction, EdgeFunction, FunctionLog, LogLine, errors};
 
 /// The totals of a host's functions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -77,7 +78,7 @@ impl FunctionRuntime {
     pub fn deploy(&self, function: EdgeFunction) -> Result<()> {
         function.spec.validate()?;
         let id = function.spec.id.clone();
-        let mut functions = lock(&self.functions);
+        let mut functions = self.functions.locked();
         // The log is kept, so that it still shows why a version was taken back.
         let log = functions.get(&id).map(|previous| previous.log().clone());
         let log = log.unwrap_or_else(|| FunctionLog::new(Arc::clone(&self.clock)));
@@ -92,7 +93,7 @@ impl FunctionRuntime {
 
     /// Removes a function with its statistics and log, and returns whether it was deployed.
     pub fn undeploy(&self, id: &str) -> bool {
-        let mut functions = lock(&self.functions);
+        let mut functions = self.functions.locked();
         let Some((id, _removed)) = functions.remove_entry(id) else { return false };
         self.metrics.remove(&id, &self.host);
         drop(functions);
@@ -102,13 +103,13 @@ impl FunctionRuntime {
     /// Returns the version of a function that is deployed now.
     #[must_use]
     pub fn get(&self, id: &str) -> Option<Arc<DeployedFunction>> {
-        lock(&self.functions).get(id).cloned()
+        self.functions.locked().get(id).cloned()
     }
 
     /// Returns the functions, ordered by id.
     #[must_use]
     pub fn list(&self) -> Vec<EdgeFunction> {
-        lock(&self.functions).values().map(|deployed| deployed.function().clone()).collect()
+        self.functions.locked().values().map(|deployed| deployed.function().clone()).collect()
     }
 
     /// Calls a function. By convention, `input` is a list of arguments or an object of named arguments.
@@ -151,7 +152,7 @@ impl FunctionRuntime {
     /// Returns the totals of all functions.
     #[must_use]
     pub fn summary(&self) -> RuntimeSummary {
-        let functions = lock(&self.functions);
+        let functions = self.functions.locked();
         let mut total = CallStats::default();
         functions.values().for_each(|deployed| total.merge(&deployed.stats()));
         RuntimeSummary {
@@ -198,7 +199,7 @@ mod tests {
         let released = Mutex::new(released);
         let spec = FunctionSpec { max_concurrent: 1, timeout_seconds: 0.01, ..FunctionSpec::new("f") };
         let runtime = runtime_with(EdgeFunction::native_blocking(spec, move |_, _| {
-            Ok(lock(&released).recv().is_ok().into())
+            Ok(released.locked().recv().is_ok().into())
         }));
         assert_eq!(runtime.invoke("f", Value::Null).await.unwrap_err().code(), "function.timeout");
         assert_eq!(runtime.invoke("f", Value::Null).await.unwrap_err().code(), "function.busy");

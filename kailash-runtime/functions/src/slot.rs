@@ -16,9 +16,10 @@ use std::{
 use kailash_core::{
     Error, Result, Value,
     exec::{Clock, Monotonic},
+    locks::MutexExt,
 };
 
-use crate::{CallContext, CallStats, EdgeFunction, FunctionLog, Limits, errors, lock, metrics::SharedStats};
+use crate::{CallContext, CallStats, EdgeFunction, FunctionLog, Limits, errors, metrics::SharedStats};
 
 /// The result of a successful call.
 #[derive(Clone, Debug, PartialEq)]
@@ -69,7 +70,7 @@ struct WaitingCall<'a> {
 
 impl<'a> WaitingCall<'a> {
     fn new(function: &'a DeployedFunction, start: Monotonic) -> Self {
-        lock(&function.waiting_calls).push(start);
+        function.waiting_calls.locked().push(start);
         Self { function, start, has_ended: false }
     }
 
@@ -81,14 +82,14 @@ impl<'a> WaitingCall<'a> {
 impl Drop for WaitingCall<'_> {
     fn drop(&mut self) {
         let DeployedFunction { waiting_calls, stats, clock, log, .. } = self.function;
-        let mut starts = lock(waiting_calls);
+        let mut starts = waiting_calls.locked();
         if let Some(index) = starts.iter().position(|start| *start == self.start) {
             starts.swap_remove(index);
         }
         drop(starts);
         if !self.has_ended {
             let duration = clock.monotonic().saturating_since(self.start);
-            lock(stats).record(duration, false);
+            stats.locked().record(duration, false);
             log.append(&format!("the caller stopped waiting after {:.3} s", duration.as_secs_f64()));
         }
     }
@@ -116,7 +117,7 @@ impl DeployedFunction {
     /// Returns the statistics of this version.
     #[must_use]
     pub fn stats(&self) -> CallStats {
-        lock(&self.stats).clone()
+        self.stats.locked().clone()
     }
 
     /// Returns the log, which includes the lines of earlier versions.
@@ -135,7 +136,7 @@ impl DeployedFunction {
     #[must_use]
     pub fn running_times(&self) -> Vec<Duration> {
         let now = self.clock.monotonic();
-        lock(&self.waiting_calls).iter().map(|start| now.saturating_since(*start)).collect()
+        self.waiting_calls.locked().iter().map(|start| now.saturating_since(*start)).collect()
     }
 
     /// Returns whether a call has succeeded or the function was warmed up.
@@ -183,7 +184,7 @@ impl DeployedFunction {
             Ok(output) => Ok(Invocation { output, duration, is_cold }),
         };
         let startup = context.startup.get().copied().unwrap_or_default();
-        let mut stats = lock(&self.stats);
+        let mut stats = self.stats.locked();
         stats.record(duration.saturating_sub(startup), result.is_ok());
         stats.cold_starts += u64::from(is_cold);
         drop(stats);

@@ -1,10 +1,11 @@
 //! The local proxy for a node body that runs on a worker.
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
 use kailash_core::{
     Error, Result, Workflow,
+    locks::MutexExt,
     node::{BoxFuture, Context, Effect, Inputs, Outcome, RunAsync},
     validate::Issues,
 };
@@ -61,7 +62,7 @@ impl RemoteExecutor {
 
     /// Returns the node chains of a workflow, which are computed on first use.
     fn chains(&self, workflow: &Workflow) -> Arc<OnceLock<NodeChains>> {
-        let mut last = self.chains.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.chains.locked();
         match &*last {
             Some((number, chains)) if *number == workflow.number() => Arc::clone(chains),
             _ => Arc::clone(&last.insert((workflow.number(), Arc::default())).1),

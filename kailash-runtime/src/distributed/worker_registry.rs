@@ -1,9 +1,10 @@
 //! The list of live workers, which lets a driver reject a run that no worker can execute.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use kailash_core::{
     Error, ErrorKind, Retry,
+    locks::MutexExt,
     validate::{Issue, Issues},
 };
 use tokio_util::sync::CancellationToken;
@@ -27,20 +28,16 @@ const MAX_LISTED_WORKERS: usize = 5;
 pub(super) struct WorkerRegistry(Arc<Mutex<Vec<WorkerInfo>>>);
 
 impl WorkerRegistry {
-    fn lock(&self) -> MutexGuard<'_, Vec<WorkerInfo>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the current workers.
     pub(super) fn workers(&self) -> Vec<WorkerInfo> {
-        self.lock().clone()
+        self.0.locked().clone()
     }
 
     /// Loads the workers and refreshes them in the background until `stop` is cancelled.
     pub(super) async fn start(broker: Broker, stop: CancellationToken) -> kailash_core::Result<Self> {
         let registry = Self::default();
-        *registry.lock() = list_workers(&broker).await?;
-        if registry.lock().is_empty() {
+        *registry.0.locked() = list_workers(&broker).await?;
+        if registry.0.locked().is_empty() {
             tracing::warn!("no worker is running yet; runs wait for one");
         }
         task::spawn(stop.run_until_cancelled_owned(registry.clone().watch(broker)));
@@ -69,11 +66,11 @@ impl WorkerRegistry {
                 Err(error) => Err(error),
             };
             match refreshed {
-                Ok(workers) => *self.lock() = workers,
+                Ok(workers) => *self.0.locked() = workers,
                 Err(error) => {
                     tracing::debug!(%error, "cannot list the workers");
                     // With an empty list, runs wait. A stale list could reject them wrongly.
-                    self.lock().clear();
+                    self.0.locked().clear();
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
             }
@@ -86,7 +83,7 @@ impl WorkerRegistry {
     /// # Errors
     /// Kind `Unavailable`, code `worker.none_knows`, for each node type that no worker of its queue supports.
     pub(super) fn check(&self, nodes: &[RemoteNode], default_queue: &str) -> Result<(), Issues> {
-        let workers = self.lock();
+        let workers = self.0.locked();
         let mut issues: Vec<Issue> = Vec::new();
         for node in nodes {
             let queue = node.queue.as_deref().unwrap_or(default_queue);

@@ -6,8 +6,9 @@
 //!                                                 and all its nodes are idle
 //! ```
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use kailash_core::locks::MutexExt;
 use tokio::sync::Notify;
 
 /// Tracks the nodes and links of one cycle to detect its termination.
@@ -44,20 +45,16 @@ pub(super) struct CycleMember {
 }
 
 impl CycleTermination {
-    fn lock(&self) -> MutexGuard<'_, CycleState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Adds a link between two nodes of the cycle. `length` returns its number of queued items.
     pub(super) fn add_link(&self, length: impl Fn() -> usize + Send + 'static) {
-        self.lock().link_lengths.push(Box::new(length));
+        self.0.locked().link_lengths.push(Box::new(length));
     }
 }
 
 impl CycleMember {
     /// Adds a node that waits on `wakeup` to `cycle`.
     pub(super) fn new(cycle: &Arc<CycleTermination>, wakeup: &Arc<Notify>) -> Self {
-        let mut state = cycle.lock();
+        let mut state = cycle.0.locked();
         state.wakeups.push(Arc::clone(wakeup));
         state.idle.push(false);
         Self { cycle: Arc::clone(cycle), index: state.idle.len() - 1 }
@@ -66,7 +63,7 @@ impl CycleMember {
     /// Marks the node as active; a node must call this before it receives from a link. Returns whether the cycle is
     /// congested, in which case the node must skip its external inputs.
     pub(super) fn mark_active(&self) -> bool {
-        let mut state = self.cycle.lock();
+        let mut state = self.cycle.0.locked();
         state.idle[self.index] = false;
         let was_congested = state.is_congested;
         state.is_congested = state.queued_items() > MAX_ITEMS_IN_CYCLE;
@@ -78,7 +75,7 @@ impl CycleMember {
 
     /// Records that the node found no items. Returns whether the cycle has terminated.
     pub(super) fn mark_idle(&self, external_inputs_ended: bool) -> bool {
-        let mut state = self.cycle.lock();
+        let mut state = self.cycle.0.locked();
         state.idle[self.index] = external_inputs_ended;
         if !state.is_terminated && state.idle.iter().all(|idle| *idle) {
             state.is_terminated = state.queued_items() == 0;

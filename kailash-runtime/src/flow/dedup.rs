@@ -6,10 +6,10 @@
 use std::{
     collections::{HashSet, VecDeque},
     hash::Hasher,
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
 };
 
-use kailash_core::{Path, exec::Distinct, node::Item};
+use kailash_core::{Path, exec::Distinct, locks::MutexExt, node::Item};
 
 use super::codec;
 
@@ -62,7 +62,7 @@ impl Deduplicator {
         mut admit: impl FnMut(DedupEntry),
     ) -> u64 {
         let before = items.len();
-        let mut window = self.window.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut window = self.window.locked();
         let mut bytes = Vec::new();
         items.retain(|item| match self.fingerprint(input, item, &mut bytes) {
             Some(fingerprint) => window.insert(fingerprint).map(&mut admit).is_some(),

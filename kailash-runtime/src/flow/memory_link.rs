@@ -8,10 +8,10 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
-use kailash_core::{Error, ErrorKind, Result, Retry, node::Item, workflow};
+use kailash_core::{Error, ErrorKind, Result, Retry, locks::MutexExt, node::Item, workflow};
 use tokio::sync::Notify;
 
 /// A bounded queue between two nodes. Replicas of the downstream node may share it.
@@ -49,13 +49,9 @@ impl MemoryLink {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, LinkState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the number of queued items, or 0 if the link has no consumer.
     pub(super) fn len(&self) -> usize {
-        let state = self.lock();
+        let state = self.state.locked();
         if state.consumers == 0 { 0 } else { state.items.len() }
     }
 
@@ -66,7 +62,7 @@ impl MemoryLink {
             // Register before checking, so that no notification is lost.
             let space_available = self.space_available.notified();
             {
-                let mut state = self.lock();
+                let mut state = self.state.locked();
                 if state.consumers == 0 {
                     let error =
                         Error::new(ErrorKind::Cancelled, "link.closed", "the downstream node has stopped");
@@ -102,7 +98,7 @@ impl MemoryLink {
     /// Removes up to `max` items, and returns them with the number of items dropped before them. Returns `None` if the
     /// link is empty.
     fn take(&self, max: usize) -> Option<(Vec<Item>, u64)> {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         if state.items.is_empty() {
             return None;
         }
@@ -122,7 +118,7 @@ impl MemoryLink {
 
     /// Whether the link is empty and all producers are gone.
     fn has_ended(&self) -> bool {
-        let state = self.lock();
+        let state = self.state.locked();
         state.producers == 0 && state.items.is_empty()
     }
 }
@@ -132,7 +128,7 @@ pub(super) struct LinkProducer(Arc<MemoryLink>);
 
 impl LinkProducer {
     pub(super) fn new(link: &Arc<MemoryLink>) -> Self {
-        link.lock().producers += 1;
+        link.state.locked().producers += 1;
         Self(Arc::clone(link))
     }
 
@@ -152,7 +148,7 @@ impl LinkProducer {
 
 impl Drop for LinkProducer {
     fn drop(&mut self) {
-        self.0.lock().producers -= 1;
+        self.0.state.locked().producers -= 1;
         self.0.wakeup.notify_waiters();
     }
 }
@@ -162,7 +158,7 @@ pub(super) struct LinkConsumer(Arc<MemoryLink>);
 
 impl LinkConsumer {
     pub(super) fn new(link: &Arc<MemoryLink>) -> Self {
-        link.lock().consumers += 1;
+        link.state.locked().consumers += 1;
         Self(Arc::clone(link))
     }
 
@@ -194,7 +190,7 @@ impl LinkConsumer {
 
 impl Drop for LinkConsumer {
     fn drop(&mut self) {
-        self.0.lock().consumers -= 1;
+        self.0.state.locked().consumers -= 1;
         self.0.space_available.notify_waiters();
     }
 }

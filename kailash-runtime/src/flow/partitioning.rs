@@ -12,10 +12,10 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
-use kailash_core::{Path, Value, node::Item, workflow::Link as LinkConfig};
+use kailash_core::{Path, Value, locks::MutexExt, node::Item, workflow::Link as LinkConfig};
 use tokio::sync::Notify;
 
 use super::{batch_sizer::MAX_BATCH_ITEMS, codec, inbox::MemoryReceiver};
@@ -74,7 +74,7 @@ impl Partitioner {
     /// Removes the items for `replica`, as [`MemoryReceiver::take`] does. A blocking link is not read while any
     /// partition is full.
     pub(super) fn take(&self, replica: usize, max: usize) -> Option<(Vec<Item>, u64)> {
-        let mut partitions = self.partitions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut partitions = self.partitions.locked();
         // A non-blocking link is drained completely, so that the replica gets the newest items.
         while partitions[replica].items.is_empty() || !self.is_blocking {
             let fullest = partitions.iter().map(|partition| partition.items.len()).max().unwrap_or(0);
@@ -114,7 +114,7 @@ impl Partitioner {
 
     /// Returns the number of queued items in all partitions.
     pub(super) fn len(&self) -> usize {
-        let partitions = self.partitions.lock().unwrap_or_else(PoisonError::into_inner);
+        let partitions = self.partitions.locked();
         partitions.iter().map(|partition| partition.items.len()).sum()
     }
 
@@ -125,7 +125,7 @@ impl Partitioner {
 
     /// Whether the partition of `replica` is empty and the link has ended.
     pub(super) fn has_ended(&self, replica: usize) -> bool {
-        let partitions = self.partitions.lock().unwrap_or_else(PoisonError::into_inner);
+        let partitions = self.partitions.locked();
         partitions[replica].items.is_empty() && self.link.has_ended()
     }
 }

@@ -8,12 +8,13 @@
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
 };
 
+use kailash_core::locks::MutexExt;
 use tokio::{
     sync::{
         Notify,
@@ -37,7 +38,7 @@ pub(super) struct NodeReload {
 
 impl NodeReload {
     fn set(&self, plan: &Arc<FlowMember>, ack: &UnboundedSender<()>) {
-        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pending = self.pending.locked();
         *pending = Some((Arc::clone(plan), ack.clone()));
         self.is_pending.store(true, Relaxed);
     }
@@ -54,7 +55,7 @@ impl NodeReload {
 
     /// Removes and acknowledges the new plan, if there is one.
     pub(super) fn take(&self) -> Option<Arc<FlowMember>> {
-        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pending = self.pending.locked();
         let (plan, ack) = pending.take()?;
         self.is_pending.store(false, Relaxed);
         // The caller may have stopped waiting.
@@ -85,7 +86,7 @@ impl NodeReloader {
     }
 
     fn plan(&self) -> MutexGuard<'_, Arc<FlowMember>> {
-        self.plan.lock().unwrap_or_else(PoisonError::into_inner)
+        self.plan.locked()
     }
 
     /// Whether the node can switch to `plan`.

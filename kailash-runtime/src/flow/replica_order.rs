@@ -9,11 +9,12 @@
 use std::{
     collections::BTreeSet,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
 
+use kailash_core::locks::MutexExt;
 use tokio::sync::Notify;
 
 /// The order in which the replicas of a node received their batches.
@@ -31,12 +32,6 @@ struct OrderState {
     outstanding: BTreeSet<u64>,
 }
 
-impl ReplicaOrder {
-    fn lock(&self) -> MutexGuard<'_, OrderState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// The position of one replica in the order. Numbers start at 1; 0 means that it holds no batch.
 pub(super) struct OrderTicket {
     order: Arc<ReplicaOrder>,
@@ -50,7 +45,7 @@ impl OrderTicket {
 
     /// Calls `take`, and draws the next number if it returns a batch.
     pub(super) fn acquire<T>(&self, take: impl FnOnce() -> Option<T>) -> Option<T> {
-        let mut state = self.order.lock();
+        let mut state = self.order.state.locked();
         let batch = take()?;
         state.last_issued += 1;
         let number = state.last_issued;
@@ -63,7 +58,7 @@ impl OrderTicket {
     pub(super) fn release(&self) {
         let number = self.number.swap(0, Relaxed);
         if number > 0 {
-            self.order.lock().outstanding.remove(&number);
+            self.order.state.locked().outstanding.remove(&number);
             self.order.released.notify_waiters();
         }
     }
@@ -74,7 +69,9 @@ impl OrderTicket {
             // Register before checking, so that no notification is lost.
             let released = self.order.released.notified();
             let number = self.number.load(Relaxed);
-            if number == 0 || self.order.lock().outstanding.first().is_none_or(|first| *first >= number) {
+            if number == 0
+                || self.order.state.locked().outstanding.first().is_none_or(|first| *first >= number)
+            {
                 return;
             }
             released.await;

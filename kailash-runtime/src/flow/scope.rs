@@ -2,13 +2,14 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError, atomic::AtomicBool},
+    sync::{Arc, Mutex, atomic::AtomicBool},
 };
 
 use kailash_core::{
     RunId, Step, Text, UnitId,
     event::EventKind,
     exec::Clock,
+    locks::MutexExt,
     node::{RunScope, UnitKey},
     workflow::Qos,
 };
@@ -69,11 +70,11 @@ impl FlowScope {
 
     /// Records where the item of the next call with `node` in its key comes from.
     pub(super) fn record_origin(&self, node: u32, origin: DurableOrigin) {
-        self.origins.lock().unwrap_or_else(PoisonError::into_inner).insert(node, origin);
+        self.origins.locked().insert(node, origin);
     }
 
     fn origin(&self, unit: UnitKey) -> Option<DurableOrigin> {
-        self.origins.lock().unwrap_or_else(PoisonError::into_inner).get(&unit.node).copied()
+        self.origins.locked().get(&unit.node).copied()
     }
 
     fn name(&self, unit: UnitKey) -> &Text {

@@ -2,13 +2,13 @@
 
 use std::{
     sync::{
-        Mutex, PoisonError,
+        Mutex,
         atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
 
-use kailash_core::{Error, Text, exec::Timestamp, node::Item};
+use kailash_core::{Error, Text, exec::Timestamp, locks::MutexExt, node::Item};
 use serde::{Deserialize, Serialize};
 
 /// The statistics of one node of a flow.
@@ -82,7 +82,7 @@ impl NodeCounters {
 
     /// Counts failed items and stores their error. Returns the new total.
     pub(super) fn record_failed(&self, items: usize, error: &Error) -> u64 {
-        *self.error.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.clone());
+        *self.error.locked() = Some(error.clone());
         self.failed.fetch_add(items as u64, Relaxed) + items as u64
     }
 
@@ -114,7 +114,7 @@ impl NodeCounters {
             missed: self.dropped.load(Relaxed),
             waiting,
             age: [0.5, 0.99].map(|quantile| ages.quantile(quantile)),
-            error: self.error.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+            error: self.error.locked().clone(),
             ended: self.has_ended(),
         }
     }

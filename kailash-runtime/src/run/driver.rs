@@ -20,6 +20,7 @@ use futures_util::{FutureExt, StreamExt, future::Either, stream::FuturesUnordere
 use kailash_core::{
     Error, Result,
     exec::Monotonic,
+    locks::MutexExt,
     node::{BoxFuture, Context, Inputs, Outcome, RunAsync, RunScope, UnitKey},
 };
 use tokio::{sync::Notify, task::JoinHandle};
@@ -145,7 +146,7 @@ impl Run {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, RunState> {
-        self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.state.locked()
     }
 
     /// Calls `f` with the locked schedule.

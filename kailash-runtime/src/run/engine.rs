@@ -6,7 +6,9 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, OnceLock},
 };
 
-use kailash_core::{Error, Result, Services, Text, Workflow, exec::Breaker, validate::Issues};
+use kailash_core::{
+    Error, Result, Services, Text, Workflow, exec::Breaker, locks::MutexExt, validate::Issues,
+};
 #[cfg(feature = "parallel")]
 use rayon::{ThreadPool, ThreadPoolBuilder};
 
@@ -93,12 +95,12 @@ impl Engine {
     }
 
     pub(crate) fn breakers(&self) -> MutexGuard<'_, HashMap<BreakerKey, Breaker>> {
-        self.breakers.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.breakers.locked()
     }
 
     /// Returns the cached plan of `workflow`, or compiles it. Runs that start concurrently may compile it twice.
     pub(crate) fn plan(&self, workflow: &Workflow) -> Result<Arc<Plan>, Issues> {
-        let lock = || self.plans.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let lock = || self.plans.locked();
         let number = workflow.number();
         if let Some((_, plan)) = lock().iter().find(|(cached, _)| *cached == number) {
             return Ok(Arc::clone(plan));

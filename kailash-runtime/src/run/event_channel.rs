@@ -4,10 +4,10 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
-use kailash_core::Event;
+use kailash_core::{Event, locks::MutexExt};
 use tokio::sync::Notify;
 
 /// The number of events that a listener may lag behind.
@@ -34,12 +34,8 @@ struct EventQueue {
 }
 
 impl EventChannel {
-    fn lock(&self) -> MutexGuard<'_, EventQueue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn close(&self) {
-        self.lock().closed = true;
+        self.queue.locked().closed = true;
         self.notify.notify_one();
     }
 }
@@ -50,7 +46,7 @@ pub(super) struct EventSender(Arc<EventChannel>);
 impl EventSender {
     /// Sends an event, unless the receiver was dropped.
     pub(super) fn send(&self, event: Arc<Event>) {
-        let mut queue = self.0.lock();
+        let mut queue = self.0.queue.locked();
         if queue.closed {
             return;
         }
@@ -85,7 +81,7 @@ impl EventReceiver {
     pub(super) async fn recv(&mut self) -> Option<ChannelItem> {
         loop {
             {
-                let mut queue = self.0.lock();
+                let mut queue = self.0.queue.locked();
                 if queue.missed > 0 {
                     return Some(ChannelItem::Missed(std::mem::take(&mut queue.missed)));
                 }
@@ -104,6 +100,6 @@ impl EventReceiver {
 impl Drop for EventReceiver {
     fn drop(&mut self) {
         self.0.close();
-        self.0.lock().events = VecDeque::new();
+        self.0.queue.locked().events = VecDeque::new();
     }
 }

@@ -9,6 +9,7 @@ use kailash_core::{
     Event, RunId, Text,
     event::{EVENT_VERSION, EventKind},
     exec::Clock,
+    locks::MutexExt,
 };
 
 use super::event_channel::{ChannelItem, EventReceiver, EventSender, channel};
@@ -55,7 +56,7 @@ impl EventHub {
 
     /// Drops all further events except the final one. Returns the number that follows the final event.
     pub(crate) fn seal(&self) -> u64 {
-        let mut state = self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut state = self.state.locked();
         state.sealed = true;
         state.next + 1
     }
@@ -63,7 +64,7 @@ impl EventHub {
     /// Publishes an event. Events that a body emits after the end of its run are dropped.
     pub(crate) fn emit(&self, unit: Option<Text>, attempt: Option<u32>, kind: EventKind) {
         // The lock is held while publishing, so that listeners see events in the order of their numbers.
-        let mut state = self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut state = self.state.locked();
         if !state.sealed && !state.ended {
             self.publish(&mut state, unit, attempt, kind);
         }
@@ -71,7 +72,7 @@ impl EventHub {
 
     /// Publishes the final event and closes the listener's channel. Later calls do nothing.
     pub(crate) fn end(&self, kind: EventKind) {
-        let mut state = self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut state = self.state.locked();
         if !state.ended {
             self.publish(&mut state, None, None, kind);
             (state.ended, state.listener) = (true, None);

@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use kailash_core::{Error, RunId, Step, Text, UnitId, Value, node::UnitKey};
+use kailash_core::{Error, RunId, Step, Text, UnitId, Value, locks::MutexExt, node::UnitKey};
 
 use crate::plan::{InputPlan, InputSources, Plan, ScopePlan, UnitPlan, UnitWork, WirePlan, WireSource};
 
@@ -147,16 +147,12 @@ impl FrameLineage {
     /// Records the origin of the next frame.
     pub(crate) fn add(&self, frame: &Frame) {
         let Frame { scope, parent, iteration, item, .. } = *frame;
-        self.lock().push(FrameOrigin { scope, parent, iteration, item });
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Vec<FrameOrigin>> {
-        self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.0.locked().push(FrameOrigin { scope, parent, iteration, item });
     }
 
     /// Returns the scope of frame `number`.
     pub(crate) fn scope(&self, number: u32) -> Option<u32> {
-        self.lock().get(number as usize).map(|origin| origin.scope)
+        self.0.locked().get(number as usize).map(|origin| origin.scope)
     }
 
     /// Returns the key of the node `member` within a multi-node unit, or `unit` if there is no such member.
@@ -170,7 +166,7 @@ impl FrameLineage {
 
     /// Returns the full id of a unit.
     pub(crate) fn unit_id(&self, run: RunId, plan: &Plan, unit: UnitKey) -> UnitId {
-        let origins = self.lock();
+        let origins = self.0.locked();
         let mut path: Vec<Step> = Vec::new();
         let mut current = Some(unit);
         while let Some(unit) = current {

@@ -10,11 +10,11 @@ use std::{
     io,
     os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
     time::{Duration, Instant},
 };
 
-use kailash_core::{Error, Result};
+use kailash_core::{Error, Result, locks::MutexExt};
 use tempfile::{Builder, NamedTempFile, TempDir};
 
 const PREFIX: &str = ".kailash-";
@@ -71,7 +71,7 @@ impl TemporaryFolder {
 
 /// Creates a temporary file in `folder`.
 pub(super) fn create_file(folder: &Path, mode: u32) -> io::Result<NamedTempFile> {
-    let large_folders = || LARGE_FOLDERS.lock().unwrap_or_else(PoisonError::into_inner);
+    let large_folders = || LARGE_FOLDERS.locked();
     let was_swept =
         large_folders().iter().any(|(path, swept_at)| path == folder && swept_at.elapsed() < SWEEP_INTERVAL);
     if !was_swept && remove_abandoned_files(folder) > LARGE_FOLDER_ENTRIES {

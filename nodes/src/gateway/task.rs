@@ -5,11 +5,11 @@
 
 use std::{
     future::poll_fn,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     task::Poll,
 };
 
-use kailash_core::node::BoxFuture;
+use kailash_core::{locks::MutexExt, node::BoxFuture};
 use tokio::task::JoinHandle;
 
 /// The future of a task; `None` after the owner has dropped it.
@@ -27,7 +27,7 @@ impl OwnedTask {
         let future: BoxFuture<'static, bool> = Box::pin(future);
         let future = Arc::new(Mutex::new(Some(future)));
         let shared = Arc::clone(&future);
-        let task = tokio::spawn(poll_fn(move |cx| match &mut *lock(&shared) {
+        let task = tokio::spawn(poll_fn(move |cx| match &mut *shared.locked() {
             Some(future) => future.as_mut().poll(cx),
             None => Poll::Ready(false),
         }));
@@ -42,14 +42,10 @@ impl OwnedTask {
 
 impl Drop for OwnedTask {
     fn drop(&mut self) {
-        let future = lock(&self.future).take();
+        let future = self.future.locked().take();
         drop(future);
         self.task.abort();
     }
-}
-
-fn lock(slot: &FutureSlot) -> MutexGuard<'_, Option<BoxFuture<'static, bool>>> {
-    slot.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

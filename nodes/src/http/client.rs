@@ -3,11 +3,11 @@
 use std::{
     collections::HashMap,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, Mutex, OnceLock},
 };
 
 use blake3::Hash;
-use kailash_core::{Error, Result, Services, node::Context};
+use kailash_core::{Error, Result, Services, locks::MutexExt, node::Context};
 use reqwest::{Client, ClientBuilder, Url};
 
 use super::policy_client::{self, apply_policy};
@@ -189,7 +189,7 @@ impl ClientCache {
         policy.check_read(file)?;
         let pem = std::fs::read(file).map_err(|error| Error::io(file, error))?;
         let key = (blake3::hash(&pem), upgrades);
-        let mut clients = self.by_ca_file.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.by_ca_file.locked();
         if let Some(client) = clients.get(&key) {
             return Ok(client.clone());
         }

@@ -8,13 +8,13 @@
 use std::{
     collections::HashMap,
     fmt,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use bytes::Bytes;
-use kailash_core::{Error, ErrorKind, Result, Retry, Value, node::Context};
+use kailash_core::{Error, ErrorKind, Result, Retry, Value, locks::MutexExt, node::Context};
 use reqwest::{
     Method,
     header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue},
@@ -102,7 +102,7 @@ impl fmt::Debug for OAuthTokens {
 
 impl OAuthTokens {
     fn slot(&self, grant: &ClientCredentials) -> TokenSlot {
-        let mut slots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = self.0.locked();
         Arc::clone(slots.entry(grant.clone()).or_default())
     }
 

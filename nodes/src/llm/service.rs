@@ -4,11 +4,11 @@ use std::{
     collections::BTreeSet,
     fmt,
     hash::{BuildHasher, RandomState},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
-use kailash_core::{Error, Result, Services, exec::RetryPolicy};
+use kailash_core::{Error, Result, Services, exec::RetryPolicy, locks::MutexExt};
 
 use super::{
     ChatMessage, EmbeddingResult, GenerationConfig, GenerationRequest, GenerationResult, LanguageModel,
@@ -86,10 +86,6 @@ pub(super) enum ModelTask {
     Embedding,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Returns whether `provider` names the backend inside the process.
 pub(super) fn is_local(provider: &str) -> bool {
     LOCAL_PROVIDERS.iter().any(|name| name.eq_ignore_ascii_case(provider))
@@ -119,8 +115,8 @@ impl LanguageModels {
     /// As [`LanguageModelSettings::validate`].
     pub fn configure(&self, settings: LanguageModelSettings) -> Result<()> {
         settings.validate()?;
-        *lock(&self.shared.settings) = settings;
-        lock(&self.shared.used).clear();
+        *self.shared.settings.locked() = settings;
+        self.shared.used.locked().clear();
         Ok(())
     }
 
@@ -139,7 +135,7 @@ impl LanguageModels {
         if choice.provider.as_deref().is_some_and(is_local) {
             return self.local_backend(choice);
         }
-        let settings = lock(&self.shared.settings).clone();
+        let settings = self.shared.settings.locked().clone();
         let api = choice.provider.as_deref().map_or(Ok(settings.backend), ServerApi::parse)?;
         let confined = |server: ModelServer| server.with_client(self.client.clone());
         let server = match (&choice.base_url, &choice.api_key) {
@@ -173,7 +169,7 @@ impl LanguageModels {
 
     pub(super) fn select(&self, choice: &ModelChoice, task: ModelTask) -> Result<SelectedModel> {
         let backend = self.backend(choice)?;
-        let settings = lock(&self.shared.settings).clone();
+        let settings = self.shared.settings.locked().clone();
         let api = ServerApi::parse(backend.name()).ok();
         let is_default_server = choice.base_url.is_none() && api == Some(settings.backend);
         let (configured, key, usual) = match task {
@@ -261,7 +257,7 @@ impl LanguageModels {
 
     fn record(&self, selected: &SelectedModel, model: &str, tokens_prompt: u64, tokens_generated: u64) {
         self.shared.usage.record(selected.backend.name(), model, tokens_prompt, tokens_generated);
-        let mut used = lock(&self.shared.used);
+        let mut used = self.shared.used.locked();
         if selected.is_default_server && used.len() < MAX_USED_MODELS {
             used.insert(selected.model.clone());
         }
@@ -282,11 +278,11 @@ impl LanguageModels {
     /// # Errors
     /// The first error of [`LanguageModel::unload`]. The next call tries the remaining models again.
     pub async fn unload(&self) -> Result<()> {
-        let used = lock(&self.shared.used).clone();
+        let used = self.shared.used.locked().clone();
         for model in used {
             match self.backend(&ModelChoice::default())?.unload(&model).await {
                 Err(error) if ![UNSUPPORTED, NO_MODEL].contains(&error.code()) => return Err(error),
-                _ => lock(&self.shared.used).remove(&model),
+                _ => self.shared.used.locked().remove(&model),
             };
         }
         Ok(())

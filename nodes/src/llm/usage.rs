@@ -1,6 +1,8 @@
 //! Counts the answers and tokens of each model.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
+
+use kailash_core::locks::MutexExt;
 
 /// The maximum number of models with counts of their own. Documents choose the names, and metrics keep each one.
 const MAX_MODELS: usize = 100;
@@ -35,7 +37,7 @@ impl UsageCounts {
     ) {
         let plain = |c: char| if c.is_ascii_alphanumeric() || "-_.:/@".contains(c) { c } else { '_' };
         let mut model: String = model.chars().take(MAX_NAME_CHARS).map(plain).collect();
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.locked();
         let position = |all: &[ModelUsage], model: &str| {
             all.iter().position(|usage| usage.backend == backend && usage.model == model)
         };
@@ -53,7 +55,7 @@ impl UsageCounts {
     }
 
     pub(super) fn snapshot(&self) -> Vec<ModelUsage> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.locked().clone()
     }
 }
 

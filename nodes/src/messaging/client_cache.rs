@@ -4,10 +4,11 @@ use std::{
     collections::HashMap,
     hash::Hash,
     ops::Deref,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, Weak},
     time::Duration,
 };
 
+use kailash_core::locks::MutexExt;
 use tokio::{
     runtime::Handle,
     time::{Instant, sleep_until},
@@ -55,20 +56,16 @@ impl<K, T> Default for ClientCache<K, T> {
 }
 
 impl<K, T> ClientCache<K, T> {
-    fn lock(&self) -> MutexGuard<'_, ClientEntries<K, T>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     #[cfg(test)]
     pub(crate) fn count(&self) -> usize {
-        self.lock().len()
+        self.0.locked().len()
     }
 }
 
 impl<K: Clone + Eq + Hash + Send + 'static, T: CachedClient> ClientCache<K, T> {
     /// Returns the usable client for `key`, if there is one.
     pub(crate) fn get(&self, key: &K) -> Option<ClientGuard<K, T>> {
-        let mut entries = self.lock();
+        let mut entries = self.0.locked();
         let entry = entries.get_mut(key).filter(|entry| entry.client.is_usable())?;
         Some(self.guard(key, entry))
     }
@@ -76,7 +73,7 @@ impl<K: Clone + Eq + Hash + Send + 'static, T: CachedClient> ClientCache<K, T> {
     /// Returns the client for `key`, or inserts the result of `create`. Another node may have inserted one since the
     /// last lookup.
     pub(crate) fn get_or_insert_with(&self, key: &K, create: impl FnOnce() -> T) -> ClientGuard<K, T> {
-        let mut entries = self.lock();
+        let mut entries = self.0.locked();
         entries.retain(|_, entry| entry.client.is_usable());
         let entry = entries.entry(key.clone()).or_insert_with(|| ClientEntry {
             client: Arc::new(create()),
@@ -97,7 +94,7 @@ impl<K: Clone + Eq + Hash + Send + 'static, T: CachedClient> ClientCache<K, T> {
         loop {
             let until = {
                 let Some(cache) = entries.upgrade().map(Self) else { return };
-                let mut entries = cache.lock();
+                let mut entries = cache.0.locked();
                 let Some(entry) = entries.get_mut(&key) else { return };
                 if entry.users > 0 {
                     // The last user schedules the eviction again.
@@ -126,7 +123,7 @@ impl<K: Clone + Eq + Hash + Send + 'static, T: CachedClient> Deref for ClientGua
 
 impl<K: Clone + Eq + Hash + Send + 'static, T: CachedClient> Drop for ClientGuard<K, T> {
     fn drop(&mut self) {
-        let mut entries = self.cache.lock();
+        let mut entries = self.cache.0.locked();
         let entry = entries.get_mut(&self.key).filter(|entry| Arc::ptr_eq(&entry.client, &self.client));
         let Some(entry) = entry else { return };
         entry.users = entry.users.saturating_sub(1);

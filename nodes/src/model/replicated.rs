@@ -1,11 +1,11 @@
 //! A model with `edge_enabled`: its records are the entries of a `map` collection.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
-use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value, to_value};
+use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value, locks::MutexExt, to_value};
 use kailash_edge::{
     data::{AccessOptions, Collection, CollectionSpec, DataService},
     sync::{Change, Expect, MergeType, Write},
@@ -59,13 +59,9 @@ struct CachedDefinition {
 
 impl DefinitionCache {
     fn get(&self, stored: &Value) -> Option<Arc<ModelDefinition>> {
-        let cached = self.lock();
+        let cached = self.0.locked();
         let cached = cached.as_ref().filter(|cached| cached.stored == *stored)?;
         cached.retry_at.is_none_or(|at| Instant::now() < at).then(|| Arc::clone(&cached.definition))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<CachedDefinition>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -111,7 +107,8 @@ impl ReplicatedModel<'_> {
         let definition = Arc::new(definition);
         let retry_at = (!is_published).then(|| Instant::now() + PUBLISH_INTERVAL);
         let stored = collection.spec.model;
-        *self.cache.lock() = Some(CachedDefinition { stored, definition: Arc::clone(&definition), retry_at });
+        *self.cache.0.locked() =
+            Some(CachedDefinition { stored, definition: Arc::clone(&definition), retry_at });
         Ok(definition)
     }
 

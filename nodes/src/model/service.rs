@@ -2,10 +2,10 @@
 
 use std::{
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
-use kailash_core::{Result, Services};
+use kailash_core::{Result, Services, locks::MutexExt};
 use kailash_edge::data::DataService;
 
 use super::{DynamicModel, ModelSchema};
@@ -53,7 +53,7 @@ impl ModelService {
             None => PooledDatabase::host_file(pools, file),
         };
         if let Some(ModelDatabase(default)) = services.get() {
-            *default.lock().unwrap_or_else(PoisonError::into_inner) = Some(service.database.clone());
+            *default.locked() = Some(service.database.clone());
         }
         service
     }
@@ -83,9 +83,7 @@ impl ModelService {
         let pools = services.get::<SqlPools>().cloned().unwrap_or_default();
         let dir = services.get::<WorkDir>().cloned().unwrap_or_default();
         let files = FileAccess { dir, policy: NodePolicy::of(services) };
-        let configured = services.get().and_then(|ModelDatabase(default)| {
-            default.lock().unwrap_or_else(PoisonError::into_inner).clone()
-        });
+        let configured = services.get().and_then(|ModelDatabase(default)| default.locked().clone());
         let database = configured
             .unwrap_or_else(|| PooledDatabase::new(pools.clone(), "sqlite::memory:".into(), files.clone()));
         Self { data, database, pools, files }

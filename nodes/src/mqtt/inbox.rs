@@ -6,10 +6,10 @@
 use std::{
     collections::VecDeque,
     ops::Range,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
-use kailash_core::{Result, exec::Timestamp, node::Context};
+use kailash_core::{Result, exec::Timestamp, locks::MutexExt, node::Context};
 use rumqttc::{Publish, QoS, RetainForwardRule, SubscribeFilter, SubscribeReasonCode};
 use tokio::sync::Notify;
 
@@ -90,7 +90,7 @@ impl SubscriptionInbox {
 
     /// Records a new connection. If the broker resumed the session, it redelivers the unacknowledged messages.
     pub(super) fn on_connected(&self, session_present: bool) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         state.connection += 1;
         if session_present {
             state.queue.retain(|inbound| inbound.message.qos == QoS::AtMostOnce);
@@ -102,7 +102,7 @@ impl SubscriptionInbox {
 
     /// Queues a received message.
     pub(super) fn push(&self, message: Publish) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         if message.qos == QoS::AtMostOnce {
             let bytes = memory_of(&message);
             if state.qos_0_count > 0 && state.qos_0_bytes + bytes > MAX_QOS_0_BYTES {
@@ -132,7 +132,7 @@ impl SubscriptionInbox {
 
     /// Removes and returns up to `max` queued messages.
     pub(super) fn take(&self, max: usize) -> Vec<InboundMessage> {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         let count = state.queue.len().min(max);
         let batch: Vec<InboundMessage> = state.queue.drain(..count).collect();
         for inbound in batch.iter().filter(|inbound| inbound.message.qos == QoS::AtMostOnce) {
@@ -150,23 +150,23 @@ impl SubscriptionInbox {
 
     /// Returns whether the queue has reached [`BACKLOG_THRESHOLD`].
     pub(super) fn is_backlogged(&self) -> bool {
-        self.lock().queue.len() >= BACKLOG_THRESHOLD
+        self.state.locked().queue.len() >= BACKLOG_THRESHOLD
     }
 
     /// Returns the number of the current connection.
     pub(super) fn connection(&self) -> u64 {
-        self.lock().connection
+        self.state.locked().connection
     }
 
     /// Returns the earlier connections of the broker's session. The broker redelivers their unacknowledged messages.
     pub(super) fn redelivered_connections(&self) -> Range<u64> {
-        let state = self.lock();
+        let state = self.state.locked();
         state.session_start..state.connection
     }
 
     /// Returns how many messages were dropped because the queue was full.
     pub(super) fn dropped(&self) -> u64 {
-        self.lock().dropped
+        self.state.locked().dropped
     }
 
     /// Wakes the task that waits in [`SubscriptionInbox::changed`].
@@ -177,10 +177,6 @@ impl SubscriptionInbox {
     /// Waits until a message has arrived or the connection status has changed since the last call.
     pub(super) async fn changed(&self) {
         self.changed.notified().await;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, InboxState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -235,6 +231,9 @@ mod tests {
         assert!(!inbox.socket.is_paused());
         inbox.push(message(QoS::AtMostOnce));
         assert_eq!((inbox.take(10).len(), inbox.dropped()), (1, 3));
-        assert!(inbox.lock().queue.capacity() <= 2 * BACKLOG_THRESHOLD, "the memory of a burst is released");
+        assert!(
+            inbox.state.locked().queue.capacity() <= 2 * BACKLOG_THRESHOLD,
+            "the memory of a burst is released"
+        );
     }
 }

@@ -8,7 +8,7 @@ use std::{
     os::fd::AsFd,
     pin::Pin,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering::Relaxed},
     },
     task::{Context, Poll, ready},
@@ -17,6 +17,7 @@ use std::{
 
 use bytes::{Buf, BytesMut};
 use futures_util::task::AtomicWaker;
+use kailash_core::locks::MutexExt;
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf},
     net::TcpStream,
@@ -85,7 +86,7 @@ impl SocketControl {
     /// Waits until the broker has read everything and closes its side. Closing first would reset the connection as soon
     /// as the broker sends more data. The broker then discards the acknowledgements that it has not read.
     pub(super) async fn closed_by_broker(&self) -> io::Result<()> {
-        let closing = self.closing.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let closing = self.closing.locked().take();
         let Some(mut stream) = closing.map(TcpStream::from_std).transpose()? else { return Ok(()) };
         stream.shutdown().await?;
         tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.map(drop)
@@ -223,7 +224,7 @@ impl Drop for CoalescingSocket {
         }
         if self.control.is_closing.load(Relaxed) {
             let stream = self.stream.as_fd().try_clone_to_owned().ok().map(Into::into);
-            *self.control.closing.lock().unwrap_or_else(PoisonError::into_inner) = stream;
+            *self.control.closing.locked() = stream;
         }
     }
 }

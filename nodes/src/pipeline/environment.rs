@@ -3,10 +3,10 @@
 use std::{
     collections::{BTreeSet, HashMap},
     fmt,
-    sync::{Arc, PoisonError, RwLock},
+    sync::{Arc, RwLock},
 };
 
-use kailash_core::{Error, ErrorKind, Map, Result, RunId, Text, Value};
+use kailash_core::{Error, ErrorKind, Map, Result, RunId, Text, Value, locks::RwLockExt};
 
 use crate::{SecretRef, policy::NodePolicy};
 
@@ -32,7 +32,7 @@ struct RunValues(Environment, RunId);
 
 impl Drop for RunValues {
     fn drop(&mut self) {
-        self.0.0.write().unwrap_or_else(PoisonError::into_inner).by_run.remove(&self.1);
+        self.0.0.write_locked().by_run.remove(&self.1);
     }
 }
 
@@ -47,19 +47,19 @@ impl Environment {
 
     /// Adds process variables to the allow list. The list does not widen a node policy.
     pub fn allow(&self, names: impl IntoIterator<Item = impl Into<Text>>) {
-        let mut state = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.write_locked();
         state.allowed.extend(names.into_iter().map(Into::into));
     }
 
     /// Replaces the values that come before process variables, such as the settings of a device.
     pub fn provide(&self, values: Map) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).provided = values;
+        self.0.write_locked().provided = values;
     }
 
     /// Gives one run `values` that come before all others, until the returned guard is dropped.
     #[must_use]
     pub fn provide_to(&self, run: RunId, values: Map) -> impl Send + use<> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).by_run.insert(run, values);
+        self.0.write_locked().by_run.insert(run, values);
         RunValues(self.clone(), run)
     }
 
@@ -71,7 +71,7 @@ impl Environment {
 
     /// Returns the value of `name` in `run`.
     pub(crate) fn read_in(&self, run: RunId, name: &str, policy: &NodePolicy) -> Result<Value> {
-        let state = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let state = self.0.read_locked();
         let own = state.by_run.get(&run).and_then(|values| values.get_cloned(name));
         drop(state);
         own.map_or_else(|| self.read(name, policy), Ok)
@@ -79,7 +79,7 @@ impl Environment {
 
     /// Returns the value of `name`. The error for a name that is not allowed does not reveal whether it is set.
     pub(crate) fn read(&self, name: &str, policy: &NodePolicy) -> Result<Value> {
-        let state = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let state = self.0.read_locked();
         if let Some(value) = state.provided.get(name) {
             return Ok(value.clone());
         }
@@ -102,7 +102,7 @@ impl Environment {
 /// Shows no values, because they may be secrets.
 impl fmt::Debug for Environment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let state = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let state = self.0.read_locked();
         f.debug_struct("Environment").field("allowed", &state.allowed).finish_non_exhaustive()
     }
 }

@@ -7,13 +7,13 @@
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Mutex, MutexGuard, Weak,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
-use kailash_core::{Error, Result, node::Context};
+use kailash_core::{Error, Result, locks::MutexExt, node::Context};
 use tokio::{
     runtime::{Handle, Id},
     sync::{OnceCell, OwnedSemaphorePermit, Semaphore},
@@ -137,7 +137,7 @@ impl ConnectionPool {
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<IdleConnection>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        self.idle.locked()
     }
 }
 

@@ -3,11 +3,12 @@
 use std::{
     collections::HashMap,
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 use kailash_core::{
     Error, ErrorKind, Result,
+    locks::MutexExt,
     node::{Body, Context},
 };
 use tokio::time::Instant;
@@ -100,7 +101,7 @@ impl SqlPools {
     }
 
     fn entries(&self) -> MutexGuard<'_, HashMap<blake3::Hash, PoolEntry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 }
 

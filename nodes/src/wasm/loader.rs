@@ -7,13 +7,14 @@ use std::{
     fs,
     os::unix::fs::MetadataExt,
     path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use kailash_core::{
     Error, ErrorKind, Result, Retry, Services, Text, Value,
     artifact::ArtifactHash,
+    locks::MutexExt,
     node::{BuildContext, Context},
 };
 use kailash_functions::{
@@ -80,7 +81,7 @@ impl ModuleLoader {
 
     /// Returns the compiled module. Each run sees the current file and secrets; a stream looks only once.
     pub(super) async fn load(self: &Arc<Self>, cx: &Context) -> Result<WasmFunction> {
-        let latest = || self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let latest = || self.latest.locked();
         if (self.is_fixed || cx.stream().is_some_and(|stream| stream.is_settled()))
             && let Some(function) = latest().clone()
         {

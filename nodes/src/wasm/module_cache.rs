@@ -2,11 +2,11 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, Mutex, OnceLock},
     time::Instant,
 };
 
-use kailash_core::{ErrorKind, Result};
+use kailash_core::{ErrorKind, Result, locks::MutexExt};
 use kailash_functions::sandbox::WasmFunction;
 
 /// Beyond this number, the module that was requested least recently is dropped. Streams retain the one that they use.
@@ -23,7 +23,7 @@ struct UsedSlot {
 
 impl ModuleCache {
     pub(super) fn slot(&self, fingerprint: blake3::Hash) -> Arc<ModuleSlot> {
-        let mut slots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = self.0.locked();
         if slots.len() >= MAX_MODULES
             && !slots.contains_key(&fingerprint)
             && let Some(oldest) = slots.iter().min_by_key(|(_, used)| used.last_use).map(|(key, _)| *key)

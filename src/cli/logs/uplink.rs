@@ -2,10 +2,10 @@
 
 use std::{
     fmt,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
-use kailash_core::{Map, Value, value};
+use kailash_core::{Map, Value, locks::MutexExt, value};
 use tracing::{Event, Level, Metadata, Subscriber, field::Field};
 use tracing_subscriber::{Layer, field::Visit, layer::Context};
 
@@ -48,7 +48,7 @@ impl UplinkLayer {
     /// Forwards the lines so far and all later ones to `device`, or discards them.
     pub(super) fn connect(&self, device: Option<&Device>) {
         let target = device.cloned().map_or(LineTarget::None, LineTarget::Device);
-        let earlier = std::mem::replace(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner), target);
+        let earlier = std::mem::replace(&mut *self.0.locked(), target);
         if let (LineTarget::Early(lines), Some(device)) = (earlier, device) {
             lines.into_iter().for_each(|line| device.forward_log(line));
         }
@@ -64,7 +64,7 @@ impl<S: Subscriber> Layer<S> for UplinkLayer {
         let level = metadata.level().as_str().to_ascii_lowercase();
         let line =
             value!({"level": level, "target": (metadata.target()), "message": message, "fields": (fields.0)});
-        match &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &mut *self.0.locked() {
             LineTarget::Early(lines) if lines.len() < MAX_EARLY_LINES => lines.push(line),
             LineTarget::Device(device) => device.forward_log(line),
             LineTarget::Early(_) | LineTarget::None => {}

@@ -10,14 +10,14 @@ use std::{
     collections::{HashMap, HashSet},
     io::{self, BufWriter, IsTerminal, Write},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
         mpsc::{Receiver, Sender, TryRecvError, channel},
     },
     thread::{self, JoinHandle},
 };
 
-use kailash_core::{Event, Text, Workflow, event::EventKind};
+use kailash_core::{Event, Text, Workflow, event::EventKind, locks::MutexExt};
 use kailash_runtime::Hook;
 
 use super::progress;
@@ -82,7 +82,7 @@ impl RunListener {
         if let Some(thread) = thread {
             thread.join().map_err(|_| io::Error::other("the event thread panicked"))?;
         }
-        Ok(std::mem::take(&mut durations.lock().unwrap_or_else(PoisonError::into_inner)))
+        Ok(std::mem::take(&mut durations.locked()))
     }
 }
 
@@ -108,7 +108,7 @@ fn report_signal_wait(event: &Event, reported: &AtomicBool) {
 fn record_duration(event: &Event, ids: &HashSet<Text>, durations: &Mutex<NodeDurations>) {
     let (Some(unit), EventKind::NodeFinished { duration_ms }) = (&event.unit, &event.what) else { return };
     let Some(id) = outermost(unit, ids) else { return };
-    *durations.lock().unwrap_or_else(PoisonError::into_inner).entry(id.clone()).or_default() += duration_ms;
+    *durations.locked().entry(id.clone()).or_default() += duration_ms;
 }
 
 /// Returns the top-level node of which `unit` is an iteration, or `None` for a unit inside a nested workflow.

@@ -14,13 +14,14 @@ mod state;
 
 use std::{
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use kailash_core::{
     Error, Map, Result,
     exec::{Clock, Timestamp},
     from_value,
+    locks::MutexExt,
     log::Folder,
     to_value,
 };
@@ -118,7 +119,7 @@ impl EdgeSynchronizer {
     /// # Errors
     /// Damaged storage.
     pub fn local_state(&self) -> Result<Option<SyncState>> {
-        self.state_at(&self.lock())
+        self.state_at(&self.position.locked())
     }
 
     /// Replaces the data, or with `is_delta` its top-level members, and queues the change. Returns the new state.
@@ -127,7 +128,7 @@ impl EdgeSynchronizer {
     /// Code `sync.data` or `sync.value` for data that is not JSON or too large; a storage failure. Nothing changes then.
     pub fn update_local(&self, data: Map, is_delta: bool) -> Result<SyncState> {
         state::checksum(&data)?;
-        let mut position = self.lock();
+        let mut position = self.position.locked();
         let mut next = *position;
         let timestamp = self.clock.now();
         let version = next
@@ -161,7 +162,7 @@ impl EdgeSynchronizer {
     /// # Errors
     /// Code `sync.value` for data that is too large; a storage failure. Nothing changes then.
     pub fn apply_remote(&self, remote: &SyncState) -> Result<PullOutcome> {
-        let mut position = self.lock();
+        let mut position = self.position.locked();
         let mut next = *position;
         let mut conflict = None;
         let rejection = match remote.verify() {
@@ -203,7 +204,7 @@ impl EdgeSynchronizer {
     /// # Errors
     /// Damaged storage.
     pub fn pending_changes(&self) -> Result<Vec<PendingChange>> {
-        let position = self.lock();
+        let position = self.position.locked();
         (0..position.pending).map(|index| self.read(&position.pending_key(index))).collect()
     }
 
@@ -212,7 +213,7 @@ impl EdgeSynchronizer {
     /// # Errors
     /// A storage failure.
     pub fn confirm_sync(&self, version: u64) -> Result<u64> {
-        let mut position = self.lock();
+        let mut position = self.position.locked();
         let mut next = *position;
         let mut count = 0;
         while count < next.pending && self.read::<PendingChange>(&next.pending_key(count))?.version <= version
@@ -230,7 +231,7 @@ impl EdgeSynchronizer {
     /// # Errors
     /// Damaged storage.
     pub fn conflicts(&self) -> Result<Vec<SyncState>> {
-        let position = self.lock();
+        let position = self.position.locked();
         (0..position.conflicts).map(|index| self.read(&format!("conflict/{index}"))).collect()
     }
 
@@ -239,7 +240,7 @@ impl EdgeSynchronizer {
     /// # Errors
     /// A storage failure.
     pub fn dismiss_conflicts(&self) -> Result<Vec<SyncState>> {
-        let mut position = self.lock();
+        let mut position = self.position.locked();
         let keys: Vec<_> = (0..position.conflicts).map(|index| format!("conflict/{index}")).collect();
         let states = keys.iter().map(|key| self.read(key)).collect::<Result<_>>()?;
         let deletions = keys.into_iter().map(|key| Write::new(key, Change::Delete)).collect();
@@ -252,7 +253,7 @@ impl EdgeSynchronizer {
     /// # Errors
     /// Damaged storage.
     pub fn sync_history(&self, limit: u64) -> Result<Vec<SyncEvent>> {
-        let position = self.lock();
+        let position = self.position.locked();
         let first = position.events.saturating_sub(limit.min(MAX_EVENTS));
         (first..position.events).map(|number| self.read(&event_key(number))).collect()
     }
@@ -260,7 +261,7 @@ impl EdgeSynchronizer {
     /// Returns the versions and the counts.
     #[must_use]
     pub fn summary(&self) -> SyncSummary {
-        let position = self.lock();
+        let position = self.position.locked();
         SyncSummary {
             local_version: position.version,
             remote_version: position.remote_version,
@@ -270,10 +271,6 @@ impl EdgeSynchronizer {
             conflicts: position.conflicts,
             conflict_strategy: self.settings.conflict_strategy,
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, SyncPosition> {
-        self.position.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn state_at(&self, position: &SyncPosition) -> Result<Option<SyncState>> {

@@ -11,11 +11,11 @@ mod files;
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
-use kailash_core::{Error, Result};
+use kailash_core::{Error, Result, locks::MutexExt};
 use kailash_runtime::task;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::Notify;
@@ -56,10 +56,6 @@ struct SeriesWriter {
     is_failing: Mutex<bool>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl AuditLog {
     pub(super) fn new(config: &Config) -> Self {
         let data = &config.host.data;
@@ -97,7 +93,7 @@ impl AuditLog {
         if !self.0.section.enabled {
             return;
         }
-        let mut buffer = lock(&self.writer(series).buffer);
+        let mut buffer = self.writer(series).buffer.locked();
         if buffer.is_empty() {
             self.0.has_entries.notify_one();
         }
@@ -146,8 +142,8 @@ impl AuditLog {
 
     fn write(&self, series: Series) {
         let writer = self.writer(series);
-        let mut is_failing = lock(&writer.is_failing);
-        let lines = std::mem::take(&mut *lock(&writer.buffer));
+        let mut is_failing = writer.is_failing.locked();
+        let lines = std::mem::take(&mut *writer.buffer.locked());
         if lines.is_empty() {
             return;
         }

@@ -8,13 +8,14 @@ mod local;
 use std::{
     fs,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, OnceLock},
     time::{Duration, Instant, UNIX_EPOCH},
 };
 
 use kailash_core::{
     Error, Result,
     exec::{Clock, SystemClock, Timestamp},
+    locks::MutexExt,
 };
 use kailash_edge::coordination::{Coordination, Coordinator};
 use kailash_runtime::{ClockReading, ResumeCondition, TimerClock, task};
@@ -86,7 +87,7 @@ impl HostClock {
     }
 
     fn local(&self) -> MutexGuard<'_, LocalTime> {
-        self.0.local.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.local.locked()
     }
 
     fn lacks_cluster_time(&self) -> bool {

@@ -9,10 +9,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use kailash_core::{Error, ErrorKind, Result, Retry, RunId, Text, exec::Timestamp};
+use kailash_core::{Error, ErrorKind, Result, Retry, RunId, Text, exec::Timestamp, locks::MutexExt};
 use serde::{Deserialize, Serialize};
 
-use super::{Device, lock};
+use super::Device;
 use crate::host::{
     private_folder,
     unusable_files::UnusableFiles,
@@ -103,7 +103,7 @@ impl DeadLetters {
     pub(super) fn add(&self, record: &[u8], reason: &str) -> Result<()> {
         let (id, ..) = DeviceRecord::peek(record)?;
         let (count, bytes) = {
-            let files = lock(&self.files);
+            let files = self.files.locked();
             let others = files.iter().filter(|(other, _)| **other != id);
             others.fold((0, 0), |(count, bytes), (_, size)| (count + 1, bytes + size))
         };
@@ -120,20 +120,20 @@ impl DeadLetters {
         let content = rmp_serde::to_vec_named(&file).map_err(|error| Error::internal(error.to_string()))?;
         private_folder(&self.folder)?;
         write_atomically(&self.path(id), &content)?;
-        lock(&self.files).insert(id, content.len() as u64);
+        self.files.locked().insert(id, content.len() as u64);
         Ok(())
     }
 
     pub(super) fn len(&self) -> usize {
-        lock(&self.files).len()
+        self.files.locked().len()
     }
 
     pub(super) fn contains(&self, id: RunId) -> bool {
-        lock(&self.files).contains_key(&id)
+        self.files.locked().contains_key(&id)
     }
 
     fn ids(&self) -> Vec<RunId> {
-        lock(&self.files).keys().copied().collect()
+        self.files.locked().keys().copied().collect()
     }
 
     fn path(&self, id: RunId) -> PathBuf {
@@ -156,7 +156,7 @@ impl DeadLetters {
                 Ok(Some(file))
             }
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-                lock(&self.files).remove(&id);
+                self.files.locked().remove(&id);
                 Ok(None)
             }
             Err(error) => Err(Error::io(&path, error)),
@@ -165,7 +165,7 @@ impl DeadLetters {
 
     fn remove(&self, id: RunId) -> Result<()> {
         fs::remove_file(self.path(id)).map_err(|error| Error::io(&self.path(id), error))?;
-        lock(&self.files).remove(&id);
+        self.files.locked().remove(&id);
         Ok(())
     }
 }

@@ -9,12 +9,13 @@ use std::{
 use kailash_core::{
     Result, RunId, Value,
     exec::{Clock as _, SystemClock},
+    locks::MutexExt,
 };
 use kailash_edge::monitor::Monitoring;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::{Device, lock, result_log::ResultLog};
+use super::{Device, result_log::ResultLog};
 use crate::host::{
     metrics::MachineMetrics,
     uplink::{DeviceRecord, RecordBatch, RecordContent},
@@ -50,7 +51,7 @@ impl EventBuffer {
     /// Returns the oldest samples that fit into `max_bytes`.
     pub(super) fn oldest_samples(&self, max_bytes: usize) -> RecordBatch {
         let mut batch = RecordBatch::default();
-        for sample in lock(&self.samples).iter() {
+        for sample in self.samples.locked().iter() {
             if batch.bytes() + sample.len() > max_bytes {
                 break;
             }
@@ -60,18 +61,18 @@ impl EventBuffer {
     }
 
     pub(super) fn has_samples(&self) -> bool {
-        !lock(&self.samples).is_empty()
+        !self.samples.locked().is_empty()
     }
 
     pub(super) fn forget_samples(&self, sent: &RecordBatch) {
-        let mut samples = lock(&self.samples);
+        let mut samples = self.samples.locked();
         for record in sent.iter() {
             samples.pop_front_if(|sample| sample == record);
         }
     }
 
     fn add_sample(&self, encoded: Vec<u8>) {
-        let mut samples = lock(&self.samples);
+        let mut samples = self.samples.locked();
         if samples.len() == MAX_SAMPLES {
             samples.pop_front();
         }
@@ -124,7 +125,7 @@ impl AlertForwarder {
 impl Device {
     /// Queues a line of the log for the hub, without blocking. Lines beyond a hundred an hour are dropped.
     pub fn forward_log(&self, line: Value) {
-        let mut warnings = lock(&self.0.events.warnings);
+        let mut warnings = self.0.events.warnings.locked();
         let current = warnings.hour.filter(|(start, _)| start.elapsed() < HOUR);
         let (start, count) = current.unwrap_or_else(|| (Instant::now(), 0));
         if count < MAX_WARNINGS_PER_HOUR && warnings.waiting.len() < MAX_WARNINGS_PER_HOUR as usize {
@@ -150,7 +151,7 @@ impl Device {
         loop {
             sleep(POLL_INTERVAL).await;
             alerts.copy_new().await?;
-            let warnings = std::mem::take(&mut lock(&self.0.events.warnings).waiting);
+            let warnings = std::mem::take(&mut self.0.events.warnings.locked().waiting);
             for warning in warnings {
                 append_event(&self.0.log, &warning).await?;
             }

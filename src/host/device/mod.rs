@@ -35,7 +35,7 @@ mod tests;
 
 use std::{
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, Weak},
     time::Instant,
 };
 
@@ -185,8 +185,4 @@ impl Device {
         let done = task::spawn_blocking(move || work(&device)).await;
         done.unwrap_or_else(|error| Err(Error::internal(format!("a task of the device failed: {error}"))))
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

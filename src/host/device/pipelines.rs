@@ -3,13 +3,14 @@
 use std::{collections::BTreeMap, sync::Mutex};
 
 use kailash_core::{
-    Error, Result, Text, Value, Workflow, exec::Timestamp, format::document_of, from_value, to_ordered_value,
+    Error, Result, Text, Value, Workflow, exec::Timestamp, format::document_of, from_value, locks::MutexExt,
+    to_ordered_value,
 };
 use kailash_edge::sync::{Change, Entry, Write};
 use kailash_nodes::pipeline::{self, Includes, PipelineSource};
 use serde::{Deserialize, Serialize};
 
-use super::{Device, lock, recorder, retention::days};
+use super::{Device, recorder, retention::days};
 use crate::host::{
     uplink::{HUB, PIPELINES_PREFIX, SharedPipeline},
     workflows::{Version, check_name},
@@ -68,18 +69,18 @@ struct LoadedPipeline {
 
 impl PipelineTable {
     pub(super) fn len(&self) -> usize {
-        lock(&self.loaded).len()
+        self.loaded.locked().len()
     }
 
     /// Returns the version of each pipeline that can run.
     pub(super) fn versions(&self) -> BTreeMap<Text, Text> {
-        let loaded = lock(&self.loaded);
+        let loaded = self.loaded.locked();
         let runnable = loaded.iter().filter(|(_, pipeline)| pipeline.registered.is_ok());
         runnable.map(|(name, pipeline)| (name.clone(), pipeline.version.clone())).collect()
     }
 
     fn with<T>(&self, name: &str, read: impl FnOnce(&LoadedPipeline) -> T) -> Result<T> {
-        let loaded = lock(&self.loaded);
+        let loaded = self.loaded.locked();
         loaded.get(name).map(read).ok_or_else(|| {
             let shown: String = name.chars().take(100).collect();
             let error =
@@ -138,7 +139,7 @@ impl Device {
     /// Returns the pipelines, by name.
     #[must_use]
     pub fn pipelines(&self) -> Vec<CachedPipeline> {
-        let loaded: Vec<_> = lock(&self.0.pipelines.loaded).values().cloned().collect();
+        let loaded: Vec<_> = self.0.pipelines.loaded.locked().values().cloned().collect();
         loaded.iter().map(|pipeline| self.describe(pipeline)).collect()
     }
 
@@ -210,7 +211,7 @@ impl Device {
 
     /// Registers the new and changed pipelines of the replica, and removes the deleted ones. Returns their names.
     pub(super) async fn load_pipelines(&self) -> Result<Vec<Text>> {
-        let mut previous = lock(&self.0.pipelines.loaded).clone();
+        let mut previous = self.0.pipelines.loaded.locked().clone();
         let mut loaded = BTreeMap::new();
         let mut changed = Vec::new();
         for entry in self.list_shared(PIPELINES_PREFIX)? {
@@ -227,7 +228,7 @@ impl Device {
             };
             loaded.insert(name, pipeline);
         }
-        *lock(&self.0.pipelines.loaded) = loaded;
+        *self.0.pipelines.loaded.locked() = loaded;
         for name in previous.into_keys() {
             self.unregister(&name).await?;
             changed.push(name);

@@ -21,12 +21,13 @@ use futures_util::FutureExt;
 use kailash_core::{
     Error, ErrorKind, Result, Retry, RunId,
     exec::{Clock as _, SystemClock, Timestamp},
+    locks::MutexExt,
     log::{Appended, Folder, LogSettings, SegmentLog},
     value,
 };
 use tokio::sync::{Notify, Semaphore};
 
-use super::{cursor::DeliveryCursor, lock, paged_disk::PagedDisk, results::IdRanges, salvage};
+use super::{cursor::DeliveryCursor, paged_disk::PagedDisk, results::IdRanges, salvage};
 use crate::host::{
     config::{EdgeSection, OutboxPolicy},
     unusable_files::UnusableFiles,
@@ -128,7 +129,7 @@ impl ResultLog {
             id_ranges: IdRanges::default(),
             backlog: Notify::new(),
         };
-        *lock(&this.results) = this.last()?.map_or(0, |last| last.results);
+        *this.results.locked() = this.last()?.map_or(0, |last| last.results);
         // The log may be older than the cursor, if it was restored or salvaged.
         this.set_delivered(this.locate(cursor.delivered)?.unwrap_or(0))?;
         this.revert_unfinished_drop()?;
@@ -154,7 +155,7 @@ impl ResultLog {
     fn enqueue(&self, encoded: &[u8], is_repeated: bool) -> Result<Appended> {
         let is_result = DeviceRecord::peek(encoded)?.1 == RecordKind::Result;
         let mut body = Vec::with_capacity(8 + encoded.len());
-        let mut queued = lock(&self.results);
+        let mut queued = self.results.locked();
         let results = *queued + u64::from(is_result);
         body.put_u64_le(if is_repeated { results | REPEATED } else { results });
         body.put_slice(encoded);
@@ -336,18 +337,18 @@ impl ResultLog {
     }
 
     pub(super) fn cursor(&self) -> DeliveryCursor {
-        *lock(&self.cursor)
+        *self.cursor.locked()
     }
 
     pub(super) fn update_cursor(&self, change: impl FnOnce(&mut DeliveryCursor)) -> DeliveryCursor {
-        let mut cursor = lock(&self.cursor);
+        let mut cursor = self.cursor.locked();
         change(&mut cursor);
         *cursor
     }
 
     /// Returns the index of the first undelivered record. It may have been dropped.
     pub(super) fn delivered(&self) -> u64 {
-        lock(&self.cursor).delivered.next
+        self.cursor.locked().delivered.next
     }
 
     pub(super) fn set_delivered(&self, index: u64) -> Result<()> {

@@ -2,11 +2,11 @@
 
 use std::{collections::HashMap, ops::RangeInclusive, sync::Mutex};
 
-use kailash_core::{Result, RunId, RunStatus, Text, Value, exec::Timestamp};
+use kailash_core::{Result, RunId, RunStatus, Text, Value, exec::Timestamp, locks::MutexExt};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Device, lock,
+    Device,
     result_log::{LoggedRecord, ResultLog},
 };
 use crate::host::uplink::{
@@ -116,10 +116,10 @@ impl ResultLog {
     pub(super) fn find(&self, id: RunId) -> Result<Option<u64>> {
         let segments = self.segment_log().segments();
         let mut end = None;
-        lock(&self.id_ranges.0).retain(|first, _| *first >= self.first());
+        self.id_ranges.0.locked().retain(|first, _| *first >= self.first());
         for (first, _) in segments.into_iter().rev() {
             let to = end.replace(first);
-            if lock(&self.id_ranges.0).get(&first).is_some_and(|range| !range.contains(&id)) {
+            if self.id_ranges.0.locked().get(&first).is_some_and(|range| !range.contains(&id)) {
                 continue;
             }
             let mut found = None;
@@ -130,7 +130,7 @@ impl ResultLog {
                 found = (seen == id).then_some(index).or(found);
             })?;
             if to.is_some() {
-                lock(&self.id_ranges.0).insert(first, lowest..=highest);
+                self.id_ranges.0.locked().insert(first, lowest..=highest);
             }
             if found.is_some() {
                 return Ok(found);

@@ -5,14 +5,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use kailash_core::{Result, exec::Timestamp};
+use kailash_core::{Result, exec::Timestamp, locks::MutexExt};
 use kailash_runtime::task;
 use tokio_util::sync::CancellationToken;
 
 use super::{
     Device,
     cursor::DeliveryCursor,
-    lock,
     result_log::{LoggedRecord, ResultLog},
 };
 use crate::host::clock::RetentionCutoff;
@@ -114,7 +113,7 @@ impl ResultLog {
     pub(super) async fn save_cursor(self: &Arc<Self>) {
         let log = Arc::clone(self);
         let saved = task::spawn_blocking(move || -> Result<()> {
-            let mut saved = lock(&log.saved_cursor);
+            let mut saved = log.saved_cursor.locked();
             let cursor = log.cursor();
             if is_worth_saving(cursor, *saved) {
                 cursor.save(&log.cursor_folder)?;

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use kailash_core::{
     Error, ErrorKind, Result, Retry, Text,
     exec::{Backoff, Jitter, RetryPolicy},
+    locks::MutexExt,
 };
 use kailash_edge::sync::{Batch, Cursor, Pull};
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,6 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Device, HubConnection, SyncPhase,
     client::{HubClient, UNREACHABLE},
-    lock,
     upload::UploadState,
 };
 use crate::host::{
@@ -83,7 +83,7 @@ impl Device {
         });
         let Ok(Some(client)) = client.await else { return false };
         let is_connected = client.check_health().await.is_ok();
-        lock(&self.0.state).connection =
+        self.0.state.locked().connection =
             if is_connected { HubConnection::Connected } else { HubConnection::Disconnected };
         is_connected
     }
@@ -181,7 +181,7 @@ impl Device {
     fn note_success(&self) {
         let now = self.0.clock.wall();
         self.0.log.update_cursor(|cursor| cursor.synced_at = Some(now));
-        let mut state = lock(&self.0.state);
+        let mut state = self.0.state.locked();
         (state.status, state.connection) = (SyncPhase::Idle, HubConnection::Connected);
         if state.last_error.take().is_some() {
             tracing::info!("the device syncs with its hub again");
@@ -189,7 +189,7 @@ impl Device {
     }
 
     fn note_failure(&self, error: &Error) {
-        let mut state = lock(&self.0.state);
+        let mut state = self.0.state.locked();
         let previous = (state.connection, state.last_error.is_some());
         (state.status, state.connection) = match error.code() {
             UNREACHABLE => (SyncPhase::Offline, HubConnection::Disconnected),
@@ -211,13 +211,13 @@ struct SyncingPhase<'a> {
 
 impl<'a> SyncingPhase<'a> {
     fn enter(device: &'a Device) -> Self {
-        Self { device, earlier: std::mem::replace(&mut lock(&device.0.state).status, SyncPhase::Syncing) }
+        Self { device, earlier: std::mem::replace(&mut device.0.state.locked().status, SyncPhase::Syncing) }
     }
 }
 
 impl Drop for SyncingPhase<'_> {
     fn drop(&mut self) {
-        let mut state = lock(&self.device.0.state);
+        let mut state = self.device.0.state.locked();
         if state.status == SyncPhase::Syncing {
             state.status = self.earlier;
         }

@@ -3,11 +3,11 @@
 use std::{
     collections::BTreeMap,
     fmt::Display,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
-use kailash_core::{Error, ErrorKind, Result};
+use kailash_core::{Error, ErrorKind, Result, locks::MutexExt};
 use kailash_edge::directory::HostProfile;
 use mdns_sd::{DaemonStatus, IfKind, Receiver, ServiceDaemon, ServiceEvent, ServiceInfo};
 use tracing::{debug, warn};
@@ -57,12 +57,12 @@ impl MdnsBrowser {
 
     /// Returns the announced hosts, including this one.
     pub(super) fn hosts(&self) -> Vec<HostProfile> {
-        lock(&self.0).hosts.values().cloned().collect()
+        self.0.locked().hosts.values().cloned().collect()
     }
 
     /// Withdraws the announcement and forgets all hosts. Blocks until the goodbye is sent.
     pub(super) fn stop(&self) {
-        let Some(daemon) = std::mem::take(&mut *lock(&self.0)).daemon else { return };
+        let Some(daemon) = std::mem::take(&mut *self.0.locked()).daemon else { return };
         if !daemon.shutdown().is_ok_and(|stopped| stopped.recv_timeout(MAX_GOODBYE_WAIT).is_ok()) {
             debug!("the announcement may remain until it expires");
         }
@@ -93,14 +93,14 @@ fn announce_and_browse(
 fn collect_announcements(state: &Mutex<BrowserState>, mut events: Receiver<ServiceEvent>) {
     loop {
         while let Ok(event) = events.recv() {
-            let mut state = lock(state);
+            let mut state = state.locked();
             if state.daemon.is_none() {
                 return;
             }
             state.apply(event);
         }
         // The daemon ends a subscription that falls behind. A new one starts with all services in its cache.
-        let mut state = lock(state);
+        let mut state = state.locked();
         state.hosts.clear();
         match state.daemon.as_ref().map(|daemon| daemon.browse(SERVICE_TYPE)) {
             Some(Ok(renewed)) => events = renewed,
@@ -130,10 +130,6 @@ impl BrowserState {
             None => debug!(?name, "an announcement has ended or is malformed"),
         }
     }
-}
-
-fn lock(state: &Mutex<BrowserState>) -> MutexGuard<'_, BrowserState> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub(super) fn unavailable(cause: &impl Display) -> Error {

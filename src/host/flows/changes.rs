@@ -1,6 +1,6 @@
 //! The requests that change a flow: deploy, stop, restart and remove. They run one at a time.
 
-use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text};
+use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, locks::MutexExt};
 use kailash_runtime::task;
 
 use super::{
@@ -65,7 +65,7 @@ impl Flows {
     }
 
     pub(super) fn check_capacity(&self, name: &str) -> Result<()> {
-        let flows = self.lock();
+        let flows = self.0.flows.locked();
         if flows.len() >= MAX_FLOWS && !flows.contains_key(name) {
             let message = format!("there are {MAX_FLOWS} flows already");
             return Err(Error::new(ErrorKind::Limit, "flow.limit", message).with_retry(Retry::Never));
@@ -125,7 +125,7 @@ impl Flows {
                 this.0.workflows.check_owner(&name, None)?;
             }
             this.find(&name)?.stop(STOP_TIMEOUT).await;
-            this.lock().remove(&name);
+            this.0.flows.locked().remove(&name);
             let removed = name.clone();
             this.blocking(move |store| store.remove(&removed)).await?;
             if is_unassigned { this.0.workflows.release_rollout(&name, "flow").await } else { Ok(()) }
@@ -142,7 +142,7 @@ impl Flows {
     ) -> Result<FlowState> {
         self.validate(&name, &version, &deployment)?;
         self.save_deployment(&name, &deployment).await?;
-        let previous = self.lock().get(&name).cloned();
+        let previous = self.0.flows.locked().get(&name).cloned();
         if let Some(flow) = previous {
             flow.stop(STOP_TIMEOUT).await;
             // The previous flow may have stored its end in the meantime.

@@ -22,11 +22,11 @@ mod supervisor;
 use std::{
     collections::BTreeMap,
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
-use kailash_core::{Error, Result, Services, SyncBox, Text, nearest};
+use kailash_core::{Error, Result, Services, SyncBox, Text, locks::MutexExt, nearest};
 use kailash_runtime::{FlowControl, task};
 
 pub(crate) use self::peers::{PROTOCOL, SECRET_HEADER};
@@ -115,7 +115,7 @@ impl Flows {
             let started = version.and_then(|version| self.supervise(&name, &deployment, &version));
             if let Err(error) = started {
                 unusable.report(&self.0.store.file(&name), "the flow cannot start", error.clone());
-                self.lock().insert(name.clone(), SupervisedFlow::failed(name, deployment, &error));
+                self.0.flows.locked().insert(name.clone(), SupervisedFlow::failed(name, deployment, &error));
             }
         }
     }
@@ -143,7 +143,7 @@ impl Flows {
     /// Returns the state of every flow, ordered by name.
     #[must_use]
     pub fn all(&self) -> Vec<FlowState> {
-        self.lock().values().map(|flow| flow.state()).collect()
+        self.0.flows.locked().values().map(|flow| flow.state()).collect()
     }
 
     /// Returns the state of flow `name`.
@@ -158,7 +158,7 @@ impl Flows {
     /// host.
     pub(super) async fn shutdown(&self, stop_timeout: Duration) {
         *self.0.is_shut_down.lock().await = true;
-        let flows: Vec<_> = self.lock().values().cloned().collect();
+        let flows: Vec<_> = self.0.flows.locked().values().cloned().collect();
         futures_util::future::join_all(flows.iter().map(|flow| flow.stop(stop_timeout))).await;
     }
 
@@ -168,7 +168,7 @@ impl Flows {
     /// Kind `Missing`, code `flow.secret`, for a wrong name or secret; kind `Unavailable` while the flow is not
     /// running.
     pub(crate) fn links(&self, name: &str, secret: &str) -> Result<FlowControl> {
-        let flow = self.lock().get(name).filter(|flow| flow.verify_secret(secret)).cloned();
+        let flow = self.0.flows.locked().get(name).filter(|flow| flow.verify_secret(secret)).cloned();
         let unknown = || Error::missing("flow.secret", "no flow with this name has this secret");
         flow.ok_or_else(unknown)?.links()
     }
@@ -181,7 +181,7 @@ impl Flows {
     }
 
     fn find(&self, name: &str) -> Result<Arc<SupervisedFlow>> {
-        let flows = self.lock();
+        let flows = self.0.flows.locked();
         flows.get(name).cloned().ok_or_else(|| {
             let error = Error::missing("flow.unknown", format!("there is no flow `{name}`"));
             match nearest(name, flows.keys().map(Text::as_str)) {
@@ -189,10 +189,6 @@ impl Flows {
                 None => error.with_hint("`kailash flow list` shows them"),
             }
         })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Text, Arc<SupervisedFlow>>> {
-        self.0.flows.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kailash_core::{Error, ErrorKind, Result, Retry, Text, workflow::Params};
+use kailash_core::{Error, ErrorKind, Result, Retry, Text, locks::MutexExt, workflow::Params};
 use kailash_runtime::FlowRuntime;
 
 use super::{
@@ -68,7 +68,7 @@ impl Flows {
         let launcher = self.build_launcher(name, version, deployment)?;
         let definition = definition_of(version, deployment.clone())?;
         let flow = SupervisedFlow::spawn(name.clone(), launcher, definition, Arc::clone(&self.0.store));
-        self.lock().insert(name.clone(), Arc::clone(&flow));
+        self.0.flows.locked().insert(name.clone(), Arc::clone(&flow));
         Ok(flow)
     }
 

@@ -1,6 +1,6 @@
 //! The deployments that a rollout makes. Each stores the deployment that the first of them replaced.
 
-use kailash_core::{Error, Map, Result, Text, Workflow, exec::Timestamp};
+use kailash_core::{Error, Map, Result, Text, Workflow, exec::Timestamp, locks::MutexExt};
 use kailash_runtime::{ItemAges, ItemHold};
 
 use super::{
@@ -133,7 +133,7 @@ impl Flows {
                 current.rollout = Some(RolloutOrigin { replaced: None, is_unassigned: true });
                 return this.save_deployment(&name, &current).await.map(|()| false);
             }
-            this.lock().remove(&name);
+            this.0.flows.locked().remove(&name);
             this.blocking(move |store| store.remove(&name)).await.map(|()| true)
         })
         .await
@@ -148,7 +148,7 @@ impl Flows {
     pub(in crate::host) async fn hold_failed_items(&self, name: &str, holds: bool) -> Result<()> {
         let links = self.0.store.links(name);
         // The next version may be the first with durable links.
-        let needs_folder = holds && self.lock().contains_key(name);
+        let needs_folder = holds && self.0.flows.locked().contains_key(name);
         self.blocking(move |_| {
             if needs_folder {
                 private_folder(&links)?;
@@ -172,7 +172,7 @@ impl Flows {
         deployment: Deployment,
         version: Version,
     ) -> Result<FlowCounts> {
-        let previous = self.lock().get(name).cloned();
+        let previous = self.0.flows.locked().get(name).cloned();
         // Only a restart delivers a held item again.
         let may_reload = deployment.desired == DesiredState::Running && self.held_failure(name).is_none();
         if let Some(flow) = previous.filter(|_| may_reload) {
@@ -187,7 +187,7 @@ impl Flows {
     }
 
     async fn current_deployment(&self, name: &Text) -> Result<Option<Deployment>> {
-        let exists = self.lock().contains_key(name);
+        let exists = self.0.flows.locked().contains_key(name);
         if exists { self.load_deployment(name).await.map(Some) } else { Ok(None) }
     }
 }

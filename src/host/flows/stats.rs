@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use kailash_core::{SyncBox, Text};
+use kailash_core::{SyncBox, Text, locks::MutexExt};
 use kailash_runtime::NodeStats;
 
 use super::{Flows, Inner};
@@ -35,7 +35,7 @@ pub(in crate::host) fn accumulate(mut nodes: Vec<NodeStats>, previous: &[NodeSta
 impl Flows {
     /// Returns the statistics of every flow, ordered by name, and then those of the placed nodes on this host.
     pub(super) fn stats(&self) -> Vec<FlowStats> {
-        let mut stats: Vec<_> = self.lock().values().map(|flow| flow.stats()).collect();
+        let mut stats: Vec<_> = self.0.flows.locked().values().map(|flow| flow.stats()).collect();
         stats.extend(self.0.placed_stats.get().into_iter().flat_map(|placed| placed()));
         stats
     }

@@ -2,13 +2,14 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use kailash_core::{
     Error, ErrorKind, Map, Result, Text, Workflow,
     exec::{Clock, SystemClock, Timestamp},
+    locks::MutexExt,
     validate::Issue,
     workflow::Params,
 };
@@ -141,7 +142,7 @@ impl SupervisedFlow {
             let flow = Arc::clone(&this);
             task::spawn(async move {
                 flow.supervise(&launcher, peers.as_deref()).await;
-                if flow.lock().status == FlowStatus::Ended {
+                if flow.progress.locked().status == FlowStatus::Ended {
                     let name = flow.name.clone();
                     let deployment = flow.definition().deployment.clone();
                     let saved = task::spawn_blocking(move || store.mark_ended(&name, deployment)).await;
@@ -168,12 +169,12 @@ impl SupervisedFlow {
     }
 
     fn definition(&self) -> Arc<FlowDefinition> {
-        Arc::clone(&self.definition.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.definition.locked())
     }
 
     /// Reloads a running flow with `definition`. Returns whether that was possible without a restart.
     pub(super) async fn reload(&self, launcher: &FlowLauncher, definition: FlowDefinition) -> bool {
-        let control = match &*self.lock() {
+        let control = match &*self.progress.locked() {
             FlowProgress { status: FlowStatus::Running, control: Some(control), .. } => control.clone(),
             _ => return false,
         };
@@ -182,8 +183,8 @@ impl SupervisedFlow {
             && launcher.reload(&control, workflow, params).await;
         if is_reloaded {
             let version = definition.deployment.version;
-            *self.definition.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(definition);
-            self.lock().append_log(format!("reloaded as version {version}"));
+            *self.definition.locked() = Arc::new(definition);
+            self.progress.locked().append_log(format!("reloaded as version {version}"));
         }
         is_reloaded
     }
@@ -199,7 +200,7 @@ impl SupervisedFlow {
                         .workflow
                         .as_ref()
                         .and_then(|(workflow, _)| workflow.select_outputs(&results));
-                    self.lock().results = declared.unwrap_or(results);
+                    self.progress.locked().results = declared.unwrap_or(results);
                     return self.set_status(FlowStatus::Ended, "");
                 }
                 Ok(_) => return self.set_status(FlowStatus::Stopped, ""),
@@ -211,7 +212,7 @@ impl SupervisedFlow {
                 return;
             }
             tokio::select! {
-                () = tokio::time::sleep(backoff.next_delay(error)) => self.lock().restarts += 1,
+                () = tokio::time::sleep(backoff.next_delay(error)) => self.progress.locked().restarts += 1,
                 () = self.stop.cancelled() => return self.set_status(FlowStatus::Stopped, ""),
             }
             backoff.record_start();
@@ -245,7 +246,7 @@ impl SupervisedFlow {
             (LaunchedFlow::InProcess(control), Some(peers)) => peers.serve(control),
             _ => JoinSet::new(),
         };
-        self.lock().record_start(control.clone(), serving);
+        self.progress.locked().record_start(control.clone(), serving);
         self.set_status(FlowStatus::Running, "");
         let result = tokio::select! {
             result = &mut completion => result,
@@ -266,7 +267,7 @@ impl SupervisedFlow {
 
     fn set_status(&self, status: FlowStatus, reason: &str) {
         tracing::info!(flow = %self.name, status = status.as_str(), reason, "flow status changed");
-        let mut progress = self.lock();
+        let mut progress = self.progress.locked();
         (progress.status, progress.since) = (status, now());
         progress.append_log(if reason.is_empty() {
             status.as_str().to_owned()
@@ -287,14 +288,14 @@ impl SupervisedFlow {
         self.stop.cancel();
         if tokio::time::timeout(stop_timeout, self.wait_for_phase(SupervisorPhase::Finished)).await.is_err() {
             tracing::warn!(flow = %self.name, "the flow did not stop in time; cancelling its work in flight");
-            if let Some(control) = &self.lock().control {
+            if let Some(control) = &self.progress.locked().control {
                 control.cancel();
             }
             // Work that never checks for cancellation cannot be stopped.
             drop(tokio::time::timeout(stop_timeout, self.wait_for_phase(SupervisorPhase::Finished)).await);
         }
         let (control, serving) = {
-            let mut progress = self.lock();
+            let mut progress = self.progress.locked();
             (progress.control.clone(), std::mem::take(&mut progress.serving))
         };
         drop(serving);
@@ -320,7 +321,7 @@ impl SupervisedFlow {
     pub(super) fn links(&self) -> Result<FlowControl> {
         let not_running =
             || Error::new(ErrorKind::Unavailable, "flow.away", "the flow is not running on this host");
-        match &self.lock().control {
+        match &self.progress.locked().control {
             Some(LaunchedFlow::InProcess(control)) => Ok(control.clone()),
             _ => Err(not_running()),
         }
@@ -328,7 +329,7 @@ impl SupervisedFlow {
 
     pub(super) fn state(&self) -> FlowState {
         let definition = self.definition();
-        let progress = self.lock();
+        let progress = self.progress.locked();
         FlowState {
             name: self.name.clone(),
             version: definition.deployment.version,
@@ -344,7 +345,7 @@ impl SupervisedFlow {
 
     /// Returns the statistics for the metrics.
     pub(super) fn stats(&self) -> FlowStats {
-        let progress = self.lock();
+        let progress = self.progress.locked();
         let is_running = progress.status == FlowStatus::Running;
         let nodes = accumulate(progress.nodes(), &progress.previous_stats);
         FlowStats { name: self.name.clone(), is_running, restarts: progress.restarts, nodes }
@@ -352,11 +353,7 @@ impl SupervisedFlow {
 
     /// Returns the ages of the items that each node has received since the last start.
     pub(super) fn ages(&self) -> Vec<ItemAges> {
-        self.lock().control.as_ref().map(LaunchedFlow::ages).unwrap_or_default()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, FlowProgress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        self.progress.locked().control.as_ref().map(LaunchedFlow::ages).unwrap_or_default()
     }
 }
 

@@ -4,10 +4,10 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
-use kailash_core::{Result, artifact::ArtifactHash};
+use kailash_core::{Result, artifact::ArtifactHash, locks::MutexExt};
 use kailash_runtime::task;
 
 use super::{Functions, loader::FunctionLoader, peers};
@@ -17,25 +17,19 @@ use crate::host::artifacts::on_disk;
 #[derive(Clone, Default)]
 pub(super) struct ArtifactChecks(Arc<Mutex<BTreeSet<ArtifactHash>>>);
 
-impl ArtifactChecks {
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<ArtifactHash>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Functions {
     /// Checks the artifact `hash` if this host has peers, and repairs it. Continues if the caller stops waiting.
     pub(crate) async fn repair_artifact(&self, hash: ArtifactHash) {
         let checks = self.0.artifact_checks.clone();
         let loader = self.0.local.loader.clone();
-        if loader.peers().is_empty() || !checks.lock().insert(hash) {
+        if loader.peers().is_empty() || !checks.0.locked().insert(hash) {
             return;
         }
         let check = task::spawn(async move {
             if let Err(error) = loader.repair(hash).await {
                 tracing::error!(%hash, %error, "cannot repair an artifact");
             }
-            checks.lock().remove(&hash);
+            checks.0.locked().remove(&hash);
         });
         drop(check.await);
     }

@@ -2,11 +2,11 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
 };
 
 use async_trait::async_trait;
-use kailash_core::{Error, ErrorKind, Result, Retry, Text, Value};
+use kailash_core::{Error, ErrorKind, Result, Retry, Text, Value, locks::MutexExt};
 use kailash_edge::desired::CallSample;
 use kailash_functions::{CallStats, DeployedFunction, EdgeFunction, FunctionRuntime, errors};
 use serde::{Deserialize, Serialize};
@@ -72,7 +72,7 @@ impl LocalFunctions {
     }
 
     fn versions(&self) -> MutexGuard<'_, BTreeMap<Text, FunctionVersions>> {
-        self.versions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.versions.locked()
     }
 
     fn is_served(&self, name: &str, version: &SubjectVersion) -> bool {

@@ -3,14 +3,9 @@
 //! A device with nothing else to upload therefore causes no transaction of its own. A crash loses those seconds, which
 //! the next contact makes up for, except for the samples.
 
-use std::{
-    collections::HashMap,
-    mem,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, mem, sync::Mutex, time::Duration};
 
-use kailash_core::{Result, Text, exec::Timestamp};
+use kailash_core::{Result, Text, exec::Timestamp, locks::MutexExt};
 use kailash_runtime::task;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
@@ -65,19 +60,13 @@ pub(super) struct ContactBuffer {
     saving: tokio::sync::Mutex<()>,
 }
 
-impl ContactBuffer {
-    fn lock(&self) -> MutexGuard<'_, UnsavedContacts> {
-        self.unsaved.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Hub {
     /// Notes that `device` is online. The other requests of a device do this themselves.
     pub fn note_contact(&self, device: &DeviceIdentity) {
         let now = self.now();
         let contact = params![device.id, now, online_until(now, DEFAULT_INTERVAL_SECONDS), NO_REPORT];
         // A contact with a report is worth more than one that is a few seconds newer.
-        self.0.contacts.lock().devices.entry(device.id).or_insert(contact);
+        self.0.contacts.unsaved.locked().devices.entry(device.id).or_insert(contact);
     }
 
     /// Notes the report and the samples that `device` has sent at the time `now`.
@@ -88,7 +77,7 @@ impl Hub {
         report: DeviceReport,
         samples: Vec<EventRow>,
     ) -> Result<()> {
-        let is_full = self.0.contacts.lock().bytes >= MAX_BUFFERED_BYTES;
+        let is_full = self.0.contacts.unsaved.locked().bytes >= MAX_BUFFERED_BYTES;
         if is_full {
             self.save_contacts().await?;
         }
@@ -96,7 +85,7 @@ impl Hub {
         let clock_offset_ms = report.clock.map(|clock| clock.unix_millis() - now.unix_millis());
         let report = to_json(&StoredReport { report: bounded(report), clock_offset_ms })?;
         let sample_bytes: usize = samples.iter().map(|sample| sample.record.len() + OVERHEAD_BYTES).sum();
-        let mut unsaved = self.0.contacts.lock();
+        let mut unsaved = self.0.contacts.unsaved.locked();
         unsaved.bytes += report.len() + OVERHEAD_BYTES + sample_bytes;
         unsaved.devices.insert(device, params![device, now, online_until, report]);
         unsaved.samples.extend(samples);
@@ -127,13 +116,13 @@ impl Hub {
         let hub = self.clone();
         let task = task::spawn(async move {
             let _exclusive = hub.0.contacts.saving.lock().await;
-            let mut contacts = mem::take(&mut *hub.0.contacts.lock());
+            let mut contacts = mem::take(&mut *hub.0.contacts.unsaved.locked());
             if contacts.devices.is_empty() {
                 return Ok(());
             }
             let written = hub.write_contacts(&contacts).await;
             if written.is_err() {
-                let mut unsaved = hub.0.contacts.lock();
+                let mut unsaved = hub.0.contacts.unsaved.locked();
                 let newer = mem::take(&mut *unsaved);
                 contacts.devices.extend(newer.devices);
                 contacts.samples.extend(newer.samples);

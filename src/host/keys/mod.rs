@@ -10,13 +10,14 @@ mod scope;
 use std::{
     collections::HashMap,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Instant,
 };
 
 use kailash_core::{
     Error, ErrorKind, Result,
     exec::{Clock, SystemClock, Timestamp},
+    locks::MutexExt,
 };
 use serde::{Deserialize, Serialize};
 
@@ -212,7 +213,7 @@ impl Keys {
         let mut keys = before.keys.clone();
         let changed = change(&mut keys)?;
         file::write(&self.0.path, &before, &keys)?;
-        *self.0.state.lock().unwrap_or_else(PoisonError::into_inner) = State::default();
+        *self.0.state.locked() = State::default();
         Ok(changed)
     }
 
@@ -321,7 +322,7 @@ impl Keys {
 
     /// Locks the state, and reloads it if the files have changed.
     fn refreshed_state(&self) -> Result<MutexGuard<'_, State>> {
-        let mut state = self.0.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.state.locked();
         let now = Instant::now();
         if state.checked.is_some_and(|checked| now - checked < file::CHECK_INTERVAL) {
             return Ok(state);

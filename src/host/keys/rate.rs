@@ -3,11 +3,12 @@
 use std::{
     collections::HashMap,
     num::NonZeroU32,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use governor::{DefaultDirectRateLimiter, Quota};
+use kailash_core::locks::MutexExt;
 
 use super::Restrictions;
 
@@ -50,7 +51,7 @@ impl KeyRates {
     fn of(&self, key: &str, restrictions: &Restrictions) -> Option<Arc<KeyRate>> {
         let quota = Quota::per_second(restrictions.rate_per_s.or(self.default_rate)?);
         let new = || Arc::new(KeyRate { limiter: DefaultDirectRateLimiter::direct(quota), turn: ().into() });
-        let mut by_key = self.by_key.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_key = self.by_key.locked();
         Some(Arc::clone(by_key.entry(key.to_owned()).or_insert_with(new)))
     }
 }

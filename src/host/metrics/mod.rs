@@ -20,7 +20,7 @@ mod worker;
 
 use std::sync::Arc;
 
-use kailash_core::{Error, Event, Result, RunStatus, SyncBox, Text, event::EventKind};
+use kailash_core::{Error, Event, Result, RunStatus, SyncBox, Text, event::EventKind, locks::MutexExt};
 use kailash_edge::data::DataService;
 use kailash_nodes::ops::NodeMetrics;
 use kailash_runtime::Hook;
@@ -148,13 +148,9 @@ impl Default for Metrics {
         );
         let help = "Scheduled runs that were skipped because the previous run had not ended";
         registry.register("schedule_skipped", help, inner.schedule_skips.clone());
-        *lock(&inner.registry) = registry;
+        *inner.registry.locked() = registry;
         Self(Arc::new(SyncBox::new(inner)))
     }
-}
-
-fn lock(registry: &std::sync::Mutex<Registry>) -> std::sync::MutexGuard<'_, Registry> {
-    registry.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }
 
 impl Metrics {
@@ -206,12 +202,12 @@ impl Metrics {
 
     /// Adds the run gauges, which are read at each scrape.
     pub(super) fn add_runs(&self, runs: WeakRuns) {
-        lock(&self.0.registry).register_collector(Box::new(RunGauges(runs)));
+        self.0.registry.locked().register_collector(Box::new(RunGauges(runs)));
     }
 
     /// Adds the count of lost audit entries and the expiry times of certificates.
     pub(super) fn add_security(&self, audit: &super::audit::AuditLog, tls: Option<super::Tls>) {
-        let mut registry = lock(&self.0.registry);
+        let mut registry = self.0.registry.locked();
         registry.register("audit_lost", "Audit entries that could not be written", audit.lost_entries());
         if let Some(tls) = tls {
             registry.register_collector(Box::new(tls));
@@ -220,63 +216,63 @@ impl Metrics {
 
     /// Adds the count of unusable files.
     pub(super) fn add_unusable_files(&self, files: &super::unusable_files::UnusableFiles) {
-        lock(&self.0.registry).register_collector(Box::new(files.clone()));
+        self.0.registry.locked().register_collector(Box::new(files.clone()));
     }
 
     /// Adds the metrics that nodes define.
     pub(super) fn add_nodes(&self, metrics: NodeMetrics) {
-        lock(&self.0.node_registry).register_collector(Box::new(NodeMetricsCollector(metrics)));
+        self.0.node_registry.locked().register_collector(Box::new(NodeMetricsCollector(metrics)));
     }
 
     /// Adds the cluster metrics.
     pub(super) fn add_cluster(&self, counters: &ClusterCounters, gauges: ClusterGauges) {
-        let mut registry = lock(&self.0.registry);
+        let mut registry = self.0.registry.locked();
         counters.register(&mut registry);
         registry.register_collector(Box::new(gauges));
     }
 
     /// Adds the machine metrics.
     pub(super) fn add_machine(&self, machine: MachineMetrics) {
-        lock(&self.0.registry).register_collector(Box::new(machine));
+        self.0.registry.locked().register_collector(Box::new(machine));
     }
 
     /// Adds the metrics of functions.
     pub(super) fn add_functions(&self, calls: &kailash_functions::CallMetrics) {
-        lock(&self.0.registry).register_collector(Box::new(functions::FunctionMetrics(calls.clone())));
+        self.0.registry.locked().register_collector(Box::new(functions::FunctionMetrics(calls.clone())));
     }
 
     /// Adds the flow metrics.
     pub(super) fn add_flows(&self, flows: &Flows) {
-        lock(&self.0.registry).register_collector(Box::new(FlowMetrics::new(flows)));
+        self.0.registry.locked().register_collector(Box::new(FlowMetrics::new(flows)));
     }
 
     /// Adds the token counts of language models.
     #[cfg(feature = "http")]
     pub(super) fn add_language_models(&self, models: &kailash_nodes::llm::LanguageModels) {
-        lock(&self.0.registry).register_collector(Box::new(llm::LlmMetrics(models.clone())));
+        self.0.registry.locked().register_collector(Box::new(llm::LlmMetrics(models.clone())));
     }
 
     /// Adds the metrics of a device.
     pub(super) fn add_device(&self, device: &super::device::Device) {
-        lock(&self.0.registry).register_collector(Box::new(device::DeviceMetrics(device.downgrade())));
+        self.0.registry.locked().register_collector(Box::new(device::DeviceMetrics(device.downgrade())));
     }
 
     /// Adds the metrics of a hub, and returns them.
     #[cfg(feature = "sql")]
     pub(super) fn add_hub(&self) -> HubMetrics {
-        HubMetrics::register(&mut lock(&self.0.registry))
+        HubMetrics::register(&mut self.0.registry.locked())
     }
 
     /// Adds the metrics of collections.
     pub(super) fn add_data(&self, data: &DataService) {
-        lock(&self.0.registry).register_collector(Box::new(DataMetrics(data.clone())));
+        self.0.registry.locked().register_collector(Box::new(DataMetrics(data.clone())));
     }
 
     /// Adds the queue and worker metrics from Redis.
     #[cfg(feature = "redis")]
     pub(super) fn add_queues(&self, fleet: kailash_runtime::Fleet) {
         let queues = self.0.queues.get_or_init(|| queues::QueueMetrics::new(fleet));
-        lock(&self.0.registry).register_collector(Box::new(queues.clone()));
+        self.0.registry.locked().register_collector(Box::new(queues.clone()));
     }
 
     /// Encodes all metrics in the OpenMetrics text format. Waits at most a few seconds for values from Redis.
@@ -290,8 +286,8 @@ impl Metrics {
         }
         let mut text = String::new();
         let mut encode = || {
-            encode_registry(&mut text, &lock(&self.0.registry))?;
-            encode_registry(&mut text, &lock(&self.0.node_registry))?;
+            encode_registry(&mut text, &self.0.registry.locked())?;
+            encode_registry(&mut text, &self.0.node_registry.locked())?;
             encode_eof(&mut text)
         };
         encode().map_err(|error| Error::internal(error.to_string()))?;

@@ -2,11 +2,11 @@
 
 use std::{
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
-use kailash_core::{Error, ErrorKind, Result};
+use kailash_core::{Error, ErrorKind, Result, locks::MutexExt};
 use kailash_runtime::{Fleet, QueueState, WorkerInfo};
 use prometheus_client::{
     collector::Collector,
@@ -79,7 +79,7 @@ impl QueueMetrics {
     }
 
     fn snapshot(&self) -> MutexGuard<'_, Option<FleetSnapshot>> {
-        self.0.snapshot.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.snapshot.locked()
     }
 }
 

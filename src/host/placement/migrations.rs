@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{Error, Result, Text};
+use kailash_core::{Error, Result, Text, locks::MutexExt};
 use kailash_edge::orchestration::{
     ClusterView, Migration, MigrationPhase, MigrationRequest, MigrationStep, MoveTarget, MovedWorkload,
     ViewChange, Workload,
@@ -18,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     agent::Agent,
-    conflict, lock,
+    conflict,
     movable::{Movable, MoveContext},
     part::PartMover,
     planner::{owner_of, unknown_workload},
@@ -87,7 +87,7 @@ impl Agent {
             if has_loaded
                 && active.replace(now_active.clone()).is_none_or(|before| !before.is_subset(&now_active))
             {
-                lock(&self.transfers).retain(|id, _| now_active.contains(id));
+                self.transfers.locked().retain(|id, _| now_active.contains(id));
                 let agent = Arc::clone(&self);
                 let is_active = move |id: &str| {
                     agent.view().migrations.get(id).is_some_and(|known| known.value.is_active())
@@ -121,7 +121,7 @@ impl Agent {
                 pauses: Mutex::default(),
             })
         };
-        Arc::clone(lock(&self.transfers).entry(target.migration.clone()).or_insert_with(create))
+        Arc::clone(self.transfers.locked().entry(target.migration.clone()).or_insert_with(create))
     }
 
     /// Returns the steps that move `workload` from this host.
@@ -278,16 +278,16 @@ impl Agent {
                 MigrationStep::Copy => movable.copy(&cx).await?,
                 MigrationStep::Synchronize => {
                     let hash = movable.synchronize(&cx).await?;
-                    lock(&transfer.hashes).extend(hash.map(|hash| (workload.clone(), hash)));
+                    transfer.hashes.locked().extend(hash.map(|hash| (workload.clone(), hash)));
                 }
                 MigrationStep::CutOver => {
                     let pause = movable.cut_over(&cx).await?;
-                    lock(&transfer.pauses).extend(pause.map(|pause| (workload.clone(), pause)));
+                    transfer.pauses.locked().extend(pause.map(|pause| (workload.clone(), pause)));
                 }
             }
             if step == MigrationStep::CutOver {
-                let pause_ms = lock(&transfer.pauses).get(workload).map(|pause| pause.as_secs_f64() * 1e3);
-                let content_hash = lock(&transfer.hashes).get(workload).cloned();
+                let pause_ms = transfer.pauses.locked().get(workload).map(|pause| pause.as_secs_f64() * 1e3);
+                let content_hash = transfer.hashes.locked().get(workload).cloned();
                 moved.push(MovedWorkload { workload: workload.clone(), pause_ms, content_hash });
             }
         }

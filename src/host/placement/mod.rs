@@ -141,10 +141,6 @@ fn conflict(code: &'static str, message: impl Into<String>) -> Error {
     Error::new(ErrorKind::Conflict, code, message).with_retry(Retry::Never)
 }
 
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}
-
 /// Runs disk or CPU work off the executor.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     let result = task::spawn_blocking(work).await;

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{Error, ErrorKind, Result, Text};
+use kailash_core::{Error, ErrorKind, Result, Text, locks::MutexExt};
 use kailash_edge::{
     coordination::{Coordinator, net::Dial},
     orchestration::Failure,
@@ -17,7 +17,7 @@ use kailash_runtime::{
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, timeout};
 
-use super::{lock, protocol::StreamRequest};
+use super::protocol::StreamRequest;
 use crate::host::cluster::{IncomingStream, StreamSender};
 
 /// How long connecting to a host may take.
@@ -51,22 +51,22 @@ impl PeerStreams {
     /// Opens streams to `host` until `count` of them wait for links and standby sessions.
     pub(super) async fn keep_spares(&self, host: &Text, count: usize) {
         self.close_old_spares();
-        let open = lock(&self.spares).iter().filter(|(peer, ..)| peer == host).count();
+        let open = self.spares.locked().iter().filter(|(peer, ..)| peer == host).count();
         for _ in open..count {
             let Ok(Ok(stream)) = timeout(CONNECT_TIMEOUT, self.connect(host)).await else { return };
-            lock(&self.spares).push((host.clone(), Instant::now(), stream));
+            self.spares.locked().push((host.clone(), Instant::now(), stream));
         }
     }
 
     pub(super) fn close_old_spares(&self) {
-        lock(&self.spares).retain(|(_, opened, _)| opened.elapsed() < SPARE_LIFETIME);
+        self.spares.locked().retain(|(_, opened, _)| opened.elapsed() < SPARE_LIFETIME);
     }
 
     /// Takes a spare stream for `request`. One may have broken, so only callers that reconnect by themselves get it.
     fn take_spare(&self, host: &str, request: &StreamRequest) -> Option<PeerStream> {
         matches!(request, StreamRequest::Link { .. } | StreamRequest::Standby { .. }).then_some(())?;
         self.close_old_spares();
-        let mut spares = lock(&self.spares);
+        let mut spares = self.spares.locked();
         let position = spares.iter().rposition(|(peer, ..)| peer == host)?;
         Some(spares.remove(position).2)
     }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
-use kailash_core::{Error, Result, Text};
+use kailash_core::{Error, Result, Text, locks::MutexExt};
 use kailash_edge::{
     coordination::{Consistency, state::ChangeKind},
     data::STRONG_PREFIX,
@@ -19,7 +19,6 @@ use super::{
     agent::Agent,
     blocking,
     lease::{host_of_lease, lease_name},
-    lock,
     part::{copy_folder, run_part},
 };
 
@@ -84,7 +83,7 @@ impl Agent {
         for member in members {
             let lease = self.coordinator.holder(&lease_name(&member.host), Consistency::StaleOk).await?.value;
             let has_lapsed = lease.is_none()
-                && lock(&self.lapsed).get(&member.host).is_some_and(|since| since.elapsed() < LAPSE_MEMORY);
+                && self.lapsed.locked().get(&member.host).is_some_and(|since| since.elapsed() < LAPSE_MEMORY);
             let unavailable = match self.coordinator.lifecycle(member.id)? {
                 Some(state) if state.admits_work() && !has_lapsed => None,
                 Some(state) if !state.admits_work() => Some(state.as_str().into()),
@@ -114,7 +113,7 @@ impl Agent {
                 let concerns_a_host = match &change.what {
                     ChangeKind::Freed { lease, lapsed, .. } => host_of_lease(lease)
                         .inspect(|host| {
-                            lock(&self.lapsed).extend(lapsed.then(|| (Text::from(*host), Instant::now())));
+                            self.lapsed.locked().extend(lapsed.then(|| (Text::from(*host), Instant::now())));
                         })
                         .is_some(),
                     ChangeKind::Granted { lease, .. } => host_of_lease(lease).is_some(),

@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use kailash_core::{Error, ErrorKind, Result, Text};
+use kailash_core::{Error, ErrorKind, Result, Text, locks::MutexExt};
 use kailash_edge::{coordination::Coordinator, directory::HostProfile, orchestration::ClusterView};
 use kailash_runtime::standby::{read_chunk, write_chunk};
 use tokio::{
@@ -18,7 +18,6 @@ use tokio::{
 use super::{
     Placement,
     agent::Agent,
-    lock,
     peers::{PeerStream, receive_reply, send_reply},
     protocol::StreamRequest,
 };
@@ -93,7 +92,7 @@ impl RolloutLinks {
         request: &ReportRequest,
         limit: Duration,
     ) -> Result<ReportReply> {
-        let idle = lock(&self.idle).remove(host).filter(|(_, replied)| replied.elapsed() < MAX_IDLE);
+        let idle = self.idle.locked().remove(host).filter(|(_, replied)| replied.elapsed() < MAX_IDLE);
         let mut reused = None;
         if let Some((mut stream, _)) = idle
             && write_chunk(&mut stream, request, Vec::new(), None).await.is_ok()
@@ -106,7 +105,7 @@ impl RolloutLinks {
             Some(answered) => answered,
             None => self.agent.peers.open(host, &StreamRequest::Rollouts(request.clone()), limit).await?,
         };
-        lock(&self.idle).insert(host.into(), (stream, Instant::now()));
+        self.idle.locked().insert(host.into(), (stream, Instant::now()));
         Ok(reply)
     }
 }

@@ -3,7 +3,7 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::try_join_all};
-use kailash_core::{Error, ErrorKind, Result, Text};
+use kailash_core::{Error, ErrorKind, Result, Text, locks::MutexExt};
 use kailash_edge::orchestration::{ClusterView, PartId};
 use kailash_runtime::{standby::read_chunk, task};
 use tokio::{task::JoinSet, time::timeout};
@@ -11,7 +11,6 @@ use tokio::{task::JoinSet, time::timeout};
 use super::{
     agent::Agent,
     data_links::serve_data,
-    lock,
     measure::echo,
     part::PartSnapshot,
     peers::{PeerStream, send_reply},
@@ -94,7 +93,7 @@ impl Agent {
                 send_reply(&mut stream, &sizes.await).await
             }
             StreamRequest::Transferred { migration } => {
-                let transferred = lock(&self.transfers).get(&migration).map(|transfer| transfer.bytes());
+                let transferred = self.transfers.locked().get(&migration).map(|transfer| transfer.bytes());
                 send_reply(&mut stream, &Ok(transferred)).await
             }
             StreamRequest::Files(request) => self.files.serve(request, stream).await,

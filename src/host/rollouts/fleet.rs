@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use kailash_core::{Error, ErrorKind, Result, Text, Value};
+use kailash_core::{Error, ErrorKind, Result, Text, Value, locks::MutexExt};
 use kailash_edge::{
     desired::{DesiredRecord, FleetRollout, RecordKey, RolloutState, is_stale_write},
     directory::HostLoad,
@@ -22,7 +22,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::{
-    ReportReply, ReportRequest, RolloutService, Rollouts, lock,
+    ReportReply, ReportRequest, RolloutService, Rollouts,
     records::{DRAIN, RolloutRecord, RolloutView, SelectedVersion, SubjectKey},
 };
 
@@ -237,7 +237,7 @@ impl RolloutService {
     /// Checks `host` after replaying its recent changes, so that flapping does not depend on how often users ask.
     fn check_health(&self, host: &FleetHost, is_silent: bool) -> (HealthCheck, HealthHistory) {
         let mut history = HealthHistory::default();
-        let changes = lock(&self.status_changes).get(&host.id).cloned().unwrap_or_default();
+        let changes = self.status_changes.locked().get(&host.id).cloned().unwrap_or_default();
         for ((_, status), (ended, _)) in changes.iter().zip(changes.iter().skip(1)) {
             if ended.elapsed() < FLAPPING_PERIOD {
                 history.check(*status, Duration::ZERO, OFFLINE_AFTER);
@@ -263,7 +263,7 @@ impl RolloutService {
 
     fn record_statuses(&self) {
         let hosts = self.directory();
-        let mut known = lock(&self.status_changes);
+        let mut known = self.status_changes.locked();
         known.retain(|id, _| hosts.iter().any(|(host, _)| host.id == *id));
         for (host, _) in hosts {
             let changes = known.entry(host.id).or_default();

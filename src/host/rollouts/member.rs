@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures_util::FutureExt;
-use kailash_core::{Error, Result, Retry, Text};
+use kailash_core::{Error, Result, Retry, Text, locks::MutexExt};
 use kailash_edge::desired::{FleetRollout, HostAssignment, HostReport, VersionRole};
 use tokio::{
     task::JoinSet,
@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use super::{
-    RolloutService, SubjectVersion, lock,
+    RolloutService, SubjectVersion,
     records::{RolloutView, SelectedVersion, SubjectKey},
     status::MemberReport,
     store::unavailable,
@@ -106,7 +106,7 @@ impl RolloutService {
     }
 
     fn member<T>(&self, key: &SubjectKey, access: impl FnOnce(&mut MemberState) -> T) -> T {
-        access(lock(&self.members).entry(key.clone()).or_default())
+        access(self.members.locked().entry(key.clone()).or_default())
     }
 
     pub(super) async fn wait_until_restored(&self) {
@@ -119,7 +119,7 @@ impl RolloutService {
         is_done: impl Fn(&BTreeMap<SubjectKey, MemberState>) -> bool,
     ) {
         let deadline = Instant::now() + MEMBER_TIMEOUT;
-        while !is_done(&lock(&self.members)) && Instant::now() < deadline {
+        while !is_done(&self.members.locked()) && Instant::now() < deadline {
             sleep(MEMBER_POLL_INTERVAL).await;
         }
     }
@@ -131,7 +131,7 @@ impl RolloutService {
         let mut running = BTreeSet::new();
         loop {
             let view = Arc::clone(&views.borrow_and_update());
-            let known: Vec<_> = lock(&self.members).keys().cloned().collect();
+            let known: Vec<_> = self.members.locked().keys().cloned().collect();
             let assigned =
                 view.rollouts.keys().filter(|key| matches!(self.goal(&view, key), MemberGoal::Follow(..)));
             let removed = view
@@ -164,7 +164,7 @@ impl RolloutService {
                 }
                 (MemberGoal::Leave | MemberGoal::Remove, _) => match self.leave(&key, goal).await {
                     Ok(()) => {
-                        lock(&self.members).remove(&key);
+                        self.members.locked().remove(&key);
                         return key;
                     }
                     Err(error) => Some(error),
@@ -332,7 +332,7 @@ impl RolloutService {
         key: &SubjectKey,
         rollout: &FleetRollout<SelectedVersion>,
     ) -> MemberReport {
-        let state = lock(&self.members).get(key).cloned().unwrap_or_default();
+        let state = self.members.locked().get(key).cloned().unwrap_or_default();
         let is_served = |role: &VersionRole| {
             rollout.version(*role).is_some_and(|version| state.served() == Some(&version.subject))
         };

@@ -24,11 +24,11 @@ mod tests;
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
-use kailash_core::{Error, Result, Text};
+use kailash_core::{Error, Result, Text, locks::MutexExt};
 pub use kailash_edge::{
     desired::{DeploymentStrategy, RolloutOptions, RolloutState},
     fleet::{FleetHost, FleetHostStatus, FunctionMove, HealthAdvice, HostSelector},
@@ -101,7 +101,7 @@ impl Rollouts {
 
     /// Makes `subject` stage and serve the rollouts of `kind` on this host.
     pub(crate) fn register(&self, kind: &str, subject: Arc<dyn RolloutSubject>) {
-        lock(&self.0.subjects).insert(kind.into(), subject);
+        self.0.subjects.locked().insert(kind.into(), subject);
     }
 
     /// Starts following the records, and waits briefly until the host serves what it served before its restart.
@@ -110,7 +110,7 @@ impl Rollouts {
             Ok(installed) => {
                 let members =
                     installed.into_iter().map(|(key, served)| (key, MemberState::installed(served)));
-                lock(&self.0.members).extend(members);
+                self.0.members.locked().extend(members);
             }
             Err(error) => {
                 unusable.report(self.0.store.folder(), "the rollouts of this host are not restored", error);
@@ -157,14 +157,14 @@ impl RolloutService {
         tasks.shutdown().await;
         if stop.is_cancelled() {
             // A subject may hold a handle to this service.
-            lock(&self.subjects).clear();
+            self.subjects.locked().clear();
             self.store.close().await;
         }
         ended
     }
 
     fn subject(&self, kind: &str) -> Option<Arc<dyn RolloutSubject>> {
-        lock(&self.subjects).get(kind).cloned()
+        self.subjects.locked().get(kind).cloned()
     }
 }
 
@@ -176,8 +176,4 @@ impl RolloutReporter for RolloutService {
 
 fn task_failed(error: &tokio::task::JoinError) -> Error {
     Error::internal(format!("a rollout task failed: {error}"))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

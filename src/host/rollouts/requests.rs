@@ -1,6 +1,6 @@
 //! What users ask of rollouts: start, status, pause, resume, undo and remove.
 
-use kailash_core::{Error, ErrorKind, Result, Retry, Text, exec::Timestamp, to_value};
+use kailash_core::{Error, ErrorKind, Result, Retry, Text, exec::Timestamp, locks::MutexExt, to_value};
 use kailash_edge::{
     coordination::state::Encoded,
     desired::{FleetRollout, RolloutOptions, RolloutState, VersionRole, is_stale_write},
@@ -10,7 +10,6 @@ use kailash_edge::{
 use super::{
     FleetMember, RolloutStatus, Rollouts, SubjectVersion,
     fleet::unknown_host,
-    lock,
     records::{RolloutRecord, RolloutView, SelectedVersion, SubjectKey},
 };
 
@@ -217,7 +216,7 @@ impl Rollouts {
         let invalid =
             |message: String, hint: String| Err(Error::invalid("rollout.request", message).with_hint(hint));
         if self.0.subject(&key.kind).is_none() {
-            let kinds: Vec<_> = lock(&self.0.subjects).keys().map(|kind| format!("`{kind}`")).collect();
+            let kinds: Vec<_> = self.0.subjects.locked().keys().map(|kind| format!("`{kind}`")).collect();
             return invalid(
                 format!("this host cannot roll out the kind {:?}", key.kind),
                 format!("use one of {}", kinds.join(", ")),

@@ -3,7 +3,7 @@
 use std::{path::Path, time::Duration};
 
 use async_trait::async_trait;
-use kailash_core::Value;
+use kailash_core::{Value, locks::MutexExt};
 use kailash_edge::desired::CallSample;
 
 use super::*;
@@ -24,7 +24,7 @@ impl RolloutSubject for RecordingSubject {
     }
 
     async fn serve(&self, _: &str, version: Option<&SubjectVersion>) -> Result<()> {
-        *lock(&self.0) = version.map(|version| version.version.clone());
+        *self.0.locked() = version.map(|version| version.version.clone());
         Ok(())
     }
 
@@ -83,7 +83,7 @@ async fn single_host_rolls_out_takes_back_and_serves_again_after_a_restart() {
     assert_eq!(start(&host, "2").await.unwrap_err().code(), "rollout.in_progress");
     host.rollouts.undo("probe", "p").await.unwrap();
     assert_eq!(settled(&host).await.state, RolloutState::RolledBack);
-    assert_eq!(lock(&subject.0).as_deref(), Some("1"));
+    assert_eq!(subject.0.locked().as_deref(), Some("1"));
 
     start(&host, "2").await.unwrap();
     assert_eq!(settled(&host).await.previous.as_deref(), Some("1"));
@@ -96,8 +96,8 @@ async fn single_host_rolls_out_takes_back_and_serves_again_after_a_restart() {
 
     let (host, subject) = start_host(data.path()).await;
     settled(&host).await;
-    assert_eq!(lock(&subject.0).as_deref(), Some("2"));
+    assert_eq!(subject.0.locked().as_deref(), Some("2"));
     host.rollouts.remove("probe", "p").await.unwrap();
-    assert_eq!(*lock(&subject.0), None);
+    assert_eq!(*subject.0.locked(), None);
     host.stop().await;
 }

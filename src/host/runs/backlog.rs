@@ -7,7 +7,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kailash_core::{Result, RunId};
+use kailash_core::{Result, RunId, locks::MutexExt};
 use tokio::{sync::Semaphore, time::Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -69,7 +69,7 @@ impl Runs {
     }
 
     fn next_in_backlog(&self) -> Option<RunId> {
-        self.lock().table.next_in_backlog()
+        self.0.state.locked().table.next_in_backlog()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kailash_core::{Error, Result, Retry, RunId, RunStatus, node::BoxFuture};
+use kailash_core::{Error, Result, Retry, RunId, RunStatus, locks::MutexExt, node::BoxFuture};
 use kailash_edge::coordination::RunRequest;
 
 use super::{
@@ -62,7 +62,7 @@ impl Runs {
             return Err(resume_error);
         }
         let (claim, token) = {
-            let mut state = self.lock();
+            let mut state = self.0.state.locked();
             match (self.drain_guard(&state), state.table.claim(run)) {
                 (Some(token), Some(claim)) => (claim, token),
                 _ => return Err(resume_error),
@@ -85,8 +85,8 @@ impl Runs {
             (None, Ok(())) => Err(unknown(run)),
         };
         match &end {
-            Ok(end) => self.lock().table.set(run, end.status, Some(end.at), None),
-            Err(_) => self.lock().table.set(run, RunStatus::Suspended, None, claim.until),
+            Ok(end) => self.0.state.locked().table.set(run, end.status, Some(end.at), None),
+            Err(_) => self.0.state.locked().table.set(run, RunStatus::Suspended, None, claim.until),
         }
         self.cluster().request_refresh(run);
         self.0.changed.notify_waiters();

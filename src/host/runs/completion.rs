@@ -7,7 +7,9 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{Error, ErrorKind, Result, RunId, RunStatus, Workflow, exec::Timestamp, node::BoxFuture};
+use kailash_core::{
+    Error, ErrorKind, Result, RunId, RunStatus, Workflow, exec::Timestamp, locks::MutexExt, node::BoxFuture,
+};
 use kailash_runtime::Prepared;
 use tokio::{runtime::Handle, sync::watch};
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -75,7 +77,7 @@ impl Runs {
         let storage = self.0.storage.as_ref();
         let recorder = storage.and_then(|storage| storage.recorder_for(workflow.document()));
         if let Some(recorder) = recorder {
-            let recorder = recorder.for_run(self.lock().table.get(prepared.id()));
+            let recorder = recorder.for_run(self.0.state.locked().table.get(prepared.id()));
             prepared.end_with(Arc::new(recorder));
         }
         let keeps_journal = storage.is_some() && recorder.is_none();
@@ -84,7 +86,7 @@ impl Runs {
         let run = prepared.id();
         let active = ActiveRun { control: control.clone(), outcome, is_moving: false };
         {
-            let mut state = self.lock();
+            let mut state = self.0.state.locked();
             state.active.insert(run, active.clone());
             // Use the journal's start time, so that it is the same after a restart.
             state.table.set_start_time(run, control.began());
@@ -121,7 +123,7 @@ impl Runs {
     /// Returns the age of each active run of this version of a workflow. A suspended run is not active.
     pub(in crate::host) fn running_times(&self, workflow: &str, version: u32) -> Vec<Duration> {
         let now = self.now();
-        let state = self.lock();
+        let state = self.0.state.locked();
         let summaries = state.active.keys().filter_map(|run| state.table.get(*run));
         let own = summaries.filter(|summary| summary.version == version && *summary.workflow == *workflow);
         own.map(|summary| now.saturating_since(summary.began)).collect()
@@ -135,7 +137,7 @@ impl Runs {
                 let mut changed = std::pin::pin!(runs.0.changed.notified());
                 changed.as_mut().enable();
                 let active = {
-                    let state = runs.lock();
+                    let state = runs.0.state.locked();
                     if state.table.get(run).is_none_or(|summary| summary.status.is_end()) {
                         return;
                     }
@@ -160,7 +162,7 @@ impl Runs {
     ) -> RunStop {
         let OutcomeParts { status, results, error, errors, wait } = self.adjust_for_takeover(run, parts);
         let at = at.unwrap_or_else(|| self.now());
-        let mut state = self.lock();
+        let mut state = self.0.state.locked();
         let was_moving = state.active.remove(&run).is_some_and(|active| active.is_moving);
         match status {
             RunStatus::Suspended => {

@@ -2,7 +2,7 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use kailash_core::RunStatus;
+use kailash_core::{RunStatus, locks::MutexExt};
 use kailash_runtime::RunControl;
 use tokio::time::{Instant, timeout_at};
 
@@ -18,7 +18,7 @@ impl Runs {
     /// run resumes.
     pub(in crate::host) async fn drain(&self, drain_timeout: Duration) {
         {
-            let _state = self.lock();
+            let _state = self.0.state.locked();
             self.0.draining.store(true, Ordering::Release);
         }
         let deadline = Instant::now() + drain_timeout;
@@ -28,7 +28,7 @@ impl Runs {
             if timeout_at(deadline + SUSPEND_TIMEOUT, self.wait_until_idle()).await.is_err() {
                 tracing::warn!(count = self.0.tasks.len(), "runs did not stop in time");
                 if let Some(storage) = &self.0.storage {
-                    let running: Vec<_> = self.lock().active.keys().copied().collect();
+                    let running: Vec<_> = self.0.state.locked().active.keys().copied().collect();
                     running.into_iter().for_each(|run| storage.crashes.record_clean_stop(run));
                 }
             }
@@ -36,7 +36,7 @@ impl Runs {
     }
 
     fn suspend_matching(&self, predicate: impl Fn(RunStatus) -> bool) {
-        let state = self.lock();
+        let state = self.0.state.locked();
         for (run, active) in &state.active {
             let status = state.table.get(*run).map_or(RunStatus::Running, |summary| summary.status);
             if predicate(status) {

@@ -64,7 +64,7 @@ mod table;
 use std::{
     collections::{HashMap, HashSet},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Mutex, Weak,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
 };
@@ -72,6 +72,7 @@ use std::{
 use kailash_core::{
     Error, ErrorKind, Result, Retry, RunId, RunStatus, SyncBox, Text,
     exec::{Priority, Timestamp},
+    locks::MutexExt,
 };
 use kailash_runtime::{HistoryEntry, ResumeCondition, RunControl, Runtime, TimedHistoryEntry};
 use tokio::sync::{Notify, watch};
@@ -213,13 +214,9 @@ impl Runs {
         WeakRuns(Arc::downgrade(&self.0))
     }
 
-    fn lock(&self) -> MutexGuard<'_, RunsState> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the storage that has the journal of `run`. A pipeline of a device has none once it has ended.
     fn storage_of(&self, run: RunId) -> Option<&RunStorage> {
-        let is_keyed_result = self.lock().keyed_results.contains(&run);
+        let is_keyed_result = self.0.state.locked().keyed_results.contains(&run);
         self.0.storage.as_ref().filter(|_| !is_keyed_result && self.recent_outcome(run).is_none())
     }
 
@@ -228,7 +225,7 @@ impl Runs {
     /// # Errors
     /// Kind `Missing`, code `run.unknown`.
     pub fn summary(&self, run: RunId) -> Result<RunSummary> {
-        self.lock().table.get(run).cloned().ok_or_else(|| unknown(run))
+        self.0.state.locked().table.get(run).cloned().ok_or_else(|| unknown(run))
     }
 
     /// Returns at most `limit` runs that match `filter`, newest first.
@@ -244,7 +241,7 @@ impl Runs {
         limit: usize,
         workflows: impl Fn(&str) -> bool,
     ) -> Vec<(RunId, RunSummary)> {
-        let state = self.lock();
+        let state = self.0.state.locked();
         let matching = state.table.list(filter).filter(|(_, summary)| workflows(&summary.workflow));
         matching.take(limit).map(|(run, summary)| (run, summary.clone())).collect()
     }
@@ -252,7 +249,7 @@ impl Runs {
     /// Returns the number of runs with `status`. For running runs, counts only those of this host.
     #[must_use]
     pub fn count(&self, status: RunStatus) -> usize {
-        let state = self.lock();
+        let state = self.0.state.locked();
         let remote = if status == RunStatus::Running { state.remote_owner.len() } else { 0 };
         state.table.count(status).saturating_sub(remote)
     }
@@ -314,7 +311,7 @@ impl Runs {
 
     /// Returns the priority of a run.
     fn priority(&self, run: RunId) -> Priority {
-        self.lock().table.get(run).map(|summary| summary.priority).unwrap_or_default()
+        self.0.state.locked().table.get(run).map(|summary| summary.priority).unwrap_or_default()
     }
 
     /// Returns the wall-clock time, for records.

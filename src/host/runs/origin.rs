@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, net::IpAddr, sync::Arc};
 
-use kailash_core::{Error, ErrorKind, Map, Result, Retry, RunId, Text, exec::Timestamp};
+use kailash_core::{Error, ErrorKind, Map, Result, Retry, RunId, Text, exec::Timestamp, locks::MutexExt};
 use kailash_runtime::Summary;
 use serde::Serialize;
 
@@ -117,7 +117,7 @@ pub(crate) struct KeyCallPermit<'r> {
 
 impl Drop for KeyCallPermit<'_> {
     fn drop(&mut self) {
-        if let Some(calls) = self.runs.lock().calls_by_key.get_mut(&self.key) {
+        if let Some(calls) = self.runs.0.state.locked().calls_by_key.get_mut(&self.key) {
             *calls -= 1;
         }
     }
@@ -129,7 +129,7 @@ impl Runs {
     /// # Errors
     /// Kind `Limit`, code `key.runs`, at that limit.
     pub(crate) fn admit_call(&self, key: &Key) -> Result<Option<KeyCallPermit<'_>>> {
-        let mut state = self.lock();
+        let mut state = self.0.state.locked();
         let Some(key) = state.check_key_limit(Some(key))? else { return Ok(None) };
         *state.calls_by_key.entry(key.clone()).or_default() += 1;
         Ok(Some(KeyCallPermit { runs: self, key }))

@@ -11,10 +11,10 @@ use std::{
     collections::HashMap,
     fs, io,
     path::{Path, PathBuf},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
 };
 
-use kailash_core::{Error, ErrorKind, Result, Retry, RunId, RunStatus};
+use kailash_core::{Error, ErrorKind, Result, Retry, RunId, RunStatus, locks::MutexExt};
 
 use super::Runs;
 use crate::host::private_folder;
@@ -52,10 +52,6 @@ impl CrashCounts {
         Self { folder, limit, counts: Mutex::new(counts) }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<RunId, u32>> {
-        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records that a run is about to be resumed. One that `was_interrupted` has been through one crash at least.
     ///
     /// # Errors
@@ -64,7 +60,7 @@ impl CrashCounts {
         if self.limit == 0 {
             return Ok(());
         }
-        let crashes = *self.lock().entry(run).or_insert(u32::from(was_interrupted));
+        let crashes = *self.counts.locked().entry(run).or_insert(u32::from(was_interrupted));
         if crashes >= self.limit {
             let message =
                 format!("run {run} is quarantined: it was running during {crashes} consecutive host crashes");
@@ -78,7 +74,7 @@ impl CrashCounts {
 
     /// Records a clean shutdown during which the run did not stop in time.
     pub(super) fn record_clean_stop(&self, run: RunId) {
-        self.lock().insert(run, 0);
+        self.counts.locked().insert(run, 0);
         self.write(run, STOPPED);
     }
 
@@ -100,7 +96,7 @@ impl CrashCounts {
 
     /// Clears the crash count of a run that ended or was suspended.
     pub(super) fn clear(&self, run: RunId) {
-        if self.lock().remove(&run).is_some()
+        if self.counts.locked().remove(&run).is_some()
             && let Err(error) = fs::remove_file(self.folder.join(run.to_string()))
             && error.kind() != io::ErrorKind::NotFound
         {
@@ -109,11 +105,11 @@ impl CrashCounts {
     }
 
     fn is_at_limit(&self, run: RunId) -> bool {
-        self.limit > 0 && self.lock().get(&run).is_some_and(|crashes| *crashes >= self.limit)
+        self.limit > 0 && self.counts.locked().get(&run).is_some_and(|crashes| *crashes >= self.limit)
     }
 
     fn runs(&self) -> Vec<RunId> {
-        self.lock().keys().copied().collect()
+        self.counts.locked().keys().copied().collect()
     }
 }
 
@@ -123,7 +119,12 @@ impl Runs {
     #[must_use]
     pub fn is_quarantined(&self, run: RunId) -> bool {
         self.0.storage.as_ref().is_some_and(|storage| storage.crashes.is_at_limit(run))
-            && self.lock().table.get(run).is_some_and(|summary| summary.status == RunStatus::Suspended)
+            && self
+                .counts
+                .locked()
+                .table
+                .get(run)
+                .is_some_and(|summary| summary.status == RunStatus::Suspended)
     }
 
     /// Returns the quarantined runs, oldest first.
@@ -146,11 +147,11 @@ impl Runs {
             let message = format!("run {run} is not quarantined: it is {}", status.as_str());
             return Err(Error::new(ErrorKind::Conflict, "run.not_quarantined", message));
         };
-        storage.crashes.lock().insert(run, storage.crashes.limit - 1);
+        storage.crashes.counts.locked().insert(run, storage.crashes.limit - 1);
         let resumed = self.get_or_resume(run).await;
         if resumed.is_err() {
             // It stays quarantined, so that the command can be repeated.
-            storage.crashes.lock().insert(run, storage.crashes.limit);
+            storage.crashes.counts.locked().insert(run, storage.crashes.limit);
             storage.crashes.write(run, &(storage.crashes.limit - 1).to_string());
         }
         resumed.map(drop)

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, path::Path};
 
-use kailash_core::{Map, Result, RunId, RunStatus, exec::Timestamp};
+use kailash_core::{Map, Result, RunId, RunStatus, exec::Timestamp, locks::MutexExt};
 use kailash_runtime::{RunEnd, Summary};
 
 use super::{RunStorage, RunSummary, Runs, SubmitKey, label};
@@ -45,14 +45,14 @@ impl Runs {
                     unsettled.insert(run, summary.end.clone());
                 }
                 let entry = to_run_summary(&summary, now);
-                let mut state = self.lock();
+                let mut state = self.0.state.locked();
                 state.track_journaled(&summary);
                 state.table.recover(run, entry, now);
             }
         }
         self.settle_pipeline_runs(storage, unsettled).await?;
         if let Some(recorder) = &storage.recorder {
-            let mut state = self.lock();
+            let mut state = self.0.state.locked();
             recorder.scan_keyed_runs(storage.section.keep_runs, |run, summary| {
                 state.table.insert(run, summary);
                 state.keyed_results.insert(run);
@@ -89,7 +89,7 @@ impl Runs {
                 None => false,
             };
             if has_result {
-                self.lock().table.remove(run);
+                self.0.state.locked().table.remove(run);
                 if let Err(error) = storage.journal.prune(run).await {
                     tracing::warn!(%run, %error, "cannot delete the journal of an ended run");
                 }

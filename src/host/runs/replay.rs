@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use kailash_core::{Result, RunId, RunStatus};
+use kailash_core::{Result, RunId, RunStatus, locks::MutexExt};
 
 use super::{RunOutcome, RunSummary, Runs, resume::flatten_error, unknown};
 
 impl Runs {
     /// Returns the outcome of a run that has no journal, if it is still in memory.
     pub(super) fn recent_outcome(&self, run: RunId) -> Option<Arc<RunOutcome>> {
-        self.lock().recent_outcomes.iter().find(|outcome| outcome.run == run).cloned()
+        self.0.state.locked().recent_outcomes.iter().find(|outcome| outcome.run == run).cloned()
     }
 
     /// Returns the outcome of a run of which a device has only the result, and so no outputs of nodes.

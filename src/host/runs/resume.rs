@@ -5,6 +5,7 @@ use std::{pin::pin, time::Duration};
 use kailash_core::{
     Error, ErrorKind, Result, Retry, RunId, RunStatus, Text, Value, Workflow, WorkflowBuilder,
     exec::{TAKEN_OVER, Timestamp},
+    locks::MutexExt,
     node::BoxFuture,
     validate::Issue,
 };
@@ -60,7 +61,7 @@ impl Runs {
 
     /// Looks up a run that has not ended. A suspended run is claimed for the caller.
     pub(super) fn lookup_or_claim(&self, run: RunId) -> Result<RunLookup> {
-        let mut state = self.lock();
+        let mut state = self.0.state.locked();
         let summary = state.table.get(run).ok_or_else(|| unknown(run))?;
         if summary.status.is_end() {
             let message = format!("run {run} has ended: it is {}", summary.status.as_str());
@@ -86,7 +87,7 @@ impl Runs {
                 stop.cancelled().await;
                 return Ok(());
             }
-            let next = self.lock().table.next_timer();
+            let next = self.0.state.locked().table.next_timer();
             let wait = match next {
                 Some((at, _)) => MAX_SLEEP.min(at.saturating_since(self.timer_now())),
                 None => IDLE_SLEEP,
@@ -110,7 +111,7 @@ impl Runs {
     pub(super) async fn resume_due(&self, run: RunId, backlog_permit: Option<OwnedSemaphorePermit>) {
         let run_permit = self.0.limiter.acquire(self.priority(run)).await;
         let claimed = {
-            let mut state = self.lock();
+            let mut state = self.0.state.locked();
             self.drain_guard(&state).and_then(|token| Some((state.table.claim(run)?, token)))
         };
         let Some((claim, token)) = claimed else { return };
@@ -177,7 +178,7 @@ impl Runs {
 
     /// Releases the claim on a run. The run is suspended again and resumes at `until`.
     pub(super) fn return_to_suspended(&self, run: RunId, until: Option<Timestamp>) {
-        self.lock().table.set(run, RunStatus::Suspended, None, until);
+        self.0.state.locked().table.set(run, RunStatus::Suspended, None, until);
         self.0.changed.notify_waiters();
         self.0.timer.notify_one();
     }
@@ -197,7 +198,7 @@ impl Runs {
         let version = self.summary(run)?.version;
         let workflow = self.workflow_of(&journaled, version).map_err(|error| document_error(&error))?;
         self.check_place(&workflow)?;
-        self.lock().table.set(run, RunStatus::Running, None, None);
+        self.0.state.locked().table.set(run, RunStatus::Running, None, None);
         let prepared = self.0.runtime.prepare_resumed(&workflow, journaled, start).map_err(flatten_error)?;
         let (active, future) = self.track(prepared, (&workflow, version), true, token);
         future.spawn();

@@ -3,7 +3,7 @@
 use std::{pin::pin, time::Duration};
 
 use futures_util::future::join_all;
-use kailash_core::{Error, ErrorKind, Result, RunId, exec::Timestamp};
+use kailash_core::{Error, ErrorKind, Result, RunId, exec::Timestamp, locks::MutexExt};
 use tokio_util::sync::CancellationToken;
 
 use super::{RunStorage, Runs, local_journal::LocalJournal};
@@ -40,11 +40,11 @@ impl Runs {
             let message = format!("run {run} has not ended");
             return Err(Error::new(ErrorKind::Conflict, "run.open", message).with_hint("cancel it first"));
         }
-        let is_keyed_result = self.lock().keyed_results.contains(&run);
+        let is_keyed_result = self.0.state.locked().keyed_results.contains(&run);
         if let Some(storage) = self.0.storage.as_ref().filter(|_| !is_keyed_result) {
             storage.journal.prune(run).await?;
         }
-        let mut state = self.lock();
+        let mut state = self.0.state.locked();
         state.table.remove(run);
         state.keyed_results.remove(&run);
         state.recent_outcomes.retain(|outcome| outcome.run != run);
@@ -152,7 +152,7 @@ impl Runs {
         section: &JournalSection,
     ) -> (Vec<(RunId, Timestamp)>, usize, RetentionCutoff) {
         let retention = self.0.clock.retention(DAY * section.keep_days);
-        let state = self.lock();
+        let state = self.0.state.locked();
         (state.table.ended().collect(), state.table.len(), retention)
     }
 }

@@ -2,10 +2,13 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
-use kailash_core::exec::{Priority, PriorityScheduler};
+use kailash_core::{
+    exec::{Priority, PriorityScheduler},
+    locks::MutexExt,
+};
 use tokio::sync::oneshot;
 
 /// The count of free permits and the waiters, served by priority and then in arrival order. Does no I/O.
@@ -49,10 +52,6 @@ impl<T> PermitQueue<T> {
 
 type SharedQueue = Arc<Mutex<PermitQueue<oneshot::Sender<RunPermit>>>>;
 
-fn lock(queue: &SharedQueue) -> MutexGuard<'_, PermitQueue<oneshot::Sender<RunPermit>>> {
-    queue.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// A semaphore with priorities for the runs of a host.
 pub(super) struct RunLimiter(SharedQueue);
 
@@ -66,13 +65,13 @@ impl RunLimiter {
 
     /// Returns a permit if one is free.
     pub(super) fn try_acquire(&self) -> Option<RunPermit> {
-        lock(&self.0).try_acquire().then(|| RunPermit(Some(Arc::clone(&self.0))))
+        self.0.locked().try_acquire().then(|| RunPermit(Some(Arc::clone(&self.0))))
     }
 
     /// Waits for a permit for a run with `priority`.
     pub(super) async fn acquire(&self, priority: Priority) -> RunPermit {
         let receiver = {
-            let mut queue = lock(&self.0);
+            let mut queue = self.0.locked();
             if queue.try_acquire() {
                 return RunPermit(Some(Arc::clone(&self.0)));
             }
@@ -89,7 +88,7 @@ impl Drop for RunPermit {
     fn drop(&mut self) {
         let Some(queue) = self.0.take() else { return };
         loop {
-            let Some(next) = lock(&queue).release() else { return };
+            let Some(next) = queue.locked().release() else { return };
             match next.send(Self(Some(Arc::clone(&queue)))) {
                 Ok(()) => return,
                 // The waiter was cancelled, so the next one gets the permit.

@@ -1,6 +1,6 @@
 //! Tracks the open runs of each schedule, so that a schedule can avoid overlapping runs.
 
-use kailash_core::RunId;
+use kailash_core::{RunId, locks::MutexExt};
 use kailash_runtime::Summary;
 
 use super::{RunOrigin, Runs, RunsState, SubmitKey, Submitter};
@@ -39,17 +39,17 @@ impl RunsState {
 
 impl Runs {
     pub(in crate::host) fn add_scheduled(&self, name: &str, run: RunId) {
-        self.lock().add_scheduled(name, run);
+        self.0.state.locked().add_scheduled(name, run);
     }
 
     /// Returns a run of the schedule `name` that has not ended.
     pub(in crate::host) fn open_scheduled(&self, name: &str) -> Option<RunId> {
-        let state = self.lock();
+        let state = self.0.state.locked();
         state.runs_by_schedule.get(name)?.iter().copied().find(|run| state.table.is_open(*run))
     }
 
     /// Returns whether a run was submitted with `key`.
     pub(in crate::host) fn has_key(&self, key: SubmitKey) -> bool {
-        !matches!(self.lock().table.run_for_key(key), Ok(None))
+        !matches!(self.0.state.locked().table.run_for_key(key), Ok(None))
     }
 }

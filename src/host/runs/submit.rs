@@ -4,7 +4,8 @@ use std::sync::{Arc, atomic::Ordering};
 
 use futures_util::FutureExt;
 use kailash_core::{
-    Error, ErrorKind, Map, Result, Retry, RunId, RunStatus, Value, Workflow, exec::Priority, workflow::Params,
+    Error, ErrorKind, Map, Result, Retry, RunId, RunStatus, Value, Workflow, exec::Priority, locks::MutexExt,
+    workflow::Params,
 };
 use kailash_runtime::{Events, Permit, RunError, StartOptions};
 
@@ -219,7 +220,7 @@ impl Runs {
             let result = match runs.cluster().reserve_key(&runs, run, key).await {
                 Ok(None) => runs.start_with_id(run, request, &submitter),
                 Ok(Some(first)) => {
-                    let active = runs.lock().active.get(&first).cloned();
+                    let active = runs.0.state.locked().active.get(&first).cloned();
                     let first =
                         SubmittedRun { run: first, repeated: true, events: None, active, runs: runs.clone() };
                     Ok((first, None))
@@ -256,7 +257,7 @@ impl Runs {
         };
         let token = {
             // Register the key before the run starts, so that only one of two concurrent requests starts it.
-            let mut state = self.lock();
+            let mut state = self.0.state.locked();
             let token = self.drain_guard(&state).ok_or_else(stopping)?;
             if let Some(key) = request.key
                 && let Some(first) = state.table.run_for_key(key)?
@@ -294,7 +295,7 @@ impl Runs {
                 Ok((submitted, Some(future)))
             }
             Err(error) => {
-                self.lock().table.remove(run);
+                self.0.state.locked().table.remove(run);
                 self.0.changed.notify_waiters();
                 self.0.spans.clear_parent(run);
                 Err(error)
@@ -311,7 +312,7 @@ impl Runs {
             let mut changed = std::pin::pin!(self.0.changed.notified());
             changed.as_mut().enable();
             {
-                let state = self.lock();
+                let state = self.0.state.locked();
                 if let Some(active) = state.active.get(&run) {
                     return Ok(Some(active.clone()));
                 }
@@ -335,14 +336,14 @@ impl Runs {
         run: RunId,
     ) -> Result<Option<kailash_core::node::BoxFuture<'static, Permit>>> {
         if let Some(permit) = self.0.limiter.try_acquire() {
-            self.lock().table.set(run, RunStatus::Running, None, None);
+            self.0.state.locked().table.set(run, RunStatus::Running, None, None);
             return Ok(Some(Box::pin(std::future::ready(Box::new(permit) as Permit))));
         }
         let slot = WaitingSlot::acquire(self)?;
         let priority = self.priority(run);
         Ok(Some(Box::pin(async move {
             let permit = slot.0.0.limiter.acquire(priority).await;
-            slot.0.lock().table.set(run, RunStatus::Running, None, None);
+            slot.0.0.state.locked().table.set(run, RunStatus::Running, None, None);
             Box::new(permit) as Permit
         })))
     }

@@ -5,13 +5,14 @@ mod files;
 mod peers;
 
 use std::{
-    sync::{Arc, PoisonError, RwLock},
+    sync::{Arc, RwLock},
     time::Duration,
 };
 
 use kailash_core::{
     Error, Result,
     exec::{Clock, SystemClock},
+    locks::RwLockExt,
 };
 use kailash_runtime::task;
 use tokio_rustls::{
@@ -100,7 +101,7 @@ impl Tls {
     }
 
     fn expiries(&self) -> Vec<CertificateExpiry> {
-        self.0.current.read().unwrap_or_else(PoisonError::into_inner).expiries.clone()
+        self.0.current.read_locked().expiries.clone()
     }
 
     /// Reloads the files when they change, until `stop`. Invalid files are ignored, because they may be partly written.
@@ -135,7 +136,7 @@ impl Tls {
     pub fn reload(&self) -> Result<bool> {
         let Inner { files, provider, current, peers } = &*self.0;
         let modified = files.modified();
-        if modified == current.read().unwrap_or_else(PoisonError::into_inner).modified {
+        if modified == current.read_locked().modified {
             return Ok(false);
         }
         let key = files.load_certified_key(provider)?;
@@ -143,8 +144,7 @@ impl Tls {
             peers.reload(&key, authority, provider)?;
         }
         let expiries = files.expiries(&key)?;
-        *current.write().unwrap_or_else(PoisonError::into_inner) =
-            LoadedCertificate { key, modified, expiries };
+        *current.write_locked() = LoadedCertificate { key, modified, expiries };
         Ok(true)
     }
 }
@@ -157,7 +157,7 @@ impl std::fmt::Debug for Tls {
 
 impl ResolvesServerCert for Tls {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let current = self.0.current.read().unwrap_or_else(PoisonError::into_inner);
+        let current = self.0.current.read_locked();
         Some(Arc::clone(&current.key))
     }
 }

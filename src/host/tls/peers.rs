@@ -5,11 +5,11 @@
 
 use std::{
     io,
-    sync::{Arc, PoisonError, RwLock},
+    sync::{Arc, RwLock},
     time::Duration,
 };
 
-use kailash_core::{Error, Result};
+use kailash_core::{Error, Result, locks::RwLockExt};
 use kailash_edge::coordination::net::{Dial, PeerTransport, plain_dial};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
@@ -88,7 +88,7 @@ impl PeerTls {
         provider: &Arc<CryptoProvider>,
     ) -> Result<()> {
         let endpoints = TlsEndpoints::new(self.0.name.as_ref(), key, authority, provider)?;
-        *self.0.endpoints.write().unwrap_or_else(PoisonError::into_inner) = endpoints;
+        *self.0.endpoints.write_locked() = endpoints;
         Ok(())
     }
 
@@ -138,7 +138,7 @@ impl PeerTls {
     }
 
     fn endpoints(&self) -> TlsEndpoints {
-        self.0.endpoints.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.endpoints.read_locked().clone()
     }
 }
 

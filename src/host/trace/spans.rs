@@ -5,10 +5,10 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
-use kailash_core::{Event, RunId, TraceParent, event::EventKind, node::Context};
+use kailash_core::{Event, RunId, TraceParent, event::EventKind, locks::MutexExt, node::Context};
 use kailash_runtime::{
     Hook,
     spans::{RUNS, RunSpans, SpanLimit},
@@ -51,13 +51,13 @@ impl Spans {
     /// Sets the remote parent of a run that has not started. Stores nothing if spans are disabled.
     pub fn set_parent(&self, run: RunId, parent: TraceParent) {
         if LevelFilter::current() >= LevelFilter::DEBUG {
-            lock(&self.0.parents).insert(run, parent);
+            self.0.parents.locked().insert(run, parent);
         }
     }
 
     /// Removes the parent of a run that will not start.
     pub fn clear_parent(&self, run: RunId) {
-        lock(&self.0.parents).remove(&run);
+        self.0.parents.locked().remove(&run);
     }
 
     /// Returns the trace context of the attempt that `cx` belongs to, or `None` if its span is not exported.
@@ -72,7 +72,7 @@ impl Spans {
 
     /// Returns the spans of a run that is traced and has not ended.
     pub(super) fn of_run(&self, run: RunId) -> Option<RunSpans> {
-        if self.0.limit.open() == 0 { None } else { lock(&self.0.runs).get(&run).cloned() }
+        if self.0.limit.open() == 0 { None } else { self.0.runs.locked().get(&run).cloned() }
     }
 
     fn on_event(&self, event: &Event) {
@@ -82,7 +82,7 @@ impl Spans {
             }
             // The runtime may have ended the spans already, so their count says nothing here.
             EventKind::RunFinished { .. } | EventKind::RunSuspended { .. } => {
-                lock(&self.0.runs).remove(&event.run)
+                self.0.runs.locked().remove(&event.run)
             }
             _ => self.of_run(event.run),
         };
@@ -92,7 +92,7 @@ impl Spans {
     }
 
     fn start_run(&self, id: RunId, workflow: &str, nodes: usize) {
-        let parent = lock(&self.0.parents).remove(&id);
+        let parent = self.0.parents.locked().remove(&id);
         let adopt = |span: &Span| {
             if let Some(parent) = parent {
                 span.record("trace_id", format!("{:032x}", parent.trace));
@@ -105,7 +105,7 @@ impl Spans {
             return adopt(&current);
         }
         if let Some(spans) = RunSpans::start(id, (workflow, nodes), None, &self.0.limit, adopt) {
-            lock(&self.0.runs).insert(id, spans);
+            self.0.runs.locked().insert(id, spans);
         }
     }
 
@@ -119,11 +119,7 @@ impl Spans {
 
     #[cfg(test)]
     pub(super) fn counts(&self) -> (usize, usize, usize) {
-        let parents = lock(&self.0.parents).len();
-        (self.0.limit.open(), lock(&self.0.runs).len(), parents)
+        let parents = self.0.parents.locked().len();
+        (self.0.limit.open(), self.0.runs.locked().len(), parents)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -8,12 +8,13 @@ mod store;
 use std::{
     collections::{BTreeMap, HashMap},
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
+    sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard},
 };
 
 use kailash_core::{
     Error, ErrorKind, Registry, Result, Retry, SyncBox, Text, Workflow, WorkflowBuilder,
     exec::{Clock, SystemClock, Timestamp},
+    locks::{MutexExt, RwLockExt},
     validate::Issues,
     workflow::Document,
 };
@@ -281,7 +282,7 @@ impl Workflows {
     }
 
     fn highest(&self) -> MutexGuard<'_, HashMap<Text, u32>> {
-        self.0.highest.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.highest.locked()
     }
 
     /// Builds the error for an unknown workflow. The caller must not hold the lock on the names: a second read lock
@@ -296,11 +297,11 @@ impl Workflows {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, BTreeMap<Text, Vec<Version>>> {
-        self.0.names.read().unwrap_or_else(PoisonError::into_inner)
+        self.0.names.read_locked()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, BTreeMap<Text, Vec<Version>>> {
-        self.0.names.write().unwrap_or_else(PoisonError::into_inner)
+        self.0.names.write_locked()
     }
 }
 

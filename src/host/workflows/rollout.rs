@@ -3,13 +3,11 @@
 //! Such a version has a mark in its `metadata`, so the one write that switches the version also stores its owner. While
 //! the newest version has a mark, the rollout owns the name. Deleting the marked versions uncovers the earlier ones.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, sync::Mutex};
 
 use kailash_core::{
-    Error, ErrorKind, Result, Retry, RunStatus, Text, Value, Workflow, value, workflow::Document,
+    Error, ErrorKind, Result, Retry, RunStatus, Text, Value, Workflow, locks::MutexExt, value,
+    workflow::Document,
 };
 use kailash_functions::CallStats;
 
@@ -21,12 +19,6 @@ const MARK: &str = "kailash_rollout";
 /// For each name that a rollout observes, a version number and the runs of that version.
 #[derive(Default)]
 pub(super) struct ObservedRuns(Mutex<HashMap<Text, (u32, CallStats)>>);
-
-impl ObservedRuns {
-    fn lock(&self) -> MutexGuard<'_, HashMap<Text, (u32, CallStats)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// Marks `document` as `version` of a rollout of `kind`.
 pub(in crate::host) fn mark(document: &mut Document, kind: &str, version: &str, hash: &str) {
@@ -109,7 +101,7 @@ impl Workflows {
             let mut marked = versions.iter().filter(|version| rollout_kind(&version.workflow) == Some(kind));
             marked.try_for_each(|version| this.remove_version(&name, version.number))?;
             if this.owner(&name).is_none() {
-                this.0.observed.lock().remove(&name);
+                this.0.observed.0.locked().remove(&name);
             }
             Ok(())
         })
@@ -119,7 +111,7 @@ impl Workflows {
     /// Counts the runs of the newest version of `name` from now on, unless they are counted already.
     pub(in crate::host) fn observe(&self, name: &str) {
         let Ok(Version { number, .. }) = self.newest(name) else { return };
-        let mut observed = self.0.observed.lock();
+        let mut observed = self.0.observed.0.locked();
         if observed.get(name).is_none_or(|(counted, _)| *counted != number) {
             observed.insert(name.into(), (number, CallStats::default()));
         }
@@ -127,13 +119,13 @@ impl Workflows {
 
     /// Returns the observed version of `name`, and its runs that have ended.
     pub(in crate::host) fn observed(&self, name: &str) -> Option<(u32, CallStats)> {
-        self.0.observed.lock().get(name).cloned()
+        self.0.observed.0.locked().get(name).cloned()
     }
 
     /// Counts a run that completed or failed, if its version is observed. Its duration includes suspensions, because
     /// callers wait for those too. A rejected input says nothing about the version.
     pub(in crate::host) fn record_run(&self, outcome: &RunOutcome) {
-        if let Some((number, stats)) = self.0.observed.lock().get_mut(&outcome.workflow)
+        if let Some((number, stats)) = self.0.observed.0.locked().get_mut(&outcome.workflow)
             && *number == outcome.version
             && matches!(outcome.status, RunStatus::Completed | RunStatus::Failed)
             && !outcome.error.as_ref().is_some_and(is_rejected_input)

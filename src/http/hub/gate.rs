@@ -6,7 +6,7 @@ use std::{
     collections::HashMap,
     net::IpAddr,
     num::NonZeroU32,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use axum::{
@@ -18,7 +18,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use governor::{DefaultDirectRateLimiter, Quota};
-use kailash_core::{Error, ErrorKind, Result, Text};
+use kailash_core::{Error, ErrorKind, Result, Text, locks::MutexExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 use super::{off_executor, size_problem};
@@ -102,7 +102,7 @@ impl DeviceGate {
     }
 
     fn take_slot(&self, device: &Text) -> Result<DeviceRequestSlot<'_>, Problem> {
-        let mut counts = self.by_device.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.by_device.locked();
         let count = counts.entry(device.clone()).or_default();
         if *count >= MAX_REQUESTS_PER_DEVICE {
             let message = format!("the device `{device}` has {count} requests in progress");
@@ -134,7 +134,7 @@ impl DeviceGate {
 
 impl Drop for DeviceRequestSlot<'_> {
     fn drop(&mut self) {
-        let mut counts = self.gate.by_device.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.gate.by_device.locked();
         match counts.get_mut(&self.device) {
             Some(count) if *count > 1 => *count -= 1,
             _ => drop(counts.remove(&self.device)),

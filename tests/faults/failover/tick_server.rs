@@ -2,10 +2,11 @@
 
 use std::{
     collections::HashSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 use jiff::{SignedDuration, Timestamp};
+use kailash_core::locks::MutexExt;
 use serde::Deserialize;
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
@@ -110,7 +111,7 @@ impl TickServer {
     }
 
     pub(super) fn history(&self) -> MutexGuard<'_, TickHistory> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+        self.history.locked()
     }
 
     /// Serves the requests of one connection. An effect counts even if the client disconnects before the response.

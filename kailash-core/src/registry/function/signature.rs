@@ -1,9 +1,6 @@
 //! The ports of a function node, derived from the JSON Schemas of its types.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::BTreeSet, sync::Mutex};
 
 use schemars::{JsonSchema, generate::SchemaSettings};
 use serde::{
@@ -16,6 +13,7 @@ use serde_json::{Map as JsonMap, Value as Json};
 use super::arguments::{Arguments, ITEM};
 use crate::{
     Kind, Result,
+    locks::MutexExt,
     node::{Effect, Input, Output, Spec},
     value::Mismatch,
 };
@@ -214,7 +212,7 @@ fn field_names<T: DeserializeOwned>() -> Option<&'static [&'static str]> {
 fn intern_summary(doc: &str) -> &'static str {
     static SUMMARIES: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
     let summary = doc.split("\n\n").next().unwrap_or(doc).replace('\n', " ");
-    let mut summaries = SUMMARIES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut summaries = SUMMARIES.locked();
     summaries.get(summary.as_str()).copied().unwrap_or_else(|| {
         let leaked: &'static str = summary.leak();
         summaries.insert(leaked);

@@ -5,11 +5,11 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Mutex, MutexGuard, OnceLock},
     time::Duration,
 };
 
-use kailash_core::{Error, ErrorKind, Result, Retry, Text};
+use kailash_core::{Error, ErrorKind, Result, Retry, Text, locks::MutexExt};
 use tokio::{sync::Notify, time::timeout};
 
 use super::{Coordinator, net::ClusterId};
@@ -28,7 +28,7 @@ pub(super) struct Invitations {
 
 impl Invitations {
     fn inviters(&self) -> MutexGuard<'_, BTreeSet<Text>> {
-        self.inviters.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inviters.locked()
     }
 }
 

@@ -3,13 +3,15 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicU64, Ordering},
     },
 };
 
 use async_trait::async_trait;
-use kailash_core::{Error, ErrorKind, Result, SyncBox, Text, TraceParent, exec::Clock, log::Disk};
+use kailash_core::{
+    Error, ErrorKind, Result, SyncBox, Text, TraceParent, exec::Clock, locks::MutexExt, log::Disk,
+};
 use openraft::{Config, RaftMetrics, async_runtime::watch::WatchReceiver};
 use tokio::sync::watch;
 
@@ -160,7 +162,7 @@ impl Coordinator {
     }
 
     pub(super) fn identity(&self) -> MutexGuard<'_, IdentityFile> {
-        self.0.identity.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.identity.locked()
     }
 
     /// Returns this member's current Raft metrics.
@@ -213,7 +215,7 @@ impl Coordinator {
     /// Allocates a request number, which stays in flight until the guard is dropped.
     pub(super) fn next_request(&self) -> RequestGuard<'_> {
         let requests = &self.0.requests;
-        let mut in_flight = requests.in_flight.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut in_flight = requests.in_flight.locked();
         let number = requests.next.fetch_add(1, Ordering::Relaxed);
         in_flight.insert(number);
         let settled = in_flight.first().copied().unwrap_or(number);
@@ -229,7 +231,7 @@ pub(super) struct RequestGuard<'r> {
 
 impl Drop for RequestGuard<'_> {
     fn drop(&mut self) {
-        self.requests.in_flight.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.request.number);
+        self.requests.in_flight.locked().remove(&self.request.number);
     }
 }
 

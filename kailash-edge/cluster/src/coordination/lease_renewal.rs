@@ -1,12 +1,8 @@
 //! Background renewal of the leases that this host holds.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
-use kailash_core::{Error, Result, Text, exec::Token};
+use kailash_core::{Error, Result, Text, exec::Token, locks::MutexExt};
 
 use super::{
     Coordinator,
@@ -24,7 +20,7 @@ pub(super) struct HeldLeases(Mutex<BTreeMap<Text, Token>>);
 
 impl HeldLeases {
     fn with_lock<T>(&self, update: impl FnOnce(&mut BTreeMap<Text, Token>) -> T) -> T {
-        update(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        update(&mut self.0.locked())
     }
 }
 

@@ -5,12 +5,13 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use futures_util::future::join_all;
 use kailash_core::{
     Error, ErrorKind, Result, Retry, Text,
+    locks::MutexExt,
     log::{Disk, RESTORED_MARK, disk_error},
 };
 use openraft::{
@@ -84,7 +85,7 @@ impl RestoreProgress {
     }
 
     pub(super) fn state(&self) -> RestoreState {
-        *lock(&self.state)
+        *self.state.locked()
     }
 
     pub(super) fn is_current(&self) -> bool {
@@ -93,13 +94,9 @@ impl RestoreProgress {
 
     pub(super) fn add_contact(&self, address: &Text) {
         if self.state() == RestoreState::Unknown {
-            lock(&self.contacts).insert(address.clone());
+            self.contacts.locked().insert(address.clone());
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// What a peer reports about its log.
@@ -162,7 +159,7 @@ impl Coordinator {
             "this member was restored from a copy, and does not vote until it has caught up"
         );
         if let Some(newest) = self.newest_entry_of_peers().await {
-            *lock(&restore.state) = RestoreState::Behind(newest);
+            *restore.state.locked() = RestoreState::Behind(newest);
             while !self.0.log.last_durable().await.is_ok_and(|last| last >= Some(newest)) {
                 sleep(self.0.settings.heartbeat).await;
             }
@@ -172,7 +169,7 @@ impl Coordinator {
         if let Err(error) = blocking(unmark).await {
             tracing::warn!(target: "kailash_edge::coordinate::restore", %error, "cannot remove the mark of a restore");
         }
-        *lock(&restore.state) = RestoreState::Current;
+        *restore.state.locked() = RestoreState::Current;
         self.0.raft.runtime_config().elect(true);
         tracing::info!(target: "kailash_edge::coordinate::restore", "this member has caught up");
     }
@@ -199,7 +196,7 @@ impl Coordinator {
                 return voters.filter_map(|report| report.last).max();
             }
             sleep(self.0.settings.election.0).await;
-            let contacts = lock(&self.0.restore.contacts).clone();
+            let contacts = self.0.restore.contacts.locked().clone();
             let responses = join_all(contacts.into_iter().map(|address| self.log_report(address))).await;
             reports = responses.into_iter().flatten().collect();
         }

@@ -2,11 +2,11 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, PoisonError, atomic::Ordering::Relaxed},
+    sync::{Mutex, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
-use kailash_core::Text;
+use kailash_core::{Text, locks::MutexExt};
 use openraft::{Instant as _, ServerState};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -116,11 +116,11 @@ pub(super) struct LastContact(Mutex<BTreeMap<MemberId, Instant>>);
 
 impl LastContact {
     pub(super) fn record(&self, member: MemberId) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(member, Instant::now());
+        self.0.locked().insert(member, Instant::now());
     }
 
     fn elapsed(&self, member: MemberId) -> Option<Duration> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&member).map(Instant::elapsed)
+        self.0.locked().get(&member).map(Instant::elapsed)
     }
 }
 

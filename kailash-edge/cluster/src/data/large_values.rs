@@ -18,6 +18,7 @@ use kailash_core::{
     Error, ErrorKind, Result, Text, Value,
     artifact::{ArtifactHash, ArtifactLimits, ArtifactStore, FolderArtifactStore},
     exec::BlobRef,
+    locks::MutexExt,
     log::disk_error,
 };
 use kailash_sync::{Store, as_reference, reference};
@@ -27,7 +28,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{blocking, link::PeerLink, lock};
+use super::{blocking, link::PeerLink};
 use crate::coordination::state::Encoded;
 
 /// The size above which a value becomes an artifact.
@@ -66,7 +67,7 @@ impl LargeValues {
     }
 
     pub(super) fn note_awaited(&self, peer: &Text, blobs: &[BlobRef]) {
-        lock(&self.awaited).insert(peer.clone(), blobs.iter().map(|blob| blob.hash.clone()).collect());
+        self.awaited.locked().insert(peer.clone(), blobs.iter().map(|blob| blob.hash.clone()).collect());
     }
 
     pub(super) async fn guard(&self) -> ContentGuard {
@@ -232,7 +233,7 @@ impl LargeValues {
     async fn unused(&self, entries: &Store) -> Result<Vec<ArtifactHash>> {
         let store = self.store().await?;
         let entries = entries.clone();
-        let mut needed: BTreeSet<_> = lock(&self.awaited).values().flatten().cloned().collect();
+        let mut needed: BTreeSet<_> = self.awaited.locked().values().flatten().cloned().collect();
         blocking(move || {
             needed.extend(entries.replica().references().map(|blob| blob.hash));
             let stored = store.list()?.into_iter().map(|artifact| artifact.hash);

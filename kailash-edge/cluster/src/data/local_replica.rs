@@ -6,13 +6,13 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{Result, Text, log::Folder};
+use kailash_core::{Result, Text, locks::MutexExt, log::Folder};
 use kailash_sync::{LogStorage, MemoryStorage, MergeType, Store};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
-    Collection, PeerReport, large_values::LargeValues, link::PeerLink, lock, protocol::PeerClient, site::Site,
+    Collection, PeerReport, large_values::LargeValues, link::PeerLink, protocol::PeerClient, site::Site,
 };
 
 /// For how long after its creation a replica waits for its first round before it answers. A write without that round
@@ -98,7 +98,7 @@ impl LocalReplica {
         collection: &Arc<Collection>,
         peers: &BTreeSet<Text>,
     ) {
-        let mut followers = lock(&self.followers);
+        let mut followers = self.followers.locked();
         if followers.collection.as_ref() == Some(collection) || self.closed.is_cancelled() {
             return;
         }
@@ -112,7 +112,7 @@ impl LocalReplica {
 
     /// Returns the links to the peers whose last round has not failed.
     pub(super) fn links(&self) -> Vec<PeerLink> {
-        let followers = lock(&self.followers);
+        let followers = self.followers.locked();
         followers
             .tasks
             .iter()
@@ -140,7 +140,7 @@ impl LocalReplica {
     /// Waits briefly until a new replica has the entries of its peers, or cannot get them.
     pub(super) async fn filled(&self) {
         let Some(deadline) = self.fills_until.filter(|deadline| Instant::now() < *deadline) else { return };
-        let peers = lock(&self.followers).tasks.len();
+        let peers = self.followers.locked().tasks.len();
         let mut rounds = self.rounds.subscribe();
         // One peer is not enough: it may be new too.
         let all_tried = async { drop(rounds.wait_for(|rounds| rounds.len() >= peers).await) };
@@ -167,7 +167,7 @@ impl LocalReplica {
     }
 
     pub(super) fn note_peers_known(&self, at: Instant) {
-        let mut known_at = lock(&self.peers_known_at);
+        let mut known_at = self.peers_known_at.locked();
         *known_at = known_at.max(Some(at));
     }
 
@@ -178,7 +178,7 @@ impl LocalReplica {
     /// Ends the tasks, which own the replica too.
     pub(super) fn stop_tasks(&self) {
         self.closed.cancel();
-        lock(&self.followers).tasks.clear();
+        self.followers.locked().tasks.clear();
     }
 
     pub(super) async fn close(&self) {

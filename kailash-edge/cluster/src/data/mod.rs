@@ -50,7 +50,3 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + '
     let result = tokio::task::spawn_blocking(work).await;
     result.unwrap_or_else(|error| Err(Error::internal(format!("a task of the data service failed: {error}"))))
 }
-
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

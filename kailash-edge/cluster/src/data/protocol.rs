@@ -8,11 +8,11 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use kailash_core::{Error, ErrorKind, MAX_DEPTH, Result, Text, artifact::ArtifactHash};
+use kailash_core::{Error, ErrorKind, MAX_DEPTH, Result, Text, artifact::ArtifactHash, locks::MutexExt};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::sync::watch;
 
-use super::{AccessOptions, Collection, KeyRange, lock};
+use super::{AccessOptions, Collection, KeyRange};
 use crate::orchestration::{ClusterView, Failure};
 
 /// The most idle links to one host.
@@ -108,7 +108,7 @@ impl PeerClient {
         let reply = match tokio::time::timeout(limit, self.call(host, encode(&request)?)).await {
             Ok(reply) => reply.map_err(|error| unreachable(host, error.message()))?,
             Err(_) => {
-                lock(&self.idle).remove(host);
+                self.idle.locked().remove(host);
                 return Err(unreachable(host, &format!("no reply within {} ms", limit.as_millis())));
             }
         };
@@ -117,20 +117,20 @@ impl PeerClient {
 
     async fn call(&self, host: &Text, request: Bytes) -> Result<Bytes> {
         self.wait_for_enrolment().await;
-        let idle = lock(&self.idle).get_mut(host).and_then(Vec::pop);
+        let idle = self.idle.locked().get_mut(host).and_then(Vec::pop);
         if let Some(link) = idle {
             if let Ok(reply) = self.call_on(host, link, request.clone()).await {
                 return Ok(reply);
             }
             // The host may have restarted, or closed its idle links.
-            lock(&self.idle).remove(host);
+            self.idle.locked().remove(host);
         }
         self.call_on(host, self.peers.connect(host).await?, request).await
     }
 
     async fn call_on(&self, host: &Text, mut link: Box<dyn DataLink>, request: Bytes) -> Result<Bytes> {
         let reply = link.call(request).await?;
-        let mut idle = lock(&self.idle);
+        let mut idle = self.idle.locked();
         let links = idle.entry(host.clone()).or_default();
         if links.len() < MAX_IDLE_LINKS {
             links.push(link);

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::{FutureExt, join_all, select_ok, try_join_all};
-use kailash_core::{Error, ErrorKind, Result, Text};
+use kailash_core::{Error, ErrorKind, Result, Text, locks::MutexExt};
 use kailash_sync::{Conflict, Entry, Replica, VersionVector, as_reference};
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout_at};
@@ -12,7 +12,6 @@ use super::{
     AccessOptions, DataConsistency, DataPage, KeyRange, ReadOutcome,
     definitions::members,
     local_replica::LocalReplica,
-    lock,
     protocol::DataQuery,
     site::{LocalCollection, Site},
 };
@@ -157,7 +156,7 @@ impl ReplicaAccess<'_> {
         if collection.generation == 0 {
             return Err(self.behind("it has not joined the cluster's collection yet"));
         }
-        let is_known = lock(&self.replica.peers_known_at).is_some_and(|at| at.elapsed() < bound);
+        let is_known = self.replica.peers_known_at.locked().is_some_and(|at| at.elapsed() < bound);
         if is_known || members(cluster).iter().all(|host| collection.replicas.contains(host)) {
             return Ok(peers);
         }

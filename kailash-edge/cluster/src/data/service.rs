@@ -3,13 +3,13 @@
 use std::{
     collections::BTreeMap,
     convert::Infallible,
-    sync::{Arc, PoisonError, RwLock},
+    sync::{Arc, RwLock},
     time::Duration,
 };
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use kailash_core::{Error, ErrorKind, Result, SyncBox, Text};
+use kailash_core::{Error, ErrorKind, Result, SyncBox, Text, locks::RwLockExt};
 use kailash_sync::{Conflict, Entry, Store, Write};
 use tokio::sync::watch;
 
@@ -49,7 +49,7 @@ impl DataService {
             site.close().boxed().await;
             return Err(error);
         }
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&site);
+        *self.0.write_locked() = Arc::clone(&site);
         site.changes.send_replace(());
         Ok(())
     }
@@ -76,7 +76,7 @@ impl DataService {
     }
 
     fn site(&self) -> Arc<Site> {
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.0.read_locked())
     }
 
     /// Returns the id of this host.

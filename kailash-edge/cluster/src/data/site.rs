@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
-    sync::{Arc, PoisonError, RwLock},
+    sync::{Arc, RwLock},
     time::Duration,
 };
 
@@ -11,6 +11,7 @@ use futures_util::FutureExt;
 use kailash_core::{
     Error, ErrorKind, Result, Text,
     exec::{Clock, Monotonic, SystemClock, Timestamp},
+    locks::RwLockExt,
 };
 use kailash_sync::{MergeType, Settings};
 use tokio::sync::{Mutex, MutexGuard, Notify, watch};
@@ -165,11 +166,11 @@ impl Site {
     }
 
     pub(super) fn get(&self, name: &str) -> Option<Arc<LocalCollection>> {
-        self.collections.read().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
+        self.collections.read_locked().get(name).cloned()
     }
 
     pub(super) fn all(&self) -> Vec<Arc<LocalCollection>> {
-        self.collections.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+        self.collections.read_locked().values().cloned().collect()
     }
 
     pub(super) fn set(&self, _: &CatalogLock<'_>, local: LocalCollection) -> Arc<LocalCollection> {
@@ -179,7 +180,7 @@ impl Site {
     fn publish(&self, local: LocalCollection) -> Arc<LocalCollection> {
         let name = local.collection.name.clone();
         let local = Arc::new(local);
-        self.collections.write().unwrap_or_else(PoisonError::into_inner).insert(name, Arc::clone(&local));
+        self.collections.write_locked().insert(name, Arc::clone(&local));
         self.changes.send_replace(());
         local
     }
@@ -280,7 +281,7 @@ impl Site {
     pub(super) async fn uninstall(&self, lock: &CatalogLock<'_>, name: &Text) -> Result<()> {
         self.delete_replica(lock, name).await?;
         self.save(name, None).await?;
-        self.collections.write().unwrap_or_else(PoisonError::into_inner).remove(name);
+        self.collections.write_locked().remove(name);
         self.changes.send_replace(());
         Ok(())
     }

@@ -7,13 +7,14 @@
 
 use std::{
     num::NonZeroUsize,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use kailash_core::{
     Error, Result,
+    locks::MutexExt,
     log::{Disk, LogSettings, SegmentLog},
 };
 use tokio::sync::{Notify, oneshot};
@@ -61,12 +62,6 @@ struct SharedIndex {
     index: Mutex<RecordIndex>,
     /// Notified after each write, also after one that failed.
     settled: Notify,
-}
-
-impl SharedIndex {
-    fn lock(&self) -> MutexGuard<'_, RecordIndex> {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 type AppendResult = oneshot::Receiver<Result<()>>;
@@ -122,9 +117,9 @@ impl LocalStore {
         entry: &Bytes,
         expected: Option<u64>,
     ) -> Result<Option<AppendResult>> {
-        let _in_order = self.queueing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _in_order = self.queueing.locked();
         let key = &change.0;
-        let mut index = self.shared.lock();
+        let mut index = self.shared.index.locked();
         if index.in_flight.contains(key) {
             return Ok(None);
         }
@@ -144,7 +139,7 @@ impl LocalStore {
             }
         });
         if appended.is_err() {
-            self.shared.lock().in_flight.remove(key);
+            self.shared.index.locked().in_flight.remove(key);
         }
         appended.map(Some)
     }
@@ -158,7 +153,7 @@ impl LocalStore {
         let shared = Arc::clone(&self.shared);
         let (sender, receiver) = oneshot::channel();
         let callback = move |first: Result<u64>| {
-            settle(&mut shared.lock(), first.as_ref().ok().copied());
+            settle(&mut shared.index.locked(), first.as_ref().ok().copied());
             shared.settled.notify_waiters();
             // Sending only fails if the call was cancelled.
             drop(sender.send(first.map(drop)));
@@ -174,7 +169,7 @@ impl LocalStore {
         self.purge().await?;
         let segments = self.log.segments();
         let live_bytes = {
-            let index = self.shared.lock();
+            let index = self.shared.index.locked();
             index.live_bytes() + ENTRY_OVERHEAD * index.records.len() as u64
         };
         let log_bytes: u64 = segments.iter().map(|(_, bytes)| bytes).sum();
@@ -190,7 +185,7 @@ impl LocalStore {
 
     /// Deletes the segments before the oldest live entry.
     async fn purge(&self) -> Result<()> {
-        let first_live = self.shared.lock().first_live();
+        let first_live = self.shared.index.locked().first_live();
         if self.log.left_by_purge(first_live) > self.log.first() {
             self.log.purge(first_live)?.await?;
         }
@@ -199,8 +194,8 @@ impl LocalStore {
 
     /// Queues copies of the live entries before `end`, if there are any. Readers do not see them as changes.
     fn copy_records_before(&self, end: u64) -> Result<Option<AppendResult>> {
-        let _in_order = self.queueing.lock().unwrap_or_else(PoisonError::into_inner);
-        let records = self.shared.lock().live_before(end);
+        let _in_order = self.queueing.locked();
+        let records = self.shared.index.locked().live_before(end);
         if records.is_empty() {
             return Ok(None);
         }
@@ -223,7 +218,7 @@ async fn finish(appended: AppendResult) -> Result<()> {
 #[async_trait]
 impl DesiredStore for LocalStore {
     async fn load(&self) -> Result<(DesiredState, u64)> {
-        let index = self.shared.lock();
+        let index = self.shared.index.locked();
         Ok((index.records.clone(), index.next()))
     }
 
@@ -231,7 +226,7 @@ impl DesiredStore for LocalStore {
         loop {
             let settled = self.shared.settled.notified();
             let (changes, next) = {
-                let index = self.shared.lock();
+                let index = self.shared.index.locked();
                 (index.changes_from(position)?, index.next())
             };
             if !changes.is_empty() {

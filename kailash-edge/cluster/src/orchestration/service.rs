@@ -1,9 +1,9 @@
 //! The port through which nodes and the HTTP API reach the orchestration of a host.
 
-use std::sync::{Arc, PoisonError, RwLock, Weak};
+use std::sync::{Arc, RwLock, Weak};
 
 use async_trait::async_trait;
-use kailash_core::{Error, ErrorKind, Result, Retry, Text};
+use kailash_core::{Error, ErrorKind, Result, Retry, Text, locks::RwLockExt};
 
 use super::{ClusterView, Migration, MigrationRequest};
 use crate::placement::Candidate;
@@ -92,7 +92,7 @@ pub struct Orchestration(Arc<RwLock<Option<Weak<dyn Orchestrator>>>>);
 impl Orchestration {
     /// Connects the service to the orchestrator of a host. The reference is weak, because that host owns the nodes.
     pub fn attach(&self, orchestrator: Weak<dyn Orchestrator>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(orchestrator);
+        *self.0.write_locked() = Some(orchestrator);
     }
 
     /// Returns the orchestrator.
@@ -100,7 +100,7 @@ impl Orchestration {
     /// # Errors
     /// Kind `Conflict`, code `place.no_cluster`, outside of a host.
     pub fn orchestrator(&self) -> Result<Arc<dyn Orchestrator>> {
-        let attached = self.0.read().unwrap_or_else(PoisonError::into_inner).as_ref().and_then(Weak::upgrade);
+        let attached = self.0.read_locked().as_ref().and_then(Weak::upgrade);
         attached.ok_or_else(|| {
             Error::new(ErrorKind::Conflict, "place.no_cluster", "this process is not a host of a cluster")
                 .with_retry(Retry::Never)

@@ -6,13 +6,14 @@
 use std::{
     io,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
 
 use kailash_core::{
+    locks::MutexExt,
     log::{Disk, DiskFile, Runner},
     testing::SimulatedDisk,
 };
@@ -116,12 +117,12 @@ impl ProcessDisk {
 
     /// Returns whether the scheduled crash has happened.
     pub(crate) fn has_crashed(&self) -> bool {
-        self.0.crash_image.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+        self.0.crash_image.locked().is_some()
     }
 
     /// Takes the disk contents that survived the crash, if it has happened.
     pub(crate) fn take_crash_image(&self) -> Option<SimulatedDisk> {
-        self.0.crash_image.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.crash_image.locked().take()
     }
 
     /// Disconnects the exited process: its remaining writes have no effect.
@@ -139,7 +140,7 @@ impl ProcessDisk {
                         true => state.storage.clone(),
                         false => state.storage.after_power_loss(state.seed),
                     };
-                    *state.crash_image.lock().unwrap_or_else(PoisonError::into_inner) = Some(crash_image);
+                    *state.crash_image.locked() = Some(crash_image);
                     self.detach();
                 }
                 u64::MAX => return Ok(()),

@@ -4,12 +4,12 @@
 
 use std::{
     future::Future,
-    sync::{Arc, Mutex, PoisonError, atomic::AtomicI64},
+    sync::{Arc, Mutex, atomic::AtomicI64},
     time::Duration,
 };
 
 use kailash_cluster::coordination::{Compaction, Coordinator, Settings, net::serve_connection};
-use kailash_core::{Result, Text, log::Disk, testing::SimulatedDisk};
+use kailash_core::{Result, Text, locks::MutexExt, log::Disk, testing::SimulatedDisk};
 use tokio::{runtime::Runtime, time::Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -175,7 +175,7 @@ impl SimHost {
         let work = work(process.coordinator.clone());
         process.runtime.spawn(async move {
             let output = work.await;
-            *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(output);
+            *slot.locked() = Some(output);
         });
         Some(handle)
     }
@@ -187,11 +187,11 @@ pub(crate) struct TaskHandle<T>(Arc<Mutex<Option<T>>>);
 impl<T> TaskHandle<T> {
     /// Takes the result, if the task has finished.
     pub(crate) fn try_take(&self) -> Option<T> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.locked().take()
     }
 
     /// Returns whether the task was dropped without a result.
     pub(crate) fn is_lost(&self) -> bool {
-        Arc::strong_count(&self.0) == 1 && self.0.lock().unwrap_or_else(PoisonError::into_inner).is_none()
+        Arc::strong_count(&self.0) == 1 && self.0.locked().is_none()
     }
 }

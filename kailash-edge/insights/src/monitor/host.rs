@@ -8,13 +8,14 @@
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc},
+    sync::{Arc, Mutex, MutexGuard, Weak, mpsc},
     time::Duration,
 };
 
 use kailash_core::{
     Error, ErrorKind, Result, SyncBox,
     exec::{Clock, SystemClock},
+    locks::MutexExt,
 };
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -172,7 +173,7 @@ impl Monitoring {
     /// Calls `f` with the locked monitor and the current time. Other callers block until `f` returns.
     pub fn with<T>(&self, f: impl FnOnce(&mut Monitor, i64) -> T) -> T {
         let now = self.now();
-        f(&mut self.0.lock(), now)
+        f(&mut self.0.monitor.locked(), now)
     }
 
     /// Returns the time in microseconds since the epoch. While the clock is not set, time continues from the last
@@ -185,8 +186,8 @@ impl Monitoring {
     /// Returns the samples that match `query`. Holds the lock for only a few series at a time.
     #[must_use]
     pub fn query(&self, query: &Query<'_>) -> Metrics {
-        let ids = self.0.lock().store().select(&query.series);
-        read_batched(query, &ids, |few| self.0.lock().samples(few, query))
+        let ids = self.0.monitor.locked().store().select(&query.series);
+        read_batched(query, &ids, |few| self.0.monitor.locked().samples(few, query))
     }
 
     /// Starts a watch that collects machine metrics as `edge`, runs the checks and persists changes, once per `period`.
@@ -224,7 +225,7 @@ impl Monitoring {
         }
         let watch = CollectorThread::spawn(Arc::downgrade(&self.0), edge, period, is_permanent)?;
         let replaced = watches.insert(edge.to_owned(), watch);
-        self.0.lock().set_active(true);
+        self.0.monitor.locked().set_active(true);
         drop(watches);
         stop_all(replaced);
         Ok(())
@@ -246,7 +247,7 @@ impl Monitoring {
         let (stopped, remaining): (Vec<_>, Vec<_>) =
             std::mem::take(&mut *watches).into_iter().partition(|(name, watch)| predicate(name, watch));
         watches.extend(remaining);
-        self.0.lock().set_active(!watches.is_empty());
+        self.0.monitor.locked().set_active(!watches.is_empty());
         drop(watches);
         let any_stopped = !stopped.is_empty();
         stop_all(stopped.into_iter().map(|(_, watch)| watch));
@@ -263,12 +264,8 @@ impl Monitoring {
 }
 
 impl Inner {
-    fn lock(&self) -> MutexGuard<'_, Monitor> {
-        self.monitor.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn watches(&self) -> MutexGuard<'_, BTreeMap<String, CollectorThread>> {
-        self.watches.lock().unwrap_or_else(PoisonError::into_inner)
+        self.watches.locked()
     }
 
     fn now(&self) -> i64 {
@@ -280,12 +277,12 @@ impl Inner {
         let mut storage = self.storage.lock().await;
         let Some(storage) = &mut *storage else { return Ok(()) };
         let journal = storage.ensure_open().await?;
-        let flush = self.lock().flush(self.now());
+        let flush = self.monitor.locked().flush(self.now());
         let flush =
             flush.map_err(|error| Error::internal(format!("cannot encode the monitor's state: {error}")))?;
         let written = journal.write(flush).await;
         if written.is_err() {
-            self.lock().flush_failed();
+            self.monitor.locked().flush_failed();
         }
         written
     }
@@ -293,7 +290,7 @@ impl Inner {
     fn record(&self, edge_node: &str, collector: &mut Collector) {
         let now = self.now();
         let readings = collector.read(now);
-        let mut monitor = self.lock();
+        let mut monitor = self.monitor.locked();
         for reading in &readings {
             let tags: Vec<_> = reading.tags.iter().map(|(tag, value)| (*tag, value.as_str())).collect();
             let metric = reading.metric;

@@ -8,13 +8,14 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use kailash_core::{
     Error, Result, SyncBox, Value,
     exec::{Clock, SystemClock},
+    locks::MutexExt,
     log::create_private_folder,
 };
 
@@ -132,19 +133,19 @@ impl Allocation {
 
     /// Locks the analyzer and calls `operation` with it and the current time.
     pub fn analyzer<T>(&self, operation: impl FnOnce(&mut Analyzer, i64) -> T) -> T {
-        let mut analyzer = lock(&self.0.analyzer);
+        let mut analyzer = self.0.analyzer.locked();
         operation(&mut analyzer, self.now())
     }
 
     /// Locks the scaler and calls `operation` with it and the current time.
     pub fn scaler<T>(&self, operation: impl FnOnce(&mut Scaler, i64) -> T) -> T {
-        let mut scaler = lock(&self.0.scaler);
+        let mut scaler = self.0.scaler.locked();
         operation(&mut scaler, self.now())
     }
 
     /// Locks the cost optimizer and calls `operation` with it and the current time.
     pub fn costs<T>(&self, operation: impl FnOnce(&mut CostOptimizer, i64) -> T) -> T {
-        let mut costs = lock(&self.0.costs);
+        let mut costs = self.0.costs.locked();
         operation(&mut costs, self.now())
     }
 
@@ -170,7 +171,7 @@ impl Allocation {
         let inner = Arc::downgrade(&self.0);
         let thread =
             RoutineThread::spawn(routine, interval, move || inner.upgrade().map(|inner| task(&Self(inner))))?;
-        let previous = lock(&self.0.routines)[routine as usize].replace(thread);
+        let previous = self.0.routines.locked()[routine as usize].replace(thread);
         if let Some(previous) = previous {
             previous.stop();
         }
@@ -180,12 +181,12 @@ impl Allocation {
     /// Returns the latest result of a routine, if it is running and has completed an iteration.
     #[must_use]
     pub fn latest(&self, routine: Routine) -> Option<Value> {
-        lock(&self.0.routines)[routine as usize].as_ref().and_then(RoutineThread::latest)
+        self.0.routines.locked()[routine as usize].as_ref().and_then(RoutineThread::latest)
     }
 
     /// Stops a routine after its current iteration and returns its latest result. Blocks.
     pub fn stop_routine(&self, routine: Routine) -> Option<Value> {
-        let thread = lock(&self.0.routines)[routine as usize].take();
+        let thread = self.0.routines.locked()[routine as usize].take();
         thread.and_then(RoutineThread::stop)
     }
 
@@ -200,7 +201,7 @@ impl Allocation {
         });
         self.scaler(|scaler, now| scaler.forget_idle(now.saturating_sub(IDLE_TIMEOUT_MICROS)));
         self.costs(CostOptimizer::forget_old);
-        let folder = lock(&self.0.folder);
+        let folder = self.0.folder.locked();
         let Some(folder) = &*folder else { return Ok(()) };
         state_file::write(
             folder,
@@ -218,10 +219,6 @@ impl Allocation {
             &self.costs(|costs, _| (costs.settings().clone(), costs.save())),
         )
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

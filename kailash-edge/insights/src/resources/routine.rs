@@ -2,14 +2,14 @@
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         mpsc::{RecvTimeoutError, Sender, channel},
     },
     thread::{self, JoinHandle},
     time::Duration,
 };
 
-use kailash_core::{Error, ErrorKind, Result, Value};
+use kailash_core::{Error, ErrorKind, Result, Value, locks::MutexExt};
 
 /// A periodic background task of a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ impl RoutineThread {
         let shared_latest = Arc::clone(&latest);
         let run_loop = move || {
             while let Some(result) = task() {
-                *shared_latest.lock().unwrap_or_else(PoisonError::into_inner) = Some(result);
+                *shared_latest.locked() = Some(result);
                 if stop_rx.recv_timeout(interval) != Err(RecvTimeoutError::Timeout) {
                     return;
                 }
@@ -69,7 +69,7 @@ impl RoutineThread {
 
     /// Returns the latest result, if an iteration has completed.
     pub(super) fn latest(&self) -> Option<Value> {
-        self.latest.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.latest.locked().clone()
     }
 
     /// Stops the routine after its current iteration and returns its latest result.
@@ -79,6 +79,6 @@ impl RoutineThread {
         if thread.join().is_err() {
             tracing::error!(target: "kailash_edge::allocate::routine", "a background task of the resource management panicked");
         }
-        latest.lock().unwrap_or_else(PoisonError::into_inner).take()
+        latest.locked().take()
     }
 }

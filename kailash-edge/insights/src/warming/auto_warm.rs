@@ -7,14 +7,13 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use kailash_core::{Error, ErrorKind, Result};
+use kailash_core::{Error, ErrorKind, Result, locks::MutexExt};
 use serde::{Deserialize, Serialize};
 use tokio::{runtime::Handle, time::sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     WarmOutcome, Warming,
-    handle::lock,
     predict::{PredictionQuery, Strategy},
 };
 
@@ -70,30 +69,30 @@ impl Warming {
                 sleep(interval).await;
             }
         });
-        *lock(&self.0.automation) =
+        *self.0.automation.locked() =
             AutoWarmState { settings: Some(settings), task: Some(AbortOnDropHandle::new(task)) };
         Ok(())
     }
 
     /// Stops automatic warming. It does not resume after a restart.
     pub fn stop_auto(&self) {
-        *lock(&self.0.automation) = AutoWarmState::default();
+        *self.0.automation.locked() = AutoWarmState::default();
     }
 
     /// Pauses automatic warming until the next call of [`Self::serve`]. A host calls this when it shuts down.
     pub fn pause_auto(&self) {
-        lock(&self.0.automation).task = None;
+        self.0.automation.locked().task = None;
     }
 
     /// Returns whether automatic warming is running.
     #[must_use]
     pub fn is_auto(&self) -> bool {
-        lock(&self.0.automation).task.as_ref().is_some_and(|task| !task.is_finished())
+        self.0.automation.locked().task.as_ref().is_some_and(|task| !task.is_finished())
     }
 
     /// Restarts automatic warming if it is enabled.
     pub(super) fn resume_auto(&self) {
-        let settings = lock(&self.0.automation).settings;
+        let settings = self.0.automation.locked().settings;
         if let Some(settings) = settings
             && let Err(error) = self.start_auto(settings)
         {
@@ -117,11 +116,11 @@ impl Warming {
             predictions.iter().map(|prediction| prediction.edge_node.to_string()).collect();
         let predicted: BTreeSet<String> = names.iter().cloned().collect();
         let now = self.now();
-        let due = lock(&self.0.state).gains.due(now).map(str::to_owned).collect::<Vec<_>>();
+        let due = self.0.state.locked().gains.due(now).map(str::to_owned).collect::<Vec<_>>();
         names.extend(due.into_iter().filter(|name| !predicted.contains(name)));
         // Names that need no warming do not count towards the limit.
-        let host = Arc::clone(&lock(&self.0.host));
-        names.retain(|name| !lock(&self.0.state).gains.is_in_use(name, now) && host.knows(name));
+        let host = Arc::clone(&self.0.host.locked());
+        names.retain(|name| !self.0.state.locked().gains.is_in_use(name, now) && host.knows(name));
         names.truncate(settings.max_prewarmed_nodes);
         for WarmOutcome { edge_node, outcome } in self.warm(names).await {
             match outcome {

@@ -7,12 +7,13 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use kailash_core::{
     Error, Result, SyncBox,
     exec::{Clock, SystemClock},
+    locks::MutexExt,
     log::create_private_folder,
 };
 use serde::{Deserialize, Serialize};
@@ -144,7 +145,7 @@ impl Warming {
     /// Registers `host` as the target that performs the warming. Resumes automatic warming if it was
     /// [started](Self::start_auto) before a restart, which requires a tokio executor.
     pub fn serve(&self, host: Arc<dyn Warm>) {
-        *lock(&self.0.host) = host;
+        *self.0.host.locked() = host;
         self.resume_auto();
     }
 
@@ -167,7 +168,7 @@ impl Warming {
             let error = Error::invalid("warming.response_time", message).at("response_time");
             return Err(error.with_hint("use seconds, or 0 if it was not measured"));
         }
-        let state = &mut *lock(&self.0.state);
+        let state = &mut *self.0.state.locked();
         let patterns = state.predictor.record(usage, at)?;
         let next = state.policy.record_use(&usage.edge_node.into(), at, 1);
         state.gains.record_use(usage.edge_node, at, seconds, next);
@@ -177,7 +178,7 @@ impl Warming {
     /// Records the duration of a use that was [recorded](Self::record_at) at its start, `at`.
     pub fn record_duration(&self, edge_node: &str, at: i64, seconds: f64) {
         if (0.0..=1e9).contains(&seconds) {
-            lock(&self.0.state).gains.record_duration(edge_node, at, seconds);
+            self.0.state.locked().gains.record_duration(edge_node, at, seconds);
         }
     }
 
@@ -186,25 +187,25 @@ impl Warming {
     #[must_use]
     pub fn predict(&self, query: &PredictionQuery<'_>, min_confidence: f64, limit: usize) -> Vec<Prediction> {
         let now = self.now();
-        lock(&self.0.state).predictor.predict(query, now, min_confidence, limit)
+        self.0.state.locked().predictor.predict(query, now, min_confidence, limit)
     }
 
     /// Records whether an edge was used, and returns the confidence of the prediction that this resolves. Returns
     /// `None` if there was no prediction, or if it is already resolved.
     #[must_use]
     pub fn evaluate(&self, edge_node: &str, used: bool) -> Option<f64> {
-        lock(&self.0.state).predictor.evaluate(edge_node, used)
+        self.0.state.locked().predictor.evaluate(edge_node, used)
     }
 
     /// Warms `names` on the host, one at a time, and returns the outcome for each.
     pub async fn warm(&self, names: impl IntoIterator<Item = String>) -> Vec<WarmOutcome> {
         let mut outcomes = Vec::new();
         for edge_node in names {
-            let host = Arc::clone(&lock(&self.0.host));
+            let host = Arc::clone(&self.0.host.locked());
             let outcome = host.warm(&edge_node).await;
             let seconds = outcome.as_ref().ok().map(|warmed| warmed.took.as_secs_f64());
             let now = self.now();
-            lock(&self.0.state).gains.record_warming(&edge_node, now, seconds);
+            self.0.state.locked().gains.record_warming(&edge_node, now, seconds);
             outcomes.push(WarmOutcome { edge_node, outcome });
         }
         outcomes
@@ -214,7 +215,7 @@ impl Warming {
     #[must_use]
     pub fn metrics(&self) -> WarmingMetrics {
         let auto_warming_active = self.is_auto();
-        let state = lock(&self.0.state);
+        let state = self.0.state.locked();
         let (patterns_total, edge_nodes) = state.predictor.size();
         let scores = state.predictor.scores().into_iter();
         let times = state.gains.mean_durations();
@@ -241,11 +242,11 @@ impl Warming {
     /// # Errors
     /// A storage failure. The previous state files stay intact.
     pub fn save(&self) -> Result<()> {
-        let folder = lock(&self.0.folder);
+        let folder = self.0.folder.locked();
         let Some(folder) = &*folder else { return Ok(()) };
-        let auto = lock(&self.0.automation).settings;
+        let auto = self.0.automation.locked().settings;
         let (policy, saved) = {
-            let state = lock(&self.0.state);
+            let state = self.0.state.locked();
             let predictor = state.predictor.clone();
             let ledger = state.gains.clone();
             (state.policy.snapshot(), SavedWarming { predictor, ledger, auto })
@@ -261,8 +262,4 @@ impl Warming {
 
 fn policy_config() -> Config {
     Config { keys: MAX_EDGES, ..Config::default() }
-}
-
-pub(super) fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

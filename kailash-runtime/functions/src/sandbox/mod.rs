@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::Result;
+use kailash_core::{Result, locks::MutexExt};
 use wasmtime::{Engine, Module, component::Component};
 
 use self::{
@@ -31,7 +31,7 @@ pub use self::{
     function::WasmFunction,
     http::{HttpAccess, HttpRequest, HttpResponse},
 };
-use crate::{FunctionSpec, errors, lock};
+use crate::{FunctionSpec, errors};
 
 /// After a write, wasmtime trims its cache on a thread that cannot be joined. It gets this long before an exit.
 const CACHE_CLEANUP_TIME: Duration = Duration::from_millis(50);
@@ -86,7 +86,7 @@ impl Sandbox {
     /// Returns how many loads have found their compiled code in the cache folder.
     #[must_use]
     pub fn cache_hits(&self) -> usize {
-        lock(&self.pools).cache_hits()
+        self.pools.locked().cache_hits()
     }
 
     /// Compiles and links a core module or a component, binary or text. It runs none of its code.
@@ -107,7 +107,7 @@ impl Sandbox {
         let invalid = |reason: String| errors::invalid_module(&spec.id, printable(reason.as_bytes()));
         let binary = to_binary(code).map_err(|error| invalid(error.to_string()))?;
         let kind = PoolKind::of(&binary, spec.fuel.is_some());
-        let (pool, ticker) = lock(&self.pools).get(kind, &self.settings)?;
+        let (pool, ticker) = self.pools.locked().get(kind, &self.settings)?;
         let code = if is_component(&binary) {
             LinkedComponent::new(&pool, &binary).map(|(code, needs)| (Code::Component(code), needs))
         } else {

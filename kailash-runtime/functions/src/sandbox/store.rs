@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use kailash_core::locks::MutexExt;
 use wasmtime::ResourceLimiter;
 use wasmtime_wasi::{WasiCtxView, WasiView, p1::WasiP1Ctx};
 
@@ -13,7 +14,7 @@ use super::{
     HttpRequest, HttpResponse, call::CallMode, function::LoadedFunction, http::HttpSession,
     pool::MAX_TABLE_ELEMENTS, printable,
 };
-use crate::{errors, lock};
+use crate::errors;
 
 pub(super) const MAX_STATE_BYTES: usize = 1 << 20;
 pub(super) const MAX_HTTP_BYTES: usize = 8 << 20;
@@ -137,13 +138,13 @@ pub(super) struct CallLog(Arc<Mutex<Vec<u8>>>);
 
 impl CallLog {
     pub(super) fn write(&self, bytes: &[u8]) {
-        let mut buffer = lock(&self.0);
+        let mut buffer = self.0.locked();
         let room = MAX_LOG_BYTES - buffer.len();
         buffer.extend_from_slice(&bytes[..bytes.len().min(room)]);
     }
 
     fn write_line(&self, line: &[u8]) {
-        if lock(&self.0).last().is_some_and(|last| *last != b'\n') {
+        if self.0.locked().last().is_some_and(|last| *last != b'\n') {
             self.write(b"\n");
         }
         self.write(line);
@@ -151,7 +152,7 @@ impl CallLog {
     }
 
     pub(super) fn take(&self) -> String {
-        let bytes = std::mem::take(&mut *lock(&self.0));
+        let bytes = std::mem::take(&mut *self.0.locked());
         let mut text = String::from_utf8_lossy(&bytes).into_owned();
         if bytes.len() == MAX_LOG_BYTES {
             text += "\n(the log of this call was cut at 64 KiB)";

@@ -10,9 +10,8 @@ use std::{
     time::Duration,
 };
 
+use kailash_core::locks::MutexExt;
 use wasmtime::Engine;
-
-use crate::lock;
 
 /// The length of an epoch, and so the precision of timeouts.
 pub(super) const TICK: Duration = Duration::from_millis(1);
@@ -48,7 +47,7 @@ impl EpochTicker {
     }
 
     pub(super) fn add(&self, engine: &Engine) {
-        lock(&self.state.engines).push(engine.clone());
+        self.state.engines.locked().push(engine.clone());
     }
 
     /// Takes `count` instances for a function that has `held`. Epochs advance until they are released.
@@ -82,7 +81,7 @@ impl TickerState {
         while !self.is_stopped.load(SeqCst) {
             if idle_ticks < IDLE_TICKS {
                 thread::park_timeout(TICK);
-                lock(&self.engines).iter().for_each(Engine::increment_epoch);
+                self.engines.locked().iter().for_each(Engine::increment_epoch);
                 idle_ticks = if self.instances.load(SeqCst) == 0 { idle_ticks + 1 } else { 0 };
                 continue;
             }

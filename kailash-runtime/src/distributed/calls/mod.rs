@@ -10,13 +10,14 @@ mod send;
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use bytes::Bytes;
 use kailash_core::{
     Error, ErrorKind, Result, Retry, UnitId, Workflow,
     event::EventKind,
+    locks::MutexExt,
     node::{Context, Inputs, Outcome},
 };
 use tokio::sync::{Notify, oneshot};
@@ -137,7 +138,7 @@ impl TaskDispatcher {
 
     /// Returns the outcome of a unit with these inputs, if a worker has already computed it as part of a chain.
     pub(super) fn take_precomputed(&self, unit: &UnitId, inputs: &Inputs) -> Option<Result<Outcome>> {
-        self.table.lock().precomputed.take(unit, inputs)
+        self.table.state.locked().precomputed.take(unit, inputs)
     }
 
     /// Runs a task on a worker and waits for its outcome. Dropping the future cancels the task.
@@ -148,7 +149,7 @@ impl TaskDispatcher {
         let at_most_once = task.at_most_once;
         loop {
             let number = {
-                let mut state = table.lock();
+                let mut state = table.state.locked();
                 state.last_call += 1;
                 state.last_call
             };
@@ -179,7 +180,7 @@ impl TaskDispatcher {
                 cx,
             };
             {
-                let mut state = table.lock();
+                let mut state = table.state.locked();
                 state.open.insert(number, call);
                 state.unsent.push(number);
             }
@@ -200,7 +201,7 @@ struct CallGuard<'c> {
 
 impl Drop for CallGuard<'_> {
     fn drop(&mut self) {
-        let mut state = self.table.lock();
+        let mut state = self.table.state.locked();
         if let Some(call) = state.open.remove(&self.number) {
             state.cancelled.push((self.number, call.entry.map(|entry| (call.queue, entry))));
             state.blobs_to_release.extend(call.has_blobs.then_some(self.number));
@@ -212,10 +213,6 @@ impl Drop for CallGuard<'_> {
 }
 
 impl CallTable {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn name(&self, call: u64) -> String {
         call_name(&self.replies, call)
     }
@@ -223,7 +220,7 @@ impl CallTable {
     /// Completes a call. `has_blobs` is true if some outputs were stored in blobs. The outcome of a call that is
     /// already completed or cancelled is discarded.
     pub(super) fn complete(&self, call: u64, outcome: Result<Outcome>, has_blobs: bool) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         let open = state.open.remove(&call);
         if has_blobs || open.as_ref().is_some_and(|open| open.has_blobs) {
             state.blobs_to_release.push(call);
@@ -242,7 +239,7 @@ impl CallTable {
 
     /// Caches the outcomes of the nodes that are chained to a call.
     pub(super) fn store_chained(&self, call: u64, bodies: Vec<ReplyBody>) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         let Some((chain, workflow, unit)) = state
             .open
             .get(&call)
@@ -262,7 +259,7 @@ impl CallTable {
 
     /// Forwards an event of a remote body to the listeners of the run.
     pub(super) fn emit(&self, call: u64, event: EventKind) {
-        let cx = self.lock().open.get(&call).map(|call| call.cx.clone());
+        let cx = self.state.locked().open.get(&call).map(|call| call.cx.clone());
         if let Some(cx) = cx {
             cx.emit(event);
         }
@@ -270,7 +267,7 @@ impl CallTable {
 
     /// Returns the number, stream and entry id of each enqueued call.
     pub(super) fn enqueued(&self) -> Vec<(u64, Arc<str>, String)> {
-        let state = self.lock();
+        let state = self.state.locked();
         let open_calls = state.open.iter();
         open_calls
             .filter_map(|(call, open)| Some((*call, Arc::clone(&open.queue), open.entry.clone()?)))
@@ -280,21 +277,21 @@ impl CallTable {
     /// Records that the reply to a call has arrived and its blobs are being fetched. The absent queue entry then does
     /// not count as a lost task.
     pub(super) fn mark_replied(&self, call: u64) {
-        if let Some(open) = self.lock().open.get_mut(&call) {
+        if let Some(open) = self.state.locked().open.get_mut(&call) {
             open.entry = None;
         }
     }
 
     /// Restarts a call that did not start because the broker lost its input blobs.
     pub(super) fn on_inputs_lost(&self, call: u64) {
-        if let Some(open) = self.lock().open.get_mut(&call) {
+        if let Some(open) = self.state.locked().open.get_mut(&call) {
             open.restart();
         }
     }
 
     /// Handles a task that the broker has lost: sends it again, or fails it as in doubt if it is an at-most-once task.
     pub(super) fn on_task_lost(&self, call: u64) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         match state.open.get_mut(&call) {
             Some(open) if open.at_most_once => {
                 drop(state);

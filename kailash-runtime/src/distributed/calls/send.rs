@@ -3,7 +3,7 @@
 use std::{collections::HashSet, mem::take, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use kailash_core::{Result, Retry};
+use kailash_core::{Result, Retry, locks::MutexExt};
 use redis::Value as Reply;
 
 use super::{CallTable, State, TaskLocation};
@@ -76,7 +76,7 @@ impl CallTable {
             let interrupted =
                 response.is_err() || response.iter().flatten().any(|reply| unavailable(reply).is_some());
             if interrupted {
-                let mut state = self.lock();
+                let mut state = self.state.locked();
                 if may_have_arrived && response.is_err() {
                     state.on_connection_lost(&tasks);
                 }
@@ -108,7 +108,7 @@ impl CallTable {
 
     /// Removes and returns the next batch to send.
     fn next_batch(&self) -> SendBatch {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         let mut tasks = Vec::new();
         let mut bytes = 0;
         let mut remaining = take(&mut state.unsent).into_iter();
@@ -152,13 +152,13 @@ impl CallTable {
                 Some(error) => {
                     failed = true;
                     tracing::debug!(%error, "cannot send a task; retrying");
-                    self.lock().unsent.push(*call);
+                    self.state.locked().unsent.push(*call);
                 }
                 None if at_most_once.is_some() && replies.get(index) == Some(&Reply::Nil) => {
                     self.on_task_lost(*call);
                 }
                 None => {
-                    if let Some(open) = self.lock().open.get_mut(call) {
+                    if let Some(open) = self.state.locked().open.get_mut(call) {
                         open.entry = replies.get(index).and_then(text).map(str::to_owned);
                     }
                 }

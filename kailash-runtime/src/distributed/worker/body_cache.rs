@@ -2,12 +2,13 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use bytes::Bytes;
 use kailash_core::{
     Error, ErrorKind, Registry, Result, Retry, Services, Value,
+    locks::MutexExt,
     node::{BuildContext, Whole},
     validate::{Issue, Nesting},
 };
@@ -50,7 +51,7 @@ impl BodyCache {
     /// Kind `Missing` for a type that this worker does not support; kind `Conflict`, code `worker.version`, for a type
     /// with another version; any error from building the body.
     pub(super) fn get(&self, definition: &Bytes) -> Result<CachedBody> {
-        let lock = || self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || self.cache.locked();
         if let Some(body) = lock().get(definition) {
             return Ok(body.clone());
         }

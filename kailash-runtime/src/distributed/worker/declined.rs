@@ -8,10 +8,10 @@
 use std::{
     collections::{HashMap, HashSet, VecDeque},
     mem::take,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
 };
 
-use kailash_core::{Error, Result};
+use kailash_core::{Error, Result, locks::MutexExt};
 
 use super::{WorkerShared, queue::TaskRef};
 use crate::distributed::fleet::list_workers;
@@ -35,13 +35,9 @@ struct State {
 }
 
 impl DeclinedTasks {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records a declined task, and whether it has a newer format.
     fn add(&self, queue_index: usize, task_ref: TaskRef, is_newer: bool) {
-        let mut state = self.lock();
+        let mut state = self.0.locked();
         if is_newer {
             state.newer_format_queues.insert(queue_index);
         }
@@ -58,13 +54,13 @@ impl DeclinedTasks {
 
     /// Whether a task was declined before.
     pub(super) fn contains(&self, queue_index: usize, task_ref: &TaskRef) -> bool {
-        let state = self.lock();
+        let state = self.0.locked();
         !state.tasks.is_empty() && state.tasks.contains(&(queue_index, task_ref.clone()))
     }
 
     /// Whether the queue may be better served by a worker with a newer format.
     pub(super) fn should_yield(&self, queue_index: usize) -> bool {
-        self.lock().newer_format_queues.contains(&queue_index)
+        self.0.locked().newer_format_queues.contains(&queue_index)
     }
 }
 
@@ -78,13 +74,13 @@ impl WorkerShared {
 
     /// Releases the declined tasks of a queue.
     pub(super) async fn release_declined(&self, queue_index: usize) -> Result<()> {
-        let unreleased = take(self.declined.lock().unreleased.entry(queue_index).or_default());
+        let unreleased = take(self.declined.0.locked().unreleased.entry(queue_index).or_default());
         if unreleased.is_empty() {
             return Ok(());
         }
         let result = self.release(&self.queues[queue_index], &unreleased).await;
         if result.is_err() {
-            self.declined.lock().unreleased.entry(queue_index).or_default().extend(unreleased);
+            self.declined.0.locked().unreleased.entry(queue_index).or_default().extend(unreleased);
         }
         result
     }
@@ -96,7 +92,7 @@ impl WorkerShared {
         while self.declined.should_yield(queue_index) {
             match list_workers(&self.broker).await {
                 Ok(workers) if !workers.iter().any(|worker| worker.is_newer_on(&queue.name)) => {
-                    self.declined.lock().newer_format_queues.remove(&queue_index);
+                    self.declined.0.locked().newer_format_queues.remove(&queue_index);
                     return;
                 }
                 Ok(_) if !logged => {

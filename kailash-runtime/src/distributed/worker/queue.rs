@@ -2,11 +2,11 @@
 
 use std::{
     collections::{HashMap, VecDeque},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
     time::{Duration, Instant},
 };
 
-use kailash_core::exec::Priority;
+use kailash_core::{exec::Priority, locks::MutexExt};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -101,16 +101,12 @@ impl WorkerQueue {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Waits until more tasks may be fetched, and returns how many.
     pub(super) async fn wait_for_capacity(&self) -> usize {
         loop {
             let changed = self.changed.notified();
             {
-                let state = self.lock();
+                let state = self.state.locked();
                 let prefetch = PREFETCH_WINDOW.as_nanos() / state.recent_duration.as_nanos().max(1);
                 let prefetch = usize::try_from(prefetch).unwrap_or(MAX_PREFETCH).min(MAX_PREFETCH);
                 let prefetch = if state.is_limited { 0 } else { prefetch };
@@ -130,7 +126,7 @@ impl WorkerQueue {
         loop {
             let changed = self.changed.notified();
             {
-                let state = self.lock();
+                let state = self.state.locked();
                 if state.running + state.waiting.len() < self.concurrency {
                     return;
                 }
@@ -141,13 +137,13 @@ impl WorkerQueue {
 
     /// Records whether the queue has a rate limit.
     pub(super) fn set_limited(&self, is_limited: bool) {
-        self.lock().is_limited = is_limited;
+        self.state.locked().is_limited = is_limited;
     }
 
     /// Adds a fetched task.
     pub(super) fn push(&self, task_ref: TaskRef, call: String, task: TaskMessage) {
         let cancelled = CancellationToken::new();
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         let held = HeldTask { call, cancelled: cancelled.clone() };
         state.held[task_ref.priority as usize].insert(task_ref.entry.clone(), held);
         state.waiting.push_back(FetchedTask { task_ref, task, fetched_at: Instant::now(), cancelled });
@@ -155,7 +151,7 @@ impl WorkerQueue {
 
     /// Returns the next waiting task, if the concurrency limit allows it to run.
     pub(super) fn next(&self) -> Option<FetchedTask> {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         if state.running >= self.concurrency {
             return None;
         }
@@ -166,7 +162,7 @@ impl WorkerQueue {
 
     /// Records that a task ran for `duration`.
     pub(super) fn record_finished(&self, duration: Duration) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         state.running -= 1;
         state.task_finished = true;
         // One long task stops prefetching at once; the estimate decays over many short tasks.
@@ -176,7 +172,7 @@ impl WorkerQueue {
     /// Removes tasks of one priority that were completed or now belong to another worker. Returns how many of them were
     /// not cancelled.
     pub(super) fn remove<'e>(&self, priority: Priority, entries: impl IntoIterator<Item = &'e str>) -> usize {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         let mut uncancelled = 0;
         for entry in entries {
             if let Some(held) = state.held[priority as usize].remove(entry) {
@@ -191,19 +187,19 @@ impl WorkerQueue {
 
     /// Returns the number of held tasks.
     pub(super) fn held_count(&self) -> usize {
-        self.lock().held_count()
+        self.state.locked().held_count()
     }
 
     /// Returns the entry ids of the held tasks of one priority.
     pub(super) fn held(&self, priority: Priority) -> Vec<String> {
-        self.lock().held[priority as usize].keys().cloned().collect()
+        self.state.locked().held[priority as usize].keys().cloned().collect()
     }
 
     /// Cancels the task of one call, or all tasks of one reply stream.
     pub(super) fn cancel(&self, name: &str) {
         let is_target =
             |call: &str| call.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-        let state = self.lock();
+        let state = self.state.locked();
         state
             .held
             .iter()
@@ -223,7 +219,7 @@ impl WorkerQueue {
         last_attempt: u64,
     ) -> Vec<(TaskRef, u64)> {
         expired.sort_by_cached_key(|(task_ref, _)| task_ref.entry_order());
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         let is_held =
             |task_ref: &TaskRef| state.held[task_ref.priority as usize].contains_key(&task_ref.entry);
         let mut may_add_suspect = !state.suspect.as_ref().is_some_and(is_held);
@@ -245,7 +241,7 @@ impl WorkerQueue {
 
     /// Removes and returns the tasks that have waited at least `min_wait` without starting.
     pub(super) fn take_unstarted(&self, min_wait: Duration) -> Vec<TaskRef> {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         // The front task has waited longest.
         let count =
             state.waiting.iter().take_while(|fetched| fetched.fetched_at.elapsed() >= min_wait).count();

@@ -3,11 +3,11 @@
 use std::{
     collections::HashMap,
     mem::take,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
-use kailash_core::{Result, exec::Priority};
+use kailash_core::{Result, exec::Priority, locks::MutexExt};
 use redis::Value;
 use tokio::sync::Notify;
 
@@ -55,23 +55,19 @@ struct ReplyGroup {
 }
 
 impl ReplyOutbox {
-    fn lock(&self) -> MutexGuard<'_, PendingMessages> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn push_reply(&self, queue: usize, task_ref: TaskRef, reply_to: String, reply: Vec<u8>) {
-        self.lock().replies.push(PendingReply { queue, task_ref, reply_to, reply });
+        self.state.locked().replies.push(PendingReply { queue, task_ref, reply_to, reply });
         self.wakeup.notify_one();
     }
 
     /// Queues an event of a running body for its driver.
     pub(super) fn push_event(&self, reply_to: &str, event: Vec<u8>) {
-        self.lock().events.push((reply_to.to_owned(), event));
+        self.state.locked().events.push((reply_to.to_owned(), event));
         self.wakeup.notify_one();
     }
 
     fn next_batch(&self) -> PendingMessages {
-        let mut pending = self.lock();
+        let mut pending = self.state.locked();
         let count = pending.replies.len().min(MAX_BATCH_REPLIES);
         let rest = pending.replies.split_off(count);
         PendingMessages {

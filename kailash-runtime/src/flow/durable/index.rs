@@ -3,11 +3,11 @@
 use std::{
     collections::VecDeque,
     num::NonZeroU32,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use bytes::Bytes;
-use kailash_core::{Error, Result, RunId, node::Item};
+use kailash_core::{Error, Result, RunId, locks::MutexExt, node::Item};
 use tokio::sync::Notify;
 
 use super::record::{self, DecodedRecord, EncodedRecord, LedgerOffset};
@@ -92,12 +92,12 @@ impl LedgerIndex {
 
     /// Returns the index after the last record on disk.
     pub(super) fn next_record(&self) -> u64 {
-        self.lock().next_record
+        self.state.locked().next_record
     }
 
     /// Returns the number of items that `output` has emitted.
     pub(super) fn emitted(&self, output: usize) -> u64 {
-        self.lock().emitted[output]
+        self.state.locked().emitted[output]
     }
 
     /// Registers a reader at the offset `committed`. Returns its number.
@@ -108,7 +108,7 @@ impl LedgerIndex {
         committed: LedgerOffset,
         wakeup: &Arc<Notify>,
     ) -> usize {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         state.readers.push(LedgerReader { output, capacity, committed, wakeup: Arc::clone(wakeup) });
         state.readers.len() - 1
     }
@@ -118,7 +118,7 @@ impl LedgerIndex {
     /// # Errors
     /// The error that failed the ledger.
     pub(super) fn begin_append(&self, records: &[EncodedRecord]) -> Result<u64> {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         if let Some(error) = &state.error {
             return Err(error.clone());
         }
@@ -131,14 +131,14 @@ impl LedgerIndex {
 
     /// Marks the ledger as failed: it accepts no more writes.
     pub(super) fn fail(&self, error: &Error) {
-        self.lock().error.get_or_insert_with(|| error.clone());
+        self.state.locked().error.get_or_insert_with(|| error.clone());
         self.progress.notify_waiters();
     }
 
     /// Records the committed offset of a reader. Returns the first record that is still needed.
     pub(super) fn commit_reader(&self, reader: usize, offset: LedgerOffset) -> u64 {
         let needed = {
-            let mut state = self.lock();
+            let mut state = self.state.locked();
             state.readers[reader].committed = offset;
             let first_unread = state.first_unread();
             while let Some(batch) = state.cache.pop_front_if(|batch| batch.index < first_unread) {
@@ -150,10 +150,6 @@ impl LedgerIndex {
         needed
     }
 
-    fn lock(&self) -> MutexGuard<'_, IndexState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records that a checkpoint is on disk, or that its write failed.
     pub(super) fn complete_append(
         &self,
@@ -162,7 +158,7 @@ impl LedgerIndex {
         snapshot_record: u64,
         ended: bool,
     ) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         state.unflushed_bytes -= records.iter().map(|record| record.bytes.len()).sum::<usize>();
         match first {
             Err(error) => drop(state.error.get_or_insert(error)),
@@ -189,7 +185,7 @@ impl LedgerIndex {
     /// Returns batch `index` from the cache, or `None` if it is not on disk yet. An error means that it must be read
     /// from the log.
     pub(super) fn batch(&self, index: u64) -> Result<Option<Arc<LedgerBatch>>, CacheMiss> {
-        let state = self.lock();
+        let state = self.state.locked();
         if index >= state.next_record {
             return Ok(None);
         }
@@ -201,20 +197,20 @@ impl LedgerIndex {
 
     /// Whether the node has ended and `next_record` is the end of the ledger.
     pub(super) fn has_ended_at(&self, next_record: u64) -> bool {
-        let state = self.lock();
+        let state = self.state.locked();
         state.ended && state.next_record == next_record
     }
 
     /// Returns the number of items that a reader has not committed.
     pub(in crate::flow) fn backlog(&self, reader: usize) -> usize {
-        let state = self.lock();
+        let state = self.state.locked();
         let reader = &state.readers[reader];
         usize::try_from(state.in_flight(reader)).unwrap_or(usize::MAX)
     }
 
     /// Returns how many more items fit into the fullest link.
     pub(super) fn free_capacity(&self) -> usize {
-        let state = self.lock();
+        let state = self.state.locked();
         let free = state.readers.iter().map(|reader| reader.capacity.saturating_sub(state.in_flight(reader)));
         free.min().and_then(|free| usize::try_from(free).ok()).unwrap_or(usize::MAX)
     }
@@ -228,7 +224,7 @@ impl LedgerIndex {
             // Register before checking, so that no notification is lost.
             let progress = self.progress.notified();
             {
-                let state = self.lock();
+                let state = self.state.locked();
                 if let Some(error) = &state.error {
                     return Err(error.clone());
                 }
@@ -249,7 +245,7 @@ impl LedgerIndex {
         loop {
             let progress = self.progress.notified();
             {
-                let state = self.lock();
+                let state = self.state.locked();
                 match &state.error {
                     Some(error) => return Err(error.clone()),
                     None if state.unflushed_bytes == 0 => return Ok(()),

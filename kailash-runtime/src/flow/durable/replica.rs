@@ -8,11 +8,11 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use bytes::Bytes;
-use kailash_core::{Result, RunId};
+use kailash_core::{Result, RunId, locks::MutexExt};
 use tokio::sync::{Notify, watch};
 
 use super::{
@@ -60,13 +60,9 @@ impl LedgerReplica {
         Arc::new(Self { output, state, committed, wakeup: Arc::clone(wakeup) })
     }
 
-    fn lock(&self) -> MutexGuard<'_, ReplicaState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the first record that has not arrived.
     pub(in crate::flow) fn next_record(&self) -> u64 {
-        self.lock().next_record
+        self.state.locked().next_record
     }
 
     /// Returns the committed offset of the consumer. It has no checksum, which earlier releases would not echo.
@@ -76,7 +72,7 @@ impl LedgerReplica {
 
     /// Returns the newest record that the consumer has received.
     pub(in crate::flow) fn last_record(&self) -> Option<RecordId> {
-        match self.lock().batches.back() {
+        match self.state.locked().batches.back() {
             Some(batch) => Some(RecordId { index: batch.index(), checksum: batch.checksum? }),
             None => self.committed.borrow().last_record(),
         }
@@ -84,7 +80,7 @@ impl LedgerReplica {
 
     /// Discards all records and restarts at `offset`, because the remote ledger was replaced.
     pub(in crate::flow) fn reset(&self, offset: LedgerOffset) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         (state.flow, state.next_record, state.reset_offset) = (offset.flow, offset.record, Some(offset));
         (state.batches, state.ended) = (VecDeque::new(), false);
         self.committed.send_replace(offset);
@@ -94,7 +90,7 @@ impl LedgerReplica {
 
     /// Returns the offset at which the consumer must resume, once after each [reset](Self::reset).
     pub(super) fn take_reset(&self) -> Option<LedgerOffset> {
-        self.lock().reset_offset.take()
+        self.state.locked().reset_offset.take()
     }
 
     /// Waits until the consumer has committed all received records.
@@ -118,7 +114,9 @@ impl LedgerReplica {
     /// Waits until the buffer has space for more records.
     pub(in crate::flow) async fn wait_for_capacity(&self) {
         let mut committed = self.committed.subscribe();
-        while self.lock().batches.iter().map(|batch| batch.bytes()).sum::<usize>() > MAX_BUFFERED_BYTES {
+        while self.state.locked().batches.iter().map(|batch| batch.bytes()).sum::<usize>()
+            > MAX_BUFFERED_BYTES
+        {
             // This cannot fail, because `self` owns the sender.
             drop(committed.changed().await);
         }
@@ -129,7 +127,7 @@ impl LedgerReplica {
     /// # Errors
     /// A record cannot be decoded.
     pub(in crate::flow) fn append(&self, records: &[Bytes]) -> Result<()> {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         let batches = LedgerBatch::decode_all(state.next_record, records)?;
         state.next_record += batches.len() as u64;
         state.batches.extend(batches);
@@ -140,13 +138,13 @@ impl LedgerReplica {
 
     /// Marks the end of the ledger.
     pub(in crate::flow) fn end(&self) {
-        self.lock().ended = true;
+        self.state.locked().ended = true;
         self.wakeup.notify_waiters();
     }
 
     /// Returns the batch at `offset`, if it has arrived.
     pub(super) fn batch(&self, offset: LedgerOffset) -> Option<Arc<LedgerBatch>> {
-        let state = self.lock();
+        let state = self.state.locked();
         let first = state.next_record - state.batches.len() as u64;
         let position = usize::try_from(offset.record.checked_sub(first)?).ok()?;
         state.batches.get(position).filter(|_| state.flow == offset.flow).cloned()
@@ -154,13 +152,13 @@ impl LedgerReplica {
 
     /// Whether the ledger ends at `offset`.
     pub(super) fn has_ended_at(&self, offset: LedgerOffset) -> bool {
-        let state = self.lock();
+        let state = self.state.locked();
         state.ended && (state.flow, state.next_record) == (offset.flow, offset.record)
     }
 
     /// Records that the consumer has committed `offset`, and frees the records before it.
     pub(super) fn commit(&self, offset: LedgerOffset) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         if offset.flow != state.flow {
             return;
         }
@@ -171,7 +169,7 @@ impl LedgerReplica {
     /// Returns the number of received items that the consumer has not committed.
     pub(in crate::flow) fn backlog(&self) -> usize {
         let offset = self.committed_offset();
-        let state = self.lock();
+        let state = self.state.locked();
         let count_items = |batch: &Arc<LedgerBatch>| {
             let skipped = if batch.index() == offset.record { offset.item as usize } else { 0 };
             batch.items.iter().skip(skipped).filter(|(output, _)| *output == self.output).count()

@@ -3,12 +3,13 @@
 use std::{
     path::{Path, PathBuf},
     process::Command,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use kailash_core::{
     Error, Map, Result, Text, Value, Workflow,
     format::write,
+    locks::MutexExt,
     validate::Issues,
     workflow::{Dialect, Params},
 };
@@ -139,10 +140,6 @@ pub(super) struct SupervisorState {
 }
 
 impl SupervisorState {
-    fn lock(&self) -> MutexGuard<'_, Vec<IsolatedNodeState>> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the first command for every process.
     pub(super) fn start_command(&self) -> ParentCommand {
         let document = self.document.clone();
@@ -151,14 +148,14 @@ impl SupervisorState {
     }
 
     pub(super) fn update_stats(&self, (stats, ages): (NodeStats, ItemAges)) {
-        if let Some(node) = self.lock().iter_mut().find(|node| node.stats.node == stats.node) {
+        if let Some(node) = self.nodes.locked().iter_mut().find(|node| node.stats.node == stats.node) {
             (node.stats, node.ages) = (stats, ages);
         }
     }
 
     /// Records that the nodes of a process have ended. The flow ends with the last of them.
     pub(super) fn record_ended(&self, lead: &str, mut results: Map, is_finished: bool) {
-        let mut nodes = self.lock();
+        let mut nodes = self.nodes.locked();
         for node in nodes.iter_mut().filter(|node| *node.lead == *lead) {
             node.outcome = Some((std::mem::take(&mut results), is_finished));
         }
@@ -207,7 +204,7 @@ impl IsolatedFlow {
             joined.map_err(|error| Error::internal(format!("a flow task failed: {error}")))??;
         }
         let mut results = Map::new();
-        for node in &mut *self.control.0.lock() {
+        for node in &mut *self.control.0.nodes.locked() {
             let (outputs, _) = node.outcome.as_mut().ok_or_else(cancelled)?;
             results.extend(std::mem::take(outputs));
         }
@@ -236,18 +233,22 @@ impl IsolatedControl {
     /// Whether all nodes have finished, so that no work remains for another start.
     #[must_use]
     pub fn has_ended(&self) -> bool {
-        self.0.lock().iter().all(|node| node.outcome.as_ref().is_some_and(|(_, is_finished)| *is_finished))
+        self.0
+            .nodes
+            .locked()
+            .iter()
+            .all(|node| node.outcome.as_ref().is_some_and(|(_, is_finished)| *is_finished))
     }
 
     /// Returns the last reported statistics of all nodes, in workflow order.
     #[must_use]
     pub fn stats(&self) -> Vec<NodeStats> {
-        self.0.lock().iter().map(|node| node.stats.clone()).collect()
+        self.0.nodes.locked().iter().map(|node| node.stats.clone()).collect()
     }
 
     /// Returns the last reported ages of the items that each node has received, in workflow order.
     #[must_use]
     pub fn ages(&self) -> Vec<ItemAges> {
-        self.0.lock().iter().map(|node| node.ages.clone()).collect()
+        self.0.nodes.locked().iter().map(|node| node.ages.clone()).collect()
     }
 }

@@ -7,10 +7,10 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
-use kailash_core::{node::Item, workflow::Link};
+use kailash_core::{locks::MutexExt, node::Item, workflow::Link};
 use tokio::sync::{Notify, watch};
 
 use super::protocol::Credit;
@@ -56,14 +56,10 @@ impl RemoteLinkBuffer {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, BufferState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Removes up to `max` items, and returns them with the number of items dropped before them. Returns `None` if the
     /// buffer is empty.
     pub(in crate::flow) fn take(&self, max: usize) -> Option<(Vec<Item>, u64)> {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         let batch = if state.items.is_empty() {
             state.has_demand = true;
             None
@@ -96,18 +92,18 @@ impl RemoteLinkBuffer {
 
     /// Whether the buffer is empty and the link has ended.
     pub(in crate::flow) fn has_ended(&self) -> bool {
-        let state = self.lock();
+        let state = self.state.locked();
         state.ended && state.items.is_empty()
     }
 
     /// Returns the number of buffered items.
     pub(in crate::flow) fn len(&self) -> usize {
-        self.lock().items.len()
+        self.state.locked().items.len()
     }
 
     /// Returns the number of received items.
     pub(super) fn received(&self) -> u64 {
-        self.lock().received
+        self.state.locked().received
     }
 
     /// Subscribes to the granted credit.
@@ -123,7 +119,7 @@ impl RemoteLinkBuffer {
 
     /// Starts a connection whose first item has the sequence number `next`.
     pub(super) fn resume_at(&self, next: u64) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         state.received = next;
         self.credit.send_replace(Credit { received: next, limit: next });
         self.grant_credit(&mut state);
@@ -138,7 +134,7 @@ impl RemoteLinkBuffer {
 
     /// Appends `items`, whose encoded size is `bytes`. The sender dropped `dropped` items before them.
     pub(super) fn push(&self, items: Vec<Item>, dropped: u64, bytes: usize) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         state.unacked_bytes += bytes;
         state.received = state.received.saturating_add(items.len() as u64);
         state.dropped = state.dropped.saturating_add(dropped);
@@ -150,7 +146,7 @@ impl RemoteLinkBuffer {
 
     /// Marks the end of the link.
     pub(super) fn end(&self) {
-        self.lock().ended = true;
+        self.state.locked().ended = true;
         self.wakeup.notify_waiters();
     }
 }

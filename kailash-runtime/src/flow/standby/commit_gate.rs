@@ -6,10 +6,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use kailash_core::{Error, Result, log::SegmentLog};
+use kailash_core::{Error, Result, locks::MutexExt, log::SegmentLog};
 use tokio::sync::Notify;
-
-use super::lock;
 
 /// The size of the recent records of a ledger that stay in memory for standbys that have not read them.
 const MAX_TAIL_BYTES: usize = 8 << 20;
@@ -95,12 +93,12 @@ impl CommitGate {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, GateState> {
-        lock(&self.state)
+        self.state.locked()
     }
 
     /// Applies `change`, and releases the checkpoints that it lets pass.
     pub(super) fn update(&self, change: impl FnOnce(&mut GateState)) {
-        let _in_order = lock(&self.releasing);
+        let _in_order = self.releasing.locked();
         let released = {
             let mut state = self.lock();
             change(&mut state);

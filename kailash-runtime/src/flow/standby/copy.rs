@@ -18,6 +18,7 @@ use std::{
 
 use kailash_core::{
     Error, ErrorKind, Result, RunId, Text,
+    locks::MutexExt,
     log::{Appended, Disk, Folder, RESTORED_MARK, SegmentLog, disk_error},
 };
 use tokio::{
@@ -25,7 +26,7 @@ use tokio::{
     time::Instant,
 };
 
-use super::{blocking, fenced, lock};
+use super::{blocking, fenced};
 use crate::{
     flow::durable::{RecoveredCheckpoint, folder_error, hash_of, open_log},
     task,
@@ -238,7 +239,7 @@ impl PartCopy {
 
 impl LedgerCopy {
     fn load(&self) -> Result<()> {
-        let mut loaded = lock(&self.loaded);
+        let mut loaded = self.loaded.locked();
         let mut state = loaded.take().map_or_else(RecoveredCheckpoint::with_stage_state, |(state, _)| state);
         state.advance(&self.log)?;
         *loaded = Some((state, Instant::now()));
@@ -247,7 +248,7 @@ impl LedgerCopy {
 
     /// Removes the loaded state. Blocks while it is being loaded.
     pub(super) fn take_loaded(&self) -> Option<RecoveredCheckpoint> {
-        lock(&self.loaded).take().map(|(state, _)| state)
+        self.loaded.locked().take().map(|(state, _)| state)
     }
 
     /// Frees the loaded state if it has not been used for a while.

@@ -8,9 +8,8 @@ use std::{
     time::Duration,
 };
 
+use kailash_core::locks::MutexExt;
 use tokio::time::Instant;
-
-use super::lock;
 
 /// How much unused time a limited transfer may make up for. Timers fire late, which would otherwise lower the rate.
 const MAX_BURST: Duration = Duration::from_millis(20);
@@ -64,7 +63,7 @@ impl TransferMeter {
     pub(super) async fn admit(&self, wire: usize, content: usize) {
         if let Some(limit) = self.bytes_per_s {
             let due = {
-                let mut paid_until = lock(&self.paid_until);
+                let mut paid_until = self.paid_until.locked();
                 let now = Instant::now();
                 let start = (*paid_until).max(now.checked_sub(MAX_BURST).unwrap_or(now));
                 *paid_until = start + Duration::from_secs_f64(wire as f64 / limit as f64);

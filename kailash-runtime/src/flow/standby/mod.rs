@@ -47,7 +47,3 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + '
 fn fenced() -> Error {
     Error::new(ErrorKind::Unavailable, "flow.fenced", "a later epoch of this part has begun")
 }
-
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use kailash_core::{Error, ErrorKind, Result, Retry};
+use kailash_core::{Error, ErrorKind, Result, Retry, locks::MutexExt};
 use tokio::{
     io::{AsyncRead, AsyncWrite, BufReader, split},
     sync::{mpsc, oneshot},
@@ -21,7 +21,6 @@ use super::{
     chunk::write_with_progress,
     commit_gate::{CHUNK_BYTES, CommitGate, StandbyProgress},
     divergence::adjustment,
-    lock,
     protocol::{Adjustment, FORMAT, OwnerMessage, RecordsHeader, StandbyMessage, refusal, unexpected},
     read_chunk, write_chunk,
 };
@@ -68,7 +67,7 @@ impl Standby {
 
     /// Sets the meter of the following records.
     pub fn set_meter(&self, meter: Option<Arc<TransferMeter>>) {
-        *lock(&self.meter) = meter;
+        *self.meter.locked() = meter;
     }
 
     /// Returns whether the standby is awaited, and has everything that was released.
@@ -110,7 +109,7 @@ impl Standby {
         let _hold = self.gate.hold_purges();
         self.catch_up().await;
         let ended = || refusal("link.broken", "the session with the standby has ended");
-        let (requests, firsts) = lock(&self.session).clone().ok_or_else(ended)?;
+        let (requests, firsts) = self.session.locked().clone().ok_or_else(ended)?;
         let ranges: Vec<_> = {
             let state = self.gate.lock();
             let stored = state.standbys[&self.id].stored.iter().enumerate().filter(|_| verify);
@@ -202,7 +201,7 @@ impl Standby {
             let (firsts, next): (_, Vec<_>) =
                 positions.iter().map(|position| (position.first, position.next)).unzip();
             let (sender, requests) = mpsc::unbounded_channel();
-            *lock(&self.session) = Some((sender, firsts));
+            *self.session.locked() = Some((sender, firsts));
             let stored = next.clone();
             self.update(|progress| {
                 (progress.stored, progress.is_complete, progress.is_connected) = (stored, is_complete, true);
@@ -232,7 +231,7 @@ impl Standby {
                 }
                 StandbyMessage::Prepared(hash) => {
                     // The caller may have stopped waiting.
-                    drop(lock(prepared).take().map(|reply| reply.send(hash)));
+                    drop(prepared.locked().take().map(|reply| reply.send(hash)));
                     self.gate.appended.notify_waiters();
                 }
                 _ => return Err(unexpected("an invalid reply")),
@@ -256,7 +255,7 @@ impl Standby {
                 let first = *next;
                 (*next, is_idle) = (first + records.len() as u64, false);
                 let message = OwnerMessage::Records(header);
-                let meter = lock(&self.meter).clone();
+                let meter = self.meter.locked().clone();
                 let on_progress = || {
                     // Later chunks only fill a socket buffer, which says nothing about the standby.
                     if self.gate.lock().standbys[&self.id].stored[number] >= first {
@@ -266,11 +265,11 @@ impl Standby {
                 write_with_progress(writer, &message, records, meter.as_deref(), on_progress).await?;
             }
             // One request at a time, so that each reply belongs to the last one.
-            let may_request = lock(prepared).is_none();
+            let may_request = prepared.locked().is_none();
             tokio::select! {
                 biased;
                 Some((ranges, reply)) = requests.recv(), if may_request => {
-                    *lock(prepared) = Some(reply);
+                    *prepared.locked() = Some(reply);
                     write_chunk(writer, &OwnerMessage::Prepare(ranges), Vec::new(), None).await?;
                 }
                 () = std::future::ready(()), if !is_idle => {}
@@ -335,7 +334,7 @@ struct SessionGuard<'s>(&'s Standby);
 
 impl Drop for SessionGuard<'_> {
     fn drop(&mut self) {
-        *lock(&self.0.session) = None;
+        *self.0.session.locked() = None;
         self.0.update(|progress| progress.is_connected = false);
     }
 }

@@ -2,10 +2,10 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
-use kailash_core::{ErrorKind, Event, RunId, RunStatus, Text, event::EventKind};
+use kailash_core::{ErrorKind, Event, RunId, RunStatus, Text, event::EventKind, locks::MutexExt};
 use tracing::{Dispatch, Id, Level, Span, debug_span, dispatcher, field::Empty, level_filters::LevelFilter};
 
 use super::{SpanLimit, TimedSpan};
@@ -80,19 +80,19 @@ impl RunSpans {
 
     /// Returns the span of the run, which is disabled after its end.
     pub(crate) fn root(&self) -> Span {
-        self.lock().as_ref().map_or_else(Span::none, |open| open.root.span.clone())
+        self.0.open.locked().as_ref().map_or_else(Span::none, |open| open.root.span.clone())
     }
 
     /// Returns the span of the running attempt at `unit`.
     #[must_use]
     pub fn node(&self, unit: &str) -> Option<Span> {
-        Some(self.lock().as_ref()?.nodes.get(unit)?.span.clone())
+        Some(self.0.open.locked().as_ref()?.nodes.get(unit)?.span.clone())
     }
 
     /// Starts or ends the spans that `event` concerns.
     pub fn on_event(&self, event: &Event) {
         let Some(unit) = &event.unit else { return self.on_run_event(&event.what) };
-        if let Some(open) = self.lock().as_mut() {
+        if let Some(open) = self.0.open.locked().as_mut() {
             dispatcher::with_default(&self.0.subscriber, || open.on_node_event(unit, event));
         }
     }
@@ -104,12 +104,8 @@ impl RunSpans {
             EventKind::RunSuspended { .. } => (RunStatus::Suspended, None),
             _ => return,
         };
-        let Some(open) = self.lock().take() else { return };
+        let Some(open) = self.0.open.locked().take() else { return };
         dispatcher::with_default(&self.0.subscriber, || open.end(status, duration_ms));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<OpenSpans>> {
-        self.0.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,8 +1,9 @@
 //! The worker pool: assigns calls to workers and evicts idle ones.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
+use kailash_core::locks::MutexExt;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OnceCell, Semaphore};
 use tokio::time::Instant;
@@ -135,7 +136,7 @@ impl PythonPool {
 
 impl Inner {
     fn state(&self) -> MutexGuard<'_, PoolState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.locked()
     }
 
     /// Takes the most recently used idle worker of this kind. If there is none, frees capacity for a new one.

@@ -11,7 +11,7 @@ use std::{
     collections::HashMap,
     fmt,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
@@ -20,6 +20,7 @@ use std::{
 use kailash_core::{
     Error, ErrorKind, Result, Retry, Text,
     exec::{Jitter, Monotonic, RetryPolicy},
+    locks::MutexExt,
 };
 use reqwest::{StatusCode, Url};
 use tokio::time::Instant;
@@ -63,10 +64,6 @@ struct LimiterQueue {
     head_lock: tokio::sync::Mutex<()>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Default for RateLimits {
     fn default() -> Self {
         Self(Arc::new(Inner { started: Instant::now(), keys: Mutex::default() }))
@@ -86,7 +83,7 @@ impl RateLimits {
     }
 
     fn key(&self, name: &str) -> Arc<KeyEntry> {
-        let mut keys = lock(&self.0.keys);
+        let mut keys = self.0.keys.locked();
         if let Some(key) = keys.get(name) {
             return Arc::clone(key);
         }
@@ -99,7 +96,7 @@ impl RateLimits {
 
     #[cfg(test)]
     pub(super) fn key_count(&self) -> usize {
-        lock(&self.0.keys).len()
+        self.0.keys.locked().len()
     }
 
     /// Waits until `limit` admits a request. Returns the time waited.
@@ -113,7 +110,7 @@ impl RateLimits {
         let ahead = queue.waiting.fetch_add(1, Ordering::Relaxed);
         let _queue_guard = QueueGuard(&queue.waiting);
         let pause = key.remaining_pause(started);
-        let expected = pause.saturating_add(lock(&queue.limiter).wait_time(started.after(pause), ahead));
+        let expected = pause.saturating_add(queue.limiter.locked().wait_time(started.after(pause), ahead));
         if expected > max_wait {
             return Err(rate_limited_error(name, expected, max_wait));
         }
@@ -123,7 +120,7 @@ impl RateLimits {
                 let now = self.now();
                 let pause = key.remaining_pause(now);
                 let wait =
-                    if pause.is_zero() { lock(&queue.limiter).try_acquire(now).err() } else { Some(pause) };
+                    if pause.is_zero() { queue.limiter.locked().try_acquire(now).err() } else { Some(pause) };
                 let waited = now.saturating_since(started);
                 match wait {
                     None => return Ok(waited),
@@ -146,7 +143,7 @@ impl RateLimits {
         let is_throttled = status == StatusCode::TOO_MANY_REQUESTS
             || status == StatusCode::SERVICE_UNAVAILABLE && retry_after.is_some();
         let key = self.key(name);
-        let mut state = lock(&key.0);
+        let mut state = key.0.locked();
         if !is_throttled {
             state.rejections = 0;
             return;
@@ -178,17 +175,17 @@ impl KeyEntry {
             waiting: AtomicUsize::new(0),
             head_lock: tokio::sync::Mutex::default(),
         };
-        Arc::clone(lock(&self.0).queues.entry(limit).or_insert_with(|| Arc::new(new())))
+        Arc::clone(self.0.locked().queues.entry(limit).or_insert_with(|| Arc::new(new())))
     }
 
     /// Returns the remaining time for which all requests are paused.
     fn remaining_pause(&self, now: Monotonic) -> Duration {
-        lock(&self.0).paused_until.saturating_since(now)
+        self.0.locked().paused_until.saturating_since(now)
     }
 
     fn is_idle(&self, now: Monotonic) -> bool {
-        let state = lock(&self.0);
-        state.paused_until <= now && state.queues.values().all(|queue| lock(&queue.limiter).is_idle(now))
+        let state = self.0.locked();
+        state.paused_until <= now && state.queues.values().all(|queue| queue.limiter.locked().is_idle(now))
     }
 }
 

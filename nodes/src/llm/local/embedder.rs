@@ -2,11 +2,11 @@
 
 use std::{
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 use async_trait::async_trait;
-use kailash_core::{Error, Result, Services};
+use kailash_core::{Error, Result, Services, locks::MutexExt};
 use tokio::sync::{Mutex as AsyncMutex, OnceCell};
 
 use super::{encoder::SentenceEncoder, source};
@@ -65,7 +65,7 @@ impl LocalEmbedder {
     }
 
     fn slots(&self) -> MutexGuard<'_, Vec<(String, EncoderSlot)>> {
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+        self.slots.locked()
     }
 
     /// Returns the slot of `model`, and makes it the most recently used.

@@ -3,10 +3,10 @@
 use std::{
     collections::HashMap,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
-use kailash_core::{Error, ErrorKind, Map, Result, Text};
+use kailash_core::{Error, ErrorKind, Map, Result, Text, locks::MutexExt};
 use tokio::time::Instant;
 
 use super::file::{AppendResult, AuditFile, VerifyResult, verify};
@@ -31,7 +31,7 @@ impl AuditLogs {
     /// Appends a record to the log at `path`. Blocks.
     pub(super) fn append(&self, path: &Path, record: &Map, key: &Text) -> Result<AppendResult> {
         let writer = self.writer(path)?;
-        let mut file = lock(&writer);
+        let mut file = writer.locked();
         if !file.as_ref().is_some_and(AuditFile::is_current) {
             // Release the lock of the old handle before the new one acquires it.
             *file = None;
@@ -47,7 +47,7 @@ impl AuditLogs {
             return Err(Error::io(path, std::io::ErrorKind::NotFound.into()));
         }
         let writer = self.writer(path)?;
-        let file = lock(&writer);
+        let file = writer.locked();
         match file.as_ref() {
             Some(file) => file.verify(expected),
             None => verify(path, expected),
@@ -66,7 +66,7 @@ impl AuditLogs {
                 folder.join(path.file_name().unwrap_or_default())
             }
         };
-        let mut entries = lock(&self.0);
+        let mut entries = self.0.locked();
         if !entries.contains_key(&resolved) && entries.len() >= MAX_OPEN_LOGS {
             evict_idle(&mut entries)?;
         }
@@ -88,8 +88,4 @@ fn evict_idle(entries: &mut HashMap<PathBuf, WriterEntry>) -> Result<()> {
     })?;
     entries.remove(&oldest);
     Ok(())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,13 +1,14 @@
 //! The cache of a host, shared by its nodes and runs.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
 use kailash_core::{
     Error, ErrorKind, Retry, Text, Value,
     exec::{Clock, Monotonic, SystemClock},
+    locks::MutexExt,
 };
 
 use super::lru::LruCache;
@@ -68,7 +69,7 @@ impl Cache {
 
     /// Locks the entries and returns them with the current time.
     pub(super) fn lock(&self) -> (MutexGuard<'_, LruCache>, Monotonic) {
-        let entries = self.0.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.0.entries.locked();
         (entries, self.0.clock.monotonic())
     }
 }

@@ -2,10 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
-use kailash_core::{Error, ErrorKind, Result, Retry};
+use kailash_core::{Error, ErrorKind, Result, Retry, locks::MutexExt};
 
 use super::{Family, MetricKind, Sample, Series, text};
 
@@ -83,7 +83,7 @@ impl NodeMetrics {
     /// Applies an update and returns the new value.
     pub(super) fn record(&self, update: MetricUpdate<'_>) -> Result<Sample> {
         let limits = self.0.limits;
-        let mut metrics = self.lock();
+        let mut metrics = self.0.metrics.locked();
         if !metrics.contains_key(update.name) {
             if metrics.len() >= limits.max_metrics {
                 return Err(cardinality_error(format!(
@@ -126,7 +126,7 @@ impl NodeMetrics {
     /// Returns a snapshot of all metrics, sorted by name.
     #[must_use]
     pub fn snapshot(&self) -> Vec<Family> {
-        let metrics = self.lock();
+        let metrics = self.0.metrics.locked();
         let family = |(name, metric): (&String, &MetricEntry)| Family {
             name: name.clone(),
             kind: metric.kind,
@@ -140,10 +140,6 @@ impl NodeMetrics {
     #[must_use]
     pub fn to_prometheus(&self) -> String {
         text::render(&self.snapshot())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, MetricEntry>> {
-        self.0.metrics.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,11 +2,11 @@
 
 use std::{
     fmt::Display,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
-use kailash_core::{Error, ErrorKind, Retry};
+use kailash_core::{Error, ErrorKind, Retry, locks::MutexExt};
 use tokio::time::Instant;
 
 use crate::host::metrics::HubMetrics;
@@ -58,7 +58,7 @@ impl FailureReporter {
 
     fn report(&self, state: &str, cause: &dyn Display) -> Error {
         self.metrics().storage_errors.inc();
-        let mut logged = self.0.1.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.0.1.locked();
         if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
             *logged = Some(Instant::now());
             tracing::error!(%cause, "the hub's database {state}");

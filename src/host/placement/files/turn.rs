@@ -6,10 +6,10 @@
 use std::{
     collections::HashMap,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Mutex, Weak},
 };
 
-use kailash_core::{Error, ErrorKind, Result};
+use kailash_core::{Error, ErrorKind, Result, locks::MutexExt};
 use kailash_runtime::task;
 use tokio_util::sync::CancellationToken;
 
@@ -24,7 +24,7 @@ pub(super) struct Turns(Arc<Mutex<FolderLocks>>);
 
 impl Turns {
     pub(super) fn take(&self, folder: MoveFolder) -> Turn {
-        let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locks = self.0.locked();
         locks.retain(|_, (lock, _)| lock.strong_count() > 0);
         let previous = locks.get(&folder.path).and_then(|(lock, ended)| {
             ended.cancel();
@@ -38,7 +38,7 @@ impl Turns {
 
     /// Calls `operation` unless a folder below `parent` is in use. No turn starts meanwhile.
     pub(super) fn unless_in_use(&self, parent: &Path, operation: impl FnOnce() -> Result<()>) -> Result<()> {
-        let locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let locks = self.0.locked();
         let is_in_use =
             locks.iter().any(|(path, (lock, _))| path.starts_with(parent) && lock.strong_count() > 0);
         if is_in_use { Ok(()) } else { operation() }
@@ -62,7 +62,7 @@ impl Turn {
         let lock = Arc::clone(&self.lock);
         let ended = self.ended.clone();
         blocking(move || {
-            let _exclusive = lock.lock().unwrap_or_else(PoisonError::into_inner);
+            let _exclusive = lock.locked();
             check_turn(&ended)?;
             operation(&folder, &ended)
         })

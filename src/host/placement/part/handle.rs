@@ -9,6 +9,7 @@ use std::{
 use kailash_core::{
     Error, ErrorKind, Map, Result, SyncBox, Text,
     exec::{Clock, SystemClock},
+    locks::MutexExt,
 };
 use kailash_edge::orchestration::{CopyState, PartId};
 use kailash_runtime::{FlowControl, NodeStats, standby::PartCopy};
@@ -20,7 +21,6 @@ use tokio::{
 use super::{
     super::{
         agent::Agent,
-        lock,
         protocol::{PartActivity, PartReport},
     },
     nodes::StopRequest,
@@ -96,7 +96,7 @@ impl PartHandle {
     /// Adds an event to the host's log and to that of the flow.
     pub(super) fn log(&self, event: String) {
         tracing::info!(part = %self.id, event, "a part of a placed flow changed");
-        let mut log = lock(&self.log);
+        let mut log = self.log.locked();
         if log.len() == MAX_LOG_ENTRIES {
             log.pop_front();
         }
@@ -138,7 +138,7 @@ impl PartHandle {
         let state_bytes = self.bytes();
         let nodes = self.stats().into_iter().map(Into::into).collect();
         let id = self.id.clone();
-        let log = lock(&self.log).clone().into();
+        let log = self.log.locked().clone().into();
         let snapshot = self.snapshot.borrow();
         let activity = snapshot.activity.clone();
         let results = snapshot.results.clone();
@@ -149,7 +149,8 @@ impl PartHandle {
     pub(super) async fn hand_over(&self, to: Text, migration: Option<Text>, forces: bool) -> Result<Instant> {
         let stop = StopRequest { limit: Duration::from_secs(if forces { 2 } else { 10 }), forces };
         let (reply, result) = oneshot::channel();
-        *lock(&self.request) = Some(HandOverRequest { to, migration, stop, made_at: Instant::now(), reply });
+        *self.request.locked() =
+            Some(HandOverRequest { to, migration, stop, made_at: Instant::now(), reply });
         self.wake();
         result.await.unwrap_or_else(|_| Err(interrupted(&self.id, "its host has given it up")))
     }

@@ -2,11 +2,12 @@
 
 use std::{
     collections::HashMap,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
 };
 
 use kailash_core::{
-    Error, ErrorKind, Result, Retry, Text, Value, Workflow, format::document_of, validate::Issues,
+    Error, ErrorKind, Result, Retry, Text, Value, Workflow, format::document_of, locks::MutexExt,
+    validate::Issues,
 };
 use kailash_nodes::pipeline::{self, Includes};
 use kailash_runtime::task;
@@ -121,7 +122,7 @@ impl DocumentVersions {
     }
 
     fn staged(&self) -> MutexGuard<'_, HashMap<Text, (Text, Text, Workflow)>> {
-        self.staged.lock().unwrap_or_else(PoisonError::into_inner)
+        self.staged.locked()
     }
 }
 

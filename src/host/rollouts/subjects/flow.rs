@@ -2,12 +2,12 @@
 
 use std::{
     collections::HashMap,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
     time::{Duration, Instant},
 };
 
 use async_trait::async_trait;
-use kailash_core::{Error, Map, Result, Text, Value};
+use kailash_core::{Error, Map, Result, Text, Value, locks::MutexExt};
 use kailash_edge::desired::CallSample;
 
 use super::document::{DocumentKind, DocumentVersions};
@@ -79,7 +79,7 @@ impl FlowSubject {
     }
 
     fn samplers(&self) -> MutexGuard<'_, HashMap<Text, VersionSampler>> {
-        self.samplers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.samplers.locked()
     }
 }
 

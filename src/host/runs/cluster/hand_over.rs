@@ -8,7 +8,7 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
-use kailash_core::{Error, ErrorKind, Result, RunId, RunStatus, Text, exec::TAKEN_OVER};
+use kailash_core::{Error, ErrorKind, Result, RunId, RunStatus, Text, exec::TAKEN_OVER, locks::MutexExt};
 use kailash_edge::coordination::Journals;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -36,7 +36,7 @@ impl Runs {
     /// # Errors
     /// Code `migration.journal` if this host has the run, but the cluster does not have its journal.
     pub(in crate::host) async fn can_hand_over(&self, run: RunId) -> Result<bool> {
-        if !self.is_in_cluster() && !self.lock().table.is_open(run) {
+        if !self.is_in_cluster() && !self.0.state.locked().table.is_open(run) {
             return Ok(false);
         }
         let cluster = self.shared_storage(run)?;
@@ -44,13 +44,13 @@ impl Runs {
         match cluster.journals.last_driver(run)? {
             Some(host) => Ok(host == cluster.journals.host() && !cluster.has_ended(run).await?),
             // Its first record is still in flight.
-            None => Ok(self.lock().active.contains_key(&run)),
+            None => Ok(self.0.state.locked().active.contains_key(&run)),
         }
     }
 
     /// Waits until the cluster has the records of a run so far.
     pub(in crate::host) async fn flush_journal(&self, run: RunId) {
-        let active = self.lock().active.get(&run).cloned();
+        let active = self.0.state.locked().active.get(&run).cloned();
         if let Some(active) = active
             && active.control.recorded().await.is_err()
         {
@@ -113,7 +113,7 @@ impl Runs {
             let mut changed = pin!(self.0.changed.notified());
             changed.as_mut().enable();
             {
-                let mut state = self.lock();
+                let mut state = self.0.state.locked();
                 let status = state.table.get(run).map(|summary| summary.status);
                 if let Some(active) = state.active.get_mut(&run) {
                     active.control.suspend()?;
@@ -187,7 +187,7 @@ impl Runs {
             let mut changed = pin!(self.0.changed.notified());
             changed.as_mut().enable();
             let (status, active) = {
-                let state = self.lock();
+                let state = self.0.state.locked();
                 (state.table.get(run).ok_or_else(|| unknown(run))?.status, state.active.get(&run).cloned())
             };
             if let Some(active) = active {

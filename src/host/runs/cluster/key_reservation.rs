@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use kailash_core::{Error, ErrorKind, Result, Retry, RunId};
+use kailash_core::{Error, ErrorKind, Result, Retry, RunId, locks::MutexExt};
 use kailash_runtime::task;
 
 use super::{ClusterStorage, remote_runs::BATCH_DELAY};
@@ -14,8 +14,8 @@ const FIRST_RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 impl ClusterStorage {
     /// Reserves an idempotency key for `run` in the cluster. Returns the run that already holds it, if any.
     pub(super) async fn reserve(&self, runs: &Runs, run: RunId, key: SubmitKey) -> Result<Option<RunId>> {
-        runs.lock().reserving.insert(run);
-        if let Some(first) = runs.lock().table.run_for_key(key)? {
+        runs.0.state.locked().reserving.insert(run);
+        if let Some(first) = runs.0.state.locked().table.run_for_key(key)? {
             return Ok(Some(first));
         }
         let scope = format!("{:032x}", key.scope);
@@ -58,7 +58,7 @@ impl ClusterStorage {
 impl Runs {
     /// Returns whether no task on this host is about to write the first record of a run.
     pub(super) fn will_never_start(&self, run: RunId) -> bool {
-        let state = self.lock();
+        let state = self.0.state.locked();
         let has_ended = state.table.get(run).is_none_or(|summary| summary.status.is_end());
         has_ended && !state.active.contains_key(&run) && !state.reserving.contains(&run)
     }

@@ -3,6 +3,7 @@
 use kailash_core::{
     Error, ErrorKind, Result, Retry, RunId, RunStatus,
     exec::{TAKEN_OVER, Timestamp},
+    locks::MutexExt,
     node::BoxFuture,
 };
 use kailash_edge::coordination::{RunDriver, RunOwner, RunRequest};
@@ -64,7 +65,7 @@ impl ClusterStorage {
     pub(super) async fn release(&self, runs: &Runs, run: RunId) {
         let release = async {
             let records = self.journals.status(run)?.map_or(0, |ownership| ownership.records);
-            runs.lock().incompatible.insert(run, records);
+            runs.0.state.locked().incompatible.insert(run, records);
             self.journals.leave(run).await
         };
         if let Err(error) = release.await {

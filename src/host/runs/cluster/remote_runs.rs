@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use kailash_core::{Result, Retry, RunId, RunStatus, Text, exec::Timestamp};
+use kailash_core::{Result, Retry, RunId, RunStatus, Text, exec::Timestamp, locks::MutexExt};
 use kailash_edge::coordination::{ChangedRuns, Coordinator, Journals, RunOwner};
 use tokio_util::sync::CancellationToken;
 
@@ -128,7 +128,8 @@ impl Runs {
 
     /// Abandons all active runs, because they cannot be journaled. They resume on a host that has a quorum.
     fn abandon_active_runs(&self) {
-        let active: Vec<_> = self.lock().active.values().map(|active| active.control.clone()).collect();
+        let active: Vec<_> =
+            self.0.state.locked().active.values().map(|active| active.control.clone()).collect();
         if active.is_empty() {
             return;
         }
@@ -141,7 +142,7 @@ impl Runs {
 
     /// Returns whether another host has driven the run since the last refresh.
     fn has_run_elsewhere(&self, run: RunId, records: u64) -> bool {
-        let state = self.lock();
+        let state = self.0.state.locked();
         state.remote_owner.contains_key(&run)
             || state.incompatible.get(&run).is_some_and(|before| *before != records)
     }
@@ -155,7 +156,7 @@ impl Runs {
         view: RemoteRunView,
     ) {
         let RemoteRunView { status, until, owner } = view;
-        let mut state = self.lock();
+        let mut state = self.0.state.locked();
         let current = state.table.get(run).map(|entry| entry.status);
         // A pending run is being resumed here, and the resuming task triggers another refresh.
         if state.active.contains_key(&run) || current == Some(RunStatus::Pending) {
@@ -184,7 +185,7 @@ impl Runs {
 
     /// Returns whether another host is driving a run.
     pub(in crate::host::runs) fn is_remote(&self, run: RunId) -> bool {
-        self.lock().remote_owner.contains_key(&run)
+        self.0.state.locked().remote_owner.contains_key(&run)
     }
 
     /// Loads a run that another host has just started, if it is not in the table yet.
@@ -193,7 +194,7 @@ impl Runs {
     /// Kind `Unavailable`, code `coordinate.no_quorum`, in which case the run may exist; damaged storage.
     pub async fn discover(&self, run: RunId) -> Result<()> {
         let Some(cluster) = self.cluster_storage() else { return Ok(()) };
-        if self.lock().table.get(run).is_some() {
+        if self.0.state.locked().table.get(run).is_some() {
             return Ok(());
         }
         cluster.journals.catch_up().await?;
@@ -237,7 +238,7 @@ impl ClusterStorage {
             }
         }
         if changed.drivers {
-            let state = runs.lock();
+            let state = runs.0.state.locked();
             pending.extend(state.remote_owner.keys().chain(state.active.keys()));
         }
         while let Some(run) = pending.pop_first() {
@@ -259,7 +260,7 @@ impl ClusterStorage {
 
     /// Returns the ids of all runs in the journals and in the local table.
     async fn all_run_ids(&self, runs: &Runs) -> Result<Vec<RunId>> {
-        let mut all = runs.lock().table.runs();
+        let mut all = runs.0.state.locked().table.runs();
         let mut last = None;
         loop {
             let page = self.journal.runs(last, PAGE_SIZE).await?;
@@ -273,7 +274,7 @@ impl ClusterStorage {
     /// unchanged.
     pub(super) async fn refresh(&self, runs: &Runs, run: RunId, only_new: bool) -> Result<()> {
         let ownership = self.journals.status(run)?;
-        let active = runs.lock().active.get(&run).map(|active| active.control.clone());
+        let active = runs.0.state.locked().active.get(&run).map(|active| active.control.clone());
         let (owner, active) = match (ownership, active) {
             // The run is about to start, on this host or another.
             (Some(ownership), _) if ownership.records == 0 => {
@@ -289,7 +290,7 @@ impl ClusterStorage {
                 if self.journals.status(run)?.is_some() {
                     return Ok(());
                 }
-                let mut state = runs.lock();
+                let mut state = runs.0.state.locked();
                 // A run that is about to start here has no journal yet.
                 if state.table.get(run).is_some_and(|entry| entry.status != RunStatus::Pending) && !only_new {
                     state.table.remove(run);
@@ -302,7 +303,7 @@ impl ClusterStorage {
         };
         let is_local = owner == RunOwner::Here;
         if is_local {
-            let mut state = runs.lock();
+            let mut state = runs.0.state.locked();
             state.remote_owner.remove(&run);
             // A failure or a cancellation may have been reported before the journal recorded the end.
             let may_differ = |status: RunStatus| status.is_end() && status != RunStatus::Completed;
@@ -315,7 +316,7 @@ impl ClusterStorage {
             return Ok(());
         }
         // The immutable fields are read only once.
-        let is_new = match runs.lock().table.get(run) {
+        let is_new = match runs.0.state.locked().table.get(run) {
             Some(_) if only_new => return Ok(()),
             entry => entry.is_none(),
         };
@@ -337,7 +338,7 @@ impl ClusterStorage {
             remote_view(tail.status(), until, owner, runs.timer_now(), self.journals.jitter_millis(run));
         runs.update_remote(run, new_entry, (tail.records, tail.end.map(|end| end.at)), view);
         if let Some(summary) = &summary {
-            runs.lock().track_journaled(summary);
+            runs.0.state.locked().track_journaled(summary);
         }
         Ok(())
     }
@@ -374,8 +375,8 @@ mod tests {
             until: None,
             key: None,
         };
-        runs.lock().table.insert(run, summary);
-        runs.lock().incompatible.insert(run, 3);
+        runs.0.state.locked().table.insert(run, summary);
+        runs.0.state.locked().incompatible.insert(run, 3);
         // Another host tries to resume the run and fails too.
         let attempt = RemoteRunView { status: RunStatus::Running, until: None, owner: Some("edge-2".into()) };
         runs.update_remote(run, None, (3, None), attempt);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kailash_core::{Error, Result, RunId};
+use kailash_core::{Error, Result, RunId, locks::MutexExt};
 use kailash_edge::coordination::{Coordinator, Journals, RunOwner};
 use kailash_runtime::Journal;
 
@@ -64,7 +64,7 @@ impl ClusterProtocol for ClusterStorage {
     }
 
     fn end_reservation(&self, runs: &Runs, run: RunId, has_started: bool) {
-        runs.lock().reserving.remove(&run);
+        runs.0.state.locked().reserving.remove(&run);
         if !has_started {
             self.release_key(run);
         }

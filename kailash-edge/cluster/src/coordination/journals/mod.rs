@@ -15,12 +15,12 @@ mod successor;
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicU64, Ordering},
     },
 };
 
-use kailash_core::{Error, ErrorKind, Result, Retry, RunId};
+use kailash_core::{Error, ErrorKind, Result, Retry, RunId, locks::MutexExt};
 use tokio::time::timeout;
 
 pub use self::{
@@ -152,11 +152,11 @@ impl Journals {
     }
 
     fn prepared(&self) -> MutexGuard<'_, BTreeMap<RunId, Fence>> {
-        self.0.prepared.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.prepared.locked()
     }
 
     fn appends_in_doubt(&self) -> MutexGuard<'_, BTreeMap<RunId, u64>> {
-        self.0.appends_in_doubt.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.appends_in_doubt.locked()
     }
 }
 

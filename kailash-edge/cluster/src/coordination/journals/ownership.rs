@@ -1,8 +1,6 @@
 //! Run ownership: driver leases and the takeover of runs.
 
-use std::sync::PoisonError;
-
-use kailash_core::{Error, ErrorKind, Result, Retry, RunId, Text};
+use kailash_core::{Error, ErrorKind, Result, Retry, RunId, Text, locks::MutexExt};
 
 use super::{Journals, log::run_of, unexpected_response};
 use crate::coordination::{
@@ -224,7 +222,7 @@ impl Journals {
     /// Stops using the current driver lease. Commands still in flight under it are rejected once a new lease is
     /// granted.
     pub fn discard_lease(&self) {
-        *self.0.fence.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.0.fence.locked() = None;
     }
 
     /// Releases the driver lease, so that other hosts can take over the runs without waiting for it to expire.
@@ -286,7 +284,7 @@ impl Journals {
 
     /// Returns this host's cached driver lease, if any.
     pub(super) fn current_fence(&self) -> Option<Fence> {
-        self.0.fence.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.fence.locked().clone()
     }
 
     /// Returns this host's driver lease, and acquires one if there is none.
@@ -299,13 +297,13 @@ impl Journals {
             return Ok(held);
         }
         let acquired = self.acquire_lease().await?;
-        *self.0.fence.lock().unwrap_or_else(PoisonError::into_inner) = Some(acquired.clone());
+        *self.0.fence.locked() = Some(acquired.clone());
         Ok(acquired)
     }
 
     /// Clears the cached driver lease if it is `lost`.
     pub(super) fn mark_lost(&self, lost: &Fence) {
-        let mut held = self.0.fence.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.0.fence.locked();
         if held.as_ref() == Some(lost) {
             tracing::warn!(target: "kailash_edge::coordinate::journals::driving", "the cluster has declared this host dead: its runs resume on other hosts");
             *held = None;

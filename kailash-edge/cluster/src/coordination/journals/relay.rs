@@ -1,8 +1,10 @@
 //! Relays signals and cancellations to the host that drives a run.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
-use kailash_core::{Error, ErrorKind, Result, Retry, RunId, Text, exec::TAKEN_OVER, node::BoxFuture};
+use kailash_core::{
+    Error, ErrorKind, Result, Retry, RunId, Text, exec::TAKEN_OVER, locks::MutexExt, node::BoxFuture,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{Journals, unexpected_response};
@@ -40,7 +42,7 @@ pub trait RunDriver: Send + Sync {
 impl Journals {
     /// Registers `driver` as the handler of run requests from other hosts.
     pub fn serve(&self, driver: Arc<dyn RunDriver>) {
-        *self.0.coordinator.0.run_driver.lock().unwrap_or_else(PoisonError::into_inner) = Some(driver);
+        *self.0.coordinator.0.run_driver.locked() = Some(driver);
     }
 
     /// Sends a request to the host that drives `run`.
@@ -77,7 +79,7 @@ impl Coordinator {
         run: RunId,
         request: RunRequest,
     ) -> Result<PeerResponse> {
-        let driver = self.0.run_driver.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let driver = self.0.run_driver.locked().clone();
         driver.ok_or_else(|| not_owner_error(run))?.asked(run, request).await.map(|()| PeerResponse::Run)
     }
 }

@@ -5,7 +5,7 @@ use std::{
     future::Future,
     io,
     pin::Pin,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, Mutex, OnceLock},
     time::Duration,
 };
 
@@ -13,7 +13,7 @@ use futures_util::FutureExt;
 use http_body_util::{BodyExt, Limited};
 use hyper::{Request, Response, StatusCode, body::Incoming, client::conn::http2, header::HeaderValue};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use kailash_core::{Error, ErrorKind, Result, Retry, SyncBox, Text, TraceParent};
+use kailash_core::{Error, ErrorKind, Result, Retry, SyncBox, Text, TraceParent, locks::MutexExt};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -92,17 +92,17 @@ impl Peers {
     /// Returns the identity of the local member.
     #[must_use]
     pub fn local(&self) -> LocalIdentity {
-        self.0.local.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.local.locked().clone()
     }
 
     /// Sets the cluster that the local member belongs to.
     pub fn set_cluster(&self, cluster: ClusterId) {
-        self.0.local.lock().unwrap_or_else(PoisonError::into_inner).cluster = Some(cluster);
+        self.0.local.locked().cluster = Some(cluster);
     }
 
     /// Sets the address of a member.
     pub fn set_address(&self, member: MemberId, address: &Text) {
-        let mut addresses = self.0.addresses.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut addresses = self.0.addresses.locked();
         if addresses.get(&member) != Some(address) {
             addresses.insert(member, address.clone());
         }
@@ -111,7 +111,7 @@ impl Peers {
     /// Returns the client for a member, which connects to its current address.
     #[must_use]
     pub fn member(&self, member: MemberId) -> Peer {
-        let mut members = self.0.members.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut members = self.0.members.locked();
         members.entry(member).or_insert_with(|| Peer::new(self.clone(), PeerTarget::Member(member))).clone()
     }
 
@@ -122,7 +122,7 @@ impl Peers {
     }
 
     fn address(&self, member: MemberId) -> Option<Text> {
-        self.0.addresses.lock().unwrap_or_else(PoisonError::into_inner).get(&member).cloned()
+        self.0.addresses.locked().get(&member).cloned()
     }
 }
 

@@ -9,9 +9,9 @@
 //! The MAC is keyed BLAKE3, with a key derived from the token. An eavesdropper learns nothing that is valid on another
 //! connection. Protection against tampering requires TLS.
 
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 
-use kailash_core::{Error, ErrorKind, FormatVersion, Result, Retry, Text};
+use kailash_core::{Error, ErrorKind, FormatVersion, Result, Retry, Text, locks::MutexExt};
 use serde::{Deserialize, Serialize};
 
 use crate::coordination::raft::{MemberId, random_words};
@@ -205,7 +205,7 @@ pub(super) struct AuthSession {
 impl AuthSession {
     /// Stores the proof that the client must send next.
     pub(super) fn expect_proof(&self, expected: ExpectedProof) {
-        *self.expected.lock().unwrap_or_else(PoisonError::into_inner) = Some(expected);
+        *self.expected.locked() = Some(expected);
     }
 
     /// Verifies the client's proof. Each hello allows one attempt.
@@ -213,7 +213,7 @@ impl AuthSession {
     /// # Errors
     /// Kind `Denied`, code `peer.token`.
     pub(super) fn verify_proof(&self, proof: &ClientProof) -> Result<()> {
-        let expected = self.expected.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let expected = self.expected.locked().take();
         match expected.filter(|expected| constant_time_eq(&expected.mac, &proof.mac)) {
             Some(ExpectedProof { peer, .. }) => {
                 self.peer.get_or_init(|| peer);

@@ -10,11 +10,12 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     task::{Context, Poll, Waker},
 };
 
 use futures_util::{Stream, StreamExt};
+use kailash_core::locks::MutexExt;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
 
 use super::validate;
@@ -43,13 +44,9 @@ struct SentAppend {
 }
 
 impl PendingAppends {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns whether no request is pending.
     pub(super) fn is_empty(&self) -> bool {
-        self.lock().sent.is_empty()
+        self.0.locked().sent.is_empty()
     }
 
     /// Polls the next request from `input`, unless openraft is processing a response.
@@ -58,7 +55,7 @@ impl PendingAppends {
         input: &mut (impl Stream<Item = AppendEntriesRequest<Types>> + Unpin),
         cx: &mut Context<'_>,
     ) -> Poll<Option<AppendEntriesRequest<Types>>> {
-        let mut state = self.lock();
+        let mut state = self.0.locked();
         if state.is_processing {
             state.waker = Some(cx.waker().clone());
             return Poll::Pending;
@@ -74,7 +71,7 @@ impl PendingAppends {
     /// Returns whether `response` matches the oldest request. openraft would count any entry that it names as
     /// replicated.
     pub(super) fn expects(&self, response: &StreamAppendResult<Types>) -> bool {
-        self.lock().sent.front().is_some_and(|sent| match response {
+        self.0.locked().sent.front().is_some_and(|sent| match response {
             Ok(matching) => *matching == sent.last,
             Err(StreamAppendError::Conflict(missing)) => Some(*missing) == sent.previous,
             Err(StreamAppendError::HigherVote(vote)) => validate::vote(vote, None).is_ok(),
@@ -87,7 +84,7 @@ impl PendingAppends {
         self: &Arc<Self>,
         response: &StreamAppendResult<Types>,
     ) -> Option<ResponseGuard> {
-        let mut state = self.lock();
+        let mut state = self.0.locked();
         state.sent.pop_front();
         let covers = |matching: &Option<LogId>| state.sent.iter().any(|sent| sent.last <= *matching);
         if response.as_ref().is_ok_and(covers) {
@@ -103,7 +100,7 @@ pub(super) struct ResponseGuard(Arc<PendingAppends>);
 
 impl Drop for ResponseGuard {
     fn drop(&mut self) {
-        let mut state = self.0.lock();
+        let mut state = self.0.0.locked();
         state.is_processing = false;
         let waker = state.waker.take();
         drop(state);

@@ -4,11 +4,12 @@
 use std::{
     ops::Deref,
     sync::{
-        Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
+        Arc, RwLock, RwLockReadGuard, RwLockWriteGuard,
         atomic::{AtomicUsize, Ordering},
     },
 };
 
+use kailash_core::locks::RwLockExt;
 use openraft::{
     OptionalSend, OptionalSync,
     async_runtime::watch::{self, RecvError, SendError},
@@ -36,11 +37,11 @@ struct VersionedValue<T> {
 
 impl<T> WatchShared<T> {
     fn read(&self) -> RwLockReadGuard<'_, VersionedValue<T>> {
-        self.content.read().unwrap_or_else(PoisonError::into_inner)
+        self.content.read_locked()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, VersionedValue<T>> {
-        self.content.write().unwrap_or_else(PoisonError::into_inner)
+        self.content.write_locked()
     }
 
     /// Calls `modify` on the value, and notifies the receivers if it returns true.

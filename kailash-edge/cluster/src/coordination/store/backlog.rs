@@ -1,8 +1,8 @@
 //! The appends that the log has accepted and that are not durable yet.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
-use kailash_core::{Error, Result};
+use kailash_core::{Error, Result, locks::MutexExt};
 use tokio::sync::Notify;
 
 /// Counts the appends in flight, so that other writes can wait for them.
@@ -23,14 +23,14 @@ struct State {
 impl AppendBacklog {
     /// Counts an append of `bytes` that is about to be queued.
     pub(super) fn add(&self, bytes: usize) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         state.appends += 1;
         state.bytes += bytes;
     }
 
     /// Records that an append of `bytes` is durable or has failed.
     pub(super) fn complete(&self, bytes: usize, failure: Option<Error>) {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         state.appends -= 1;
         state.bytes -= bytes;
         state.failure = state.failure.take().or(failure);
@@ -58,7 +58,7 @@ impl AppendBacklog {
         loop {
             let changed = self.changed.notified();
             {
-                let state = self.lock();
+                let state = self.state.locked();
                 if let Some(failure) = &state.failure {
                     return Err(failure.clone());
                 }
@@ -68,9 +68,5 @@ impl AppendBacklog {
             }
             changed.await;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

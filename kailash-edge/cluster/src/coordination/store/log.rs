@@ -12,13 +12,14 @@ use std::{
     fmt::Debug,
     io,
     ops::{Bound, RangeBounds},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use bytes::Bytes;
 use kailash_core::{
     Error, ErrorKind, Result, Retry,
+    locks::MutexExt,
     log::{Disk, LogSettings, SegmentLog, disk_error},
 };
 use openraft::{
@@ -107,13 +108,13 @@ impl LogStore {
     /// Returns whether the store has never had a vote or an entry.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        let state = self.0.lock();
+        let state = self.0.state.locked();
         state.vote.is_none() && state.last.is_none()
     }
 
     /// Returns the id of the last entry, once that is durable.
     pub(in crate::coordination) async fn last_durable(&self) -> io::Result<Option<LogId>> {
-        let last = self.0.lock().last;
+        let last = self.0.state.locked().last;
         self.0.wait_for_writer(self.0.backlog.drained()).await?;
         Ok(last)
     }
@@ -137,10 +138,6 @@ impl LogStore {
 }
 
 impl Inner {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Waits for the writer of the log. Fails if the member stops while the writer waits for disk space.
     async fn wait_for_writer<T>(&self, written: impl Future<Output = Result<T>>) -> io::Result<T> {
         tokio::select! {
@@ -160,7 +157,7 @@ impl Inner {
     /// Reads the entries in `from..to` that fit into `max_bytes`, but at least one.
     fn read(&self, from: u64, to: u64, max_bytes: usize) -> Result<Vec<Entry>> {
         let (recent, from, cache_start) = {
-            let state = self.lock();
+            let state = self.state.locked();
             let from = from.max(state.first_index);
             let next = state.last.map_or(0, |last| last.index + 1);
             let to = to.min(next);
@@ -238,7 +235,7 @@ impl RaftLogReader<Types> for LogStore {
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(self.0.lock().vote)
+        Ok(self.0.state.locked().vote)
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
@@ -250,7 +247,7 @@ impl RaftLogStorage<Types> for LogStore {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
-        let state = self.0.lock();
+        let state = self.0.state.locked();
         Ok(LogState { last_purged_log_id: state.purged, last_log_id: state.last })
     }
 
@@ -264,7 +261,7 @@ impl RaftLogStorage<Types> for LogStore {
         let inner = Arc::clone(&self.0);
         let vote = *vote;
         let store = move || {
-            let mut state = inner.lock();
+            let mut state = inner.state.locked();
             state.vote_file.store(&vote)?;
             state.vote = Some(vote);
             Ok(())
@@ -286,11 +283,11 @@ impl RaftLogStorage<Types> for LogStore {
             records.push(record);
         }
         let first = cached.first().map(|(entry, _)| entry.log_id.index);
-        let empty = self.0.lock().last.is_none();
+        let empty = self.0.state.locked().last.is_none();
         if let Some(first) = first.filter(|first| empty && *first != self.0.log.next()) {
             // No need to wait: the writer executes the restart before the append below.
             drop(self.0.log.restart(first).map_err(io_error)?);
-            self.0.lock().first_index = first;
+            self.0.state.locked().first_index = first;
         }
         let backlog = Arc::clone(&self.0.backlog);
         let bytes = records.iter().map(Bytes::len).sum();
@@ -307,7 +304,7 @@ impl RaftLogStorage<Types> for LogStore {
         });
         self.0.log.append_with(records, on_written).map_err(io_error)?;
         let durable = self.0.log.next();
-        self.0.lock().extend(cached, durable);
+        self.0.state.locked().extend(cached, durable);
         Ok(())
     }
 
@@ -315,7 +312,7 @@ impl RaftLogStorage<Types> for LogStore {
         self.0.wait_for_queue().await?;
         let from = last.map_or(0, |last| last.index + 1);
         {
-            let mut state = self.0.lock();
+            let mut state = self.0.state.locked();
             state.evict(|index| index >= from);
             state.last = last.min(state.last).max(state.purged);
         }
@@ -328,7 +325,7 @@ impl RaftLogStorage<Types> for LogStore {
         let inner = Arc::clone(&self.0);
         let first_index = upto.index + 1;
         let store_purged = move || {
-            let mut state = inner.lock();
+            let mut state = inner.state.locked();
             state.purged_file.store(&upto)?;
             state.purged = Some(upto);
             state.first_index = first_index;

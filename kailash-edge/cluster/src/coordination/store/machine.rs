@@ -4,12 +4,16 @@ mod builder;
 
 use std::{
     io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
+    sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard},
     time::Duration,
 };
 
 use futures_util::{Stream, StreamExt};
-use kailash_core::{Error, Result, log::Disk};
+use kailash_core::{
+    Error, Result,
+    locks::{MutexExt, RwLockExt},
+    log::Disk,
+};
 use openraft::{
     EntryPayload,
     storage::{EntryResponder, RaftStateMachine},
@@ -172,7 +176,7 @@ impl MachineStore {
 
     /// Locks the history of recent changes.
     pub fn history(&self) -> MutexGuard<'_, History> {
-        self.0.history.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.history.locked()
     }
 
     /// Returns the timer updates since the last call.
@@ -227,7 +231,7 @@ impl MachineStore {
 impl Inner {
     /// Calls `create` with an unused snapshot file name for log index `index`.
     fn create_snapshot<T>(&self, index: u64, create: impl FnOnce(String) -> Result<T>) -> Result<T> {
-        let _naming = self.naming_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _naming = self.naming_lock.locked();
         create(snapshot::new_name(&*self.disk, index)?)
     }
 
@@ -246,19 +250,19 @@ impl Inner {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, State> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
+        self.state.read_locked()
     }
 
     fn timer_updates(&self) -> MutexGuard<'_, Vec<(TimerKey, Option<Timer>)>> {
-        self.timer_updates.lock().unwrap_or_else(PoisonError::into_inner)
+        self.timer_updates.locked()
     }
 
     fn changed_runs(&self) -> MutexGuard<'_, ChangedRuns> {
-        self.changed_runs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.changed_runs.locked()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, State> {
-        self.state.write().unwrap_or_else(PoisonError::into_inner)
+        self.state.write_locked()
     }
 }
 

@@ -9,12 +9,12 @@
 
 mod estimator;
 
-use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Mutex, time::Duration};
 
-use kailash_core::exec::{Monotonic, Timestamp};
+use kailash_core::{
+    exec::{Monotonic, Timestamp},
+    locks::MutexExt,
+};
 
 use self::estimator::TimeEstimator;
 pub use self::estimator::{TimeReport, Times};
@@ -48,17 +48,13 @@ impl ClusterClock {
     pub(super) fn new(now: Monotonic, steady: i64) -> Self {
         Self(Mutex::new(TimeEstimator::new(micros(now), steady)))
     }
-
-    fn lock(&self) -> MutexGuard<'_, TimeEstimator> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Coordinator {
     /// Returns the cluster time, or `None` until this member has been in contact with a leader.
     #[must_use]
     pub fn time(&self) -> Option<ClusterTime> {
-        let Times { wall, steady } = self.0.time.lock().times(self.monotonic_micros())?;
+        let Times { wall, steady } = self.0.time.0.locked().times(self.monotonic_micros())?;
         Some(ClusterTime {
             wall: Timestamp::from_unix_micros(wall),
             steady: Timestamp::from_unix_micros(steady),
@@ -90,7 +86,7 @@ impl Coordinator {
     /// Records the report of a follower, and returns the cluster time if this member knows it.
     pub(super) fn handle_time_report(&self, from: MemberId, report: TimeReport) -> Option<Times> {
         let now = self.monotonic_micros();
-        let mut estimator = self.0.time.lock();
+        let mut estimator = self.0.time.0.locked();
         estimator.record(from, report, now);
         estimator.times(now)
     }
@@ -110,20 +106,20 @@ impl Coordinator {
         let Some(leader) = status.leader.filter(|_| status.quorum) else { return true };
         let wall = self.0.clock.now().unix_micros();
         let sent = self.monotonic_micros();
-        let report = self.0.time.lock().report(wall, sent);
+        let report = self.0.time.0.locked().report(wall, sent);
         if status.role == Role::Leader {
             let voters = status.members.iter().filter(|member| member.voter);
             let voters: Vec<MemberId> = voters.map(|member| member.id).collect();
-            let mut estimator = self.0.time.lock();
+            let mut estimator = self.0.time.0.locked();
             estimator.record(status.member, report, sent);
             estimator.decide(&voters, sent);
             return true;
         }
         match self.0.peers.member(leader).call("/time", &report, SYNC_TIMEOUT).await {
-            Ok(Some(times)) => self.0.time.lock().follow(times, sent, self.monotonic_micros()),
+            Ok(Some(times)) => self.0.time.0.locked().follow(times, sent, self.monotonic_micros()),
             Ok(None) => {}
             // A leader of release 0.1.0 has no cluster time.
-            Err(error) if error.code() == "peer.path" => self.0.time.lock().follow_own_clock(wall, sent),
+            Err(error) if error.code() == "peer.path" => self.0.time.0.locked().follow_own_clock(wall, sent),
             Err(error) => {
                 tracing::debug!(target: "kailash_edge::coordinate::time", %error, "cannot get the cluster time");
                 return false;

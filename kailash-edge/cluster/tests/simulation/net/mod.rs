@@ -12,11 +12,11 @@ mod stream;
 use std::{
     collections::BTreeMap,
     io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use kailash_cluster::coordination::net::{Dial, PeerTransport as AnyWire};
-use kailash_core::Text;
+use kailash_core::{Text, locks::MutexExt};
 
 use self::connection::{Segment, SimConnection};
 pub(crate) use self::stream::{AcceptQueue, SimStream};
@@ -90,21 +90,17 @@ impl SimNetwork {
         Self(Arc::new(Mutex::new(state)))
     }
 
-    fn lock(&self) -> MutexGuard<'_, NetworkState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Starts listening on `host`.
     pub(crate) fn listen(&self, host: usize) -> AcceptQueue {
         let incoming = AcceptQueue::default();
         let open = HostEndpoint { powered: true, incoming: Some(incoming.clone()) };
-        self.lock().hosts.insert(host, open);
+        self.0.locked().hosts.insert(host, open);
         incoming
     }
 
     /// Disconnects the process on `host`, or the whole host if `power_lost` is set.
     pub(crate) fn disconnect(&self, host: usize, power_lost: bool) {
-        let mut state = self.lock();
+        let mut state = self.0.locked();
         let NetworkState { connections, hosts, now, .. } = &mut *state;
         let previous = hosts.insert(host, HostEndpoint { powered: !power_lost, incoming: None });
         for connection in connections.values_mut() {
@@ -131,7 +127,7 @@ impl SimNetwork {
     }
 
     fn connect(&self, from: usize, to: usize) -> SimStream {
-        let mut state = self.lock();
+        let mut state = self.0.locked();
         let id = state.next_id;
         state.next_id += 1;
         state.connections.insert(id, SimConnection::new([from, to]));
@@ -142,7 +138,7 @@ impl SimNetwork {
 
     /// Delivers the segments that are due at `now`.
     pub(crate) fn deliver(&self, now: u64) {
-        let mut state = self.lock();
+        let mut state = self.0.locked();
         state.now = now;
         let ids: Vec<u64> = state.connections.keys().copied().collect();
         for id in ids {
@@ -158,7 +154,7 @@ impl SimNetwork {
 
     /// Replaces the set of blocked links.
     pub(crate) fn block(&self, links: Vec<(usize, usize)>) {
-        let mut state = self.lock();
+        let mut state = self.0.locked();
         let NetworkState { connections, blocked, rng, now, .. } = &mut *state;
         let freed: Vec<_> = blocked.iter().filter(|link| !links.contains(link)).copied().collect();
         for connection in connections.values_mut() {
@@ -169,12 +165,12 @@ impl SimNetwork {
     }
 
     pub(crate) fn set_conditions(&self, conditions: NetworkConditions) {
-        self.lock().conditions = conditions;
+        self.0.locked().conditions = conditions;
     }
 
     /// Resets about `percent` % of the connections.
     pub(crate) fn reset(&self, percent: u64) {
-        let mut state = self.lock();
+        let mut state = self.0.locked();
         let NetworkState { connections, rng, counters, .. } = &mut *state;
         for connection in connections.values_mut() {
             if rng.chance(percent) {
@@ -186,7 +182,7 @@ impl SimNetwork {
 
     /// Returns and resets the traffic counters.
     pub(crate) fn take_counters(&self) -> TrafficCounters {
-        std::mem::take(&mut self.lock().counters)
+        std::mem::take(&mut self.0.locked().counters)
     }
 }
 

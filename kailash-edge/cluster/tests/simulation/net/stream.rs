@@ -5,11 +5,12 @@ use std::{
     future::poll_fn,
     io,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     task::{Context, Poll, Waker},
 };
 
 use bytes::Bytes;
+use kailash_core::locks::MutexExt;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{
@@ -37,14 +38,14 @@ impl SimStream {
     }
 
     fn with<T>(&self, poll: impl FnOnce(&mut SimConnection) -> Poll<T>) -> Poll<io::Result<T>> {
-        match self.net.lock().connections.get_mut(&self.id) {
+        match self.net.0.locked().connections.get_mut(&self.id) {
             Some(connection) => poll(connection).map(Ok),
             None => Poll::Ready(Err(io::ErrorKind::ConnectionReset.into())),
         }
     }
 
     fn send(&self, segment: Segment) {
-        self.net.lock().send(self.id, self.side, segment);
+        self.net.0.locked().send(self.id, self.side, segment);
     }
 }
 
@@ -81,7 +82,7 @@ impl AsyncWrite for SimStream {
 impl Drop for SimStream {
     fn drop(&mut self) {
         let open = {
-            let mut state = self.net.lock();
+            let mut state = self.net.0.locked();
             state.connections.get_mut(&self.id).is_some_and(|connection| connection.close(self.side))
         };
         if open {
@@ -96,7 +97,7 @@ pub(crate) struct AcceptQueue(Arc<Mutex<(VecDeque<SimStream>, Option<Waker>)>>);
 
 impl AcceptQueue {
     pub(super) fn push(&self, stream: SimStream) {
-        let mut queue = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queue = self.0.locked();
         queue.0.push_back(stream);
         if let Some(waker) = queue.1.take() {
             waker.wake();
@@ -106,7 +107,7 @@ impl AcceptQueue {
     /// Waits for the next connection.
     pub(crate) async fn accept(&self) -> SimStream {
         poll_fn(|cx| {
-            let mut queue = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut queue = self.0.locked();
             match queue.0.pop_front() {
                 Some(stream) => Poll::Ready(stream),
                 None => {

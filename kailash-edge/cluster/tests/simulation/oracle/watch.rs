@@ -2,10 +2,11 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use kailash_cluster::coordination::{Coordinator, state::Change};
+use kailash_core::locks::MutexExt;
 
 use super::Violation;
 use crate::host::{SimHost, TaskHandle};
@@ -58,7 +59,7 @@ impl WatchOracle {
     pub(crate) fn check(&mut self, now: u64) -> Result<u64, Violation> {
         let mut total = 0;
         for (host, watcher) in &mut self.watchers {
-            let events = std::mem::take(&mut *watcher.inbox.lock().unwrap_or_else(PoisonError::into_inner));
+            let events = std::mem::take(&mut *watcher.inbox.locked());
             let mut groups: Vec<(u64, Vec<Change>)> = Vec::new();
             for event in events {
                 match event {
@@ -119,7 +120,7 @@ impl WatchOracle {
 
 async fn watch(coordinator: Coordinator, from: u64, inbox: Inbox) {
     let mut watch = coordinator.watch(from);
-    let push = |event| inbox.lock().unwrap_or_else(PoisonError::into_inner).push(event);
+    let push = |event| inbox.locked().push(event);
     loop {
         match watch.next().await {
             Ok(change) => push(WatchEvent::Change(Box::new(change))),

@@ -10,12 +10,9 @@ mod report;
 mod tests;
 mod walk;
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::HashMap, sync::Mutex};
 
-use kailash_core::{Error, ErrorKind, Result, Text, Value};
+use kailash_core::{Error, ErrorKind, Result, Text, Value, locks::MutexExt};
 
 pub(super) use self::report::{SchemaViolation, best_match};
 use self::{pattern::SchemaPattern, walk::SchemaWalk};
@@ -101,7 +98,7 @@ impl DataSchema {
 
     /// Returns whether `pattern` matches anywhere in `text`.
     fn matches(&self, pattern: &str, text: &str) -> Result<bool> {
-        let mut patterns = self.patterns.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut patterns = self.patterns.locked();
         if let Some(compiled) = patterns.get_mut(pattern) {
             return compiled.is_match(text);
         }

@@ -3,13 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
-use kailash_core::Result;
+use kailash_core::{Result, locks::MutexExt};
 use kailash_edge::orchestration::{Assignment, MigrationPhase, MigrationStrategy, PartId};
 use tokio::time::Instant;
 
 use super::{
     super::{
-        super::{agent::AgentPhase, lock, protocol::PartActivity},
+        super::{agent::AgentPhase, protocol::PartActivity},
         handle::interrupted,
         leadership::NodesState,
         nodes::{NodesExit, STOP_TIMEOUT_CODE, StopRequest},
@@ -138,7 +138,7 @@ impl PartWorker {
 
     /// Accepts a request for a hand-over, and answers it once the part has another owner or epoch.
     pub(super) fn answer_hand_over(&mut self, assignment: &Assignment) {
-        self.hand_over = lock(&self.part.request).take().or(self.hand_over.take());
+        self.hand_over = self.part.request.locked().take().or(self.hand_over.take());
         let Some(request) = &self.hand_over else { return };
         let is_withdrawn = request.migration.is_some()
             && assignment.target.as_ref().map(|target| &target.migration) != request.migration.as_ref();
