@@ -2,14 +2,12 @@
 
 use std::{
     fs::{File, Permissions},
-    io::{self, ErrorKind, Read},
+    io,
     os::unix::fs::PermissionsExt,
     path::PathBuf,
 };
 
-use super::{ArtifactHash, ArtifactHasher};
-
-const BUFFER_BYTES: usize = 256 << 10;
+use super::{ArtifactHash, ArtifactHasher, file_chunks};
 
 /// A durable file and its hash, for [`FolderArtifactStore::adopt`](super::FolderArtifactStore::adopt). It serves
 /// content whose hash is not known in advance, such as a download. The file must not change after it was read.
@@ -28,19 +26,14 @@ impl HashedFile {
     /// The error of the file system.
     pub fn read(path: impl Into<PathBuf>, mut inspect: impl FnMut(&[u8])) -> io::Result<Self> {
         let path = path.into();
-        let mut file = File::open(&path)?;
+        let file = File::open(&path)?;
         let mut hasher = ArtifactHasher::default();
         let mut len = 0;
-        let mut buffer = vec![0; BUFFER_BYTES];
-        loop {
-            let count = match file.read(&mut buffer) {
-                Ok(0) => break,
-                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-                other => other?,
-            };
-            hasher.update(&buffer[..count]);
-            inspect(&buffer[..count]);
-            len += count as u64;
+        for chunk in file_chunks(&file) {
+            let chunk = chunk?;
+            hasher.update(&chunk);
+            inspect(&chunk);
+            len += chunk.len() as u64;
         }
         file.set_permissions(Permissions::from_mode(0o600))?;
         file.sync_all()?;

@@ -8,13 +8,13 @@
 //! Each folder is created when it is first written to. Files with other names are ignored.
 
 use std::{
-    fs::{self, File, OpenOptions, TryLockError},
+    fs::{self, File},
     io::{self, ErrorKind, Write},
     os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::{Path, PathBuf},
 };
 
-use super::{ArtifactHash, ArtifactInfo, ArtifactSignature, PartInfo};
+use super::{ArtifactHash, ArtifactInfo, ArtifactSignature, LockedFile, PartInfo};
 
 const CONTENT: &str = "content";
 const SIGNATURES: &str = "signatures";
@@ -75,16 +75,12 @@ impl ArtifactFiles {
     }
 
     /// Opens and locks the file of `part`, creating it if necessary. Returns `None` if it has a writer.
-    pub(super) fn lock_part(&self, part: &PartInfo) -> io::Result<Option<File>> {
+    pub(super) fn lock_part(&self, part: &PartInfo) -> io::Result<Option<LockedFile>> {
         create_folder(&self.root.join(PARTS))?;
         let path = self.part_path(part);
-        let file = private_file().read(true).truncate(false).open(&path)?;
-        match file.try_lock() {
-            // The writer of another store on this folder may have finished the file just before it unlocked it.
-            Ok(()) => Ok(path.try_exists()?.then_some(file)),
-            Err(TryLockError::WouldBlock) => Ok(None),
-            Err(TryLockError::Error(error)) => Err(error),
-        }
+        let Some(file) = LockedFile::try_lock(&path)? else { return Ok(None) };
+        // The writer of another store on this folder may have finished the file just before it unlocked it.
+        Ok(path.try_exists()?.then_some(file))
     }
 
     /// Removes `part` unless it has a writer. Returns whether it did.
@@ -111,7 +107,8 @@ impl ArtifactFiles {
         let folder = self.root.join(SIGNATURES);
         create_folder(&folder)?;
         let temporary = folder.join("new");
-        let mut file = private_file().truncate(true).open(&temporary)?;
+        let mut file =
+            File::options().create(true).write(true).truncate(true).mode(0o600).open(&temporary)?;
         file.write_all(&serde_json::to_vec(signature)?)?;
         file.sync_all()?;
         fs::rename(temporary, self.signature_path(hash))?;
@@ -132,12 +129,6 @@ pub(super) fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         other => other.map(Some),
     }
-}
-
-fn private_file() -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.create(true).write(true).mode(0o600);
-    options
 }
 
 /// Creates `folder` and its missing parents durably, accessible only to their owner.

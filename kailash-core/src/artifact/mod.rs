@@ -31,6 +31,7 @@ mod hashed_file;
 mod layout;
 mod limits;
 mod part;
+mod part_file;
 mod store;
 
 #[cfg(test)]
@@ -40,4 +41,6 @@ pub use folder::FolderArtifactStore;
 pub use hash::{ArtifactHash, ArtifactHasher};
 pub use hashed_file::HashedFile;
 pub use limits::ArtifactLimits;
+#[doc(hidden)]
+pub use part_file::{LockedFile, PartFile, file_chunks};
 pub use store::{ArtifactInfo, ArtifactPart, ArtifactSignature, ArtifactStore, PartInfo, missing_error};

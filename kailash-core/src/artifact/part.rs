@@ -4,28 +4,22 @@
 //! records how many bytes were synced, and a resume cuts off the rest.
 
 use std::{
-    fs::{self, File},
+    fs,
     io::{self, Seek},
-    os::unix::fs::FileExt,
 };
 
 use super::{
     ArtifactHash, ArtifactHasher, ArtifactInfo, ArtifactPart, ArtifactSignature, ArtifactStore,
-    FolderArtifactStore, PartInfo, missing_error,
+    FolderArtifactStore, LockedFile, PartFile, PartInfo, missing_error,
 };
 use crate::{Error, Result};
 
-/// The number of unsynced bytes that causes a checkpoint. A crash loses fewer than these.
-pub(super) const CHECKPOINT_BYTES: u64 = 16 << 20;
-
 pub(super) struct FolderPart {
     store: FolderArtifactStore,
-    /// Locked for as long as the part is open.
-    pub(super) file: File,
+    pub(super) content: PartFile,
     /// The last checkpoint, which is also the name of the file.
     durable: PartInfo,
-    offset: u64,
-    /// The hash of the first `offset` bytes. A resumed part has none and is read once at its end, so that many resumes
+    /// The hash of the bytes so far. A resumed part has none and is read once at its end, so that many resumes
     /// do not cost quadratic time.
     hasher: Option<ArtifactHasher>,
     signature: Option<ArtifactSignature>,
@@ -33,27 +27,33 @@ pub(super) struct FolderPart {
 
 impl FolderPart {
     /// Continues the locked `file` at its last checkpoint.
-    pub(super) fn resume(store: FolderArtifactStore, file: File, durable: PartInfo) -> io::Result<Self> {
+    pub(super) fn resume(
+        store: FolderArtifactStore,
+        file: LockedFile,
+        durable: PartInfo,
+    ) -> io::Result<Self> {
+        let mut content = PartFile::resume(file)?;
+        content.truncate(durable.offset)?;
+        let hasher = (content.offset() == 0).then(ArtifactHasher::default);
+        let mut part = Self { store, content, durable, hasher, signature: None };
         // The file is shorter than its name says only if it was damaged or copied while it was written.
-        let offset = durable.offset.min(file.metadata()?.len());
-        file.set_len(offset)?;
-        let hasher = (offset == 0).then(ArtifactHasher::default);
-        let mut part = Self { store, file, durable, offset, hasher, signature: None };
         part.checkpoint()?;
         Ok(part)
     }
 
     fn checkpoint(&mut self) -> io::Result<()> {
-        if self.offset == self.durable.offset {
+        if self.offset() != self.durable.offset {
+            self.content.sync()?;
+        }
+        self.record_sync()
+    }
+
+    fn record_sync(&mut self) -> io::Result<()> {
+        if self.content.synced == self.durable.offset {
             return Ok(());
         }
-        if let Err(error) = self.file.sync_data() {
-            // The unsynced bytes may be lost even if a later sync succeeds, so they must be written again.
-            (self.offset, self.hasher) = (self.offset.min(self.durable.offset), None);
-            return Err(error);
-        }
         // The folder needs no sync: an earlier name only means an earlier checkpoint.
-        let next = PartInfo { offset: self.offset, ..self.durable };
+        let next = PartInfo { offset: self.content.synced, ..self.durable };
         let _changing = self.store.lock();
         fs::rename(self.store.files.part_path(&self.durable), self.store.files.part_path(&next))?;
         self.durable = next;
@@ -64,8 +64,9 @@ impl FolderPart {
         if let Some(hasher) = &self.hasher {
             return Ok(hasher.hash());
         }
-        self.file.rewind()?;
-        Ok(ArtifactHash::of_reader(&self.file)?.0)
+        let mut file = &self.content.file.0;
+        file.rewind()?;
+        Ok(ArtifactHash::of_reader(file)?.0)
     }
 
     fn length_error(&self, actual: u64) -> Error {
@@ -77,24 +78,22 @@ impl FolderPart {
 
 impl ArtifactPart for FolderPart {
     fn offset(&self) -> u64 {
-        self.offset
+        self.content.offset()
     }
 
     fn append(&mut self, bytes: &[u8]) -> Result<()> {
-        let end = self.offset.saturating_add(bytes.len() as u64);
+        let end = self.offset().saturating_add(bytes.len() as u64);
         if end > self.durable.len {
             return Err(self.length_error(end));
         }
-        // What a failed write leaves behind is overwritten by the next one.
-        self.file.write_all_at(bytes, self.offset).map_err(|error| self.store.error(&error))?;
-        self.offset = end;
+        // After an error the offset may have decreased, and the hasher cannot go back.
+        let hasher = self.hasher.take();
+        self.content.append(bytes).map_err(|error| self.store.error(&error))?;
+        self.hasher = hasher;
         if let Some(hasher) = &mut self.hasher {
             hasher.update(bytes);
         }
-        if end.saturating_sub(self.durable.offset) >= CHECKPOINT_BYTES {
-            self.checkpoint().map_err(|error| self.store.error(&error))?;
-        }
-        Ok(())
+        self.record_sync().map_err(|error| self.store.error(&error))
     }
 
     fn set_signature(&mut self, signature: ArtifactSignature) {
@@ -105,8 +104,8 @@ impl ArtifactPart for FolderPart {
         let store = self.store.clone();
         let PartInfo { hash, len, .. } = self.durable;
         let io_error = |error| store.error(&error);
-        if self.offset < len {
-            return Err(self.length_error(self.offset));
+        if self.offset() < len {
+            return Err(self.length_error(self.offset()));
         }
         let actual = self.content_hash().map_err(io_error)?;
         if actual != hash {
@@ -122,7 +121,7 @@ impl ArtifactPart for FolderPart {
 
     fn discard(mut self: Box<Self>) -> Result<()> {
         // Leaves `drop` nothing to sync.
-        self.offset = self.durable.offset;
+        drop(self.content.truncate(self.durable.offset));
         let _changing = self.store.lock();
         fs::remove_file(self.store.files.part_path(&self.durable)).map_err(|error| self.store.error(&error))
     }
@@ -132,7 +131,5 @@ impl Drop for FolderPart {
     fn drop(&mut self) {
         // After a failure, a resume starts at the previous checkpoint.
         drop(self.checkpoint());
-        // Closing is not enough: a child process shares the lock between its fork and its exec.
-        drop(self.file.unlock());
     }
 }

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use super::{part::CHECKPOINT_BYTES, *};
+use super::{part_file::CHECKPOINT_BYTES, *};
 use crate::Result;
 
 const CONTENT: &[u8] = b"0123456789";
@@ -90,10 +90,11 @@ fn part_continues_after_a_full_disk() {
     let store = folder.open();
     let mut part = Box::new(store.open_folder_part(&hash, 10).unwrap());
     part.append(&CONTENT[..4]).unwrap();
-    let file = std::mem::replace(&mut part.file, File::options().write(true).open("/dev/full").unwrap());
+    let file =
+        std::mem::replace(&mut part.content.file.0, File::options().write(true).open("/dev/full").unwrap());
     assert_eq!(code(part.append(&CONTENT[4..])), "log.full");
     assert_eq!(part.offset(), 4);
-    part.file = file;
+    part.content.file.0 = file;
     part.append(&CONTENT[4..]).unwrap();
     part.finish().unwrap();
     assert_eq!(store.get(&hash).unwrap(), CONTENT);

@@ -14,10 +14,12 @@ use super::{
     folder::{CacheFolder, IncomingFile, Reservation},
     hub::{FileBody, FileMetadata, HubClient, response_error},
     index::ModelLabel,
-    part::{CHUNK_BYTES, PartWriter},
+    part::PartWriter,
 };
 use crate::http::error::redacted_url;
 
+/// The size of one write.
+const CHUNK_BYTES: usize = 1 << 20;
 /// The number of attempts in a row that may bring no new byte.
 const MAX_ATTEMPTS: u32 = 4;
 /// How often a caller checks on the download of another caller, which may be in another process.
@@ -127,11 +129,11 @@ impl FileTransfer<'_> {
         if self.file.checksum.is_none() {
             part = change_part(self.folder, part, PartWriter::restart).await?;
         }
-        self.resumed = part.offset > 0;
-        self.report(part.offset);
-        if part.offset < self.file.len {
-            let body = self.hub.body(&self.url, part.offset).await?;
-            if body.start < part.offset {
+        self.resumed = part.file.offset() > 0;
+        self.report(part.file.offset());
+        if part.file.offset() < self.file.len {
+            let body = self.hub.body(&self.url, part.file.offset()).await?;
+            if body.start < part.file.offset() {
                 (part, self.resumed) = (change_part(self.folder, part, PartWriter::restart).await?, false);
             }
             part = self.receive(body, part).await?;
@@ -147,7 +149,7 @@ impl FileTransfer<'_> {
         loop {
             let mut buffer = Vec::with_capacity(CHUNK_BYTES);
             let has_more = fill(&mut body, &mut buffer).await;
-            if buffer.len() as u64 > len - part.offset {
+            if buffer.len() as u64 > len - part.file.offset() {
                 let error = response_error(
                     &self.url,
                     &format!("the server sends more than the announced {len} bytes"),
@@ -156,14 +158,14 @@ impl FileTransfer<'_> {
                 return blocking(move || folder.discard(part).and(Err(error))).await;
             }
             part = change_part(self.folder, part, move |part| part.append(&buffer)).await?;
-            self.furthest = self.furthest.max(part.offset);
-            self.report(part.offset);
+            self.furthest = self.furthest.max(part.file.offset());
+            self.report(part.file.offset());
             if !has_more? {
                 break;
             }
         }
-        if part.offset < len {
-            let message = format!("the response ended after {} of {len} bytes", part.offset);
+        if part.file.offset() < len {
+            let message = format!("the response ended after {} of {len} bytes", part.file.offset());
             return Err(Error::new(ErrorKind::Unavailable, "http.io", message).at(redacted_url(&self.url)));
         }
         Ok(part)

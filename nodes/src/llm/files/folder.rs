@@ -20,7 +20,7 @@ use std::{
 
 use kailash_core::{
     Error, ErrorKind, Result, Retry,
-    artifact::{ArtifactHash, ArtifactLimits, ArtifactStore, FolderArtifactStore, HashedFile},
+    artifact::{ArtifactHash, ArtifactLimits, ArtifactStore, FolderArtifactStore, HashedFile, LockedFile},
     exec::Timestamp,
 };
 
@@ -30,7 +30,7 @@ use super::{
     if_exists,
     index::{ContentLocation, ModelContent, ModelIndex, ModelLabel, ModelRecord},
     model::{family, quantization},
-    part::{LockedFile, PartWriter, list_parts},
+    part::{PartWriter, list_parts},
 };
 
 #[derive(Debug)]
@@ -107,7 +107,8 @@ impl CacheFolder {
                 .and_then(|()| File::open(&self.root)?.sync_all())
                 .map_err(|error| Error::io(folder, error))?;
         }
-        LockedFile::lock(&self.root.join("lock"))
+        let path = self.root.join("lock");
+        LockedFile::lock(&path).map_err(|error| Error::io(&path, error))
     }
 
     /// Describes `record`. Returns `None` if its file is gone or has another size.
@@ -144,7 +145,7 @@ impl CacheFolder {
                 }
                 Ok(Reservation::Open(part))
             }
-            Err(error) if part.offset == 0 => remove_part(&path).and(Err(error)),
+            Err(error) if part.file.offset() == 0 => remove_part(&path).and(Err(error)),
             Err(error) => Err(error),
         }
     }
@@ -214,13 +215,13 @@ impl CacheFolder {
         let mut reserved = kept;
         for part in list_parts(&self.downloads)?.into_iter().filter(|part| part.path != own.path) {
             // Writers open parts only under the lock of the folder, so an idle part stays idle.
-            if LockedFile::try_lock(&part.path)?.is_some() {
+            if part.is_idle()? {
                 candidates.push((part.modified, part.written_bytes, Evictable::Part(part.path)));
             } else {
                 reserved = reserved.saturating_add(part.reserved_bytes);
             }
         }
-        self.check_fit(file, reserved, file.len.saturating_sub(own.offset))?;
+        self.check_fit(file, reserved, file.len.saturating_sub(own.file.offset()))?;
         // No model goes for unverified bytes: abandoned parts go first, and running ones make room for themselves.
         candidates.sort_by_key(|(last_used, _, evictable)| {
             (matches!(evictable, Evictable::Artifact(_)), *last_used)
@@ -345,7 +346,7 @@ impl CacheFolder {
         let count = self.index.clear()?;
         store.list()?.iter().try_for_each(|artifact| store.remove(&artifact.hash).map(drop))?;
         for part in list_parts(&self.downloads)? {
-            if LockedFile::try_lock(&part.path)?.is_some() {
+            if part.is_idle()? {
                 remove_part(&part.path)?;
             }
         }

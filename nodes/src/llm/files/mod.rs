@@ -21,8 +21,6 @@ use std::{fs, io, path::Path};
 pub use cache::ModelCache;
 use kailash_core::{Error, ErrorKind, Result};
 pub use model::CachedModel;
-#[cfg(feature = "embeddings")]
-pub(super) use part::LockedFile;
 pub use request::{DownloadProgress, ModelDownload};
 
 /// Runs `job` on a thread that may block. Unlike `Context::blocking`, it works outside a run.

@@ -6,12 +6,11 @@
 
 use std::{fs, path::Path};
 
-use kailash_core::{Error, Result};
+use kailash_core::{Error, Result, artifact::LockedFile};
 use rten::{Model, NodeId, Value};
 use rten_text::TokenId;
 
 use super::{model_error, source::EncoderFiles, tokenizer::BertTokenizer};
-use crate::llm::files::LockedFile;
 
 /// The limit of the ONNX format.
 const MAX_WEIGHTS_BYTES: u64 = 2 << 30;

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use kailash_core::{Error, Result};
+use kailash_core::{Error, Result, artifact::LockedFile};
 use serde::Deserialize;
 
 use super::{
@@ -13,7 +13,7 @@ use super::{
 use crate::{
     llm::{
         ModelInfo, PullListener, PullProgress,
-        files::{DownloadProgress, LockedFile, ModelCache, ModelDownload, blocking},
+        files::{DownloadProgress, ModelCache, ModelDownload, blocking},
     },
     policy::NodePolicy,
 };

@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kailash_core::{Error, ErrorKind, Result, Text};
+use kailash_core::{Error, ErrorKind, Result, Text, artifact::file_chunks};
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
@@ -20,9 +20,6 @@ pub(super) const MAX_ENTRIES: usize = 100_000;
 
 /// The maximum length of a path within it.
 const MAX_PATH_BYTES: usize = 1024;
-
-/// How many bytes are read at a time for a hash.
-const HASH_BUFFER_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum ManifestKind {
@@ -159,20 +156,15 @@ impl Manifest {
     /// Reads all files and returns their BLAKE3 hash. For a single file, that is the hash of its bytes. Blocks.
     pub(super) fn content_hash(&self, root: &Path, turn: &CancellationToken) -> Result<Text> {
         let mut tree = blake3::Hasher::new();
-        let mut buffer = vec![0; HASH_BUFFER_BYTES];
         for entry in &self.entries {
             entry.hash_name(&mut tree);
             if entry.is_folder() {
                 continue;
             }
-            let mut file = entry.open(root)?.take(entry.bytes);
             let mut hasher = blake3::Hasher::new();
-            loop {
+            for chunk in file_chunks(entry.open(root)?.take(entry.bytes)) {
                 check_turn(turn)?;
-                match file.read(&mut buffer).map_err(|error| read_error(&entry.path_in(root), &error))? {
-                    0 => break,
-                    read => hasher.update(&buffer[..read]),
-                };
+                hasher.update(&chunk.map_err(|error| read_error(&entry.path_in(root), &error))?);
             }
             if entry.path.is_empty() {
                 return Ok(to_hex(&hasher));

@@ -5,13 +5,13 @@
 use std::{
     collections::HashMap,
     fs::{self, File, Permissions},
-    io::{self, Write},
+    io,
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     time::{Duration, UNIX_EPOCH},
 };
 
-use kailash_core::{Error, ErrorKind, Result, Text};
+use kailash_core::{Error, ErrorKind, Result, Text, artifact::PartFile};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -129,11 +129,12 @@ impl<'a> StagedCopy<'a> {
                 manifest.entries.get(piece.entry).filter(fits).ok_or_else(misplaced)?.path_in(&self.content);
             let bytes = body.split_off(..piece.bytes).ok_or_else(misplaced)?;
             let failed = |error| file_error("write", &path, &error);
-            let mut file = File::options().append(true).open(&path).map_err(failed)?;
-            if file.metadata().map_err(failed)?.len() != piece.offset {
+            let mut file =
+                File::options().write(true).open(&path).and_then(PartFile::resume).map_err(failed)?;
+            if file.offset() != piece.offset {
                 return Err(misplaced());
             }
-            file.write_all(bytes).map_err(failed)?;
+            file.append(bytes).map_err(failed)?;
         }
         Ok(())
     }
