@@ -15,6 +15,8 @@ pub mod error;
 pub mod event;
 pub mod exec;
 pub mod expr;
+#[doc(hidden)]
+pub mod folders;
 pub mod format;
 pub mod id;
 pub mod import;

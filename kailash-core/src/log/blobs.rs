@@ -7,7 +7,7 @@
 
 use std::{
     collections::HashSet,
-    fs::{self, File, OpenOptions},
+    fs::{self, OpenOptions},
     io::{self, ErrorKind, Write},
     os::unix::fs::{MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
@@ -21,6 +21,7 @@ use super::disk::{PRIVATE_FILE_MODE, create_private_folder};
 use crate::{
     Error, Result,
     exec::{BlobRef, BlobStore},
+    folders::sync_folder,
     locks::MutexExt,
 };
 
@@ -167,10 +168,6 @@ fn list_paths(folder: &Path) -> io::Result<Vec<PathBuf>> {
 
 fn folder_size(folder: &Path) -> io::Result<u64> {
     fs::read_dir(folder)?.map(|entry| Ok(entry?.metadata()?.len())).sum()
-}
-
-fn sync_folder(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
 }
 
 #[async_trait]

@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::Runner;
-use crate::{Error, ErrorKind as Kind, Result, Retry};
+use crate::{Error, ErrorKind as Kind, Result, Retry, folders::sync_folder};
 
 /// The empty file that marks a folder as restored from a backup. Its logs may lack acknowledged records.
 pub const RESTORED_MARK: &str = "restored";
@@ -171,7 +171,7 @@ impl Disk for Folder {
             .mode(PRIVATE_FILE_MODE)
             .open(self.path.join(name))?;
         // Syncing the folder makes the name durable now, before the first sync of the file.
-        File::open(&self.path)?.sync_all()?;
+        sync_folder(&self.path)?;
         Ok(Box::new(file))
     }
 
@@ -183,7 +183,7 @@ impl Disk for Folder {
         match fs::remove_file(self.path.join(name)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             Err(error) => Err(error),
-            Ok(()) => File::open(&self.path)?.sync_all(),
+            Ok(()) => sync_folder(&self.path),
         }
     }
 }

@@ -7,7 +7,7 @@ use std::{
     path::Path,
 };
 
-use kailash_core::{Error, Result};
+use kailash_core::{Error, Result, folders::sync_folder};
 use serde::{Serialize, de::DeserializeOwned};
 
 /// Writes `state` to a temporary file in `folder`, then renames that file to `name`. The caller must not run two writes
@@ -26,7 +26,7 @@ pub(crate) fn write<S: Serialize>(folder: &Path, name: &str, state: &S) -> Resul
         file.write_all(&state)?;
         file.sync_all()?;
         fs::rename(&temp_path, &path)?;
-        File::open(folder)?.sync_all()
+        sync_folder(folder)
     };
     write_atomically().map_err(|error| {
         // On a full disk, a partial file must not occupy the remaining space.

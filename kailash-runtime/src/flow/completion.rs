@@ -12,7 +12,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kailash_core::{Map, Result, Workflow, log::Folder, workflow::Params};
+use kailash_core::{Map, Result, Workflow, folders::sync_folder, log::Folder, workflow::Params};
 
 use super::{
     codec,
@@ -57,7 +57,7 @@ impl FlowCompletion {
             let mut file = File::create(record_dir.join(RECORD_FILE))?;
             file.write_all(&bytes)?;
             file.sync_all()?;
-            [&*record_dir, folder].into_iter().try_for_each(|folder| File::open(folder)?.sync_all())?;
+            [&*record_dir, folder].into_iter().try_for_each(sync_folder)?;
             Ok(file)
         };
         let file = write().map_err(|error| folder_error(&error, &record_dir))?;

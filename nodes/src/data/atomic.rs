@@ -12,7 +12,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kailash_core::{Error, Result};
+use kailash_core::{Error, Result, folders::sync_parent};
 use tempfile::NamedTempFile;
 
 use super::temporary;
@@ -98,7 +98,7 @@ impl AtomicFile {
         let temp = self.out.into_inner().map_err(|error| fail(error.into_error()))?;
         temp.as_file().sync_all().map_err(fail)?;
         temp.persist(&target).map_err(|error| fail(error.error))?;
-        sync_directory(&target).map_err(fail)
+        sync_parent(&target).map_err(fail)
     }
 }
 
@@ -112,17 +112,6 @@ impl Write for AtomicFile {
     fn flush(&mut self) -> io::Result<()> {
         self.out.flush()
     }
-}
-
-/// Makes the rename durable on platforms that can sync directories.
-fn sync_directory(target: &Path) -> io::Result<()> {
-    if cfg!(unix)
-        && let Some(parent) = target.parent()
-    {
-        let parent = if parent.as_os_str().is_empty() { Path::new(".") } else { parent };
-        return File::open(parent)?.sync_all();
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kailash_core::RunId;
+use kailash_core::{RunId, folders::sync_parent};
 
 /// The size above which a file stays in any case. It bounds the memory for its lines.
 const MAX_TRACKED_BYTES: u64 = 16 << 20;
@@ -53,7 +53,7 @@ impl CutLines {
         io::copy(&mut surplus, &mut copy)
             .and_then(|_| copy.sync_all())
             .inspect_err(|_| drop(fs::remove_file(&path)))?;
-        File::open(folder_of(log))?.sync_all()?;
+        sync_parent(log)?;
         tracing::warn!(target: "kailash::data", path = %path.display(), "lines after the last checkpoint are set aside until they come again");
         self.track(path, io::empty())
     }

@@ -19,6 +19,7 @@ use std::{
 use async_trait::async_trait;
 use kailash_core::{
     Error, Kind, Result, Text, Value,
+    folders::sync_folder,
     node::{
         Body, BuildContext, Context, Effect, Emit, Input, Inputs, Item, NodeType, Output, Outputs, Setup,
         Spec, Stage, StageState,
@@ -235,7 +236,7 @@ impl RotatingFiles {
         // Appending leaves no hole if the file is truncated just before a write.
         let created =
             OpenOptions::new().read(true).append(true).create_new(true).open(&path).and_then(|file| {
-                File::open(&self.folder)?.sync_all()?;
+                sync_folder(&self.folder)?;
                 Ok(file)
             });
         let file = created.map_err(|error| Error::io(&path, error))?;

@@ -17,6 +17,7 @@ use kailash_core::{
     artifact::{
         ArtifactHash, ArtifactHasher, ArtifactInfo, ArtifactLimits, ArtifactStore, FolderArtifactStore,
     },
+    folders::sync_folder,
 };
 
 use super::{
@@ -191,7 +192,7 @@ impl DownloadFolder {
         check_absent(target)?;
         fs::rename(complete, target).map_err(io_error)?;
         let parent = target.parent().filter(|parent| !parent.as_os_str().is_empty());
-        sync(parent.unwrap_or(Path::new("."))).map_err(io_error)?;
+        sync_folder(parent.unwrap_or(Path::new("."))).map_err(io_error)?;
         fs::remove_dir_all(self.store.path()).map_err(|error| Error::io(self.store.path(), error))
     }
 
@@ -224,11 +225,7 @@ impl DownloadFolder {
             }
             fs::set_permissions(&path, mode(file.executable))?;
         }
-        manifest.folders.iter().try_for_each(|folder| sync(&tree.join(folder)))?;
-        sync(&tree).map(|()| tree)
+        manifest.folders.iter().try_for_each(|folder| sync_folder(&tree.join(folder)))?;
+        sync_folder(&tree).map(|()| tree)
     }
-}
-
-fn sync(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
 }

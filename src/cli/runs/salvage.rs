@@ -10,6 +10,7 @@ use std::{
 use anyhow::{Context, Result};
 use kailash_core::{
     exec::{Clock, SystemClock},
+    folders::sync_folder,
     log::{FolderBlobStore, ReadOnlyFolder, Salvage},
     validate::Issue,
 };
@@ -94,7 +95,7 @@ fn copy(from: &Path, to: &Path, salvage: &Salvage) -> Result<Vec<kailash_runtime
     }
     drop(partial);
     for folder in [to, &to.join("..")] {
-        fs::File::open(folder).and_then(|folder| folder.sync_all()).with_context(context)?;
+        sync_folder(folder).with_context(context)?;
     }
     Ok(runs)
 }

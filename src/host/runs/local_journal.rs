@@ -5,16 +5,12 @@
 //!     retained runs         after compaction    trimming starts     for preallocated space and new runs
 //! ```
 
-use std::{
-    fs::{self, File},
-    io,
-    path::Path,
-    sync::Arc,
-};
+use std::{fs, io, path::Path, sync::Arc};
 
 use kailash_core::{
     Error, Result, RunId,
     exec::{Clock, RunLog, SystemClock},
+    folders::rename_durably,
     log::{Folder, FolderBlobStore, LogSettings, ReadOnlyFolder, Salvage, SegmentRunLog},
 };
 use kailash_runtime::{Journal, SalvageOutcome};
@@ -146,9 +142,4 @@ async fn salvage(
     let runs = journal.salvage(&scan, &**blobs, SystemClock::default().now()).await?;
     let count = |outcome| runs.iter().filter(|run| run.fate == outcome).count();
     Ok((count(SalvageOutcome::Cut), count(SalvageOutcome::Lost)))
-}
-
-fn rename_durably(from: &Path, to: &Path) -> Result<()> {
-    let renamed = fs::rename(from, to).and_then(|()| File::open(to.join(".."))?.sync_all());
-    renamed.map_err(|error| Error::io(to, error))
 }

@@ -13,7 +13,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kailash_core::{Error, FormatVersion, Result, Value, from_value, log::disk_error, to_value};
+use kailash_core::{
+    Error, FormatVersion, Result, Value, folders::sync_folder, from_value, log::disk_error, to_value,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{Collection, check_name};
@@ -150,8 +152,4 @@ fn read_catalog(path: &Path) -> Result<Vec<Collection>> {
         }
         collections => collections,
     }
-}
-
-fn sync_folder(path: &Path) -> io::Result<()> {
-    File::open(if path.as_os_str().is_empty() { Path::new(".") } else { path })?.sync_all()
 }

@@ -7,7 +7,6 @@
 //! ```
 
 use std::{
-    fs,
     path::Path,
     sync::{
         Arc, Mutex,
@@ -18,6 +17,7 @@ use std::{
 
 use kailash_core::{
     Error, ErrorKind, Result, RunId, Text,
+    folders::sync_folder,
     locks::MutexExt,
     log::{Appended, Disk, Folder, RESTORED_MARK, SegmentLog, disk_error},
 };
@@ -123,12 +123,7 @@ impl PartCopy {
                 if is_complete {
                     folder.create(COMPLETE)?.sync()?;
                     // The folder itself may be new.
-                    folder
-                        .path()
-                        .ancestors()
-                        .skip(1)
-                        .take(2)
-                        .try_for_each(|parent| fs::File::open(parent)?.sync_all())?;
+                    folder.path().ancestors().skip(1).take(2).try_for_each(sync_folder)?;
                 }
                 Ok(())
             };

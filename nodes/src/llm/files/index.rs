@@ -14,6 +14,7 @@ use kailash_core::{
     Error, FormatVersion, Result,
     artifact::ArtifactHash,
     exec::{Clock, SystemClock, Timestamp},
+    folders::sync_folder,
     path_text,
 };
 use serde::{Deserialize, Serialize};
@@ -171,6 +172,6 @@ impl ModelIndex {
     }
 
     fn sync(&self) -> Result<()> {
-        if_exists(&self.folder, File::open(&self.folder).and_then(|folder| folder.sync_all())).map(drop)
+        if_exists(&self.folder, sync_folder(&self.folder)).map(drop)
     }
 }

@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value};
+use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value, folders::sync_parent};
 
 use super::chain::ChainTip;
 
@@ -69,7 +69,7 @@ impl AuditFile {
             });
         }
         if is_new {
-            sync_folder(path)?;
+            sync_parent(path).map_err(fail)?;
         }
         let mut keys = VecDeque::new();
         let scan = scan_chain(&mut file, path, |tip, record| {
@@ -206,9 +206,4 @@ fn record_key(keys: &mut VecDeque<(Text, ChainTip)>, key: Text, tip: ChainTip) {
         keys.pop_front();
     }
     keys.push_back((key, tip));
-}
-
-fn sync_folder(path: &Path) -> Result<()> {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(|error| Error::io(folder, error))
 }
