@@ -23,6 +23,8 @@ pub mod import;
 #[doc(hidden)]
 pub mod locks;
 pub mod log;
+#[doc(hidden)]
+pub mod lru;
 pub mod node;
 pub mod path_text;
 mod registry;

@@ -14,7 +14,6 @@ mod gains;
 mod handle;
 mod key_history;
 mod learner;
-mod lru;
 mod math;
 mod model;
 mod policy;

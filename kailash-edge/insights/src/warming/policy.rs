@@ -13,13 +13,14 @@ use std::hash::Hash;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use kailash_core::lru::LruMap;
+
 use super::bins::{BIN_COUNT, BLOCK, START};
 use super::budget_ledger::{BudgetLedger, IdleAllowance};
 use super::clock::TickClock;
 use super::config::{Budget, Config, ConfigError};
 use super::evidence::ReturnEvidence;
 use super::key_history::KeyHistory;
-use super::lru::LruMap;
 use super::prior::Prior;
 use super::trainer::ModelTrainer;
 use super::tuning::Tuning;

@@ -1,13 +1,11 @@
 //! An LRU cache with expiry, bounded by entry count and bytes. The caller supplies the time.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use kailash_core::{
     RunId, Text, Value,
     exec::{Monotonic, Timestamp},
+    lru::LruMap,
 };
 
 /// The size of an entry excluding its key and value.
@@ -19,12 +17,10 @@ pub(super) struct LruCache {
     max_entries: usize,
     max_bytes: usize,
     bytes: usize,
-    entries: HashMap<(Text, Text), CacheEntry>,
-    /// Keys by their last use.
-    by_last_use: BTreeMap<u64, (Text, Text)>,
+    entries: LruMap<(Text, Text), CacheEntry>,
     /// The keys that expire, by their expiry and the number of their write.
     by_expiry: BTreeMap<(Monotonic, u64), (Text, Text)>,
-    use_counter: u64,
+    writes: u64,
 }
 
 #[derive(Debug)]
@@ -32,8 +28,7 @@ struct CacheEntry {
     value: Value,
     bytes: usize,
     expires_at: Option<Monotonic>,
-    first_use: u64,
-    last_use: u64,
+    write_number: u64,
     /// The change that restored this entry, unless a later write replaced it.
     restored: Option<ReplayedChange>,
 }
@@ -55,17 +50,8 @@ impl ReplayedChange {
 impl LruCache {
     /// Creates an empty cache.
     pub(super) fn new(max_entries: usize, max_bytes: usize) -> Self {
-        let entries = HashMap::new();
-        let by_last_use = BTreeMap::new();
-        Self {
-            max_entries,
-            max_bytes,
-            bytes: 0,
-            entries,
-            by_last_use,
-            by_expiry: BTreeMap::new(),
-            use_counter: 0,
-        }
+        let entries = LruMap::new(max_entries.max(1));
+        Self { max_entries, max_bytes, bytes: 0, entries, by_expiry: BTreeMap::new(), writes: 0 }
     }
 
     /// Returns the value of `key` and marks it as recently used.
@@ -75,12 +61,8 @@ impl LruCache {
             self.evict(&id);
             return None;
         }
-        let entry = self.entries.get_mut(&id)?;
-        self.by_last_use.remove(&entry.last_use);
-        self.use_counter += 1;
-        entry.last_use = self.use_counter;
-        self.by_last_use.insert(self.use_counter, id);
-        Some(entry.value.clone())
+        let index = self.entries.touch(&id)?;
+        Some(self.entries.get_index_mut(index).value.clone())
     }
 
     /// Returns whether `key` has a value, without marking it as used.
@@ -108,17 +90,15 @@ impl LruCache {
             if self.evict_one_expired(now) {
                 continue;
             }
-            let Some((_, oldest)) = self.by_last_use.pop_first() else { break };
+            let Some(oldest) = self.entries.by_age().next().map(|(id, _)| id.clone()) else { break };
             self.evict(&oldest);
         }
-        self.use_counter += 1;
+        self.writes += 1;
         self.bytes += bytes;
-        self.by_last_use.insert(self.use_counter, id.clone());
         let expires_at = ttl.map(|ttl| now.after(ttl));
-        let first_use = self.use_counter;
-        let last_use = self.use_counter;
-        self.by_expiry.extend(expires_at.map(|at| ((at, first_use), id.clone())));
-        self.entries.insert(id, CacheEntry { value, bytes, expires_at, first_use, last_use, restored: None });
+        let write_number = self.writes;
+        self.by_expiry.extend(expires_at.map(|at| ((at, write_number), id.clone())));
+        self.entries.insert(id, CacheEntry { value, bytes, expires_at, write_number, restored: None });
         true
     }
 
@@ -150,7 +130,7 @@ impl LruCache {
                 && key.is_none_or(|key| name == key)
                 && change.supersedes(entry.restored)
         };
-        let removed: Vec<_> = self.entries.iter().filter(should_remove).map(|(id, _)| id.clone()).collect();
+        let removed: Vec<_> = self.entries.by_age().filter(should_remove).map(|(id, _)| id.clone()).collect();
         removed.iter().for_each(|id| self.evict(id));
     }
 
@@ -166,7 +146,8 @@ impl LruCache {
     pub(super) fn clear(&mut self, namespace: &Text, now: Monotonic) -> usize {
         let ids: Vec<_> = self
             .entries
-            .keys()
+            .by_age()
+            .map(|(id, _)| id)
             .filter(|(entry_namespace, _)| entry_namespace == namespace)
             .cloned()
             .collect();
@@ -185,9 +166,9 @@ impl LruCache {
         &self,
         now: Monotonic,
     ) -> impl Iterator<Item = (&Text, &Value, Option<Duration>)> {
-        self.by_last_use.values().filter(move |id| self.is_fresh(id, now)).filter_map(move |id| {
-            let entry = self.entries.get(id)?;
-            Some((&id.1, &entry.value, entry.expires_at.map(|at| at.saturating_since(now))))
+        let fresh = self.entries.by_age().filter(move |(id, _)| self.is_fresh(id, now));
+        fresh.map(move |((_, key), entry)| {
+            (key, &entry.value, entry.expires_at.map(|at| at.saturating_since(now)))
         })
     }
 
@@ -213,9 +194,8 @@ impl LruCache {
         if let Some(entry) = self.entries.remove(id) {
             self.bytes -= entry.bytes;
             if let Some(at) = entry.expires_at {
-                self.by_expiry.remove(&(at, entry.first_use));
+                self.by_expiry.remove(&(at, entry.write_number));
             }
-            self.by_last_use.remove(&entry.last_use);
         }
     }
 }
@@ -333,7 +313,7 @@ mod tests {
                 let (entries, bytes) = cache.size();
                 prop_assert!(entries <= 5 && bytes <= 1500);
                 prop_assert_eq!(bytes, cache.entries.values().map(|entry| entry.bytes).sum::<usize>());
-                prop_assert_eq!(cache.by_last_use.len(), entries);
+                prop_assert_eq!(cache.entries.by_age().count(), entries);
                 let expiring = cache.entries.values().filter(|entry| entry.expires_at.is_some());
                 prop_assert_eq!(cache.by_expiry.len(), expiring.count());
             }
