@@ -90,15 +90,50 @@ impl RetryPolicy {
         };
         let doublings = match self.backoff {
             Backoff::Fixed => 0,
-            Backoff::Exponential => (attempt - 1).min(32),
+            Backoff::Exponential => attempt - 1,
         };
-        let delay_ms = self.delay_ms.saturating_mul(1_u64 << doublings).min(self.max_delay_ms);
+        let delay = RetryDelays::from_millis(self.delay_ms, self.max_delay_ms).doubled(doublings);
         let factor = match self.jitter {
             Jitter::None => 1.0,
             Jitter::Equal => 0.5 + random / 2.0,
             Jitter::Full => random,
         };
-        Some(Duration::from_millis(delay_ms).mul_f64(factor).max(requested))
+        Some(delay.mul_f64(factor).max(requested))
+    }
+}
+
+/// The endless sequence of doubling delays behind a [`RetryPolicy`], for a loop that decides itself when to give up.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct RetryDelays {
+    next: Duration,
+    max: Duration,
+}
+
+impl RetryDelays {
+    /// Returns the delays that start at `first` and grow to `max`.
+    #[must_use]
+    pub const fn new(first: Duration, max: Duration) -> Self {
+        Self { next: first, max }
+    }
+
+    /// Like [`Self::new`], in milliseconds.
+    #[must_use]
+    pub const fn from_millis(first: u64, max: u64) -> Self {
+        Self::new(Duration::from_millis(first), Duration::from_millis(max))
+    }
+
+    /// Returns the next delay, and advances the sequence.
+    pub fn next_delay(&mut self) -> Duration {
+        let delay = self.doubled(0);
+        self.next = self.doubled(1);
+        delay
+    }
+
+    /// Returns the delay that lies `times` steps ahead.
+    #[must_use]
+    pub fn doubled(&self, times: u32) -> Duration {
+        self.next.saturating_mul(2_u32.saturating_pow(times)).min(self.max)
     }
 }
 
@@ -118,6 +153,13 @@ mod tests {
             RetryPolicy { max_attempts: 10, max_delay_ms: 500, jitter: Jitter::None, ..Default::default() };
         let delays: Vec<_> = (1..=4).filter_map(|n| policy.next_delay(n, &failure(), 0.0)).collect();
         assert_eq!(delays, [100, 200, 400, 500].map(Duration::from_millis));
+    }
+
+    #[test]
+    fn sequence_stays_at_its_maximum() {
+        let mut delays = RetryDelays::from_millis(20, 50);
+        assert_eq!(delays.doubled(u32::MAX), Duration::from_millis(50));
+        assert_eq!([(); 4].map(|()| delays.next_delay().as_millis()), [20, 40, 50, 50]);
     }
 
     #[test]

@@ -11,6 +11,8 @@ mod options;
 mod priority;
 mod run_log;
 
+#[doc(hidden)]
+pub use backoff::RetryDelays;
 pub use backoff::{Backoff, Jitter, RetryPolicy};
 pub use blob::{BlobRef, BlobStore, MemoryBlobStore};
 pub use breaker::{Admitted, Breaker, BreakerPolicy, BreakerState};

@@ -20,12 +20,13 @@ use crate::{
 use bytes::Bytes;
 use kailash_core::{
     Error, Result, Retry, RunId, RunStatus,
+    exec::RetryDelays,
     node::{Outcome, Restore, RunScope, UnitKey},
 };
 use tokio::task::JoinHandle;
 
-/// The initial and the maximum delay before a failed write is retried.
-const RETRY_DELAY_RANGE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+/// The delays before a failed write is retried.
+const RETRY_DELAYS: RetryDelays = RetryDelays::from_millis(50, 2000);
 
 /// How long a run that did not complete waits for its end record to become durable.
 const END_RECORD_TIMEOUT: Duration = Duration::from_secs(2);
@@ -37,7 +38,7 @@ const FIRST_WRITE_DELAY: Duration = Duration::from_millis(100);
 /// Exponential backoff for failed journal writes.
 struct JournalBackoff {
     run: RunId,
-    delay: Duration,
+    delays: RetryDelays,
     blocked: Arc<BlockedRuns>,
     /// Counts the run as blocked from the first retry on.
     guard: Option<BlockedRunGuard>,
@@ -51,8 +52,7 @@ impl JournalBackoff {
         }
         self.guard.get_or_insert_with(|| self.blocked.enter(&error));
         tracing::debug!(run = %self.run, %error, "journal write failed; retrying");
-        tokio::time::sleep(self.delay).await;
-        self.delay = (self.delay * 2).min(RETRY_DELAY_RANGE.1);
+        tokio::time::sleep(self.delays.next_delay()).await;
         Ok(())
     }
 }
@@ -132,8 +132,7 @@ impl Run {
     /// as failed, so it must not resume after a restart.
     async fn append(&self, first: u64, records: Vec<JournalRecord>) -> Result<()> {
         let blocked = Arc::clone(&self.journal()?.blocked);
-        let mut backoff =
-            JournalBackoff { run: self.shared.run, delay: RETRY_DELAY_RANGE.0, blocked, guard: None };
+        let mut backoff = JournalBackoff { run: self.shared.run, delays: RETRY_DELAYS, blocked, guard: None };
         let holder = self.shared.run.to_string();
         let mut bodies = Vec::with_capacity(records.len());
         let mut encode_error = None;

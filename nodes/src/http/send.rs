@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use kailash_core::{Error, ErrorKind, Result, Retry, node::Context, secrets};
+use kailash_core::{Error, ErrorKind, Result, Retry, exec::RetryDelays, node::Context, secrets};
 use reqwest::{
     Method, Response, StatusCode, Url,
     header::{CONTENT_LENGTH, CONTENT_TYPE, LOCATION},
@@ -86,7 +86,7 @@ impl RequestSender {
 
     /// Returns the backoff after the zero-based `attempt`, for use when the server requests no delay.
     fn retry_delay(&self, attempt: u32) -> Duration {
-        self.backoff.saturating_mul(1 << attempt.min(16)).min(MAX_RETRY_DELAY)
+        RetryDelays::new(self.backoff, MAX_RETRY_DELAY).doubled(attempt.min(16))
     }
 
     /// Sends one request and follows its redirects. Time spent at the gate is added to `waited` and does not count

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use kailash_core::{Error, Result, Text};
+use kailash_core::{Error, Result, Text, exec::RetryDelays};
 use kailash_edge::sync::{Cursor, Store};
 use tokio::{sync::watch, time::sleep};
 
@@ -16,8 +16,7 @@ use super::{
 
 /// How often a table is checked although nothing has changed. The database may have been restored from a backup.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
-const FIRST_RETRY_DELAY: Duration = Duration::from_millis(100);
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
+const RETRY_DELAYS: RetryDelays = RetryDelays::from_millis(100, 10_000);
 
 impl ModelService {
     /// Makes this host a replica of every model that it may see, and keeps their tables current. A model whose table
@@ -128,7 +127,7 @@ async fn next_change(changes: &mut watch::Receiver<()>) {
 #[derive(Default)]
 struct FailureStreak {
     last: Option<String>,
-    delay: Duration,
+    delays: Option<RetryDelays>,
 }
 
 impl FailureStreak {
@@ -138,7 +137,6 @@ impl FailureStreak {
     }
 
     async fn wait(&mut self) {
-        self.delay = (self.delay * 2).clamp(FIRST_RETRY_DELAY, MAX_RETRY_DELAY);
-        sleep(self.delay).await;
+        sleep(self.delays.get_or_insert(RETRY_DELAYS).next_delay()).await;
     }
 }

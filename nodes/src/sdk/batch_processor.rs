@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use kailash_core::{
     Error, Kind, Map, Result, Text, Value,
+    exec::RetryDelays,
     node::{Body, BuildContext, Context, Effect, Input, Inputs, Output, Outputs, Spec},
     value,
 };
@@ -131,7 +132,7 @@ pub(super) fn build(cx: &BuildContext<'_>) -> Result<Body> {
 /// The retry settings for a batch.
 struct BatchRetryPolicy {
     retries: u32,
-    delay: Duration,
+    delays: RetryDelays,
 }
 
 async fn run(pool: &PythonPool, mut inputs: Inputs, cx: &Context) -> Result<Outputs> {
@@ -145,7 +146,7 @@ async fn run(pool: &PythonPool, mut inputs: Inputs, cx: &Context) -> Result<Outp
     let retries = if boolean(&inputs, 5, true) { inputs.int(6)?.unwrap_or(3) } else { 0 };
     let retry_policy = BatchRetryPolicy {
         retries: u32::try_from(retries).unwrap_or(0),
-        delay: seconds(number(&inputs, 7, 1.0)),
+        delays: RetryDelays::new(seconds(number(&inputs, 7, 1.0)), Duration::MAX),
     };
     let code = text(&inputs, 2).filter(|code| !code.trim().is_empty());
     let code = code.map(|code| Arc::<str>::from(format!("{PRELUDE}{code}")));
@@ -222,7 +223,7 @@ impl BatchRetryPolicy {
             match script.run(pool, &variables, cx).await {
                 Err(_) if attempt < self.retries => {
                     cx.check()?;
-                    tokio::time::sleep(self.delay.saturating_mul(1 << attempt.min(16))).await;
+                    tokio::time::sleep(self.delays.doubled(attempt.min(16))).await;
                     attempt += 1;
                 }
                 outcome => return outcome,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kailash_core::validate::Issue;
+use kailash_core::{exec::RetryDelays, validate::Issue};
 use reqwest::{Method, RequestBuilder, header::CONTENT_TYPE};
 use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
@@ -20,8 +20,8 @@ pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(930);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(45);
 
 const DEFAULT_WAIT: Duration = Duration::from_secs(30);
-/// The first and the longest delay between two requests for the status of a run.
-const POLL_DELAYS: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(500));
+/// The delays between requests for the status of a run.
+const POLL_DELAYS: RetryDelays = RetryDelays::from_millis(5, 500);
 
 /// A failed call, as an object with at least `code` and `detail`.
 pub(super) struct ToolFailure(pub(super) Json);
@@ -92,7 +92,7 @@ async fn run_workflow(client: &HostClient, mut arguments: ToolArguments) -> Resu
     arguments.insert("mode".to_owned(), "async".into());
     let accepted = send(client, request.json(&arguments)).await?;
     let path = format!("runs/{}", encode_segment(&plain_text(&accepted["run_id"])));
-    let mut delay = POLL_DELAYS.0;
+    let mut delays = POLL_DELAYS;
     loop {
         let run: Json = match get(client, &path).await {
             Ok(run) => run,
@@ -106,8 +106,7 @@ async fn run_workflow(client: &HostClient, mut arguments: ToolArguments) -> Resu
         if !matches!(run["status"].as_str(), Some("pending" | "running")) || Instant::now() >= deadline {
             return Ok(run);
         }
-        tokio::time::sleep_until(deadline.min(Instant::now() + delay)).await;
-        delay = POLL_DELAYS.1.min(delay * 2);
+        tokio::time::sleep_until(deadline.min(Instant::now() + delays.next_delay())).await;
     }
 }
 

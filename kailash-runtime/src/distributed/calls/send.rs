@@ -1,9 +1,9 @@
 //! Sends the pending tasks, cancellations and cleanups of a driver to the broker in one round trip.
 
-use std::{collections::HashSet, mem::take, sync::Arc, time::Duration};
+use std::{collections::HashSet, mem::take, sync::Arc};
 
 use bytes::Bytes;
-use kailash_core::{Result, Retry, locks::MutexExt};
+use kailash_core::{Result, Retry, exec::RetryDelays, locks::MutexExt};
 use redis::Value as Reply;
 
 use super::{CallTable, State, TaskLocation};
@@ -16,15 +16,15 @@ use crate::distributed::{
 
 /// The maximum number of tasks in a batch, and the approximate maximum of bytes.
 const BATCH_LIMITS: (usize, usize) = (1024, 4 << 20);
-/// The initial and the maximum delay before retrying a failed send.
-const RETRY_DELAY_RANGE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
+/// The delays before retrying a failed send.
+const RETRY_DELAYS: RetryDelays = RetryDelays::from_millis(20, 1000);
 /// The approximate maximum length of the cancellation stream. Workers read its entries at once.
 const MAX_CANCELLATIONS: usize = 10_000;
 
 impl CallTable {
     /// Sends batches until the driver stops.
     pub(super) async fn send_loop(self: Arc<Self>) {
-        let mut delay = RETRY_DELAY_RANGE.0;
+        let mut delays = RETRY_DELAYS;
         let markers = markers_key(&self.replies);
         // The queues that this driver has registered for `Fleet`. They may not have a worker yet.
         let mut registered: HashSet<Arc<str>> = HashSet::new();
@@ -87,10 +87,9 @@ impl CallTable {
             let failed = interrupted | self.record_results(&tasks, response);
             if failed {
                 registered.clear();
-                tokio::time::sleep(delay).await;
-                delay = (delay * 2).min(RETRY_DELAY_RANGE.1);
+                tokio::time::sleep(delays.next_delay()).await;
             } else {
-                delay = RETRY_DELAY_RANGE.0;
+                delays = RETRY_DELAYS;
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use kailash_core::{Error, Result, Text};
+use kailash_core::{Error, Result, Text, exec::RetryDelays};
 use kailash_edge::orchestration::StandbyHealth;
 use kailash_runtime::standby::Standby;
 use tokio::{
@@ -18,8 +18,8 @@ use super::{
 /// How long a standby may be disconnected before the owner continues without it.
 const DISCONNECT_GRACE: Duration = Duration::from_millis(300);
 
-/// The first and the longest delay before a reconnect.
-const RECONNECT_DELAY: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
+/// The delays before a reconnect.
+const RECONNECT_DELAYS: RetryDelays = RetryDelays::from_millis(20, 1000);
 
 /// How long a standby may take to accept a session.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -74,12 +74,13 @@ impl StandbyLink {
         epoch: u64,
     ) -> Infallible {
         let mut down_since = Instant::now();
-        let mut delay = RECONNECT_DELAY.0;
+        let mut delays = RECONNECT_DELAYS;
         let request = StreamRequest::Standby { part: part.id.clone(), epoch };
         loop {
             let Err(error) = self.run_session(&peers, &request, &part).await;
             if self.state.borrow().0 == StandbyHealth::Close {
-                (down_since, delay) = (Instant::now(), RECONNECT_DELAY.0);
+                down_since = Instant::now();
+                delays = RECONNECT_DELAYS;
             }
             let is_disconnect = matches!(error.code(), "link.broken" | "place.unreachable");
             let health = match error.code() {
@@ -97,8 +98,7 @@ impl StandbyLink {
             }
             self.state.send_replace((health, error));
             part.wake();
-            sleep(delay).await;
-            delay = (2 * delay).min(RECONNECT_DELAY.1);
+            sleep(delays.next_delay()).await;
         }
     }
 
