@@ -6,6 +6,7 @@
 use std::any::Any;
 
 use futures_util::{FutureExt, future::BoxFuture};
+use kailash_core::{Error, Result};
 use tokio::task::{JoinError, JoinHandle};
 
 /// Like [`tokio::spawn`].
@@ -21,6 +22,11 @@ pub fn spawn_blocking<T: Send + 'static>(
     Box::pin(async move {
         Ok(*task.await?.downcast().unwrap_or_else(|_| unreachable!("the task returns the result of `work`")))
     })
+}
+
+/// Runs disk or CPU work off the executor. A panic in `work` becomes an internal error.
+pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    spawn_blocking(work).await.map_err(|error| Error::internal(format!("a blocking task failed: {error}")))?
 }
 
 type ErasedResult = Box<dyn Any + Send>;

@@ -1,5 +1,7 @@
 //! The catalog of node types.
 
+#[cfg(any(feature = "gateway", feature = "http", feature = "sql"))]
+mod blocking;
 pub mod code;
 pub mod data;
 mod deprecated;

@@ -13,6 +13,7 @@ pub mod lifecycle;
 pub mod orchestration;
 pub mod placement;
 pub mod table;
+mod task;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 

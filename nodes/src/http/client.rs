@@ -12,6 +12,7 @@ use reqwest::{Client, ClientBuilder, Url};
 
 use super::policy_client::{self, apply_policy};
 use crate::{
+    blocking::blocking,
     policy::{NodePolicy, is_loopback},
     tls::{TrustedRoots, optional_config},
 };
@@ -108,11 +109,10 @@ impl HttpClient {
             Some(client) => client,
             None => {
                 let policy = self.policy.clone();
-                let built = tokio::task::spawn_blocking(move || {
+                let built = blocking(move || {
                     build_client(route(Client::builder(), &policy)?, &TrustedRoots::Platform, ALPN_PROTOCOLS)
                 });
-                let failed = |error| Error::internal("cannot build the HTTP client").with_source(error);
-                let built = built.await.map_err(failed)??;
+                let built = built.await?;
                 cell.get_or_init(|| built)
             }
         };

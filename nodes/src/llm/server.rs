@@ -17,6 +17,7 @@ use serde_json::{Value as Json, json};
 use super::{failure, lines::LineBuffer};
 use crate::{
     SecretRef,
+    blocking::blocking,
     http::{
         HttpClient,
         error::{from_reqwest, redacted_url, timeout},
@@ -155,10 +156,7 @@ impl ModelServer {
         url.set_path(&format!("{}/{path}", self.path()));
         let key = match self.api_key.clone() {
             None => None,
-            Some(secret) => {
-                let read = tokio::task::spawn_blocking(move || secret.read_blocking("llm.api_key"));
-                Some(read.await.map_err(|error| Error::internal(error.to_string()))??)
-            }
+            Some(secret) => Some(blocking(move || secret.read_blocking("llm.api_key")).await?),
         };
         Ok(ServerCall { server: self, url, key })
     }

@@ -28,8 +28,8 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{blocking, link::PeerLink};
-use crate::coordination::state::Encoded;
+use super::link::PeerLink;
+use crate::{coordination::state::Encoded, task::blocking};
 
 /// The size above which a value becomes an artifact.
 const MAX_INLINE_BYTES: usize = 256 << 10;

@@ -29,8 +29,6 @@ mod status;
 mod strong;
 mod writes;
 
-use kailash_core::{Error, Result};
-
 pub use self::{
     access::{
         AccessOptions, DataConsistency, DataPage, KeyRange, ReadOutcome, Replication, SyncOutcome,
@@ -44,9 +42,3 @@ pub use self::{
     strong::STRONG_PREFIX,
     writes::MAX_WRITES,
 };
-
-/// Runs disk or CPU work off the executor.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    let result = tokio::task::spawn_blocking(work).await;
-    result.unwrap_or_else(|error| Err(Error::internal(format!("a task of the data service failed: {error}"))))
-}

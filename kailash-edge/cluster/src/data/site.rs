@@ -17,14 +17,14 @@ use kailash_sync::{MergeType, Settings};
 use tokio::sync::{Mutex, MutexGuard, Notify, watch};
 
 use super::{
-    Collection, CollectionStatus, DataPeers, blocking,
+    Collection, CollectionStatus, DataPeers,
     catalog::CatalogFolder,
     link::PeerLink,
     local_replica::LocalReplica,
     protocol::{PeerClient, unreachable},
     replay::LogReplay,
 };
-use crate::{coordination::Coordination, directory::HostProfile};
+use crate::{coordination::Coordination, directory::HostProfile, task::blocking};
 
 /// What a host gives its data service.
 #[derive(Clone)]

@@ -15,11 +15,11 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::{
-    TransferMeter, blocking,
+    TransferMeter,
     compression::{compress, decompress},
     meter::MAX_SLICE_BYTES,
 };
-use crate::flow::codec;
+use crate::{flow::codec, task::blocking};
 
 const LENGTHS_BYTES: usize = 12;
 const PREFIX_BYTES: usize = LENGTHS_BYTES + 4 + blake3::OUT_LEN;

@@ -26,10 +26,10 @@ use tokio::{
     time::Instant,
 };
 
-use super::{blocking, fenced};
+use super::fenced;
 use crate::{
     flow::durable::{RecoveredCheckpoint, folder_error, hash_of, open_log},
-    task,
+    task::{self, blocking},
 };
 
 /// The file whose existence marks a complete copy.

@@ -33,15 +33,7 @@ pub use part::MovablePart;
 pub use primary::Primary;
 pub use sender::Standby;
 
-use kailash_core::{Error, ErrorKind, Result};
-
-use crate::task;
-
-/// Runs disk or CPU work off the executor.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    let result = task::spawn_blocking(work).await;
-    result.unwrap_or_else(|error| Err(Error::internal(format!("a task of a standby copy failed: {error}"))))
-}
+use kailash_core::{Error, ErrorKind};
 
 /// Returns the error for an owner whose epoch has ended.
 fn fenced() -> Error {

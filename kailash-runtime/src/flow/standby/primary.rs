@@ -7,9 +7,10 @@ use std::sync::{
 
 use kailash_core::{Result, Text};
 
-use super::{GatedLedger, PartCopy, Standby, blocking, commit_gate::CommitGate, copy::WriterTurn, fenced};
-use crate::flow::durable::{
-    CheckpointStore, CheckpointWriter, Ledger, RecoveredCheckpoint, last_checkpoint_end,
+use super::{GatedLedger, PartCopy, Standby, commit_gate::CommitGate, copy::WriterTurn, fenced};
+use crate::{
+    flow::durable::{CheckpointStore, CheckpointWriter, Ledger, RecoveredCheckpoint, last_checkpoint_end},
+    task::blocking,
 };
 
 /// The right to write the ledgers of a part during one epoch. Dropping it fails the checkpoints that were not released.

@@ -10,15 +10,18 @@ use tokio::{
 };
 
 use super::{
-    PartCopy, blocking,
+    PartCopy,
     divergence::EpochSequence,
     fenced,
     protocol::{Adjustment, FORMAT, OwnerMessage, RecordsHeader, StandbyMessage, unexpected},
     read_chunk, write_chunk,
 };
-use crate::flow::{
-    LinkTransport,
-    remote::{split_records, when_woken},
+use crate::{
+    flow::{
+        LinkTransport,
+        remote::{split_records, when_woken},
+    },
+    task::blocking,
 };
 
 /// The kibibytes that may wait for the disk. Beyond that, the session stops reading.

@@ -17,14 +17,17 @@ use tokio::{
 };
 
 use super::{
-    PartCopy, TransferMeter, blocking,
+    PartCopy, TransferMeter,
     chunk::write_with_progress,
     commit_gate::{CHUNK_BYTES, CommitGate, StandbyProgress},
     divergence::adjustment,
     protocol::{Adjustment, FORMAT, OwnerMessage, RecordsHeader, StandbyMessage, refusal, unexpected},
     read_chunk, write_chunk,
 };
-use crate::flow::{LinkTransport, durable::read_records, remote::when_woken};
+use crate::{
+    flow::{LinkTransport, durable::read_records, remote::when_woken},
+    task::blocking,
+};
 
 /// The interval at which a session checks that it makes progress.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(500);

@@ -19,10 +19,9 @@ use kailash_core::{
     validate::Issue,
 };
 use serde::Deserialize;
-use tokio::task::spawn_blocking;
 
 use super::problem::HttpProblem;
-use crate::{policy::NodePolicy, secret::SecretRef};
+use crate::{blocking::blocking, policy::NodePolicy, secret::SecretRef};
 
 /// Reports an issue if `listen` is not a loopback address and no token is set.
 pub(crate) fn check_address(setup: &mut Setup<'_>, listen: SocketAddr, token: Option<&SecretRef>) {
@@ -64,8 +63,7 @@ impl RequestGuard {
     /// As [`SecretRef::read_blocking`].
     pub(crate) async fn new(token: Option<SecretRef>) -> Result<Self> {
         let Some(token) = token else { return Ok(Self { token: None }) };
-        let read = spawn_blocking(move || token.read_blocking("gateway.token")).await;
-        let token = read.map_err(|error| Error::internal(error.to_string()))??;
+        let token = blocking(move || token.read_blocking("gateway.token")).await?;
         Ok(Self { token: Some(blake3::hash(token.as_bytes())) })
     }
 

@@ -9,7 +9,7 @@ use std::{
 use kailash_core::{Error, ErrorKind, Result, Retry, Services};
 
 use super::{
-    CachedModel, DownloadProgress, ModelDownload, blocking,
+    CachedModel, DownloadProgress, ModelDownload,
     checksum::{Checksum, ChecksumVerifier},
     download::download,
     folder::{CacheFolder, IncomingFile, Reservation},
@@ -18,7 +18,7 @@ use super::{
     part::read_chunks,
     request::{check_name, default_name},
 };
-use crate::policy::NodePolicy;
+use crate::{blocking::blocking, policy::NodePolicy};
 
 /// Keeps model files by name, within a size limit. Any number of processes can share one folder.
 ///

@@ -11,11 +11,9 @@ use tokio::sync::{Mutex as AsyncMutex, OnceCell};
 
 use super::{encoder::SentenceEncoder, source};
 use crate::{
+    blocking::blocking,
     data::WorkDir,
-    llm::{
-        EmbeddingResult, LanguageModel, ModelInfo, PullListener,
-        files::{ModelCache, blocking},
-    },
+    llm::{EmbeddingResult, LanguageModel, ModelInfo, PullListener, files::ModelCache},
     policy::NodePolicy,
 };
 

@@ -70,6 +70,5 @@ pub(in crate::coordination) async fn blocking<T: Send + 'static>(
     if !Handle::try_current().is_ok_and(|handle| handle.runtime_flavor() == RuntimeFlavor::MultiThread) {
         return work();
     }
-    let joined = tokio::task::spawn_blocking(work).await;
-    joined.unwrap_or_else(|error| Err(Error::internal(format!("a storage task has failed: {error}"))))
+    crate::task::blocking(work).await
 }
