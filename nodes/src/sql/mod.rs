@@ -6,7 +6,9 @@ mod bulk_upsert;
 mod confinement;
 mod connection;
 mod database;
+mod dedicated_pool;
 mod error;
+mod lease;
 mod pool;
 mod pool_registry;
 mod postgres;
@@ -32,6 +34,11 @@ pub(crate) use confinement::check_configured;
 pub use database::{ResultFormat, SqlDatabase};
 use kailash_core::{Registry, Result};
 pub use pool_registry::SqlPools;
+#[doc(hidden)]
+pub use {
+    dedicated_pool::DedicatedPool,
+    lease::{SqlLease, StatementOutput},
+};
 #[cfg(feature = "edge")]
 pub(crate) use {
     tokens::SqlDialect,

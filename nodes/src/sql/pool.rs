@@ -1,6 +1,6 @@
 //! A bounded connection pool for one database.
 //!
-//! Idle connections close after a minute, and a connection closes when its operation is cancelled.
+//! Idle connections close after a minute by default, and a connection closes when its operation is cancelled.
 //!
 //! The driver's pool is not suitable. It retries a refused connection until its timeout and then hides the cause. It
 //! reuses a connection whose statement still runs. It is also bound to one executor, while a host may use several.
@@ -36,6 +36,8 @@ const WARMUP_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct ConnectionPool {
     /// The database.
     pub(super) target: DatabaseTarget,
+    size: usize,
+    idle_timeout: Duration,
     permits: Arc<Semaphore>,
     idle: Mutex<Vec<IdleConnection>>,
     /// An extra connection that keeps an in-memory database alive.
@@ -57,11 +59,34 @@ impl ConnectionPool {
         let size = if matches!(target, DatabaseTarget::Sqlite { memory: true, .. }) { 1 } else { size };
         Self {
             target,
+            size,
+            idle_timeout: IDLE_TIMEOUT,
             permits: Arc::new(Semaphore::new(size)),
             idle: Mutex::default(),
             anchor: OnceCell::new(),
             sweeping: AtomicBool::new(false),
         }
+    }
+
+    /// Sets how long an unused connection stays open.
+    pub(super) fn with_idle_timeout(self, idle_timeout: Duration) -> Self {
+        Self { idle_timeout, ..self }
+    }
+
+    /// Waits for the connections in use, closes all, and refuses further operations.
+    pub(super) async fn close(&self) {
+        let _all = self.permits.acquire_many(u32::try_from(self.size).unwrap_or(u32::MAX)).await;
+        self.permits.close();
+        let connections = std::mem::take(&mut *self.idle());
+        for idle in connections {
+            if let SqlConnection::Sqlite(mut sqlite) = idle.connection {
+                sqlite.close().await;
+            }
+        }
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.permits.is_closed()
     }
 
     /// Returns a connection for one operation, waiting at most `limit`.
@@ -121,7 +146,7 @@ impl ConnectionPool {
     fn pop(&self) -> Option<SqlConnection> {
         let current = Handle::current().id();
         let mut idle = self.idle();
-        idle.retain(|idle| idle.since.elapsed() < IDLE_TIMEOUT);
+        idle.retain(|idle| idle.since.elapsed() < self.idle_timeout);
         let index = idle.iter().rposition(|idle| {
             idle.executor == current || matches!(idle.connection, SqlConnection::Sqlite(_))
         })?;
@@ -155,8 +180,8 @@ impl IdleSweeper {
     fn sweep(&self) -> Option<Instant> {
         let pool = self.0.upgrade()?;
         let mut idle = pool.idle();
-        idle.retain(|idle| idle.since.elapsed() < IDLE_TIMEOUT);
-        let next = idle.iter().map(|idle| idle.since + IDLE_TIMEOUT).min();
+        idle.retain(|idle| idle.since.elapsed() < pool.idle_timeout);
+        let next = idle.iter().map(|idle| idle.since + pool.idle_timeout).min();
         if next.is_none() {
             pool.sweeping.store(false, Ordering::Release);
         }
@@ -182,6 +207,11 @@ pub(super) struct PooledConnection {
 }
 
 impl PooledConnection {
+    /// Returns the database.
+    pub(super) fn target(&self) -> &DatabaseTarget {
+        &self.pool.target
+    }
+
     /// Returns the connection to the pool.
     pub(super) fn release(self) {
         self.pool.put(self.connection);

@@ -27,6 +27,8 @@ pub(super) struct SqlStatement {
     pub(super) changes_session: bool,
     /// Whether it was generated for a batch of rows, and is unlikely to run again.
     pub(super) is_bulk: bool,
+    /// Whether the program has written it. Its values then decide the types of its parameters, and its columns are known.
+    pub(super) is_internal: bool,
 }
 
 impl SqlStatement {
@@ -57,7 +59,16 @@ impl SqlStatement {
                 format!("{} parameters exceed the limit of {}", values.len(), dialect.max_parameters());
             return Err(parameter_error(message));
         }
-        Ok(Self { text, placeholders, values, changes_rows, may_change, changes_session, is_bulk: false })
+        Ok(Self {
+            text,
+            placeholders,
+            values,
+            changes_rows,
+            may_change,
+            changes_session,
+            is_bulk: false,
+            is_internal: false,
+        })
     }
 
     /// Creates a generated bulk statement. `text` already has the placeholders of its database.
@@ -70,7 +81,18 @@ impl SqlStatement {
             may_change: true,
             changes_session: false,
             is_bulk: true,
+            is_internal: false,
         }
+    }
+
+    /// Creates a statement of the program, with a value for each `?`. It must leave its session unchanged.
+    pub(super) fn internal(text: Text, values: Vec<Value>, dialect: SqlDialect) -> Result<Self> {
+        let placeholders = match dialect {
+            // Binding numbered placeholders takes quadratic time.
+            SqlDialect::Sqlite => Vec::new(),
+            SqlDialect::Postgres => bind_positional(&scan(&text, dialect), values.len(), dialect)?,
+        };
+        Ok(Self { placeholders, is_bulk: false, is_internal: true, ..Self::bulk(text, values) })
     }
 
     /// Renders the text, calling `write` for every placeholder.

@@ -2,21 +2,12 @@
 
 use std::{fs::File, os::unix::fs::OpenOptionsExt, path::Path, sync::Arc, time::Duration};
 
-use futures_util::FutureExt;
 use kailash_core::{Error, Result, Value, path_text};
-use tokio::time::timeout;
 
 use super::{
-    Address, ResultFormat, SqlPools,
-    address::DatabaseLocation,
-    connection::{DatabaseTarget, SqlConnection},
-    database::default_pool_size,
-    error::{self, SqlResult},
-    pool::{ConnectionPool, PooledConnection},
-    pool_registry::pool_key,
-    row_batcher::{RowBatcher, RowCollector},
-    statement::SqlStatement,
-    tokens::SqlDialect,
+    Address, ResultFormat, SqlPools, address::DatabaseLocation, connection::DatabaseTarget,
+    database::default_pool_size, lease::SqlLease, pool::ConnectionPool, pool_registry::pool_key,
+    statement::SqlStatement, tokens::SqlDialect,
 };
 use crate::policy::FileAccess;
 
@@ -69,20 +60,7 @@ impl PooledDatabase {
             blocking(move || Ok(File::options().write(true).create_new(true).mode(0o600).open(file).is_ok()))
                 .await?;
         }
-        let mut pooled = pool.acquire(TIMEOUT).await?;
-        let begin = async {
-            match &mut pooled.connection {
-                SqlConnection::Sqlite(sqlite) => {
-                    sqlite.control(if writes { "BEGIN IMMEDIATE" } else { "BEGIN" }).await
-                }
-                // Whatever the server's default is, a statement must see what was committed while it waited for a lock.
-                SqlConnection::Postgres(postgres) => {
-                    postgres.begin_with("BEGIN ISOLATION LEVEL READ COMMITTED").await
-                }
-            }
-        };
-        limited(begin.boxed()).await.map_err(|failure| pool.target.locate(failure.error))?;
-        Ok(SqlTransaction { pooled, pool, is_reusable: true })
+        SqlLease::new(pool.acquire(TIMEOUT).await?, TIMEOUT).begin(writes).await.map(SqlTransaction)
     }
 
     async fn pool(&self) -> Result<Arc<ConnectionPool>> {
@@ -106,15 +84,11 @@ impl PooledDatabase {
 }
 
 /// An open transaction. Dropping it closes its connection, which rolls it back.
-pub(crate) struct SqlTransaction {
-    pooled: PooledConnection,
-    pool: Arc<ConnectionPool>,
-    is_reusable: bool,
-}
+pub(crate) struct SqlTransaction(SqlLease);
 
 impl SqlTransaction {
     pub(crate) fn dialect(&self) -> SqlDialect {
-        self.pool.target.dialect()
+        self.0.dialect()
     }
 
     /// Runs one statement with a value for each `?`, and returns its rows.
@@ -123,49 +97,22 @@ impl SqlTransaction {
     /// The errors of the database. The transaction must then be finished with an error.
     pub(crate) async fn run(&mut self, sql: &str, values: Vec<Value>) -> Result<Vec<Vec<Value>>> {
         let statement = SqlStatement::new(sql.into(), values.into(), self.dialect())?;
-        let mut sink = RowCollector::new(usize::MAX, MAX_RESULT_BYTES);
-        let mut batcher = RowBatcher::new(ResultFormat::List, MAX_RESULT_BYTES, &mut sink);
-        let outcome = match &mut self.pooled.connection {
-            SqlConnection::Sqlite(sqlite) => {
-                self.is_reusable &= !statement.changes_session;
-                limited(sqlite.run(&statement, &mut batcher).boxed()).await
-            }
-            SqlConnection::Postgres(postgres) => {
-                limited(postgres.fetch(&statement, &mut batcher).boxed()).await
-            }
-        };
-        if let Err(failure) = outcome {
-            self.pooled.report_failure(&failure);
-            // PostgreSQL's cached statements may be out of date.
-            self.is_reusable &= failure.usable && self.dialect() == SqlDialect::Sqlite;
-            // The caller has generated the statement, so a position in it would not help the user.
-            return Err(failure.error.at(self.pool.target.display_name()));
-        }
-        batcher.finish().await?;
-        Ok(sink.rows.into_iter().filter_map(|row| row.into_list().ok()).collect())
+        let output = self.0.run(&statement, ResultFormat::List, MAX_RESULT_BYTES).await?;
+        Ok(output.rows.into_iter().filter_map(|row| row.into_list().ok()).collect())
     }
 
     /// Commits if `result` is a success, and rolls back otherwise.
     ///
     /// # Errors
     /// The error in `result`, or that of the commit.
-    pub(crate) async fn finish<T>(mut self, result: Result<T>) -> Result<T> {
+    pub(crate) async fn finish<T>(self, result: Result<T>) -> Result<T> {
         if result.is_ok() {
-            let committed = limited(self.pooled.connection.end("COMMIT")).await;
-            committed.map_err(|failure| self.pool.target.locate(error::in_doubt(failure.error)))?;
-        } else if self.is_reusable {
-            self.is_reusable = limited(self.pooled.connection.end("ROLLBACK")).await.is_ok();
-        }
-        if self.is_reusable {
-            self.pooled.release();
+            self.0.commit().await?;
+        } else {
+            self.0.rollback().await;
         }
         result
     }
-}
-
-async fn limited<T>(operation: impl Future<Output = SqlResult<T>>) -> SqlResult<T> {
-    let expired = || error::timeout(TIMEOUT).with_hint("check the load and the locks of the database").into();
-    timeout(TIMEOUT, operation).await.unwrap_or_else(|_| Err(expired()))
 }
 
 async fn blocking<T: Send + 'static>(job: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {

@@ -55,6 +55,15 @@ impl Encode<'_, Postgres> for RawValue {
     }
 }
 
+/// Returns the type that an internal statement declares for `value`.
+pub(super) fn type_of(value: &Value) -> PgTypeInfo {
+    match value {
+        Value::Int(_) => <i64 as Type<Postgres>>::type_info(),
+        Value::Bytes(_) => <[u8] as Type<Postgres>>::type_info(),
+        _ => RawValue::type_info(),
+    }
+}
+
 /// Encodes `values` for parameters of `types`.
 ///
 /// # Errors

@@ -203,6 +203,11 @@ impl PostgresConnection {
         if statement.values.is_empty() {
             return Ok((uncast, PgArguments::default()));
         }
+        if statement.is_internal {
+            // The server would infer text for the parameters in a list of `VALUES`.
+            let types: Vec<_> = statement.values.iter().map(bind::type_of).collect();
+            return Ok((uncast, bind::arguments(bind::encode_parameters(&types, &statement.values)?)?));
+        }
         let sql = AssertSqlSafe(uncast.sql.clone()).into_sql_str();
         let prepared = self.connection.prepare(sql).await;
         let prepared = prepared.map_err(|error| to_failure(&error, Some((statement, &uncast))))?;

@@ -26,7 +26,8 @@ const INTERRUPT_CHECK_STEPS: i32 = 1000;
 
 /// A SQLite connection that interrupts its running statement when dropped.
 pub(super) struct InterruptibleSqlite {
-    connection: SqliteConnection,
+    /// `None` once it is closed.
+    connection: Option<SqliteConnection>,
     /// Whether a node policy forbids statements that open other files.
     confined: bool,
     _interrupt: InterruptOnDrop,
@@ -52,7 +53,7 @@ impl InterruptibleSqlite {
         let mut handle = connection.lock_handle().await.map_err(failed)?;
         handle.set_progress_handler(INTERRUPT_CHECK_STEPS, move || !stopped.load(Ordering::Relaxed));
         drop(handle);
-        Ok(Self { connection, confined, _interrupt: InterruptOnDrop(stop) })
+        Ok(Self { connection: Some(connection), confined, _interrupt: InterruptOnDrop(stop) })
     }
 
     /// Runs `statement`, passes its rows to `batcher`, and returns the number of changed rows.
@@ -73,7 +74,7 @@ impl InterruptibleSqlite {
         let arguments = value::arguments(&statement.values)?;
         let query = sqlx::query_with(AssertSqlSafe(sql.clone()), arguments).persistent(!statement.is_bulk);
         let mut changed = 0;
-        let mut events = self.connection.fetch_many(query);
+        let mut events = self.driver()?.fetch_many(query);
         while let Some(event) =
             events.try_next().await.map_err(|error| to_failure(&error, Some(statement)))?
         {
@@ -92,16 +93,30 @@ impl InterruptibleSqlite {
         drop(events);
         if batcher.needs_columns()
             && !statement.is_bulk
-            && let Ok(prepared) = self.connection.prepare(AssertSqlSafe(sql).into_sql_str()).await
+            && !statement.is_internal
+            && let Ok(prepared) = self.driver()?.prepare(AssertSqlSafe(sql).into_sql_str()).await
         {
             batcher.set_columns(prepared.columns().iter().map(|column| Text::from(column.name())));
         }
         Ok(changed)
     }
 
+    /// Closes the connection. Unlike dropping it, this waits until SQLite has finished with its files.
+    pub(super) async fn close(&mut self) {
+        if let Some(connection) = self.connection.take()
+            && let Err(error) = connection.close().await
+        {
+            tracing::debug!(%error, "cannot close a SQLite connection");
+        }
+    }
+
+    fn driver(&mut self) -> kailash_core::Result<&mut SqliteConnection> {
+        self.connection.as_mut().ok_or_else(|| Error::internal("a SQLite connection was closed"))
+    }
+
     /// Begins or ends a transaction.
     pub(super) async fn control(&mut self, sql: &'static str) -> SqlResult<()> {
-        self.connection.execute(sql).await.map(drop).map_err(|error| to_failure(&error, None))
+        self.driver()?.execute(sql).await.map(drop).map_err(|error| to_failure(&error, None))
     }
 }
 

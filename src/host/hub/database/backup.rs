@@ -18,7 +18,7 @@ const UNFINISHED: &str = "unfinished.tmp";
 impl HubDatabase {
     /// Writes the state of one moment to a file that is named after `now`. Writers continue meanwhile.
     pub(in crate::host::hub) async fn backup(&self, now: Timestamp) -> Result<HubBackup> {
-        if !self.is_sqlite() {
+        if !self.is_sqlite {
             return Err(Error::invalid("hub.backup", "the hub cannot copy a PostgreSQL database")
                 .with_hint("use `pg_dump`, or the backups of your server"));
         }
@@ -34,7 +34,7 @@ impl HubDatabase {
         if let Err(error) = copy_database(&self.folder.join(FILE), &unfinished).await {
             // It may be what fills the disk.
             remove_if_present(&unfinished).map_err(|error| of_file(Error::io(&unfinished, error)))?;
-            return Err(self.failures.of_driver(&error));
+            return Err(self.failures.of_message(&error.to_string()));
         }
         let time = jiff::Timestamp::from_microsecond(now.unix_micros()).unwrap_or_default();
         let path = folder.join(format!("hub-{}.db", time.strftime("%Y%m%dT%H%M%S%.6fZ")));

@@ -1,112 +1,29 @@
-//! [`HubConnection`]: runs statements and transactions, and never returns to its pool in the middle of one.
+//! [`HubConnection`]: runs the hub's statements, also for many rows, and reports their failures.
 
-use std::{fmt::Write as _, time::Duration};
-
-use futures_util::FutureExt;
-use kailash_core::{Result, SyncBox};
+use kailash_core::Result;
+use kailash_nodes::sql::{SqlLease, StatementOutput};
 use kailash_runtime::task;
-use sqlx::{AssertSqlSafe, Executor as _, Postgres, Sqlite, pool::PoolConnection};
 
 use super::{SqlParam, SqlRow, failure::FailureReporter, stopped};
-
-/// Ends the wait for a server that has vanished without closing its connections.
-const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The most rows in one statement. Statements have a power of two, so that few need to be prepared.
 const MAX_STATEMENT_ROWS: usize = 256;
 
-pub(super) enum DriverConnection {
-    Sqlite(PoolConnection<Sqlite>),
-    Postgres(PoolConnection<Postgres>),
-}
-
-/// Binds `params` to `sql`, whose text never comes from outside the program.
-macro_rules! bound {
-    ($database:ty, $sql:expr, $params:expr) => {
-        $params.into_iter().fold(sqlx::query::<$database>(AssertSqlSafe($sql)), |query, param| match param {
-            SqlParam::Integer(number) => query.bind(number),
-            SqlParam::Text(text) => query.bind(text),
-            SqlParam::Bytes(bytes) => query.bind(bytes),
-        })
-    };
-}
-
-impl DriverConnection {
-    pub(super) async fn execute(&mut self, sql: &str, params: Vec<SqlParam>) -> sqlx::Result<u64> {
-        Ok(match self {
-            Self::Sqlite(connection) => {
-                let query = bound!(Sqlite, sql, params);
-                query.execute(&mut **connection).await?.rows_affected()
-            }
-            Self::Postgres(connection) => {
-                let query = bound!(Postgres, number_parameters(sql), params);
-                query.execute(&mut **connection).await?.rows_affected()
-            }
-        })
-    }
-
-    async fn fetch(&mut self, sql: &str, params: Vec<SqlParam>) -> sqlx::Result<Vec<SqlRow>> {
-        Ok(match self {
-            Self::Sqlite(connection) => {
-                let query = bound!(Sqlite, sql, params);
-                query.fetch_all(&mut **connection).await?.into_iter().map(SqlRow::Sqlite).collect()
-            }
-            Self::Postgres(connection) => {
-                let query = bound!(Postgres, number_parameters(sql), params);
-                query.fetch_all(&mut **connection).await?.into_iter().map(SqlRow::Postgres).collect()
-            }
-        })
-    }
-
-    /// Runs statements without parameters.
-    async fn run_script(&mut self, script: &str) -> sqlx::Result<()> {
-        match self {
-            Self::Sqlite(connection) => (&mut **connection).execute(AssertSqlSafe(script)).await.map(drop),
-            Self::Postgres(connection) => (&mut **connection).execute(AssertSqlSafe(script)).await.map(drop),
-        }
-    }
-
-    /// Closes the connection instead of returning it to the pool.
-    fn close_on_drop(&mut self) {
-        match self {
-            Self::Sqlite(connection) => connection.close_on_drop(),
-            Self::Postgres(connection) => connection.close_on_drop(),
-        }
-    }
-}
-
-/// A connection from a pool.
-///
-/// It tracks its transaction itself: SQLite rolls back on a full disk, which the driver's own tracking does not notice.
+/// A connection from a pool. Dropping it rolls back its transaction, and returns it to the pool.
 pub(in crate::host::hub) struct HubConnection {
-    /// `None` only while it is dropped.
-    driver: Option<SyncBox<DriverConnection>>,
+    /// `None` after a statement has failed or was cancelled, which closes the connection.
+    lease: Option<SqlLease>,
     failures: FailureReporter,
-    /// Whether a statement has started and not succeeded, so that the state of the connection is unknown.
-    is_in_doubt: bool,
-    is_in_transaction: bool,
-}
-
-/// Awaits a call of the driver within the time limit.
-macro_rules! supervised {
-    ($connection:ident.$method:ident($($argument:expr),*)) => {{
-        $connection.is_in_doubt = true;
-        let call = $connection.driver.as_mut().ok_or_else(stopped)?.$method($($argument),*).boxed();
-        let result = tokio::time::timeout(STATEMENT_TIMEOUT, call).await;
-        let result = result.map_err(|_| $connection.failures.of_timeout(STATEMENT_TIMEOUT))?;
-        $connection.is_in_doubt = result.is_err();
-        result.map_err(|error| $connection.failures.of_driver(&error))
-    }};
 }
 
 impl HubConnection {
-    pub(super) fn new(driver: SyncBox<DriverConnection>, failures: FailureReporter) -> Self {
-        Self { driver: Some(driver), failures, is_in_doubt: false, is_in_transaction: false }
+    pub(super) fn new(lease: SqlLease, failures: FailureReporter) -> Self {
+        Self { lease: Some(lease), failures }
     }
 
     /// Runs a statement, and returns the number of rows that it has changed.
     pub(in crate::host::hub) async fn execute(&mut self, sql: &str, params: Vec<SqlParam>) -> Result<u64> {
-        supervised!(self.execute(sql, params))
+        Ok(self.query(sql, params).await?.changed)
     }
 
     /// Runs a statement, and returns its rows.
@@ -115,7 +32,7 @@ impl HubConnection {
         sql: &str,
         params: Vec<SqlParam>,
     ) -> Result<Vec<SqlRow>> {
-        supervised!(self.fetch(sql, params))
+        Ok(self.query(sql, params).await?.rows.into_iter().map(SqlRow).collect())
     }
 
     /// Runs a statement that returns at most one row.
@@ -164,32 +81,28 @@ impl HubConnection {
 
     /// Commits the transaction. After an error, it may or may not have taken effect.
     pub(in crate::host::hub) async fn commit(mut self) -> Result<()> {
-        self.run_script("COMMIT").await?;
-        self.is_in_transaction = false;
-        self.failures.metrics().commits.inc();
+        let lease = self.lease.take().ok_or_else(stopped)?;
+        lease.commit().await.map_err(|error| self.failures.of_sql(&error))?;
+        self.failures.metrics.commits.inc();
         Ok(())
     }
 
-    pub(super) async fn begin(&mut self, statement: &str) -> Result<()> {
-        self.is_in_transaction = true;
-        self.run_script(statement).await
-    }
-
-    pub(super) async fn run_script(&mut self, script: &str) -> Result<()> {
-        supervised!(self.run_script(script))
+    async fn query(&mut self, sql: &str, params: Vec<SqlParam>) -> Result<StatementOutput> {
+        let mut lease = self.lease.take().ok_or_else(stopped)?;
+        let values = params.into_iter().map(|param| param.0).collect();
+        let output = lease.query(sql, values).await.map_err(|error| self.failures.of_sql(&error))?;
+        self.lease = Some(lease);
+        Ok(output)
     }
 }
 
 impl Drop for HubConnection {
     fn drop(&mut self) {
-        let Some(mut driver) = self.driver.take() else { return };
-        if self.is_in_doubt {
-            // Closing it also rolls back.
-            driver.close_on_drop();
-        } else if self.is_in_transaction {
-            let mut connection = Self::new(driver, self.failures.clone());
-            connection.is_in_doubt = true;
-            task::spawn(async move { connection.run_script("ROLLBACK").await.is_ok() });
+        let Some(lease) = self.lease.take() else { return };
+        if lease.is_in_transaction() {
+            task::spawn(lease.rollback());
+        } else {
+            lease.release();
         }
     }
 }
@@ -207,19 +120,6 @@ fn statements(sql: &str, rows: Vec<Vec<SqlParam>>) -> Vec<(String, Vec<SqlParam>
     statements
 }
 
-/// Replaces each `?` with PostgreSQL's `$1`, `$2` and so on.
-fn number_parameters(sql: &str) -> String {
-    let mut numbered = String::with_capacity(3 * sql.len());
-    for (index, part) in sql.split('?').enumerate() {
-        if index > 0 {
-            // Writing to a string cannot fail.
-            write!(numbered, "${index}").unwrap_or_default();
-        }
-        numbered.push_str(part);
-    }
-    numbered
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -231,7 +131,7 @@ mod tests {
         let statements = statements("INSERT INTO t {rows}", rows);
         let sizes: Vec<_> = statements.iter().map(|(_, params)| params.len() / 2).collect();
         assert_eq!(sizes, [256, 256, 4, 2, 1]);
-        assert_eq!(number_parameters(&statements[3].0), "INSERT INTO t VALUES ($1,$2),($3,$4)");
-        assert!(matches!(statements[4].1[0], SqlParam::Integer(518)));
+        assert_eq!(statements[3].0, "INSERT INTO t VALUES (?,?),(?,?)");
+        assert_eq!(statements[4].1[0].0.as_i64(), Some(518));
     }
 }

@@ -17,48 +17,48 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Every request fails while the database is down, so the log gets one line in this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// `SQLITE_FULL`, and PostgreSQL's `disk_full`.
-const DISK_FULL_CODES: [&str; 2] = ["13", "53100"];
+/// How `SQLITE_FULL` and PostgreSQL's `disk_full` appear in a message. They share their code with other limits.
+const DISK_FULL_MARKS: [&str; 2] = ["disk is full", "(53100)"];
 
 const FULL: &str = "has no space left";
 const FAILED: &str = "has failed";
 
 /// Counts and logs failures. Clones share their state.
 #[derive(Clone)]
-pub(super) struct FailureReporter(Arc<(HubMetrics, Mutex<Option<Instant>>)>);
+pub(super) struct FailureReporter {
+    pub(super) metrics: Arc<HubMetrics>,
+    logged_at: Arc<Mutex<Option<Instant>>>,
+    is_sqlite: bool,
+}
 
 impl FailureReporter {
-    pub(super) fn new(metrics: HubMetrics) -> Self {
-        Self(Arc::new((metrics, Mutex::new(None))))
+    pub(super) fn new(metrics: HubMetrics, is_sqlite: bool) -> Self {
+        Self { metrics: Arc::new(metrics), logged_at: Arc::default(), is_sqlite }
     }
 
-    pub(super) fn metrics(&self) -> &HubMetrics {
-        &self.0.0
-    }
-
-    pub(super) fn of_driver(&self, error: &sqlx::Error) -> Error {
-        let code = error.as_database_error().and_then(|error| error.code());
-        let state = match error {
-            sqlx::Error::PoolClosed => return stopped(),
-            sqlx::Error::PoolTimedOut => "is unreachable or overloaded",
-            sqlx::Error::Io(_) | sqlx::Error::Tls(_) => "is unreachable",
-            _ if code.is_some_and(|code| DISK_FULL_CODES.contains(&&*code)) => FULL,
-            _ => FAILED,
+    /// Logs only the message of `error`, because its hint is about the options of a node.
+    pub(super) fn of_sql(&self, error: &Error) -> Error {
+        let state = match error.code() {
+            "sql.connect" if error.retry() != Retry::Never => "is unreachable or overloaded",
+            "sql.io" | "sql.tls" if !self.is_sqlite => "is unreachable",
+            "sql.timeout" => "does not respond",
+            _ => return self.of_message(error.message()),
         };
-        self.report(state, error)
+        self.report(state, &error.message())
+    }
+
+    pub(super) fn of_message(&self, message: &str) -> Error {
+        let is_full = DISK_FULL_MARKS.iter().any(|mark| message.contains(mark));
+        self.report(if is_full { FULL } else { FAILED }, &message)
     }
 
     pub(super) fn of_file(&self, error: &Error) -> Error {
         self.report(if error.code() == "io.full" { FULL } else { FAILED }, error)
     }
 
-    pub(super) fn of_timeout(&self, limit: Duration) -> Error {
-        self.report("does not respond", &format!("a statement took more than {limit:?}"))
-    }
-
     fn report(&self, state: &str, cause: &dyn Display) -> Error {
-        self.metrics().storage_errors.inc();
-        let mut logged = self.0.1.locked();
+        self.metrics.storage_errors.inc();
+        let mut logged = self.logged_at.locked();
         if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
             *logged = Some(Instant::now());
             tracing::error!(%cause, "the hub's database {state}");

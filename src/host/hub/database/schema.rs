@@ -94,7 +94,7 @@ CREATE TABLE hub_versions (
 /// # Errors
 /// Code `format.newer`.
 pub(super) async fn create_or_check(mut transaction: HubConnection, is_sqlite: bool) -> Result<()> {
-    transaction.run_script(STATE_TABLE).await?;
+    transaction.execute(STATE_TABLE, Vec::new()).await?;
     if let Some(state) = transaction.fetch_optional("SELECT format FROM hub_state", Vec::new()).await? {
         FORMAT.check(state.text("format")?.parse()?).map_err(|error| error.at("the hub's database"))?;
         return transaction.commit().await;
@@ -104,7 +104,9 @@ pub(super) async fn create_or_check(mut transaction: HubConnection, is_sqlite: b
         false => ("BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY", "BYTEA", "''"),
     };
     let tables = TABLES.replace("{serial}", serial).replace("{bytes}", bytes).replace("{empty}", empty);
-    transaction.run_script(&tables).await?;
+    for statement in tables.split_terminator(';') {
+        transaction.execute(statement, Vec::new()).await?;
+    }
     let state = params![FORMAT.to_string(), random_token()?];
     transaction.execute("INSERT INTO hub_state (format, catalog_token) VALUES (?, ?)", state).await?;
     transaction.commit().await

@@ -1,18 +1,13 @@
 //! Parameters and rows in the three types that both databases share: 64-bit integers, text and bytes.
 
-use kailash_core::{Error, Result, Text, exec::Timestamp};
+use kailash_core::{Error, Result, Text, Value, exec::Timestamp};
 use serde::{Serialize, de::DeserializeOwned};
-use sqlx::{Decode, Postgres, Row as _, Sqlite, Type, postgres::PgRow, sqlite::SqliteRow};
 
 use super::failure::damaged;
 
 /// The value of a `?`. There is no null, because PostgreSQL would need its type.
 #[derive(Clone, Debug)]
-pub(in crate::host::hub) enum SqlParam {
-    Integer(i64),
-    Text(String),
-    Bytes(Vec<u8>),
-}
+pub(in crate::host::hub) struct SqlParam(pub(super) Value);
 
 /// Builds the parameters of a statement.
 macro_rules! params {
@@ -22,20 +17,20 @@ pub(in crate::host::hub) use params;
 
 impl From<i64> for SqlParam {
     fn from(number: i64) -> Self {
-        Self::Integer(number)
+        Self(Value::Int(number))
     }
 }
 
 impl From<u32> for SqlParam {
     fn from(number: u32) -> Self {
-        Self::Integer(number.into())
+        Self(Value::Int(number.into()))
     }
 }
 
 /// Saturates.
 impl From<u64> for SqlParam {
     fn from(number: u64) -> Self {
-        Self::Integer(i64::try_from(number).unwrap_or(i64::MAX))
+        Self(Value::Int(i64::try_from(number).unwrap_or(i64::MAX)))
     }
 }
 
@@ -47,28 +42,28 @@ impl From<usize> for SqlParam {
 
 impl From<bool> for SqlParam {
     fn from(flag: bool) -> Self {
-        Self::Integer(flag.into())
+        Self(Value::Int(flag.into()))
     }
 }
 
 /// In milliseconds since 1970.
 impl From<Timestamp> for SqlParam {
     fn from(time: Timestamp) -> Self {
-        Self::Integer(time.unix_millis())
+        Self(Value::Int(time.unix_millis()))
     }
 }
 
 /// 0 stands for no time.
 impl From<Option<Timestamp>> for SqlParam {
     fn from(time: Option<Timestamp>) -> Self {
-        time.map_or(Self::Integer(0), Self::from)
+        time.map_or(Self(Value::Int(0)), Self::from)
     }
 }
 
 /// PostgreSQL rejects NUL, and one such text would fail the transaction of many devices.
 impl From<&str> for SqlParam {
     fn from(text: &str) -> Self {
-        Self::Text(text.replace('\0', "\u{fffd}"))
+        Self(Value::from(text.replace('\0', "\u{fffd}")))
     }
 }
 
@@ -86,25 +81,22 @@ impl From<String> for SqlParam {
 
 impl From<&[u8]> for SqlParam {
     fn from(bytes: &[u8]) -> Self {
-        Self::Bytes(bytes.to_vec())
+        Self(Value::bytes(bytes.to_vec()))
     }
 }
 
 impl From<Vec<u8>> for SqlParam {
     fn from(bytes: Vec<u8>) -> Self {
-        Self::Bytes(bytes)
+        Self(Value::bytes(bytes))
     }
 }
 
 /// A row of a result, whose columns are read by name.
-pub(in crate::host::hub) enum SqlRow {
-    Sqlite(SqliteRow),
-    Postgres(PgRow),
-}
+pub(in crate::host::hub) struct SqlRow(pub(super) Value);
 
 impl SqlRow {
     pub(in crate::host::hub) fn integer(&self, column: &str) -> Result<i64> {
-        self.get(column)
+        self.get(column, Value::as_i64)
     }
 
     /// Reads an integer that is not negative.
@@ -126,16 +118,16 @@ impl SqlRow {
     }
 
     pub(in crate::host::hub) fn text(&self, column: &str) -> Result<Text> {
-        self.get::<&str>(column).map(Text::from)
+        self.get(column, Value::as_str).map(Text::from)
     }
 
     pub(in crate::host::hub) fn bytes(&self, column: &str) -> Result<&[u8]> {
-        self.get(column)
+        self.get(column, Value::as_bytes).map(|bytes| &bytes[..])
     }
 
     /// Reads a column that [`to_json`] has made.
     pub(in crate::host::hub) fn json<T: DeserializeOwned>(&self, column: &str) -> Result<T> {
-        serde_json::from_str(self.get(column)?).map_err(|error| damaged(&error))
+        serde_json::from_str(self.get(column, Value::as_str)?).map_err(|error| damaged(&error))
     }
 
     /// Reads a column that [`to_msgpack`] has made.
@@ -143,15 +135,11 @@ impl SqlRow {
         rmp_serde::from_slice(self.bytes(column)?).map_err(|error| damaged(&error))
     }
 
-    fn get<'r, T>(&'r self, column: &str) -> Result<T>
-    where
-        T: Decode<'r, Sqlite> + Type<Sqlite> + Decode<'r, Postgres> + Type<Postgres>,
-    {
-        let value = match self {
-            Self::Sqlite(row) => row.try_get(column),
-            Self::Postgres(row) => row.try_get(column),
-        };
-        value.map_err(|error| damaged(&error))
+    fn get<'r, T>(&'r self, column: &str, read: fn(&'r Value) -> Option<T>) -> Result<T> {
+        self.0
+            .get(column)
+            .and_then(read)
+            .ok_or_else(|| damaged(&format!("`{column}` has an unexpected type")))
     }
 }
 
