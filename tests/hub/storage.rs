@@ -105,6 +105,35 @@ async fn files_are_for_their_owner_only() {
 
 mod needs_postgres {
     use super::*;
+    use crate::hub::postgres::pgbouncer::PgBouncer;
+
+    #[tokio::test]
+    async fn hubs_share_the_sessions_of_pgbouncer_in_transaction_mode() {
+        let server = TestServer::start();
+        let pooler = PgBouncer::start(&server, "transaction", 2);
+        // Both hubs give their prepared statements the same names.
+        let first = TestHub::start_at(Some(pooler.address("postgres")), &[]).await;
+        let second = TestHub::start_at(Some(pooler.address("postgres")), &[]).await;
+        let exercise = async |hub: &TestHub, name: &str| {
+            let mut device = SimulatedDevice::add(hub, name).await;
+            device.run(0..30);
+            for start in [0, 10, 20] {
+                assert!(device.send(hub, start..start + 10).await.unwrap().is_accepted);
+                // This transaction is rolled back, and must release the lock of the writers.
+                assert_eq!(code(hub.revoke("unknown").await), "hub.device_unknown");
+            }
+            hub.release(name, "Hello").await;
+            hub.set_entry(name, "settings/unit", "kelvin".into()).await.unwrap();
+            hub.enforce_retention().await.unwrap();
+        };
+        tokio::join!(Box::pin(exercise(&first, "north")), Box::pin(exercise(&second, "south")));
+        for (mut hub, other) in [(first, "south"), (second, "north")] {
+            assert_eq!(hub.numbers(other).await, Vec::from_iter(0..30));
+            assert_eq!(hub.entries(other, "settings/", "", 10).await.unwrap().len(), 1);
+            assert_eq!(hub.metric("storage_errors_total").await, 0);
+            hub.stop().await;
+        }
+    }
 
     #[tokio::test]
     async fn hub_starts_without_its_server_and_continues_when_it_is_back() {

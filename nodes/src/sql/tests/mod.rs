@@ -6,7 +6,6 @@ mod failover;
 mod failures;
 mod fixture;
 mod limits;
-mod pgbouncer;
 mod pooler;
 mod pools;
 mod queries;

@@ -7,7 +7,7 @@ use std::{
 
 use kailash_core::testing::reserve_address;
 
-use super::server::{PASSWORD, TestServer, shell};
+use super::{PASSWORD, TestServer, shell};
 
 const SCRIPT: &str = r#"
 trap '' INT
@@ -24,14 +24,14 @@ rm -rf "$DIR"
 "#;
 
 /// A PgBouncer that ends when it is dropped, or when this process does.
-pub(super) struct PgBouncer {
+pub(crate) struct PgBouncer {
     port: u16,
     shell: Child,
 }
 
 impl PgBouncer {
     /// Pools at most `size` sessions of the database `postgres` in `mode`. Consecutive transactions get different sessions.
-    pub(super) fn start(server: &TestServer, mode: &str, size: usize) -> Self {
+    pub(crate) fn start(server: &TestServer, mode: &str, size: usize) -> Self {
         let port = reserve_address().port();
         let mut command = shell(SCRIPT);
         command.env("PORT", port.to_string()).env("SERVER_PORT", server.port.to_string());
@@ -45,7 +45,7 @@ impl PgBouncer {
     }
 
     /// The address of `database`, password included.
-    pub(super) fn address(&self, database: &str) -> String {
+    pub(crate) fn address(&self, database: &str) -> String {
         format!("postgres://kailash:{PASSWORD}@127.0.0.1:{}/{database}", self.port)
     }
 }

@@ -6,8 +6,7 @@ use sqlx::{Connection, Executor, PgConnection, Row, postgres::PgConnectOptions};
 
 use super::{
     TestDatabase,
-    pgbouncer::PgBouncer,
-    server::{PASSWORD, TestServer},
+    server::{PASSWORD, TestServer, pgbouncer::PgBouncer},
 };
 
 /// Starts a private server behind a pool of `size` sessions.

@@ -8,6 +8,10 @@
 //!
 //! `initdb` takes over a second of CPU, so the first server leaves its result in the temporary folder for the others.
 
+// The tests of the host include this file by its path, and get the pooler with it.
+#[path = "pgbouncer.rs"]
+pub(crate) mod pgbouncer;
+
 use std::{
     io::{BufRead, BufReader, Write},
     path::PathBuf,
