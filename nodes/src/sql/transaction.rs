@@ -2,14 +2,14 @@
 
 use std::{fs::File, os::unix::fs::OpenOptionsExt, path::Path, sync::Arc, time::Duration};
 
-use kailash_core::{Error, Result, Value, path_text};
+use kailash_core::{Result, Value, path_text};
 
 use super::{
     Address, ResultFormat, SqlPools, address::DatabaseLocation, connection::DatabaseTarget,
     database::default_pool_size, lease::SqlLease, pool::ConnectionPool, pool_registry::pool_key,
     statement::SqlStatement, tokens::SqlDialect,
 };
-use crate::policy::FileAccess;
+use crate::{blocking::blocking, policy::FileAccess};
 
 /// The time allowed for getting a connection, and again for each statement.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -113,9 +113,4 @@ impl SqlTransaction {
         }
         result
     }
-}
-
-async fn blocking<T: Send + 'static>(job: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    let joined = tokio::task::spawn_blocking(job).await;
-    joined.map_err(|error| Error::internal(format!("a blocking task did not complete: {error}")))?
 }
