@@ -3,17 +3,23 @@
 //! A secret is the password of a URL, or a text under a name such as `api_key`, which [`Secrecy::of`] judges.
 //! References (`env:NAME`, `file:PATH`) and template placeholders are not secrets.
 
+mod bodies;
 mod names;
 
 use std::ops::Range;
 
 use serde_json::Value as Json;
 
+use self::bodies::{field_secret_ranges, is_request_part};
 pub use self::names::{Secrecy, is_secret_name, is_sensitive_name};
 use crate::{Map, Value};
 
 /// The text that replaces a secret.
 pub const MASK: &str = "***";
+
+/// The length from which a secret is searched by its value. A shorter one, such as `true`, occurs in data by chance.
+#[doc(hidden)]
+pub const MIN_SECRET_BYTES: usize = 6;
 
 /// Suffixes of the names of maps whose values name ports, types, fields or stages.
 const NAME_MAP_SUFFIXES: [&str; 6] = ["mapping", "inputs", "outputs", "types", "rename", "routes"];
@@ -27,6 +33,11 @@ pub(crate) fn ends_with(name: &str, suffix: &str) -> bool {
 fn is_secret_entry(parent: &str, key: &str, text: &str) -> bool {
     let has_secret_name = is_secret_name(if key == "default" { parent } else { key });
     has_secret_name && is_literal(text) && !NAME_MAP_SUFFIXES.iter().any(|suffix| ends_with(parent, suffix))
+}
+
+/// Returns whether the item `[name, value]` of the list under `key` is a secret field.
+fn is_secret_pair(key: &str, name: &str) -> bool {
+    is_request_part(key) && is_secret_name(name)
 }
 
 fn is_literal(text: &str) -> bool {
@@ -74,26 +85,6 @@ fn query_secret_ranges(query: &str, mut offset: usize) -> Vec<Range<usize>> {
         }
         offset += pair.len() + 1;
     }
-    ranges
-}
-
-/// Returns the ranges of the secret fields in `text`, if `key` names a part of a request that is written as JSON or as
-/// a form.
-fn field_secret_ranges(key: &str, text: &str) -> Vec<Range<usize>> {
-    if !["body", "data", "headers", "params"].contains(&key) {
-        return Vec::new();
-    }
-    let json_field = |(end, mark): (usize, &str)| {
-        let name = text[..end].rsplit('"').next()?;
-        let from = end + mark.len();
-        (is_secret_name(name) && text[from..].trim_start_matches(' ').starts_with('"'))
-            .then(|| scalar_at(text, from))
-    };
-    let mut ranges: Vec<Range<usize>> = match text.trim_start().starts_with(['{', '[']) {
-        true => text.match_indices("\":").filter_map(json_field).collect(),
-        false => query_secret_ranges(text, 0),
-    };
-    ranges.retain(|range| is_literal(&text[range.clone()]));
     ranges
 }
 
@@ -198,7 +189,16 @@ fn mask_under(parent: &str, key: &str, json: &mut Json) {
     match json {
         Json::String(text) if is_secret_entry(parent, key, text) => MASK.clone_into(text),
         Json::String(text) => *text = mask_urls(mask_ranges(text, &field_secret_ranges(key, text))),
-        Json::Array(items) => items.iter_mut().for_each(|item| mask_under(parent, key, item)),
+        Json::Array(items) => {
+            for item in items {
+                match item.as_array_mut().map(Vec::as_mut_slice) {
+                    Some([Json::String(name), value]) if is_secret_pair(key, name) => {
+                        mask_under(key, name, value)
+                    }
+                    _ => mask_under(parent, key, item),
+                }
+            }
+        }
         Json::Object(map) => map.iter_mut().for_each(|(name, value)| mask_under(key, name, value)),
         _ => {}
     }
@@ -235,9 +235,14 @@ pub(crate) fn find_under(parent: &str, key: &str, value: &Value) -> Vec<LiteralS
             secrets.max_by_key(|secret| secret.is_mask).into_iter().collect()
         }
         Value::List(items) => {
-            let in_item = |(index, item)| {
-                let secrets = find_under(parent, key, item).into_iter();
-                secrets.map(move |secret| secret.with_prefix(&format!("[{index}]")))
+            let in_item = |(index, item): (usize, &Value)| {
+                let secrets = match item.as_list() {
+                    Some([Value::Str(name), value]) if is_secret_pair(key, name) => {
+                        find_under(key, name, value)
+                    }
+                    _ => find_under(parent, key, item),
+                };
+                secrets.into_iter().map(move |secret| secret.with_prefix(&format!("[{index}]")))
             };
             items.iter().enumerate().flat_map(in_item).collect()
         }
@@ -313,18 +318,33 @@ mod tests {
     }
 
     #[test]
-    fn secret_in_a_body_that_is_text_is_found_and_masked() {
-        for body in ["id=1&client_secret=hunter2", r#"{"id": "1", "token": null, "api_key": "hunter2"}"#] {
-            assert_eq!(find_under("config", "body", &Value::from(body)).len(), 1, "{body}");
+    fn secret_in_each_kind_of_body_is_found_and_masked() {
+        let part = |name: &str, text: &str| {
+            format!("--b\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{text}\r\n")
+        };
+        for body in [
+            json!("id=1&client_secret=hunter2"),
+            json!(r#"{"id": "1", "token": null, "api_key": "hunter2"}"#),
+            json!(r#"<UserToken> <id>1</id><w:Password type="text">hunter2</w:Password>a</UserToken>"#),
+            json!("<a id='1' api_key='hunter2'><token/>b<secret><![CDATA[hunter2]]></secret></a>"),
+            json!(format!("{}{}--b--", part("id", "1"), part("password", "hunter2"))),
+            json!([["id", "1"], ["password", "hunter2"]]),
+        ] {
+            assert_eq!(find_under("config", "body", &Value::from(body.clone())).len(), 1, "{body}");
             let mut config = json!({"body": body});
             mask_json(&mut config);
-            assert_eq!(config["body"], body.replace("hunter2", MASK));
+            assert_eq!(config["body"].to_string(), body.to_string().replace("hunter2", MASK));
         }
     }
 
     proptest! {
         #[test]
         fn mask_json_accepts_any_body(text in r#"\{?(token":|token=|[:& "\\aé])*"#) {
+            mask_json(&mut json!({"body": text}));
+        }
+
+        #[test]
+        fn mask_json_accepts_any_markup(text in r#"(<|--)(token|name=|--|<!\[CDATA\[|[<>=/ "'é\n])*"#) {
             mask_json(&mut json!({"body": text}));
         }
 
