@@ -1,30 +1,78 @@
-//! Keeps the secrets of a request from following it to another origin, and out of error responses.
+//! Keeps the secrets of a request from following it to another origin, and out of its response.
 
-use std::collections::HashSet;
+use std::{cmp::Reverse, collections::HashSet};
 
 use kailash_core::{
     Error, ErrorKind, Map, Result, Text, Value,
-    secrets::{self, MASK, is_secret_name},
+    secrets::{self, MASK, MIN_SECRET_BYTES, is_secret_name},
 };
-use reqwest::{Url, header::HeaderMap};
+use reqwest::{
+    Url,
+    header::{HeaderMap, HeaderValue},
+};
 use url::form_urlencoded;
 
 use super::{
     error::redacted_url, executor::AuthHeader, prepared_request::PreparedRequest, response::BufferedResponse,
 };
 
-/// A shorter token occurs in a response by chance.
-const MIN_TOKEN_BYTES: usize = 6;
+/// Each token costs a pass over the response, and a caller may choose the headers and parameters.
+const MAX_TOKENS: usize = 16;
 
-/// Masks the token of `sent` in the body of an error response, because some servers repeat the key that they reject.
-pub(super) fn mask_rejected_token(response: &mut BufferedResponse, sent: Option<&AuthHeader>) {
-    if !response.status.is_success()
-        && let Some(token) = sent.and_then(|(_, value)| value.to_str().ok()?.rsplit(' ').next())
-        && token.len() >= MIN_TOKEN_BYTES
-        && let Ok(body) = std::str::from_utf8(&response.body)
-    {
-        response.body = body.replace(token, MASK).into();
+/// Masks the secrets of `request` and of `auth` that the server repeats in `response`.
+pub(super) fn mask_repeated_secrets(
+    response: &mut BufferedResponse,
+    request: &PreparedRequest,
+    auth: Option<&AuthHeader>,
+) {
+    let is_data = response.status.is_success();
+    // A match by chance would corrupt data, so a secret must be longer there than most words.
+    let min_bytes = if is_data { 2 * MIN_SECRET_BYTES } else { MIN_SECRET_BYTES };
+    let mut tokens: Vec<String> = auth.and_then(|(_, value)| token_of(value)).into_iter().collect();
+    // Headers lose only this token, because servers return a session token in them for the next request.
+    for value in response.headers.values_mut() {
+        let masked = mask_tokens(value.as_bytes(), &tokens, min_bytes);
+        if let Some(masked) = masked.and_then(|text| HeaderValue::try_from(text).ok()) {
+            *value = masked;
+        }
     }
+    let headers = request.headers.iter().filter(|(name, _)| is_secret_name(name.as_str()));
+    // A pipeline masks its known secrets itself, and must find them whole.
+    let headers = headers.filter(|(_, value)| !value.to_str().is_ok_and(|text| request.holds_secret(text)));
+    tokens.extend(headers.filter_map(|(_, value)| token_of(value)));
+    // In data, the parameters come back as cursors and as links to the next page, which must keep working.
+    if !is_data {
+        let parameters = request.url.query_pairs().filter(|(name, _)| is_secret_name(name));
+        tokens.extend(parameters.map(|(_, value)| value.into_owned()));
+    }
+    tokens.truncate(MAX_TOKENS);
+    // One token may contain another.
+    tokens.sort_by_key(|token| Reverse(token.len()));
+    if let Some(masked) = mask_tokens(&response.body, &tokens, min_bytes) {
+        response.body = masked.into();
+    }
+}
+
+/// Returns the value of a header without its scheme, such as `Bearer`.
+fn token_of(value: &HeaderValue) -> Option<String> {
+    let text = std::str::from_utf8(value.as_bytes()).ok()?;
+    Some(text.split_once(' ').map_or(text, |(_, token)| token).to_owned())
+}
+
+/// Returns `content` with masks, if it is text that holds a token of at least `min_bytes`.
+fn mask_tokens(content: &[u8], tokens: &[String], min_bytes: usize) -> Option<String> {
+    let mut tokens = tokens.iter().filter(|token| token.len() >= min_bytes).peekable();
+    tokens.peek()?;
+    let original = std::str::from_utf8(content).ok()?;
+    let mut masked: Option<String> = None;
+    // JSON may escape a slash, which tokens in base64 have.
+    for spelling in tokens.flat_map(|token| [token.clone(), token.replace('/', "\\/")]) {
+        let text = masked.as_deref().unwrap_or(original);
+        if text.contains(&spelling) {
+            masked = Some(text.replace(&spelling, MASK));
+        }
+    }
+    masked
 }
 
 /// Removes the headers with credentials before a request goes to another origin.

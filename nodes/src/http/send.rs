@@ -16,7 +16,7 @@ use reqwest::{
 };
 
 use super::{
-    credentials::{check_redirect, mask_rejected_token, strip_secret_headers},
+    credentials::{check_redirect, mask_repeated_secrets, strip_secret_headers},
     error::{after_redirect, from_reqwest, redacted_url, timeout},
     executor::AuthHeader,
     origin::AllowedOrigins,
@@ -147,7 +147,7 @@ impl RequestSender {
                     apply_redirect(&mut request, &mut secret, status, &first, next)?;
                 }
                 HopOutcome::Final(mut response) => {
-                    mask_rejected_token(&mut response, secret.as_ref());
+                    mask_repeated_secrets(&mut response, &request, secret.as_ref());
                     if let Some(gate) = &self.gate {
                         let wait =
                             throttling::requested_delay(response.status, &response.headers, cx.clock());

@@ -190,6 +190,17 @@ async fn rejected_token_is_masked_in_the_response() {
 }
 
 #[tokio::test]
+async fn successful_response_loses_a_repeated_secret_unless_it_is_short() {
+    let echo = ResponseTemplate::new(200).set_body_string(r"pencils hunter2/4711 hunter2\/4711");
+    let shop = server(Mock::given(any()).respond_with(echo.insert_header("x-seen", "hunter2/4711"))).await;
+    let config = value!({"url": (shop.uri()), "auth_type": "bearer", "auth_token": "hunter2/4711"});
+    let outputs = run(config, value!({})).await.unwrap();
+    assert!(!format!("{outputs:?}").contains("hunter2"), "{outputs:?}");
+    let inputs = value!({"headers": {"X-Api-Key": "hunter2/4711", "Authorization": "Bearer pencils"}});
+    assert_eq!(content(value!({"url": (shop.uri())}), inputs).await, value!("pencils *** ***"));
+}
+
+#[tokio::test]
 async fn redirect_loop_fails() {
     let redirect_loop = ResponseTemplate::new(302).insert_header("location", "/again");
     let server = server(Mock::given(any()).respond_with(redirect_loop)).await;
