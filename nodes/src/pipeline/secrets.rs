@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use kailash_core::{
     Error, Map, Result, RunId, Text, Value,
-    secrets::{MASK, is_secret_name, is_sensitive_name},
+    secrets::{MASK, MIN_SECRET_BYTES, is_secret_name, is_sensitive_name},
 };
 use url::{Url, form_urlencoded};
 
@@ -17,8 +17,6 @@ use super::template::python;
 /// The entry of a node's `context` that lists the secret variables of its stage and of all earlier ones.
 pub(super) const SECRET_VARIABLES: &str = "secret_env";
 
-/// A shorter value, such as `true`, occurs in data by chance.
-const MIN_SECRET_BYTES: usize = 6;
 /// A lower-case key up to this length is the name of a field.
 const MAX_FIELD_BYTES: usize = 16;
 
@@ -82,13 +80,24 @@ impl StageSecrets {
     }
 
     /// Replaces the secrets in `value` with their seals.
-    pub(super) fn seal(&self, value: Value) -> Value {
-        let Some(prefix) = self.seal_prefix.as_ref().filter(|_| self.occur_in(&value)) else { return value };
+    ///
+    /// # Errors
+    /// Code `pipeline.untracked` if it has a secret and seals are not enabled: later stages would not hide the copy.
+    pub(super) fn seal(&self, value: Value) -> Result<Value> {
+        if !self.occur_in(&value) {
+            return Ok(value);
+        }
+        let Some(prefix) = &self.seal_prefix else {
+            let message =
+                "the stage copies a secret, which the translation by an earlier release cannot hide";
+            return Err(Error::invalid("pipeline.untracked", message)
+                .with_hint("convert or register the pipeline again"));
+        };
         let seals = self.text_seals(prefix);
         let seal = |text: &str| {
             seals.iter().fold(text.to_owned(), |text, (secret, seal)| text.replace(*secret, seal))
         };
-        rewrite(&value, &seal, &self.number_seals(prefix))
+        Ok(rewrite(&value, &seal, &self.number_seals(prefix)))
     }
 
     /// Replaces the seals in `value` with their secrets.
@@ -289,11 +298,18 @@ mod tests {
         let run = RunId::generate();
         let secrets = StageSecrets::new([value!("hunter2"), value!(12_345_678)].into_iter()).sealing(run);
         let record = value!({"hunter2": ["a hunter2", 12_345_678, "12345678"]});
-        let sealed = secrets.seal(record.clone());
+        let sealed = secrets.seal(record.clone()).unwrap();
         assert!(!secrets.occur_in(&sealed));
         assert_eq!(secrets.unseal(sealed.clone()).unwrap(), record);
         assert_eq!(secrets.sealing(RunId::generate()).unseal(sealed.clone()).unwrap(), sealed);
         let rotated = StageSecrets::new([value!("hunter3")].into_iter()).sealing(run);
         assert_eq!(rotated.unseal(sealed).unwrap_err().code(), "pipeline.template.env");
+    }
+
+    #[test]
+    fn copy_of_a_secret_is_refused_without_seals() {
+        let secrets = StageSecrets::new([value!("hunter2")].into_iter());
+        assert_eq!(secrets.seal(value!(["a hunter2"])).unwrap_err().code(), "pipeline.untracked");
+        assert_eq!(secrets.seal(value!(["a ***"])).unwrap(), value!(["a ***"]));
     }
 }

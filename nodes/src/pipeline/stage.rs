@@ -236,9 +236,9 @@ impl StageAdapter {
         if self.decides {
             let mut record = record.into_map().unwrap_or_default();
             let skip = record.remove(branches::DIRECTIVE).unwrap_or_default();
-            return Ok(outputs([secrets.seal(record.into()), Value::Null, skip]));
+            return Ok(outputs([secrets.seal(record.into())?, Value::Null, skip]));
         }
-        let record = secrets.seal(record);
+        let record = secrets.seal(record)?;
         let control = match self.returns.then(|| branches::returned_value(&record)).flatten() {
             Some(value) => Halt::Return { value }.to_control()?,
             None => Value::Null,

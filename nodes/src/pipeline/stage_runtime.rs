@@ -15,7 +15,7 @@ use super::{
     deadline::Deadline,
     halt::{Halt, StageFailure},
     ports::{self, InputFamily, InputLayout},
-    secrets::{SECRET_VARIABLES, StageSecrets, secrets_of},
+    secrets::{SECRET_VARIABLES, StageSecrets, is_url_variable, secrets_of},
     template::{Grammar, Scope, Template},
 };
 use crate::policy::NodePolicy;
@@ -71,9 +71,8 @@ impl StageSettings {
     /// Returns a warning if the stage reads a secret that its translation, with this `context`, does not track.
     pub(super) fn untracked_secret(&self, context: &Map) -> Option<Issue> {
         let name = self.secret_variables().pop().filter(|_| !context.contains_key(SECRET_VARIABLES))?;
-        let message = format!(
-            "an earlier release translated the pipeline, so its records and its output may show `{name}`"
-        );
+        let message =
+            format!("an earlier release translated the pipeline, so the stage fails if it copies `{name}`");
         Some(Issue::warning("pipeline.untracked", message).hint("convert or register the pipeline again"))
     }
 }
@@ -106,7 +105,10 @@ impl StageRuntime {
         let mut context = context.clone();
         let tracked = context.remove(SECRET_VARIABLES).unwrap_or_default();
         let names = tracked.as_list().unwrap_or_default().iter().filter_map(Value::as_str).map(Text::from);
-        let secret_variables = names.chain(settings.secret_variables()).collect();
+        let references = settings.templates.iter().flat_map(|(_, template)| template.references());
+        let urls =
+            references.filter_map(|reference| reference.variable().filter(|name| is_url_variable(name)));
+        let secret_variables = names.chain(settings.secret_variables()).chain(urls.cloned()).collect();
         Self {
             layout: InputLayout::new(cx.inputs),
             stage: stage.unwrap_or(cx.node).clone(),

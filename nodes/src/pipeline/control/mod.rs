@@ -235,13 +235,18 @@ impl ControlNode {
                     Ok(OpenedBlock { mut state, data, timeout_ms }) => {
                         for field in DATA_FIELDS {
                             if let Some(value) = state.get_cloned(field) {
-                                state.insert(field, secrets.seal(value));
+                                state.insert(field, secrets.seal(value)?);
                             }
                         }
                         let own = timeout_ms.into_iter().chain(self.timeout_ms).min().map(Deadline::after);
                         let deadline =
                             Deadline::earlier(self.runtime.deadline(inputs), own).map(Deadline::to_value);
-                        return Ok(outputs([state.into(), Value::Null, deadline.into(), secrets.seal(data)]));
+                        return Ok(outputs([
+                            state.into(),
+                            Value::Null,
+                            deadline.into(),
+                            secrets.seal(data)?,
+                        ]));
                     }
                     Err(error) => self.runtime.catch(secrets.mask_error(error))?,
                 }
