@@ -3,7 +3,7 @@
 use std::marker::PhantomData;
 
 use bytes::Bytes;
-use kailash_core::{Error, Result, Text, Value, exec::Timestamp, from_value, to_value};
+use kailash_core::{Error, Result, Text, Value, exec::Timestamp, from_value, to_ordered_value, to_value};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::FieldType;
@@ -191,10 +191,27 @@ impl<T: Serialize + DeserializeOwned> FieldCodec for JsonField<T> {
     const TYPE: FieldType = FieldType::Json;
 
     fn encode(item: &T) -> Result<Value> {
-        to_value(item)
+        // The column returns tagged maps as bytes and arrays, so they are written as such.
+        from_value(&to_value(item)?)
     }
 
     fn decode(value: &Value) -> Result<T> {
-        from_value(value)
+        // `T` first gets the tags that it wrote. A node may have stored an array for a `Vec`.
+        from_value(&to_ordered_value(value)?).or_else(|_| from_value(value))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value as Json, json};
+
+    use super::*;
+
+    #[test]
+    fn json_field_keeps_maps_with_the_form_of_a_tag() {
+        let item = json!([{"$bytes": "AA=="}, {"$array": {"dtype": "u8", "shape": [1], "data": "AA=="}}]);
+        let encoded = JsonField::<Json>::encode(&item).unwrap();
+        assert_eq!(Value::from_json(&encoded.to_json().unwrap()).unwrap(), encoded);
+        assert_eq!(JsonField::<Json>::decode(&encoded).unwrap(), item);
     }
 }

@@ -71,6 +71,26 @@ impl Value {
     pub fn to_json(&self) -> Result<String> {
         serde_json::to_string(self).map_err(|error| json_error(&error))
     }
+
+    /// Checks that a store of JSON would return each map in the value as a map.
+    ///
+    /// # Errors
+    /// Code `json.value` for a map with the exact form of bytes or of an array.
+    #[doc(hidden)]
+    pub fn check_no_json_tags(&self) -> Result<()> {
+        match self {
+            Self::Map(map) if map.len() == 1 && untag(Map::clone(map), true).as_map().is_none() => {
+                let message = format!(
+                    "a map with the exact form of `{BYTES_TAG}` or `{ARRAY_TAG}` would not be read back as a map; \
+                     give it a second key, or pass it as text"
+                );
+                Err(Error::invalid("json.value", message))
+            }
+            Self::Map(map) => map.iter().try_for_each(|(_, item)| item.check_no_json_tags()),
+            Self::List(items) => items.iter().try_for_each(Self::check_no_json_tags),
+            _ => Ok(()),
+        }
+    }
 }
 
 /// Like [`to_value`], but keeps the order of the members of maps, up to the depth of JSON.

@@ -95,7 +95,11 @@ impl FieldType {
             (Self::Json, _) => {
                 // JSON can be written deeper than it can be read.
                 let json = value.to_json().and_then(|json| Value::from_json(&json).map(|_| json));
-                within_limit(json.map_err(|error| format!("is not valid JSON: {}", error.message()))?.len())
+                let json = json.map_err(|error| format!("is not valid JSON: {}", error.message()))?;
+                value
+                    .check_no_json_tags()
+                    .map_err(|error| format!("cannot be stored: {}", error.message()))?;
+                within_limit(json.len())
             }
             _ => Err(mismatch()),
         }
@@ -170,4 +174,26 @@ pub(super) fn excerpt(text: &str) -> String {
     let mut chars = text.chars();
     let start: String = chars.by_ref().take(64).flat_map(char::escape_debug).collect();
     if chars.next().is_some() { start + "..." } else { start }
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::value;
+
+    use super::*;
+
+    #[test]
+    fn json_field_refuses_exactly_the_maps_that_would_change() {
+        for item in [
+            value!({"$bytes": "AA=="}),
+            value!({"$array": {"dtype": "u8", "data": "AA=="}}),
+            value!({"$bytes": "AA==", "id": 1}),
+            value!({"$bytes": 5}),
+            Value::bytes(vec![0_u8]),
+        ] {
+            let value = value!({"items": [item]});
+            let stored = FieldType::Json.read_cell(FieldType::Json.to_sql(&value).unwrap());
+            assert_eq!(FieldType::Json.normalize(&value).is_ok(), stored == value, "{value:?}");
+        }
+    }
 }
