@@ -15,6 +15,7 @@ use std::{
 };
 
 use super::{ArtifactHash, ArtifactInfo, ArtifactSignature, LockedFile, PartInfo};
+use crate::folders::{sync_folder, sync_parent};
 
 const CONTENT: &str = "content";
 const SIGNATURES: &str = "signatures";
@@ -140,9 +141,5 @@ fn create_folder(folder: &Path) -> io::Result<()> {
     parent.map_or(Ok(()), create_folder)?;
     // `recursive` accepts a folder that another thread has just created.
     fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    sync_folder(parent.unwrap_or_else(|| Path::new(".")))
-}
-
-fn sync_folder(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
+    sync_parent(folder)
 }

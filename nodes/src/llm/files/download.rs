@@ -9,14 +9,14 @@ use kailash_core::{
 use reqwest::Url;
 
 use super::{
-    CachedModel, DownloadProgress, ModelDownload, blocking,
+    CachedModel, DownloadProgress, ModelDownload,
     checksum::{Checksum, MISMATCH, mismatch_error},
     folder::{CacheFolder, IncomingFile, Reservation},
     hub::{FileBody, FileMetadata, HubClient, response_error},
     index::ModelLabel,
     part::PartWriter,
 };
-use crate::http::error::redacted_url;
+use crate::{blocking::blocking, http::error::redacted_url};
 
 /// The size of one write.
 const CHUNK_BYTES: usize = 1 << 20;

@@ -12,7 +12,7 @@
 //! which is the first to be evicted.
 
 use std::{
-    fs::{self, File},
+    fs,
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
     time::UNIX_EPOCH,
@@ -22,6 +22,7 @@ use kailash_core::{
     Error, ErrorKind, Result, Retry,
     artifact::{ArtifactHash, ArtifactLimits, ArtifactStore, FolderArtifactStore, HashedFile, LockedFile},
     exec::Timestamp,
+    folders::sync_folder,
 };
 
 use super::{
@@ -103,9 +104,7 @@ impl CacheFolder {
     fn lock(&self) -> Result<LockedFile> {
         for folder in [&self.index.folder, &self.downloads].into_iter().filter(|folder| !folder.is_dir()) {
             let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(folder);
-            created
-                .and_then(|()| File::open(&self.root)?.sync_all())
-                .map_err(|error| Error::io(folder, error))?;
+            created.and_then(|()| sync_folder(&self.root)).map_err(|error| Error::io(folder, error))?;
         }
         let path = self.root.join("lock");
         LockedFile::lock(&path).map_err(|error| Error::io(&path, error))

@@ -19,23 +19,9 @@ pub(super) mod tests;
 use std::{fs, io, path::Path};
 
 pub use cache::ModelCache;
-use kailash_core::{Error, ErrorKind, Result};
+use kailash_core::{Error, Result};
 pub use model::CachedModel;
 pub use request::{DownloadProgress, ModelDownload};
-
-/// Runs `job` on a thread that may block. Unlike `Context::blocking`, it works outside a run.
-pub(super) async fn blocking<T: Send + 'static>(
-    job: impl FnOnce() -> Result<T> + Send + 'static,
-) -> Result<T> {
-    tokio::task::spawn_blocking(job).await.unwrap_or_else(|error| {
-        Err(match error.try_into_panic() {
-            Ok(panic) => Error::panicked(&*panic),
-            Err(_) => {
-                Error::new(ErrorKind::Cancelled, "run.cancelled", "the executor shut down before the job ran")
-            }
-        })
-    })
-}
 
 /// Converts the `result` of an operation on `path`, with `None` for a missing file.
 fn if_exists<T>(path: &Path, result: io::Result<T>) -> Result<Option<T>> {

@@ -11,9 +11,10 @@ use super::{
     tokenizer::BertTokenizer,
 };
 use crate::{
+    blocking::blocking,
     llm::{
         ModelInfo, PullListener, PullProgress,
-        files::{DownloadProgress, ModelCache, ModelDownload, blocking},
+        files::{DownloadProgress, ModelCache, ModelDownload},
     },
     policy::NodePolicy,
 };
