@@ -22,10 +22,10 @@ use kailash_runtime::{FlowRuntime, task};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    PartState, PartStatus, PlacedFlow, Placement, agent::Agent, blocking, conflict, part::build_workflow,
-    protocol::StreamRequest,
+    PartState, PartStatus, PlacedFlow, Placement, blocking, client::ClusterClient, conflict,
+    part::FlowBuilder, protocol::StreamRequest, status::placed_flow,
 };
-use crate::host::flows::{FlowStatus, invalid_flow};
+use crate::host::flows::FlowStatus;
 
 /// The maximum number of parts of all placed flows. Each has a thread and files on its owner and its standbys.
 const MAX_PARTS: usize = 1000;
@@ -57,15 +57,15 @@ impl Placement {
         parameters: Map,
         overrides: PlaceSection,
     ) -> Result<PlacedFlow> {
-        let agent = self.0.agent()?;
+        let cluster = self.0.cluster()?;
         let name = workflow.name();
-        let spec = agent.flow_spec(workflow, parameters, &overrides).await?;
-        let deployed = agent.fresh_view().await?.flows.get(name).cloned();
+        let spec = flow_spec(&self.0.agent()?.parts.builder, workflow, parameters, &overrides).await?;
+        let deployed = cluster.fresh_view().await?.flows.get(name).cloned();
         if deployed.is_none() {
-            agent.check_name_is_free(name).await?;
+            check_name_is_free(cluster, name).await?;
         }
         let has_ended =
-            deployed.is_some() && agent.placed_flow(name).await?.flow.standing == FlowStatus::Ended;
+            deployed.is_some() && placed_flow(cluster, name).await?.flow.standing == FlowStatus::Ended;
         let ended = deployed.filter(|_| has_ended).map(|flow| flow.value.id);
         let decide = |view: &ClusterView| {
             let current = view.flows.get(name);
@@ -81,8 +81,8 @@ impl Placement {
             place_flow(view, name, &next)?.values().try_for_each(|decision| decision.require().map(drop))?;
             Ok(((), change(name, current, next)))
         };
-        agent.update(decide).await?;
-        agent.settled(name).await
+        cluster.update(decide).await?;
+        settled(cluster, name).await
     }
 
     /// Returns, for each part of `workflow`, where it would run and why. Deploys nothing.
@@ -95,7 +95,7 @@ impl Placement {
         parameters: Map,
         overrides: PlaceSection,
     ) -> Result<BTreeMap<Text, Explanation>> {
-        let mut spec = self.0.agent()?.flow_spec(workflow, parameters, &overrides).await?;
+        let mut spec = flow_spec(&self.0.agent()?.parts.builder, workflow, parameters, &overrides).await?;
         let view = self.orchestrator().view(true).await?;
         if let Some(current) =
             view.flows.get(workflow.name()).filter(|flow| flow.value.topology == spec.topology)
@@ -110,10 +110,10 @@ impl Placement {
     /// # Errors
     /// Kind `Missing`, code `flow.unknown`; kind `Unavailable` without a majority.
     pub async fn stop(&self, name: &str) -> Result<PlacedFlow> {
-        let agent = self.0.agent()?;
-        agent.fresh_view().await?;
+        let cluster = self.0.cluster()?;
+        cluster.fresh_view().await?;
         // A consumer waits only for producers that are recorded as running. The items of others would stay in their links.
-        timeout(START_TIMEOUT, agent.starts_recorded(name)).await.unwrap_or(Ok(()))?;
+        timeout(START_TIMEOUT, starts_recorded(cluster, name)).await.unwrap_or(Ok(()))?;
         self.modify(name, |flow| flow.is_stopped = true).await
     }
 
@@ -152,95 +152,90 @@ impl Placement {
             let expected = view.flows.get(name).map(|flow| flow.revision);
             Ok(((), Some(ViewChange::Flow { name: name.into(), expected, value: None })))
         };
-        let agent = self.0.agent()?;
-        agent.update(decide).await?;
-        agent.fresh_view().await.map(drop)
+        let cluster = self.0.cluster()?;
+        cluster.update(decide).await?;
+        cluster.fresh_view().await.map(drop)
     }
 
     async fn modify(&self, name: &str, modify: impl Fn(&mut FlowSpec) + Sync) -> Result<PlacedFlow> {
-        let agent = self.0.agent()?;
-        agent.fresh_view().await?;
+        let cluster = self.0.cluster()?;
+        cluster.fresh_view().await?;
         let decide = |view: &ClusterView| {
             let current = find_flow(view, name)?;
             let mut next = FlowSpec::clone(&current.value);
             modify(&mut next);
             Ok(((), change(name, Some(current), next)))
         };
-        agent.update(decide).await?;
-        agent.settled(name).await
+        cluster.update(decide).await?;
+        settled(cluster, name).await
     }
 }
 
-impl Agent {
-    /// Rejects `name` if a member that answers has a flow of its own under it. Both flows would do the same work.
-    async fn check_name_is_free(&self, name: &Text) -> Result<()> {
-        let view = self.view();
-        let hosts: Vec<_> = view.hosts.keys().filter(|host| view.is_available(host)).cloned().collect();
-        let request = StreamRequest::HasFlow(name.clone());
-        let replies =
-            join_all(hosts.iter().map(|host| self.peers.call::<bool>(host, &request, NAME_TIMEOUT))).await;
-        let Some((host, _)) = hosts.iter().zip(replies).find(|(_, reply)| matches!(reply, Ok(true))) else {
-            return Ok(());
-        };
-        Err(conflict("flow.placed", format!("the host `{host}` has a flow `{name}` that is not placed"))
-            .with_hint(format!("remove it there first: `kailash flow remove {name}`")))
-    }
+/// Rejects `name` if a member that answers has a flow of its own under it. Both flows would do the same work.
+async fn check_name_is_free(cluster: &ClusterClient, name: &Text) -> Result<()> {
+    let view = cluster.view();
+    let hosts: Vec<_> = view.hosts.keys().filter(|host| view.is_available(host)).cloned().collect();
+    let request = StreamRequest::HasFlow(name.clone());
+    let replies =
+        join_all(hosts.iter().map(|host| cluster.peers.call::<bool>(host, &request, NAME_TIMEOUT))).await;
+    let Some((host, _)) = hosts.iter().zip(replies).find(|(_, reply)| matches!(reply, Ok(true))) else {
+        return Ok(());
+    };
+    Err(conflict("flow.placed", format!("the host `{host}` has a flow `{name}` that is not placed"))
+        .with_hint(format!("remove it there first: `kailash flow remove {name}`")))
+}
 
-    /// Builds the record of a new deployment, and checks that its nodes can run as a flow.
-    async fn flow_spec(
-        self: &Arc<Self>,
-        workflow: &Workflow,
-        parameters: Map,
-        overrides: &PlaceSection,
-    ) -> Result<FlowSpec> {
-        let parts = parts_of(workflow, overrides)?;
-        let document = write(workflow.document(), Dialect::Own)?;
-        let agent = Arc::clone(self);
-        blocking(move || {
-            // From the stored form, as the other hosts will build it.
-            let (workflow, params) = build_workflow(&agent, &document, parameters.clone())?;
-            let nodes: Vec<_> = workflow.nodes().iter().map(|node| node.id.clone()).collect();
-            let whole = agent
-                .runtime
-                .plan_part(&workflow, &params, &nodes)
-                .map_err(|issues| invalid_flow(&issues.into()))?;
-            let id = RunId::generate();
-            let topology = whole.topology();
-            Ok(FlowSpec { id, version: 1, document, parameters, topology, parts, is_stopped: false })
-        })
-        .await
-    }
+/// Builds the record of a new deployment, and checks that its nodes can run as a flow.
+async fn flow_spec(
+    builder: &Arc<FlowBuilder>,
+    workflow: &Workflow,
+    parameters: Map,
+    overrides: &PlaceSection,
+) -> Result<FlowSpec> {
+    let parts = parts_of(workflow, overrides)?;
+    let document = write(workflow.document(), Dialect::Own)?;
+    let builder = Arc::clone(builder);
+    blocking(move || {
+        // From the stored form, as the other hosts will build it.
+        let (workflow, params) = builder.build(&document, parameters.clone())?;
+        let nodes: Vec<_> = workflow.nodes().iter().map(|node| node.id.clone()).collect();
+        let whole = builder.plan(&workflow, &params, &nodes)?;
+        let id = RunId::generate();
+        let topology = whole.topology();
+        Ok(FlowSpec { id, version: 1, document, parameters, topology, parts, is_stopped: false })
+    })
+    .await
+}
 
-    /// Waits until each part of a flow that starts or runs has written that to its assignment.
-    async fn starts_recorded(&self, name: &str) -> Result<()> {
-        let is_unrecorded = |part: &PartState| {
-            matches!(part.status, PartStatus::Starting | PartStatus::Running) && part.version.is_none()
-        };
-        while self.placed_flow(name).await?.parts.iter().any(is_unrecorded) {
-            sleep(SETTLE_POLL_INTERVAL).await;
+/// Waits until each part of a flow that starts or runs has written that to its assignment.
+async fn starts_recorded(cluster: &ClusterClient, name: &str) -> Result<()> {
+    let is_unrecorded = |part: &PartState| {
+        matches!(part.status, PartStatus::Starting | PartStatus::Running) && part.version.is_none()
+    };
+    while placed_flow(cluster, name).await?.parts.iter().any(is_unrecorded) {
+        sleep(SETTLE_POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Waits until the parts of a flow do what its record says or have failed, and returns its state.
+async fn settled(cluster: &ClusterClient, name: &str) -> Result<PlacedFlow> {
+    let deadline = Instant::now() + SETTLE_TIMEOUT;
+    cluster.fresh_view().await?;
+    loop {
+        let view = cluster.view();
+        let state = placed_flow(cluster, name).await?;
+        let flow = &find_flow(&view, name)?.value;
+        let has_followed = state.parts.iter().all(|part| match part.status {
+            PartStatus::Running => !flow.is_stopped && part.version == Some(flow.version),
+            PartStatus::Stopped => flow.is_stopped,
+            PartStatus::Starting => false,
+            _ => true,
+        });
+        if has_followed || state.flow.standing == FlowStatus::Failed || Instant::now() > deadline {
+            return Ok(state);
         }
-        Ok(())
-    }
-
-    /// Waits until the parts of a flow do what its record says or have failed, and returns its state.
-    async fn settled(&self, name: &str) -> Result<PlacedFlow> {
-        let deadline = Instant::now() + SETTLE_TIMEOUT;
-        self.fresh_view().await?;
-        loop {
-            let view = self.view();
-            let state = self.placed_flow(name).await?;
-            let flow = &find_flow(&view, name)?.value;
-            let has_followed = state.parts.iter().all(|part| match part.status {
-                PartStatus::Running => !flow.is_stopped && part.version == Some(flow.version),
-                PartStatus::Stopped => flow.is_stopped,
-                PartStatus::Starting => false,
-                _ => true,
-            });
-            if has_followed || state.flow.standing == FlowStatus::Failed || Instant::now() > deadline {
-                return Ok(state);
-            }
-            sleep(SETTLE_POLL_INTERVAL).await;
-        }
+        sleep(SETTLE_POLL_INTERVAL).await;
     }
 }
 

@@ -7,10 +7,10 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use kailash_core::Result;
+use tokio::sync::SetOnce;
 
 use super::{
     Placement,
-    agent::Agent,
     peers::{PeerStream, send_reply},
     protocol::StreamRequest,
 };
@@ -28,21 +28,27 @@ impl Placement {
     pub(in crate::host) fn serve_functions(&self, server: Weak<dyn FunctionServer>) {
         if let Some(agent) = &self.0.agent {
             // A host starts its functions once.
-            drop(agent.functions.set(server));
+            drop(agent.server.functions.0.set(server));
         }
     }
 
     /// Opens a stream to the functions of `host`. After an error, that host has run nothing.
     pub(in crate::host) async fn open_function_stream(&self, host: &str) -> Result<PeerStream> {
-        let ((), stream) = self.0.agent()?.peers.open(host, &StreamRequest::Functions, OPEN_TIMEOUT).await?;
+        let ((), stream) =
+            self.0.cluster()?.peers.open(host, &StreamRequest::Functions, OPEN_TIMEOUT).await?;
         Ok(stream)
     }
 }
 
-impl Agent {
-    pub(super) async fn serve_functions(&self, mut stream: PeerStream) -> Result<()> {
+/// Passes streams to the functions, which start after placement and refer to it. As a concrete type they would form a
+/// cycle, which slows the compiler's proofs of `Send` and `Sync`.
+#[derive(Default)]
+pub(super) struct FunctionEndpoint(SetOnce<Weak<dyn FunctionServer>>);
+
+impl FunctionEndpoint {
+    pub(super) async fn serve(&self, mut stream: PeerStream) -> Result<()> {
         // The peer treats a closed stream like a host that is down, and tries another.
-        let Some(server) = self.functions.wait().await.upgrade() else { return Ok(()) };
+        let Some(server) = self.0.wait().await.upgrade() else { return Ok(()) };
         send_reply(&mut stream, &Ok(())).await?;
         server.serve_stream(stream).await
     }

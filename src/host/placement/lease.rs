@@ -11,9 +11,12 @@ use kailash_edge::{
     coordination::state::{Command, CommandResponse},
     desired::DESIRED_PREFIX,
 };
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, sleep_until, timeout},
+};
 
-use super::agent::{Agent, AgentPhase};
+use super::{client::ClusterClient, part::DrainPhase};
 
 /// The time to live of the lease.
 const LEASE_TTL: Duration = Duration::from_secs(2);
@@ -52,16 +55,27 @@ pub(super) fn host_of_lease(lease: &str) -> Option<&str> {
     lease.strip_prefix(DESIRED_PREFIX)?.strip_prefix("lease/")
 }
 
-impl Agent {
+/// Acquires and renews the lease of this host.
+pub(super) struct LeaseKeeper {
+    cluster: Arc<ClusterClient>,
+    phase: watch::Receiver<DrainPhase>,
+    pub(super) held: watch::Sender<Option<HeldLease>>,
+}
+
+impl LeaseKeeper {
+    pub(super) fn new(cluster: &Arc<ClusterClient>, phase: watch::Receiver<DrainPhase>) -> Self {
+        Self { cluster: Arc::clone(cluster), phase, held: watch::Sender::new(None) }
+    }
+
     /// Holds the lease whenever the cluster needs it.
-    pub(super) async fn hold_lease(self: Arc<Self>) -> Result<Infallible> {
-        let mut phase = self.phase.subscribe();
+    pub(super) async fn run(self: Arc<Self>) -> Result<Infallible> {
+        let mut phase = self.phase.clone();
         loop {
-            self.wait_for_view(|view| view.needs_leases().then_some(())).await;
-            if *phase.borrow() == AgentPhase::Leaving {
+            self.cluster.wait_for_view(|view| view.needs_leases().then_some(())).await;
+            if *phase.borrow() == DrainPhase::Leaving {
                 return std::future::pending().await;
             }
-            let grant = match self.acquire_lease().await {
+            let grant = match self.acquire().await {
                 Ok(grant) => grant,
                 Err(error) => {
                     tracing::debug!(%error, "cannot acquire the placement lease of this host");
@@ -70,38 +84,40 @@ impl Agent {
                 }
             };
             let is_lost = tokio::select! {
-                () = self.renew_lease(&grant) => true,
-                () = self.wait_for_view(|view| (!view.needs_leases()).then_some(())) => false,
-                _ = phase.wait_for(|phase| *phase == AgentPhase::Leaving) => false,
+                () = self.renew(&grant) => true,
+                () = self.cluster.wait_for_view(|view| (!view.needs_leases()).then_some(())) => false,
+                _ = phase.wait_for(|phase| *phase == DrainPhase::Leaving) => false,
             };
-            self.lease.send_replace(None);
+            self.held.send_replace(None);
             if is_lost {
                 tracing::warn!("the placement lease of this host has expired");
-            } else if let Err(error) = self.coordinator.release(&grant).await {
+            } else if let Err(error) = self.cluster.coordinator.release(&grant).await {
                 tracing::debug!(%error, "cannot release the placement lease; it will expire");
             }
         }
     }
 
     /// Takes the lease with a new token. It does not become free in between if an earlier process of this host held it.
-    async fn acquire_lease(&self) -> Result<Grant> {
-        let lease = lease_name(&self.host);
+    async fn acquire(&self) -> Result<Grant> {
+        let lease = lease_name(&self.cluster.host);
         let ttl = LEASE_TTL.as_millis() as u64;
-        let propose = async |command| match self.coordinator.propose(command).await?.answer {
+        let propose = async |command| match self.cluster.coordinator.propose(command).await?.answer {
             CommandResponse::Held(grant) => Ok(grant.token),
             _ => Err(Error::internal("unexpected response to a lease command")),
         };
         let token =
-            propose(Command::Campaign { lease: lease.clone(), candidate: self.host.clone(), ttl }).await?;
+            propose(Command::Campaign { lease: lease.clone(), candidate: self.cluster.host.clone(), ttl })
+                .await?;
         let sent = Instant::now();
-        let token = propose(Command::HandOver { lease: lease.clone(), token, to: self.host.clone() }).await?;
-        self.extend_lease(token, sent);
-        Ok(Grant { key: lease, holder: self.host.clone(), token })
+        let token =
+            propose(Command::HandOver { lease: lease.clone(), token, to: self.cluster.host.clone() }).await?;
+        self.extend(token, sent);
+        Ok(Grant { key: lease, holder: self.cluster.host.clone(), token })
     }
 
     /// Records that the cluster has confirmed the lease, in reply to a request that was `sent` then.
-    fn extend_lease(&self, token: Token, sent: Instant) {
-        self.lease.send_modify(|lease| {
+    fn extend(&self, token: Token, sent: Instant) {
+        self.held.send_modify(|lease| {
             let valid_until = sent + LEASE_TTL;
             *lease = Some(match lease.filter(|held| held.valid_token().is_some()) {
                 Some(held) => HeldLease { valid_until: valid_until.max(held.valid_until), ..held },
@@ -112,7 +128,7 @@ impl Agent {
 
     /// Renews the lease until the cluster reports that it has expired. Renewals overlap: a slow one still counts, and one
     /// that a failed leader never answers delays no other.
-    async fn renew_lease(&self, grant: &Grant) {
+    async fn renew(&self, grant: &Grant) {
         let mut due = Instant::now() + RENEWAL_INTERVAL;
         let mut renewals = FuturesUnordered::new();
         loop {
@@ -120,10 +136,10 @@ impl Agent {
                 () = sleep_until(due) => {
                     let sent = Instant::now();
                     due = sent + RENEWAL_INTERVAL;
-                    renewals.push(async move { (sent, timeout(LEASE_TTL, self.coordinator.renew(grant, LEASE_TTL)).await) });
+                    renewals.push(async move { (sent, timeout(LEASE_TTL, self.cluster.coordinator.renew(grant, LEASE_TTL)).await) });
                 }
                 Some((sent, renewal)) = renewals.next() => match renewal {
-                    Ok(Ok(())) => self.extend_lease(grant.token, sent),
+                    Ok(Ok(())) => self.extend(grant.token, sent),
                     Ok(Err(error)) if error.code() == "lease.lost" => return,
                     Ok(Err(_)) => due = due.min(Instant::now() + RETRY_DELAY),
                     Err(_) => {}

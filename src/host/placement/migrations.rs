@@ -3,45 +3,30 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
 use kailash_core::{Error, Result, Text, locks::MutexExt};
 use kailash_edge::orchestration::{
-    ClusterView, Migration, MigrationPhase, MigrationRequest, MigrationStep, MoveTarget, MovedWorkload,
-    ViewChange, Workload,
+    ClusterView, Migration, MigrationPhase, MigrationRequest, MigrationStep, MovedWorkload, ViewChange,
+    Workload,
 };
-use kailash_runtime::{standby::TransferMeter, task};
+use kailash_runtime::task;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    agent::Agent,
+    client::ClusterClient,
     conflict,
-    movable::{Movable, MoveContext},
-    part::PartMover,
-    planner::{owner_of, unknown_workload},
+    movable::{LocalWorkloads, Movable, MoveContext},
+    planner::MigrationPlanner,
+    target::check_target,
+    transfers::{Transfer, Transfers},
 };
 
 /// The delay before a step or a write is repeated because the cluster had no majority.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-
-/// What this process has done for one migration.
-pub(super) struct Transfer {
-    meter: Arc<TransferMeter>,
-    /// The bytes that the migration had sent before: their content, and on the wire.
-    earlier_bytes: (u64, u64),
-    hashes: Mutex<BTreeMap<Workload, Text>>,
-    pauses: Mutex<BTreeMap<Workload, Duration>>,
-}
-
-impl Transfer {
-    /// Returns the bytes sent so far, before and after compression.
-    pub(super) fn bytes(&self) -> (u64, u64) {
-        (self.earlier_bytes.0 + self.meter.content_bytes(), self.earlier_bytes.1 + self.meter.wire_bytes())
-    }
-}
 
 /// Identifies a step of a migration. Staged migrations repeat steps, each time with more workloads finished.
 type StepId = (MigrationStep, usize);
@@ -50,17 +35,25 @@ fn step_of(migration: &Migration, host: &str, view: &ClusterView) -> Option<Step
     Some((migration.step(host, view)?, migration.finished))
 }
 
-impl Agent {
-    pub(super) async fn run_migrations(self: Arc<Self>) -> Result<Infallible> {
+/// Runs one task for each migration whose current step is on this host.
+pub(super) struct MigrationRunner {
+    pub(super) cluster: Arc<ClusterClient>,
+    pub(super) planner: MigrationPlanner,
+    pub(super) workloads: LocalWorkloads,
+    pub(super) transfers: Arc<Transfers>,
+}
+
+impl MigrationRunner {
+    pub(super) async fn run(self: Arc<Self>) -> Result<Infallible> {
         let mut running: BTreeMap<Text, (StepId, AbortOnDropHandle<()>)> = BTreeMap::new();
-        let mut views = self.views.subscribe();
+        let mut views = self.cluster.views.subscribe();
         let mut active = None::<BTreeSet<Text>>;
         let mut sweep = None::<AbortOnDropHandle<()>>;
         loop {
             let view = Arc::clone(&views.borrow_and_update());
             let mut previous = std::mem::take(&mut running);
             for (id, migration) in &view.migrations {
-                let Some(step) = step_of(&migration.value, &self.host, &view) else { continue };
+                let Some(step) = step_of(&migration.value, &self.cluster.host, &view) else { continue };
                 let task = match previous.remove(id) {
                     Some((same, task)) if same == step => task,
                     other => {
@@ -87,13 +80,13 @@ impl Agent {
             if has_loaded
                 && active.replace(now_active.clone()).is_none_or(|before| !before.is_subset(&now_active))
             {
-                self.transfers.locked().retain(|id, _| now_active.contains(id));
-                let agent = Arc::clone(&self);
+                self.transfers.retain(&now_active);
+                let cluster = Arc::clone(&self.cluster);
                 let is_active = move |id: &str| {
-                    agent.view().migrations.get(id).is_some_and(|known| known.value.is_active())
+                    cluster.view().migrations.get(id).is_some_and(|known| known.value.is_active())
                 };
                 // It may delete gigabytes, which no step should wait for.
-                let files = self.files.clone();
+                let files = self.workloads.files.clone();
                 let earlier = sweep.take();
                 sweep = Some(AbortOnDropHandle::new(task::spawn(async move {
                     drop(futures_util::future::OptionFuture::from(earlier).await);
@@ -105,47 +98,15 @@ impl Agent {
         }
     }
 
-    /// Returns the meter of the migration that `target` belongs to.
-    pub(super) fn meter(&self, target: &MoveTarget) -> Arc<TransferMeter> {
-        Arc::clone(&self.transfer(target).meter)
-    }
-
-    fn transfer(&self, target: &MoveTarget) -> Arc<Transfer> {
-        let create = || {
-            let stored = self.view().migrations.get(&target.migration).cloned();
-            Arc::new(Transfer {
-                meter: Arc::new(TransferMeter::new(target.bytes_per_s, target.compresses)),
-                earlier_bytes: stored
-                    .map_or((0, 0), |stored| (stored.value.transferred_bytes, stored.value.wire_bytes)),
-                hashes: Mutex::default(),
-                pauses: Mutex::default(),
-            })
-        };
-        Arc::clone(self.transfers.locked().entry(target.migration.clone()).or_insert_with(create))
-    }
-
-    /// Returns the steps that move `workload` from this host.
-    pub(super) fn movable(self: &Arc<Self>, workload: &Workload) -> Result<Box<dyn Movable>> {
-        match workload {
-            Workload::Node { flow, node } => {
-                let id = self.view().part_of(flow, node).ok_or_else(|| unknown_workload(workload))?;
-                Ok(Box::new(PartMover { agent: Arc::clone(self), id }))
-            }
-            Workload::Run(run) => Ok(self.runs.movable(*run)),
-            Workload::DataSet(_) | Workload::Model(_) => Ok(self.files.movable(workload)),
-            _ => Err(unknown_workload(workload)),
-        }
-    }
-
     /// Works on a step, and stores its outcome.
     async fn run_step(self: Arc<Self>, migration: Arc<Migration>, step: StepId) {
-        let transfer = self.transfer(&migration.move_target());
+        let transfer = self.transfers.open(&migration.move_target());
         let checkpoints = async {
             loop {
                 sleep(Duration::from_secs(migration.request.transfer.checkpoint_interval)).await;
                 if step.0 == MigrationStep::Copy {
                     self.store(&migration.id, step, &transfer, |current| {
-                        current.clone().checkpointed(self.now())
+                        current.clone().checkpointed(self.cluster.now())
                     })
                     .await;
                 }
@@ -166,8 +127,8 @@ impl Agent {
         };
         let outcome = |current: &Migration| match &result {
             Ok(_) if step.0 == MigrationStep::Hold => current.clone(),
-            Ok(moved) => current.advanced(moved.clone(), self.now()),
-            Err(error) => current.failed(error, self.now()),
+            Ok(moved) => current.advanced(moved.clone(), self.cluster.now()),
+            Err(error) => current.failed(error, self.cluster.now()),
         };
         self.store(&migration.id, step, &transfer, outcome).await;
     }
@@ -184,7 +145,7 @@ impl Agent {
             let current = view
                 .migrations
                 .get(id)
-                .filter(|current| step_of(&current.value, &self.host, view) == Some(step));
+                .filter(|current| step_of(&current.value, &self.cluster.host, view) == Some(step));
             let Some(current) = current else { return Ok(((), None)) };
             let mut next = change(&current.value);
             let (content, wire) = transfer.bytes();
@@ -198,7 +159,7 @@ impl Agent {
             let expected = Some(current.revision);
             Ok(((), Some(ViewChange::Migration { id: id.clone(), expected, value: Some(next) })))
         };
-        while let Err(error) = self.update(decide).await {
+        while let Err(error) = self.cluster.update(decide).await {
             tracing::debug!(migration = %id, %error, "cannot store the progress of a migration");
             sleep(RETRY_DELAY).await;
         }
@@ -206,21 +167,21 @@ impl Agent {
 
     /// Performs `step` for each workload of the batch. Returns those that it has cut over.
     async fn perform(
-        self: &Arc<Self>,
+        &self,
         migration: &Migration,
         step: MigrationStep,
         transfer: &Transfer,
     ) -> Result<Vec<MovedWorkload>> {
         if step == MigrationStep::Begin {
-            let view = self.view();
+            let view = self.cluster.view();
             migration.check_exclusive(&view)?;
             // The plan may be old, and the workloads may have moved since.
-            let size = self.size_on_source(&view, &migration.request).await?;
-            self.check_target(&view, &migration.request)?;
-            return self.check_room(&view, &migration.request, size).await.map(|()| Vec::new());
+            let size = self.planner.size_on_source(&view, &migration.request).await?;
+            check_target(&view, &migration.request)?;
+            return self.planner.check_room(&view, &migration.request, size).await.map(|()| Vec::new());
         }
         let meter = Arc::clone(&transfer.meter);
-        let peers = self.peers.clone();
+        let peers = self.cluster.peers.clone();
         let mut cx =
             MoveContext { to: migration.move_target(), request: migration.request.clone(), meter, peers };
         if step == MigrationStep::Abort {
@@ -241,7 +202,7 @@ impl Agent {
             migration.failure.as_ref().is_some_and(|failure| failure.code == "migration.rolled_back");
         let mut moved = Vec::new();
         for workload in migration.batch() {
-            let movable = match self.movable(workload) {
+            let movable = match self.workloads.movable(workload) {
                 Err(error) if step == MigrationStep::MoveBack && is_requested => return Err(error),
                 // A flow that was removed leaves nothing to undo.
                 Err(_)
@@ -264,15 +225,20 @@ impl Agent {
                 MigrationStep::MoveBack
                     if (has_cut_over || workload.flow().is_some()) && is_here().await? =>
                 {
-                    let back =
-                        MigrationRequest::new(self.host.clone(), cx.to.host.clone(), vec![workload.clone()]);
-                    self.check_target(&self.view(), &back)?;
+                    let back = MigrationRequest::new(
+                        self.cluster.host.clone(),
+                        cx.to.host.clone(),
+                        vec![workload.clone()],
+                    );
+                    check_target(&self.cluster.view(), &back)?;
                     move_at_once(&*movable, &cx).await?;
                 }
                 MigrationStep::MoveBack if is_requested => {
-                    self.check_is_on(workload, &migration.request.source).await?;
+                    self.planner.check_is_on(workload, &migration.request.source).await?;
                 }
-                MigrationStep::MoveBack => self.check_node_is_on(workload, &migration.request.source)?,
+                MigrationStep::MoveBack => {
+                    self.planner.check_node_is_on(workload, &migration.request.source)?;
+                }
                 MigrationStep::Begin | MigrationStep::Hold => {}
                 _ if !is_here().await? => self.check_has_arrived(workload, migration, step)?,
                 MigrationStep::Copy => movable.copy(&cx).await?,
@@ -295,9 +261,9 @@ impl Agent {
     }
 
     /// Deletes the originals of the workloads that a rollback to a checkpoint leaves on the target.
-    async fn clean_up_finished(self: &Arc<Self>, migration: &Migration, cx: &MoveContext) {
+    async fn clean_up_finished(&self, migration: &Migration, cx: &MoveContext) {
         for workload in migration.request.workloads.iter().take(migration.finished) {
-            if let Err(error) = async { self.movable(workload)?.clean_up(cx).await }.await {
+            if let Err(error) = async { self.workloads.movable(workload)?.clean_up(cx).await }.await {
                 tracing::warn!(migration = %migration.id, %workload, %error, "cannot delete the original of a workload");
             }
         }
@@ -311,37 +277,15 @@ impl Agent {
         step: MigrationStep,
     ) -> Result<()> {
         match workload {
-            Workload::Node { .. } => self.check_node_is_on(workload, &migration.request.target),
+            Workload::Node { .. } => self.planner.check_node_is_on(workload, &migration.request.target),
             // A run may end at any time.
             Workload::Run(_) => Ok(()),
             // An earlier attempt has cut it over.
             _ if step == MigrationStep::CutOver => Ok(()),
-            _ => Err(conflict("migration.source", format!("`{workload}` is no longer on `{}`", self.host))),
-        }
-    }
-
-    /// Rejects a workload that `host` does not have.
-    pub(super) async fn check_is_on(&self, workload: &Workload, host: &Text) -> Result<()> {
-        self.check_node_is_on(workload, host)?;
-        let exists = match workload {
-            Workload::Node { .. } => owner_of(&self.view(), workload).is_some(),
-            _ => self.sizes(host, std::slice::from_ref(workload)).await?[0].is_some(),
-        };
-        exists.then_some(()).ok_or_else(|| {
-            conflict(
+            _ => Err(conflict(
                 "migration.source",
-                format!("`{workload}` is not on `{host}`: it has moved on, ended or been deleted"),
-            )
-        })
-    }
-
-    /// Rejects a node that a failover has taken to another host than `expected`.
-    fn check_node_is_on(&self, workload: &Workload, expected: &Text) -> Result<()> {
-        match owner_of(&self.view(), workload).filter(|owner| *owner != expected) {
-            Some(owner) => {
-                Err(conflict("migration.source", format!("`{owner}` has taken over `{workload}`")))
-            }
-            None => Ok(()),
+                format!("`{workload}` is no longer on `{}`", self.cluster.host),
+            )),
         }
     }
 }

@@ -10,6 +10,7 @@
 //! ```
 
 mod agent;
+mod client;
 mod controller;
 mod data_links;
 mod deploy;
@@ -17,6 +18,7 @@ mod files;
 mod function_streams;
 mod lease;
 mod measure;
+mod members;
 mod migrations;
 mod movable;
 mod orchestrator;
@@ -31,6 +33,8 @@ mod server;
 mod spares;
 mod state;
 mod status;
+mod target;
+mod transfers;
 
 use std::{sync::Arc, time::Duration};
 
@@ -42,11 +46,11 @@ use kailash_edge::{
 };
 use kailash_runtime::task;
 
-use self::agent::Agent;
 pub(super) use self::data_links::DataLinks;
 pub(super) use self::function_streams::FunctionServer;
 pub(super) use self::rollout_links::{RolloutLinks, RolloutReporter};
 pub use self::state::{PartState, PartStatus, PlacedFlow};
+use self::{agent::Agent, client::ClusterClient};
 use super::{
     Cluster,
     config::Config,
@@ -92,11 +96,12 @@ impl Placement {
             host.cluster.streams().map(|streams| Agent::new(host, streams, profile.clone(), probe.clone()));
         if let Some(agent) = agent.clone() {
             if let Some(links) = host.data_links {
-                links.views.get_or_init(|| agent.views.subscribe());
+                links.views.get_or_init(|| agent.cluster.views.subscribe());
             }
             let weak = Arc::downgrade(&agent);
-            host.flows
-                .include_stats(move || weak.upgrade().map(|agent| agent.flow_stats()).unwrap_or_default());
+            host.flows.include_stats(move || {
+                weak.upgrade().map(|agent| agent.parts.flow_stats()).unwrap_or_default()
+            });
             supervisor.start("placement", FailurePolicy::Restart, move |stop| Arc::clone(&agent).run(stop));
         }
         let service = Arc::new(PlacementService { profile, probe, discovery, agent });
@@ -115,19 +120,23 @@ impl Placement {
     /// Returns whether `name` is a placed flow, as far as this host knows.
     #[must_use]
     pub fn has_flow(&self, name: &str) -> bool {
-        self.0.agent.as_ref().is_some_and(|agent| agent.view().flows.contains_key(name))
+        self.0.agent.as_ref().is_some_and(|agent| agent.cluster.view().flows.contains_key(name))
     }
 
     /// Hands the parts of this host to their standbys, and stops the others. Gives up after `limit`.
     pub(super) async fn drain(&self, limit: Duration) {
         self.0.discovery.stop();
         if let Some(agent) = &self.0.agent {
-            agent.drain(limit).await;
+            agent.parts.drain(limit).await;
         }
     }
 }
 
 impl PlacementService {
+    fn cluster(&self) -> Result<&ClusterClient> {
+        Ok(&self.agent()?.cluster)
+    }
+
     fn agent(&self) -> Result<&Arc<Agent>> {
         self.agent.as_ref().ok_or_else(|| {
             conflict("place.no_cluster", "this host is not in a cluster, which placement and migration need")

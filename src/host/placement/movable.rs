@@ -4,10 +4,44 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use kailash_core::{Result, Text};
-use kailash_edge::orchestration::{MigrationRequest, MoveTarget};
+use kailash_edge::orchestration::{MigrationRequest, MoveTarget, Workload};
 use kailash_runtime::standby::TransferMeter;
 
-use super::peers::PeerStreams;
+use super::{
+    files::FileStore,
+    part::{LocalParts, PartMover},
+    peers::PeerStreams,
+    planner::unknown_workload,
+    runs::RunMover,
+};
+
+/// Everything on this host that can move.
+#[derive(Clone)]
+pub(super) struct LocalWorkloads {
+    pub(super) parts: Arc<LocalParts>,
+    pub(super) runs: RunMover,
+    pub(super) files: FileStore,
+}
+
+impl LocalWorkloads {
+    /// Returns the steps that move `workload` from this host.
+    pub(super) fn movable(&self, workload: &Workload) -> Result<Box<dyn Movable>> {
+        match workload {
+            Workload::Node { flow, node } => {
+                let id = self
+                    .parts
+                    .cluster
+                    .view()
+                    .part_of(flow, node)
+                    .ok_or_else(|| unknown_workload(workload))?;
+                Ok(Box::new(PartMover::new(&self.parts, id)))
+            }
+            Workload::Run(run) => Ok(self.runs.movable(*run)),
+            Workload::DataSet(_) | Workload::Model(_) => Ok(self.files.movable(workload)),
+            _ => Err(unknown_workload(workload)),
+        }
+    }
+}
 
 /// The transfer that a step belongs to.
 pub(super) struct MoveContext {

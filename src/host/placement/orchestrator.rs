@@ -14,7 +14,7 @@ use kailash_edge::{
     placement::Candidate,
 };
 
-use super::{Placement, PlacementService, protocol::StreamRequest};
+use super::{Placement, PlacementService, measure::measure_hosts, protocol::StreamRequest};
 
 /// How long the source of a migration may take to report its byte counts.
 const PROGRESS_TIMEOUT: Duration = Duration::from_millis(500);
@@ -22,7 +22,7 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_millis(500);
 impl Placement {
     /// Plans and starts a migration in one write, so that an interrupted request leaves no mere plan behind.
     pub(crate) fn start_migration(&self, request: MigrationRequest) -> BoxFuture<'_, Result<Migration>> {
-        Box::pin(async move { self.0.agent()?.plan_migration(request, MigrationControl::Run).await })
+        Box::pin(async move { self.0.agent()?.planner.plan(request, MigrationControl::Run).await })
     }
 }
 
@@ -33,10 +33,10 @@ impl Orchestrator for PlacementService {
     }
 
     async fn view(&self, measure: bool) -> Result<Arc<ClusterView>> {
-        let agent = self.agent()?;
-        let mut view = agent.fresh_view().await?;
+        let cluster = self.cluster()?;
+        let mut view = cluster.fresh_view().await?;
         if measure {
-            for (id, load) in agent.measure_hosts(&view).await {
+            for (id, load) in measure_hosts(&cluster.peers, &view).await {
                 Arc::make_mut(&mut view).hosts.entry(id).and_modify(|host| host.load = load);
             }
         }
@@ -66,41 +66,41 @@ impl Orchestrator for PlacementService {
 
     async fn plan(&self, request: MigrationRequest) -> Result<Migration> {
         request.validate()?;
-        self.agent()?.plan_migration(request, MigrationControl::Plan).await
+        self.agent()?.planner.plan(request, MigrationControl::Plan).await
     }
 
     async fn command(&self, id: &str, command: MigrationCommand) -> Result<Migration> {
-        let agent = self.agent()?;
-        agent.fresh_view().await?;
+        let cluster = self.cluster()?;
+        cluster.fresh_view().await?;
         let decide = |view: &ClusterView| {
             let current = find(view, id)?;
-            let next = current.value.commanded(&command, view, agent.now())?;
+            let next = current.value.commanded(&command, view, cluster.now())?;
             let expected = Some(current.revision);
             let is_new = next != *current.value;
             let change =
                 is_new.then(|| ViewChange::Migration { id: id.into(), expected, value: Some(next.clone()) });
             Ok((next, change))
         };
-        let (migration, _) = agent.update(decide).await?;
+        let (migration, _) = cluster.update(decide).await?;
         // The rollback of a plan and a repeated one have no step that would check their result.
         if migration.is_rolled_back {
             for workload in migration.request.workloads.iter().skip(migration.finished) {
-                agent.check_is_on(workload, &migration.request.source).await?;
+                self.agent()?.planner.check_is_on(workload, &migration.request.source).await?;
             }
         }
         Ok(migration)
     }
 
     async fn progress(&self, id: &str) -> Result<MigrationProgress> {
-        let agent = self.agent()?;
-        let view = agent.fresh_view().await?;
+        let cluster = self.cluster()?;
+        let view = cluster.fresh_view().await?;
         let mut migration = Migration::clone(&find(&view, id)?.value);
         let is_queued = migration.is_active() && migration.phase == MigrationPhase::Planning;
         let waits_for = migration.waits_for(&view).filter(|_| is_queued).map(|other| other.id.clone());
         if migration.is_active() && matches!(migration.phase, MigrationPhase::PreSync | MigrationPhase::Sync)
         {
             let request = StreamRequest::Transferred { migration: id.into() };
-            let reply = agent.peers.call(&migration.request.source, &request, PROGRESS_TIMEOUT);
+            let reply = cluster.peers.call(&migration.request.source, &request, PROGRESS_TIMEOUT);
             if let Ok(Ok(Some(bytes))) = tokio::time::timeout(PROGRESS_TIMEOUT, reply).await {
                 (migration.transferred_bytes, migration.wire_bytes) = bytes;
             }
@@ -109,8 +109,8 @@ impl Orchestrator for PlacementService {
     }
 
     async fn wait(&self, id: &str) -> Result<Migration> {
-        let agent = self.agent()?;
-        agent.fresh_view().await?;
+        let cluster = self.cluster()?;
+        cluster.fresh_view().await?;
         let has_settled = |view: &ClusterView| match find(view, id) {
             Ok(Revised { value: migration, .. }) => {
                 let is_held = migration.control == MigrationControl::Pause
@@ -120,12 +120,12 @@ impl Orchestrator for PlacementService {
             }
             Err(error) => Some(Err(error)),
         };
-        agent.wait_for_view(has_settled).await
+        cluster.wait_for_view(has_settled).await
     }
 
     async fn set_migrator(&self, is_active: bool) -> Result<()> {
-        let agent = self.agent()?;
-        agent.fresh_view().await?;
+        let cluster = self.cluster()?;
+        cluster.fresh_view().await?;
         let decide = |view: &ClusterView| {
             let change = ViewChange::Migrator {
                 expected: view.migrator.as_ref().map(|set| set.revision),
@@ -133,7 +133,7 @@ impl Orchestrator for PlacementService {
             };
             Ok(((), (view.is_migrator_active() != is_active).then_some(change)))
         };
-        agent.update(decide).await.map(drop)
+        cluster.update(decide).await.map(drop)
     }
 }
 

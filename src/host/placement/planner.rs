@@ -3,17 +3,18 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use kailash_core::{Error, ErrorKind, Result, Text, Value, from_value, nearest, workflow::PlaceRules};
-use kailash_edge::{
-    orchestration::{
-        ClusterView, Migration, MigrationControl, MigrationPhase, MigrationRequest, ViewChange, Workload,
-        candidates, part_request,
-    },
-    placement::{Candidate, PlacementRequest, explain},
+use kailash_core::{Error, ErrorKind, Result, Text};
+use kailash_edge::orchestration::{
+    ClusterView, Migration, MigrationControl, MigrationPhase, MigrationRequest, ViewChange, Workload,
 };
 use tokio::time::timeout;
 
-use super::{agent::Agent, conflict, protocol::StreamRequest};
+use super::{
+    client::ClusterClient,
+    conflict,
+    protocol::StreamRequest,
+    target::{assignment_of, check_member, check_target, choose_target, gone},
+};
 
 /// How long a host may take to measure its workloads.
 const SIZES_TIMEOUT: Duration = Duration::from_secs(30);
@@ -30,19 +31,25 @@ const DEFAULT_RATE: f64 = 100e6;
 /// The time that the phases take for each workload, besides the transfer.
 const OVERHEAD_S: f64 = 0.05;
 
-/// The keys of `constraints` that are placement rules.
-const RULE_KEYS: [&str; 7] =
-    ["hosts", "zones", "regions", "capabilities", "labels", "resources", "gpu_types"];
+/// Plans migrations, and checks with the hosts that a plan still holds.
+#[derive(Clone)]
+pub(super) struct MigrationPlanner {
+    cluster: Arc<ClusterClient>,
+}
 
-impl Agent {
+impl MigrationPlanner {
+    pub(super) fn new(cluster: &Arc<ClusterClient>) -> Self {
+        Self { cluster: Arc::clone(cluster) }
+    }
+
     /// Checks `request`, and stores its plan with `control`.
-    pub(super) async fn plan_migration(
-        self: &Arc<Self>,
+    pub(super) async fn plan(
+        &self,
         mut request: MigrationRequest,
         control: MigrationControl,
     ) -> Result<Migration> {
         request.validate()?;
-        let mut view = self.fresh_view().await?;
+        let mut view = self.cluster.fresh_view().await?;
         if view.migrations.values().filter(|migration| migration.value.is_active()).count() >= MAX_ACTIVE {
             return Err(Error::new(
                 ErrorKind::Limit,
@@ -64,15 +71,15 @@ impl Agent {
             && request.workloads.iter().all(|workload| owner_of(&view, workload) == Some(&request.target));
         let size = if has_failed_over { 0 } else { self.size_on_source(&view, &request).await? };
         if request.target.is_empty() {
-            request.target = self.choose_target(&view, &request, size).await?;
+            request.target = choose_target(&self.cluster.peers, &view, &request, size).await?;
         }
         request.validate()?;
         if !has_failed_over {
-            self.check_target(&view, &request)?;
+            check_target(&view, &request)?;
             self.check_room(&view, &request, size).await?;
         }
         let id = Text::from(format!("m-{}", crate::host::random_hex::<6>()?));
-        let mut migration = Migration::planned(id.clone(), request, self.now());
+        let mut migration = Migration::planned(id.clone(), request, self.cluster.now());
         (migration.size_estimate, migration.estimated_duration_s) =
             (size, estimate_s(&view, &migration.request, size));
         if let Some(limit) =
@@ -88,14 +95,14 @@ impl Agent {
         migration.check_exclusive(&view)?;
         migration.control = control;
         ViewChange::Migration { id, expected: None, value: Some(migration.clone()) }
-            .write(&self.store)
+            .write(&self.cluster.store)
             .await?;
         Ok(migration)
     }
 
     /// Waits until standbys have taken the nodes of a source that is gone, and moves them from there.
     async fn follow_failover(&self, request: &mut MigrationRequest) -> Result<Arc<ClusterView>> {
-        request.workloads = single_workloads(&self.view(), &MigrationRequest::clone(request))?;
+        request.workloads = single_workloads(&self.cluster.view(), &MigrationRequest::clone(request))?;
         let new_owner = |view: &ClusterView| {
             let owners: Option<BTreeSet<_>> =
                 request.workloads.iter().map(|workload| owner_of(view, workload)).collect();
@@ -105,12 +112,12 @@ impl Agent {
                 .min_by_key(|owner| **owner == request.target)
                 .cloned()
         };
-        let owner = timeout(FAILOVER_TIMEOUT, self.wait_for_view(new_owner)).await;
+        let owner = timeout(FAILOVER_TIMEOUT, self.cluster.wait_for_view(new_owner)).await;
         let owner = owner.map_err(|_| {
             gone("source", &request.source)
                 .with_hint("no standby has taken over; the state is only on that host")
         })?;
-        let view = self.view();
+        let view = self.cluster.view();
         if owner != request.target {
             request.workloads.retain(|workload| owner_of(&view, workload) != Some(&request.target));
             request.source = owner;
@@ -155,9 +162,9 @@ impl Agent {
         }
     }
 
-    pub(super) async fn sizes(&self, host: &str, workloads: &[Workload]) -> Result<Vec<Option<u64>>> {
+    async fn sizes(&self, host: &str, workloads: &[Workload]) -> Result<Vec<Option<u64>>> {
         let sizes: Vec<_> =
-            self.peers.call(host, &StreamRequest::Sizes(workloads.to_vec()), SIZES_TIMEOUT).await?;
+            self.cluster.peers.call(host, &StreamRequest::Sizes(workloads.to_vec()), SIZES_TIMEOUT).await?;
         (sizes.len() == workloads.len())
             .then_some(sizes)
             .ok_or_else(|| Error::internal("a host has measured other workloads"))
@@ -183,65 +190,29 @@ impl Agent {
         request.workloads.iter().zip(sizes).map(size_of).sum()
     }
 
-    /// Returns the best host for the first workload that also takes the others.
-    async fn choose_target(&self, view: &ClusterView, request: &MigrationRequest, size: u64) -> Result<Text> {
-        let mut hosts = candidates(view);
-        let loads = self.measure_hosts(view).await;
-        hosts.retain(|host| host.profile.id != request.source);
-        let mut first = placement_request(view, request, &request.workloads[0])?;
-        // A standby has the state already.
-        let standbys = assignment_of(view, &request.workloads[0]).into_iter().flat_map(|part| part.in_sync());
-        first.data.extend(standbys.map(|host| (host.clone(), size.max(1))));
-        let idle = explain(&hosts, &first);
-        idle.require()?;
-        for host in &mut hosts {
-            host.load = loads.get(&host.profile.id).cloned().unwrap_or_default();
-        }
-        // A busy host is a poor choice, but better than none.
-        let ranked = explain(&hosts, &first)
-            .hosts
-            .into_iter()
-            .chain(idle.hosts)
-            .filter(|verdict| verdict.rejections.is_empty());
-        let mut errors = Vec::new();
-        for verdict in ranked {
-            let mut request = request.clone();
-            request.target = verdict.host;
-            match self.check_target(view, &request) {
-                Ok(()) => return Ok(request.target),
-                Err(error) => errors.push(error),
-            }
-        }
-        Err(errors
-            .into_iter()
-            .next()
-            .unwrap_or_else(|| conflict("place.unsatisfiable", "the cluster has no other host")))
+    /// Rejects a workload that `host` does not have.
+    pub(super) async fn check_is_on(&self, workload: &Workload, host: &Text) -> Result<()> {
+        self.check_node_is_on(workload, host)?;
+        let exists = match workload {
+            Workload::Node { .. } => owner_of(&self.cluster.view(), workload).is_some(),
+            _ => self.sizes(host, std::slice::from_ref(workload)).await?[0].is_some(),
+        };
+        exists.then_some(()).ok_or_else(|| {
+            conflict(
+                "migration.source",
+                format!("`{workload}` is not on `{host}`: it has moved on, ended or been deleted"),
+            )
+        })
     }
 
-    /// Checks that the target satisfies the hard rules of all workloads together. Its load is the user's decision.
-    pub(super) fn check_target(&self, view: &ClusterView, request: &MigrationRequest) -> Result<()> {
-        let target = &request.target;
-        check_member(view, target)?;
-        if view.hosts[target].profile.is_none() {
-            let message = format!("`{target}` runs a release that cannot receive workloads");
-            return Err(conflict("migration.version", message)
-                .with_hint(format!("upgrade it to {}", env!("CARGO_PKG_VERSION"))));
-        }
-        if !view.is_available(target) {
-            return Err(gone("target", target));
-        }
-        let mut hosts: Vec<Candidate> = candidates(view);
-        for workload in &request.workloads {
-            let wanted = placement_request(view, request, workload)?;
-            explain(&hosts, &wanted).check(target)?;
-            for host in &mut hosts {
-                host.workloads.remove(&wanted.workload);
-                if host.profile.id == *target {
-                    host.workloads.insert(wanted.workload.clone(), wanted.rules.resources.clone());
-                }
+    /// Rejects a node that a failover has taken to another host than `expected`.
+    pub(super) fn check_node_is_on(&self, workload: &Workload, expected: &Text) -> Result<()> {
+        match owner_of(&self.cluster.view(), workload).filter(|owner| *owner != expected) {
+            Some(owner) => {
+                Err(conflict("migration.source", format!("`{owner}` has taken over `{workload}`")))
             }
+            None => Ok(()),
         }
-        Ok(())
     }
 
     /// Checks that the target has the disk space, and no other data under the same names.
@@ -254,7 +225,7 @@ impl Agent {
         let target = &request.target;
         let is_file = |workload: &&Workload| matches!(workload, Workload::DataSet(_) | Workload::Model(_));
         let files: Vec<_> = request.workloads.iter().filter(is_file).cloned().collect();
-        let free = self.peers.call::<Option<u64>>(target, &StreamRequest::FreeDisk, SIZES_TIMEOUT);
+        let free = self.cluster.peers.call::<Option<u64>>(target, &StreamRequest::FreeDisk, SIZES_TIMEOUT);
         let (sizes, free) = tokio::join!(self.sizes(target, &files), free);
         let sizes = sizes.map_err(|error| {
             if error.code() == "place.unreachable" { gone("target", target) } else { error }
@@ -279,14 +250,6 @@ impl Agent {
             _ => Ok(()),
         }
     }
-}
-
-fn assignment_of<'v>(
-    view: &'v ClusterView,
-    workload: &Workload,
-) -> Option<&'v kailash_edge::orchestration::Assignment> {
-    let Workload::Node { flow, node } = workload else { return None };
-    Some(&view.parts.get(&view.part_of(flow, node)?)?.value)
 }
 
 pub(super) fn owner_of<'v>(view: &'v ClusterView, workload: &Workload) -> Option<&'v Text> {
@@ -325,30 +288,6 @@ fn single_workloads(view: &ClusterView, request: &MigrationRequest) -> Result<Ve
     Ok(single)
 }
 
-/// Returns what the placer must know about `workload`: its own rules, and those among the constraints.
-fn placement_request(
-    view: &ClusterView,
-    request: &MigrationRequest,
-    workload: &Workload,
-) -> Result<PlacementRequest> {
-    let rules = request.constraints.iter().filter(|(key, _)| RULE_KEYS.contains(&key.as_str()));
-    let rules: kailash_core::Map = rules.map(|(key, value)| (key.clone(), value.clone())).collect();
-    let rules: PlaceRules = from_value(&Value::from(rules))
-        .map_err(|error| Error::invalid("migration.request", error.message().to_owned()).at("constraints"))?;
-    rules.validate()?;
-    let part = workload.flow().zip(match workload {
-        Workload::Node { node, .. } => Some(node),
-        _ => None,
-    });
-    let mut wanted =
-        part.and_then(|(flow, node)| part_request(view, &view.part_of(flow, node)?)).unwrap_or_default();
-    wanted.workload = workload.to_string().into();
-    // Constraints add to the workload's rules, and cannot lift one.
-    let section = [("own".into(), wanted.rules), ("constraints".into(), rules)].into();
-    wanted.rules = PlaceRules::of_group(&section, &["own".into(), "constraints".into()])?;
-    Ok(wanted)
-}
-
 /// Estimates the duration from the bandwidth limit, and from the last large migration between the same hosts.
 fn estimate_s(view: &ClusterView, request: &MigrationRequest, size: u64) -> f64 {
     let comparable = view.migrations.values().map(|migration| &migration.value).filter(|earlier| {
@@ -366,21 +305,6 @@ fn estimate_s(view: &ClusterView, request: &MigrationRequest, size: u64) -> f64 
     let rate =
         measured.unwrap_or(DEFAULT_RATE).min(request.bytes_per_s().map_or(f64::MAX, |limit| limit as f64));
     size as f64 / rate + OVERHEAD_S * request.workloads.len() as f64
-}
-
-fn check_member(view: &ClusterView, host: &str) -> Result<()> {
-    if view.hosts.contains_key(host) {
-        return Ok(());
-    }
-    let hint = match nearest(host, view.hosts.keys().map(Text::as_str)) {
-        Some(similar) => format!("did you mean `{similar}`?"),
-        None => "`kailash place hosts` lists them".to_owned(),
-    };
-    Err(Error::missing("place.host", format!("the cluster has no host `{host}`")).with_hint(hint))
-}
-
-fn gone(role: &str, host: &str) -> Error {
-    conflict("migration.host_gone", format!("the {role} `{host}` is gone"))
 }
 
 pub(super) fn unknown_workload(workload: &Workload) -> Error {

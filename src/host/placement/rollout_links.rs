@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Mutex, OnceLock, Weak},
     time::Duration,
 };
 
@@ -17,7 +17,7 @@ use tokio::{
 
 use super::{
     Placement,
-    agent::Agent,
+    client::ClusterClient,
     peers::{PeerStream, receive_reply, send_reply},
     protocol::StreamRequest,
 };
@@ -36,7 +36,8 @@ pub(in crate::host) trait RolloutReporter: Send + Sync {
 
 /// The other hosts of the cluster, for rollouts.
 pub(in crate::host) struct RolloutLinks {
-    agent: Arc<Agent>,
+    cluster: Arc<ClusterClient>,
+    endpoint: RolloutEndpoint,
     /// The latest stream to each host, with the time of its last reply. A rollout asks several times a second.
     idle: Mutex<BTreeMap<Text, (PeerStream, Instant)>>,
 }
@@ -49,26 +50,30 @@ impl Placement {
 
     /// Returns `None` if the host does not listen for peers.
     pub(in crate::host) fn rollout_links(&self) -> Option<RolloutLinks> {
-        self.0.agent.clone().map(|agent| RolloutLinks { agent, idle: Mutex::default() })
+        self.0.agent.as_ref().map(|agent| RolloutLinks {
+            cluster: Arc::clone(&agent.cluster),
+            endpoint: agent.server.rollouts.clone(),
+            idle: Mutex::default(),
+        })
     }
 }
 
 impl RolloutLinks {
     pub(in crate::host) fn coordinator(&self) -> &Coordinator {
-        &self.agent.coordinator
+        &self.cluster.coordinator
     }
 
     pub(in crate::host) fn view(&self) -> Arc<ClusterView> {
-        self.agent.view()
+        self.cluster.view()
     }
 
     pub(in crate::host) fn views(&self) -> watch::Receiver<Arc<ClusterView>> {
-        self.agent.views.subscribe()
+        self.cluster.views.subscribe()
     }
 
     /// Waits until the view has every member and profile that the cluster has acknowledged.
     pub(in crate::host) async fn refresh(&self) -> Result<()> {
-        self.agent.fresh_view().await.map(drop)
+        self.cluster.fresh_view().await.map(drop)
     }
 
     /// Returns whether the cluster has lost contact with `host`.
@@ -83,7 +88,7 @@ impl RolloutLinks {
 
     /// Makes `service` answer the requests of other hosts.
     pub(in crate::host) fn serve(&self, service: Weak<dyn RolloutReporter>) {
-        self.agent.rollouts.get_or_init(|| service);
+        self.endpoint.0.get_or_init(|| service);
     }
 
     pub(in crate::host) async fn call(
@@ -103,22 +108,22 @@ impl RolloutLinks {
         // The host may have restarted. A request only reads, so it can be repeated.
         let (reply, stream) = match reused {
             Some(answered) => answered,
-            None => self.agent.peers.open(host, &StreamRequest::Rollouts(request.clone()), limit).await?,
+            None => self.cluster.peers.open(host, &StreamRequest::Rollouts(request.clone()), limit).await?,
         };
         self.idle.locked().insert(host.into(), (stream, Instant::now()));
         Ok(reply)
     }
 }
 
-impl Agent {
+/// Passes requests to the rollouts, which start after placement.
+#[derive(Clone, Default)]
+pub(super) struct RolloutEndpoint(Arc<OnceLock<Weak<dyn RolloutReporter>>>);
+
+impl RolloutEndpoint {
     /// Answers `request`, and those that follow it on the stream.
-    pub(super) async fn serve_rollouts(
-        &self,
-        mut request: ReportRequest,
-        mut stream: PeerStream,
-    ) -> Result<()> {
+    pub(super) async fn serve(&self, mut request: ReportRequest, mut stream: PeerStream) -> Result<()> {
         loop {
-            send_reply(&mut stream, &self.report_rollouts(&request).await).await?;
+            send_reply(&mut stream, &self.report(&request).await).await?;
             match timeout(MAX_IDLE * 2, read_chunk::<ReportRequest>(&mut stream)).await {
                 Ok(Ok((next, _))) => request = next,
                 _ => return Ok(()),
@@ -126,8 +131,8 @@ impl Agent {
         }
     }
 
-    async fn report_rollouts(&self, request: &ReportRequest) -> Result<ReportReply> {
-        match self.rollouts.get().and_then(Weak::upgrade) {
+    async fn report(&self, request: &ReportRequest) -> Result<ReportReply> {
+        match self.0.get().and_then(Weak::upgrade) {
             Some(service) => Ok(service.report(request).await),
             None => Err(Error::new(
                 ErrorKind::Unavailable,

@@ -3,20 +3,30 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::try_join_all};
-use kailash_core::{Error, ErrorKind, Result, Text, locks::MutexExt};
-use kailash_edge::orchestration::{ClusterView, PartId};
+use kailash_core::{Error, ErrorKind, Result, SyncBox, Text};
+use kailash_edge::{
+    data::DataService,
+    orchestration::{ClusterView, PartId},
+};
 use kailash_runtime::{standby::read_chunk, task};
 use tokio::{task::JoinSet, time::timeout};
 
 use super::{
-    agent::Agent,
+    client::ClusterClient,
     data_links::serve_data,
-    measure::echo,
-    part::PartSnapshot,
+    function_streams::FunctionEndpoint,
+    measure::{LoadMeter, echo},
+    movable::LocalWorkloads,
+    part::{LocalParts, PartSnapshot, not_here},
     peers::{PeerStream, send_reply},
     protocol::{PartActivity, StreamRequest},
+    rollout_links::RolloutEndpoint,
+    transfers::Transfers,
 };
-use crate::host::cluster::IncomingStream;
+use crate::host::{
+    cluster::{IncomingStream, StreamReceiver},
+    flows::Flows,
+};
 
 /// The maximum number of open streams: one for each link and standby, and a few for requests.
 const MAX_STREAMS: usize = 8192;
@@ -30,16 +40,30 @@ const PART_TIMEOUT: Duration = Duration::from_millis(2500);
 /// How long the source of a migration is kept waiting for the start of a part. It has a shorter limit of its own.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 
-impl Agent {
-    pub(super) async fn serve_streams(self: Arc<Self>) -> Result<Infallible> {
+/// Passes each stream to the component that its request names.
+pub(super) struct StreamServer {
+    pub(super) cluster: Arc<ClusterClient>,
+    pub(super) incoming: SyncBox<StreamReceiver>,
+    pub(super) parts: Arc<LocalParts>,
+    pub(super) workloads: LocalWorkloads,
+    pub(super) transfers: Arc<Transfers>,
+    pub(super) load: LoadMeter,
+    pub(super) flows: Flows,
+    pub(super) data: DataService,
+    pub(super) functions: FunctionEndpoint,
+    pub(super) rollouts: RolloutEndpoint,
+}
+
+impl StreamServer {
+    pub(super) async fn run(self: Arc<Self>) -> Result<Infallible> {
         let mut incoming = self.incoming.lock().await;
         let mut streams = JoinSet::new();
         loop {
             tokio::select! {
                 Some(IncomingStream { host, transport }) = incoming.recv(), if streams.len() < MAX_STREAMS => {
-                    let agent = Arc::clone(&self);
+                    let server = Arc::clone(&self);
                     streams.spawn(async move {
-                        if let Err(error) = agent.serve_stream(&host, transport).await {
+                        if let Err(error) = server.serve_stream(&host, transport).await {
                             tracing::debug!(peer = %host, %error, "a stream has ended");
                         }
                     }.boxed());
@@ -50,7 +74,7 @@ impl Agent {
         }
     }
 
-    async fn serve_stream(self: &Arc<Self>, peer: &Text, mut stream: PeerStream) -> Result<()> {
+    async fn serve_stream(&self, peer: &Text, mut stream: PeerStream) -> Result<()> {
         let Ok(request) = timeout(REQUEST_TIMEOUT, read_chunk(&mut stream)).await else { return Ok(()) };
         let request = match request {
             Ok((request, _)) => request,
@@ -62,7 +86,7 @@ impl Agent {
             }
             StreamRequest::Standby { part, epoch } => self.serve_standby(peer, &part, epoch, stream).await,
             StreamRequest::Parts { flow } => {
-                send_reply(&mut stream, &Ok(self.part_reports(flow.as_deref()))).await
+                send_reply(&mut stream, &Ok(self.parts.reports(flow.as_deref()))).await
             }
             StreamRequest::Started { part, epoch } => {
                 let has_started = |snapshot: &PartSnapshot| match &snapshot.activity {
@@ -72,35 +96,36 @@ impl Agent {
                     _ => Some(Ok(())),
                 };
                 let started = tokio::select! {
-                    started = self.wait_for_part(&part, START_TIMEOUT, has_started) => started,
+                    started = self.parts.wait_for(&part, START_TIMEOUT, has_started) => started,
                     // The peer sends nothing more, so this ends when it disconnects.
                     _ = read_chunk::<()>(&mut stream) => return Ok(()),
                 };
                 send_reply(&mut stream, &started).await
             }
             StreamRequest::HasFlow(name) => send_reply(&mut stream, &Ok(self.flows.get(&name).is_ok())).await,
-            StreamRequest::Load => send_reply(&mut stream, &Ok(self.own_load().await)).await,
+            StreamRequest::Load => send_reply(&mut stream, &Ok(self.load.measure().await)).await,
             StreamRequest::FreeDisk => {
-                send_reply(&mut stream, &Ok(self.probe.sample().await.free_disk_bytes)).await
+                send_reply(&mut stream, &Ok(self.load.probe.sample().await.free_disk_bytes)).await
             }
             StreamRequest::Ping => {
                 send_reply(&mut stream, &Ok(())).await?;
                 echo(&mut stream).await
             }
             StreamRequest::Sizes(workloads) => {
-                let sizes =
-                    try_join_all(workloads.iter().map(async |workload| self.movable(workload)?.size().await));
+                let sizes = try_join_all(
+                    workloads.iter().map(async |workload| self.workloads.movable(workload)?.size().await),
+                );
                 send_reply(&mut stream, &sizes.await).await
             }
             StreamRequest::Transferred { migration } => {
-                let transferred = self.transfers.locked().get(&migration).map(|transfer| transfer.bytes());
+                let transferred = self.transfers.get(&migration).map(|transfer| transfer.bytes());
                 send_reply(&mut stream, &Ok(transferred)).await
             }
-            StreamRequest::Files(request) => self.files.serve(request, stream).await,
-            StreamRequest::Run(request) => self.runs.serve(request, stream).await,
-            StreamRequest::Functions => self.serve_functions(stream).await,
+            StreamRequest::Files(request) => self.workloads.files.serve(request, stream).await,
+            StreamRequest::Run(request) => self.workloads.runs.serve(request, stream).await,
+            StreamRequest::Functions => self.functions.serve(stream).await,
             StreamRequest::Data => serve_data(&self.data, peer, stream).await,
-            StreamRequest::Rollouts(request) => self.serve_rollouts(request, stream).await,
+            StreamRequest::Rollouts(request) => self.rollouts.serve(request, stream).await,
         }
     }
 
@@ -114,10 +139,10 @@ impl Agent {
     ) -> Result<()> {
         let is_replaced =
             |view: &ClusterView| view.parts.get(consumer).filter(|part| part.value.epoch > epoch).map(drop);
-        let control = match is_replaced(&self.view()) {
+        let control = match is_replaced(&self.cluster.view()) {
             Some(()) => Err(fenced(consumer, epoch)),
             None => {
-                self.wait_for_part(producer, PART_TIMEOUT, |snapshot| snapshot.control.clone().map(Ok)).await
+                self.parts.wait_for(producer, PART_TIMEOUT, |snapshot| snapshot.control.clone().map(Ok)).await
             }
         };
         send_reply(&mut stream, &control.as_ref().map(drop).map_err(Error::clone)).await?;
@@ -127,7 +152,7 @@ impl Agent {
             tokio_util::task::AbortOnDropHandle::new(task::spawn(async move { control.serve(stream).await }));
         tokio::select! {
             served = serving => served.unwrap_or_else(|error| Err(Error::internal(error.to_string()))),
-            () = self.wait_for_view(is_replaced) => Err(fenced(consumer, epoch)),
+            () = self.cluster.wait_for_view(is_replaced) => Err(fenced(consumer, epoch)),
         }
     }
 
@@ -142,11 +167,11 @@ impl Agent {
         let is_wanted = |view: &ClusterView| {
             let assignment = &view.parts.get(part)?.value;
             let is_current = assignment.epoch == epoch && assignment.owner == *owner;
-            (assignment.epoch > epoch || is_current && assignment.standbys.contains_key(&self.host))
+            (assignment.epoch > epoch || is_current && assignment.standbys.contains_key(&self.cluster.host))
                 .then_some(is_current)
         };
-        let copy = match timeout(PART_TIMEOUT, self.wait_for_view(is_wanted)).await {
-            Ok(true) => self.wait_for_part(part, PART_TIMEOUT, |snapshot| snapshot.copy.clone()).await,
+        let copy = match timeout(PART_TIMEOUT, self.cluster.wait_for_view(is_wanted)).await {
+            Ok(true) => self.parts.wait_for(part, PART_TIMEOUT, |snapshot| snapshot.copy.clone()).await,
             Ok(false) => Err(fenced(part, epoch)),
             Err(_) => Err(not_here(part)),
         };
@@ -156,56 +181,26 @@ impl Agent {
         let following = task::spawn(async move { follower.follow(epoch, stream).await });
         let error = tokio::select! {
             error = tokio_util::task::AbortOnDropHandle::new(following) => error.unwrap_or_else(|error| Error::internal(error.to_string())),
-            () = self.wait_for_view(|view| (is_wanted(view) != Some(true)).then_some(())) => return Ok(()),
+            () = self.cluster.wait_for_view(|view| (is_wanted(view) != Some(true)).then_some(())) => return Ok(()),
         };
         if copy.is_broken() {
-            self.parts.borrow().get(part).inspect(|handle| handle.wake());
+            self.parts.get(part).inspect(|handle| handle.wake());
         }
         // The owner may have died. Loading the state while its lease expires makes the takeover independent of its size.
         let is_heir = |view: &ClusterView| {
-            is_wanted(view) == Some(true) && view.parts[part].value.in_sync().any(|host| *host == self.host)
+            is_wanted(view) == Some(true)
+                && view.parts[part].value.in_sync().any(|host| *host == self.cluster.host)
         };
         if error.code() == "link.broken" {
             tokio::time::sleep(Duration::from_millis(100)).await;
-            if is_heir(&self.view()) {
+            if is_heir(&self.cluster.view()) {
                 copy.load_state().await?;
             }
         }
         Err(error)
     }
-
-    /// Waits until `check` returns a result for the local state of `part`.
-    pub(super) async fn wait_for_part<T>(
-        &self,
-        part: &PartId,
-        limit: Duration,
-        check: impl Fn(&PartSnapshot) -> Option<Result<T>>,
-    ) -> Result<T> {
-        let mut parts = self.parts.subscribe();
-        let found = async {
-            loop {
-                let handle = parts.borrow_and_update().get(part).cloned();
-                let checked = async {
-                    match &handle {
-                        Some(handle) => handle.wait_for(&check).await,
-                        None => std::future::pending().await,
-                    }
-                };
-                tokio::select! {
-                    result = checked => return result,
-                    // The worker may have been replaced.
-                    _ = parts.changed() => {}
-                }
-            }
-        };
-        timeout(limit, found).await.unwrap_or_else(|_| Err(not_here(part)))
-    }
 }
 
 fn fenced(part: &PartId, epoch: u64) -> Error {
     Error::new(ErrorKind::Unavailable, "flow.fenced", format!("epoch {epoch} of `{part}` has ended"))
-}
-
-fn not_here(part: &PartId) -> Error {
-    Error::new(ErrorKind::Unavailable, "flow.away", format!("`{part}` is not ready on this host"))
 }

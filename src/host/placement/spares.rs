@@ -6,20 +6,18 @@ use futures_util::future::join_all;
 use kailash_core::{Result, Text};
 use kailash_edge::orchestration::{ClusterView, MigrationPhase, PartId};
 
-use super::agent::Agent;
+use super::client::ClusterClient;
 
-impl Agent {
-    pub(super) async fn connect_ahead(self: Arc<Self>) -> Result<Infallible> {
-        let mut prepared = BTreeMap::new();
-        loop {
-            let changed = |view: &ClusterView| {
-                Some(streams_after_cutover(view, &self.host)).filter(|now| *now != prepared)
-            };
-            prepared = self.wait_for_view(changed).await;
-            join_all(prepared.iter().map(|(host, count)| self.peers.keep_spares(host, *count))).await;
-            if prepared.is_empty() {
-                self.peers.close_old_spares();
-            }
+pub(super) async fn connect_ahead(cluster: Arc<ClusterClient>) -> Result<Infallible> {
+    let mut prepared = BTreeMap::new();
+    loop {
+        let changed = |view: &ClusterView| {
+            Some(streams_after_cutover(view, &cluster.host)).filter(|now| *now != prepared)
+        };
+        prepared = cluster.wait_for_view(changed).await;
+        join_all(prepared.iter().map(|(host, count)| cluster.peers.keep_spares(host, *count))).await;
+        if prepared.is_empty() {
+            cluster.peers.close_old_spares();
         }
     }
 }

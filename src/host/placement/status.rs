@@ -12,12 +12,12 @@ use tokio::time::timeout;
 
 use super::{
     PartState, PartStatus, PlacedFlow, Placement,
-    agent::Agent,
+    client::ClusterClient,
     conflict,
     deploy::find_flow,
     protocol::{PartActivity, PartReport, StreamRequest},
 };
-use crate::host::flows::{FlowLogEntry, FlowState, FlowStats, FlowStatus};
+use crate::host::flows::{FlowLogEntry, FlowState, FlowStatus};
 
 /// How long a host may take to report its parts.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -28,9 +28,9 @@ type HostReports = BTreeMap<Text, Vec<PartReport>>;
 impl Placement {
     /// Returns the state of every placed flow, ordered by name. Without a majority it may be out of date.
     pub async fn flows(&self) -> Vec<PlacedFlow> {
-        let Some(agent) = &self.0.agent else { return Vec::new() };
-        let view = agent.view();
-        let reports = agent.collect_reports(&view, None).await;
+        let Ok(cluster) = self.0.cluster() else { return Vec::new() };
+        let view = cluster.view();
+        let reports = collect_reports(cluster, &view, None).await;
         view.flows.iter().map(|(name, flow)| describe(&view, name, &flow.value, &reports)).collect()
     }
 
@@ -39,67 +39,33 @@ impl Placement {
     /// # Errors
     /// Kind `Missing`, code `flow.unknown`; code `place.no_cluster`.
     pub async fn flow(&self, name: &str) -> Result<PlacedFlow> {
-        let agent = self.0.agent()?;
-        if agent.coordinator.status().quorum {
+        let cluster = self.0.cluster()?;
+        if cluster.coordinator.status().quorum {
             // The local view is the best that is left if this fails.
-            drop(timeout(REPORT_TIMEOUT, agent.fresh_view()).await);
+            drop(timeout(REPORT_TIMEOUT, cluster.fresh_view()).await);
         }
-        agent.placed_flow(name).await
+        placed_flow(cluster, name).await
     }
 }
 
-impl Agent {
-    pub(super) async fn placed_flow(&self, name: &str) -> Result<PlacedFlow> {
-        let view = self.view();
-        let flow = find_flow(&view, name)?;
-        Ok(describe(&view, &name.into(), &flow.value, &self.collect_reports(&view, Some(name)).await))
-    }
+pub(super) async fn placed_flow(cluster: &ClusterClient, name: &str) -> Result<PlacedFlow> {
+    let view = cluster.view();
+    let flow = find_flow(&view, name)?;
+    Ok(describe(&view, &name.into(), &flow.value, &collect_reports(cluster, &view, Some(name)).await))
+}
 
-    /// Returns what this host knows of its parts, of one flow or of all.
-    pub(super) fn part_reports(&self, flow: Option<&str>) -> Vec<PartReport> {
-        let parts = self.parts.borrow().clone();
-        parts
-            .values()
-            .filter(|part| flow.is_none_or(|flow| part.id.flow == flow))
-            .map(|part| part.report())
-            .collect()
-    }
-
-    /// Returns the statistics of the nodes that this host owns, for its metrics.
-    pub(super) fn flow_stats(&self) -> Vec<FlowStats> {
-        let view = self.view();
-        let parts = self.parts.borrow().clone();
-        let mut flows = BTreeMap::new();
-        let is_owned = |id: &PartId| view.parts.get(id).is_some_and(|part| part.value.owner == self.host);
-        for part in parts.values().filter(|part| is_owned(&part.id)) {
-            let name = part.id.flow.clone();
-            let report = part.report();
-            let flow = flows.entry(name.clone()).or_insert(FlowStats {
-                name,
-                is_running: false,
-                restarts: 0,
-                nodes: Vec::new(),
-            });
-            flow.is_running |= report.activity == PartActivity::Running;
-            flow.restarts += report.restarts;
-            flow.nodes.extend(report.nodes.into_iter().map(Into::into));
-        }
-        flows.into_values().collect()
-    }
-
-    async fn collect_reports(&self, view: &ClusterView, flow: Option<&str>) -> HostReports {
-        let parts = view.parts.iter().filter(|(id, _)| flow.is_none_or(|flow| id.flow == flow));
-        let hosts: BTreeSet<&Text> =
-            parts.flat_map(|(_, part)| part.value.standbys.keys().chain([&part.value.owner])).collect();
-        let request = StreamRequest::Parts { flow: flow.map(Text::from) };
-        let ask = async |host: &Text| {
-            let reports = timeout(REPORT_TIMEOUT, self.peers.call(host, &request, REPORT_TIMEOUT)).await;
-            Some((host.clone(), reports.ok()?.ok()?))
-        };
-        let may_answer =
-            |host: &&Text| **host == self.host || view.is_available(host) || view.leases.contains_key(*host);
-        join_all(hosts.into_iter().filter(may_answer).map(ask)).await.into_iter().flatten().collect()
-    }
+async fn collect_reports(cluster: &ClusterClient, view: &ClusterView, flow: Option<&str>) -> HostReports {
+    let parts = view.parts.iter().filter(|(id, _)| flow.is_none_or(|flow| id.flow == flow));
+    let hosts: BTreeSet<&Text> =
+        parts.flat_map(|(_, part)| part.value.standbys.keys().chain([&part.value.owner])).collect();
+    let request = StreamRequest::Parts { flow: flow.map(Text::from) };
+    let ask = async |host: &Text| {
+        let reports = timeout(REPORT_TIMEOUT, cluster.peers.call(host, &request, REPORT_TIMEOUT)).await;
+        Some((host.clone(), reports.ok()?.ok()?))
+    };
+    let may_answer =
+        |host: &&Text| **host == cluster.host || view.is_available(host) || view.leases.contains_key(*host);
+    join_all(hosts.into_iter().filter(may_answer).map(ask)).await.into_iter().flatten().collect()
 }
 
 fn describe(view: &ClusterView, name: &Text, flow: &FlowSpec, reports: &HostReports) -> PlacedFlow {

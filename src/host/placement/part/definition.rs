@@ -2,14 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use kailash_core::{Error, Map, Result, Text, Value, Workflow, format::document_of, workflow::Params};
+use kailash_core::{
+    Error, Map, Result, Services, SyncBox, Text, Value, Workflow, format::document_of, workflow::Params,
+};
 use kailash_edge::orchestration::FlowSpec;
-use kailash_runtime::standby::MovablePart;
+use kailash_runtime::{FlowRuntime, standby::MovablePart};
 
-use super::super::agent::Agent;
 use crate::host::{
     caller_params::{self, InputRights},
     flows::invalid_flow,
+    workflows::Workflows,
 };
 
 /// A part in one version of its flow.
@@ -21,15 +23,12 @@ pub(super) struct PartDefinition {
 }
 
 impl PartDefinition {
-    /// Builds the nodes of `part` with the node types and the policy of this host. Blocks.
-    pub(super) fn new(agent: &Agent, flow: &FlowSpec, part: &Text) -> Result<Self> {
-        let (workflow, params) = build_workflow(agent, &flow.document, flow.parameters.clone())?;
+    /// Builds the nodes of `part`. Blocks.
+    pub(super) fn new(builder: &FlowBuilder, flow: &FlowSpec, part: &Text) -> Result<Self> {
+        let (workflow, params) = builder.build(&flow.document, flow.parameters.clone())?;
         let nodes =
             &flow.parts.get(part).ok_or_else(|| Error::internal("a flow lacks one of its parts"))?.nodes;
-        let planned = agent
-            .runtime
-            .plan_part(&workflow, &params, nodes)
-            .map_err(|issues| invalid_flow(&issues.into()))?;
+        let planned = builder.plan(&workflow, &params, nodes)?;
         let id = |index: usize| &workflow.nodes()[index].id;
         let senders: BTreeSet<_> = workflow
             .edges()
@@ -49,16 +48,33 @@ impl PartDefinition {
     }
 }
 
-/// Builds a stored document and its parameters on this host.
-pub(in super::super) fn build_workflow(
-    agent: &Agent,
-    document: &Value,
-    parameters: Map,
-) -> Result<(Workflow, Params)> {
-    let build = || {
-        let workflow = agent.workflows.build(document_of(document)?)?;
-        let params = caller_params::params(&workflow, parameters, InputRights::All)?;
-        Ok((workflow, params))
-    };
-    build().map_err(|issues: kailash_core::validate::Issues| invalid_flow(&issues.into()))
+/// Builds placed flows with the node types, the policy and the services of this host.
+pub(in super::super) struct FlowBuilder {
+    workflows: Workflows,
+    runtime: SyncBox<FlowRuntime>,
+}
+
+impl FlowBuilder {
+    pub(in super::super) fn new(workflows: &Workflows, services: &Services) -> Self {
+        Self { workflows: workflows.clone(), runtime: SyncBox::new(FlowRuntime::new(services.clone())) }
+    }
+
+    /// Builds a stored document and its parameters on this host.
+    pub(in super::super) fn build(&self, document: &Value, parameters: Map) -> Result<(Workflow, Params)> {
+        let build = || {
+            let workflow = self.workflows.build(document_of(document)?)?;
+            let params = caller_params::params(&workflow, parameters, InputRights::All)?;
+            Ok((workflow, params))
+        };
+        build().map_err(|issues: kailash_core::validate::Issues| invalid_flow(&issues.into()))
+    }
+
+    pub(in super::super) fn plan(
+        &self,
+        workflow: &Workflow,
+        params: &Params,
+        nodes: &[Text],
+    ) -> Result<MovablePart> {
+        self.runtime.plan_part(workflow, params, nodes).map_err(|issues| invalid_flow(&issues.into()))
+    }
 }

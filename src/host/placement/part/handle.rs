@@ -20,7 +20,7 @@ use tokio::{
 
 use super::{
     super::{
-        agent::Agent,
+        client::ClusterClient,
         protocol::{PartActivity, PartReport},
     },
     nodes::StopRequest,
@@ -116,7 +116,7 @@ impl PartHandle {
     }
 
     /// Waits until no node of the part runs on this host.
-    pub(in super::super) async fn halted(&self) {
+    pub(super) async fn halted(&self) {
         self.wait_for(|snapshot| (snapshot.activity != PartActivity::Running).then_some(())).await;
     }
 
@@ -156,9 +156,10 @@ impl PartHandle {
     }
 
     /// Hands the part to a standby, if this host leads it and one is in sync.
-    pub(in super::super) async fn hand_to_standby(&self, agent: &Agent) -> Result<()> {
-        let view = agent.view();
-        let Some(assignment) = view.parts.get(&self.id).filter(|part| part.value.owner == agent.host) else {
+    pub(super) async fn hand_to_standby(&self, cluster: &ClusterClient) -> Result<()> {
+        let view = cluster.view();
+        let Some(assignment) = view.parts.get(&self.id).filter(|part| part.value.owner == cluster.host)
+        else {
             return Ok(());
         };
         let heir = assignment

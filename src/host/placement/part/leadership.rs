@@ -13,8 +13,8 @@ use tokio::{sync::watch, time::Instant};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    super::{agent::Agent, protocol::PartActivity},
-    PartHandle,
+    super::{client::ClusterClient, protocol::PartActivity, transfers::Transfers},
+    LocalParts, PartHandle,
     definition::PartDefinition,
     nodes::{NodesExit, StopRequest, run_nodes},
     routes::PartRoutes,
@@ -55,12 +55,13 @@ pub(super) struct Leadership {
     pub(super) stop_requested: Option<Instant>,
     primary: Arc<Primary>,
     links: BTreeMap<Text, OpenLink>,
-    agent: Arc<Agent>,
+    cluster: Arc<ClusterClient>,
+    transfers: Arc<Transfers>,
     part: Arc<PartHandle>,
 }
 
 impl Leadership {
-    pub(super) fn new(agent: &Arc<Agent>, part: &Arc<PartHandle>, epoch: u64, primary: Primary) -> Self {
+    pub(super) fn new(parts: &LocalParts, part: &Arc<PartHandle>, epoch: u64, primary: Primary) -> Self {
         part.snapshot.send_modify(|snapshot| {
             (snapshot.epoch, snapshot.activity) = (Some(epoch), PartActivity::Starting);
         });
@@ -71,7 +72,8 @@ impl Leadership {
             stop_requested: None,
             primary: Arc::new(primary),
             links: BTreeMap::new(),
-            agent: Arc::clone(agent),
+            cluster: Arc::clone(&parts.cluster),
+            transfers: Arc::clone(&parts.transfers),
             part: Arc::clone(part),
         }
     }
@@ -106,15 +108,15 @@ impl Leadership {
             let open = self.links.entry((*host).clone()).or_insert_with(|| {
                 let link = Arc::new(StandbyLink::new((*host).clone(), self.primary.add_standby()));
                 let task =
-                    Arc::clone(&link).run(self.agent.peers.clone(), Arc::clone(&self.part), self.epoch);
+                    Arc::clone(&link).run(self.cluster.peers.clone(), Arc::clone(&self.part), self.epoch);
                 // Before the task runs, so that no record escapes the limit.
-                link.standby.set_meter(target_of(host).map(|target| self.agent.meter(target)));
+                link.standby.set_meter(target_of(host).map(|target| self.transfers.meter(target)));
                 OpenLink { link, migration: None, _task: AbortOnDropHandle::new(task::spawn(task)) }
             });
             // A copy that is in sync carries only new checkpoints, which a limit would stall.
             let filling =
                 target_of(host).filter(|_| assignment.standbys.get(*host) != Some(&CopyState::InSync));
-            open.link.standby.set_meter(filling.map(|target| self.agent.meter(target)));
+            open.link.standby.set_meter(filling.map(|target| self.transfers.meter(target)));
             open.migration = target_of(host).map(|target| target.migration.clone());
         }
         // Add before removing, so that no checkpoint is released in between.
@@ -146,8 +148,11 @@ impl Leadership {
 
     /// Starts the nodes. No awaited standby may be [lagging](Self::lagging): consumers read the whole ledger from now on.
     pub(super) fn start_nodes(&mut self, definition: &Arc<PartDefinition>) {
-        let routes =
-            PartRoutes { agent: Arc::clone(&self.agent), consumer: self.part.id.clone(), epoch: self.epoch };
+        let routes = PartRoutes {
+            cluster: Arc::clone(&self.cluster),
+            consumer: self.part.id.clone(),
+            epoch: self.epoch,
+        };
         let (stop, stopped) = watch::channel(None);
         let nodes = run_nodes(
             Arc::clone(definition),

@@ -6,6 +6,7 @@
 mod definition;
 mod handle;
 mod leadership;
+mod local;
 mod mover;
 mod nodes;
 mod routes;
@@ -21,8 +22,9 @@ use kailash_core::{Error, Result};
 use kailash_edge::orchestration::PartId;
 
 pub(super) use self::{
-    definition::build_workflow,
+    definition::FlowBuilder,
     handle::{PartHandle, PartSnapshot},
+    local::{DrainPhase, LocalParts, not_here},
     mover::PartMover,
     worker::run_part,
 };

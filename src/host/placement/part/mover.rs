@@ -11,13 +11,13 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     super::{
-        agent::Agent,
+        client::ClusterClient,
         conflict,
         movable::{Movable, MoveContext},
         peers::receive_reply,
         protocol::{PartActivity, StreamRequest},
     },
-    PartHandle, PartSnapshot,
+    LocalParts, PartHandle, PartSnapshot,
     handle::interrupted,
     standby_link::StandbyLink,
 };
@@ -33,14 +33,18 @@ const MAX_ROUNDS: u32 = 30;
 
 /// A part as a workload.
 pub(in super::super) struct PartMover {
-    pub(in super::super) agent: Arc<Agent>,
-    pub(in super::super) id: PartId,
+    cluster: Arc<ClusterClient>,
+    parts: Arc<LocalParts>,
+    id: PartId,
 }
 
 impl PartMover {
+    pub(in super::super) fn new(parts: &Arc<LocalParts>, id: PartId) -> Self {
+        Self { cluster: Arc::clone(&parts.cluster), parts: Arc::clone(parts), id }
+    }
+
     fn handle(&self) -> Result<Arc<PartHandle>> {
-        let handle = self.agent.parts.borrow().get(&self.id).cloned();
-        handle.ok_or_else(|| interrupted(&self.id, "this host no longer has it"))
+        self.parts.get(&self.id).ok_or_else(|| interrupted(&self.id, "this host no longer has it"))
     }
 
     fn assignment<'v>(&self, view: &'v ClusterView) -> Result<(u64, &'v Assignment)> {
@@ -51,7 +55,7 @@ impl PartMover {
     /// Names `target` in the assignment, or removes the migration's target if it is `None`. Returns the revision.
     async fn set_target(&self, migration: &Text, target: Option<&MoveTarget>) -> Result<u64> {
         let (known, written) = self
-            .agent
+            .cluster
             .update(|view| {
                 let (revision, assignment) = self.assignment(view)?;
                 let current = assignment.target.as_ref();
@@ -66,7 +70,7 @@ impl PartMover {
                     (None, _) => {
                         current.filter(|to| to.migration == *migration).map(|_| assignment.without_target())
                     }
-                    _ if assignment.owner != self.agent.host => {
+                    _ if assignment.owner != self.cluster.host => {
                         return Err(interrupted(
                             &self.id,
                             &format!("`{}` has taken it over", assignment.owner),
@@ -108,7 +112,7 @@ impl PartMover {
                 _ => link_of(snapshot).filter(|_| snapshot.revision >= revision).map(Ok),
             };
             let link = tokio::select! {
-                link = self.agent.wait_for_part(&self.id, START_TIMEOUT, is_open) => link?,
+                link = self.parts.wait_for(&self.id, START_TIMEOUT, is_open) => link?,
                 error = self.taken_over() => return Err(error),
             };
             let handle = self.handle()?;
@@ -130,13 +134,13 @@ impl PartMover {
 
     async fn taken_over(&self) -> Error {
         let reason = |view: &ClusterView| match self.assignment(view) {
-            Ok((_, assignment)) if assignment.owner == self.agent.host => None,
+            Ok((_, assignment)) if assignment.owner == self.cluster.host => None,
             Ok((_, assignment)) => {
                 Some(interrupted(&self.id, &format!("`{}` has taken it over", assignment.owner)))
             }
             Err(error) => Some(error),
         };
-        self.agent.wait_for_view(reason).await
+        self.cluster.wait_for_view(reason).await
     }
 
     /// Refuses a node whose state would not move with it.
@@ -164,14 +168,14 @@ impl PartMover {
     /// Waits until the part runs on `host` in an epoch after `epoch`.
     async fn started_on(&self, host: &str, epoch: u64) -> Result<()> {
         let request = StreamRequest::Started { part: self.id.clone(), epoch };
-        self.agent.peers.call(host, &request, START_TIMEOUT).await
+        self.cluster.peers.call(host, &request, START_TIMEOUT).await
     }
 }
 
 #[async_trait]
 impl Movable for PartMover {
     async fn size(&self) -> Result<Option<u64>> {
-        let is_here = self.assignment(&self.agent.view())?.1.owner == self.agent.host;
+        let is_here = self.assignment(&self.cluster.view())?.1.owner == self.cluster.host;
         Ok(is_here.then(|| self.handle().map_or(0, |handle| handle.bytes())))
     }
 
@@ -197,7 +201,7 @@ impl Movable for PartMover {
                     (view.parts.get(&self.id)?.value.standbys.get(&cx.to.host) == Some(&CopyState::InSync))
                         .then_some(())
                 };
-                self.agent.wait_for_view(is_in_sync).await;
+                self.cluster.wait_for_view(is_in_sync).await;
             }
             for _ in 0..MAX_ROUNDS {
                 if link.standby.backlog() <= cx.request.transfer.sync_batch_size {
@@ -211,7 +215,7 @@ impl Movable for PartMover {
     }
 
     async fn cut_over(&self, cx: &MoveContext) -> Result<Option<Duration>> {
-        let epoch = self.assignment(&self.agent.view())?.1.epoch;
+        let epoch = self.assignment(&self.cluster.view())?.1.epoch;
         // Sent beforehand, so that the reply marks the end of the pause.
         let mut started =
             cx.peers.send(&cx.to.host, &StreamRequest::Started { part: self.id.clone(), epoch }).await?;
@@ -229,14 +233,14 @@ impl Movable for PartMover {
         let has_left = |view: &ClusterView| {
             view.parts.get(&self.id).is_none_or(|part| part.value.epoch > epoch).then_some(())
         };
-        self.agent.wait_for_view(has_left).await;
-        let is_stopped = self.agent.view().flow_of(&self.id).is_none_or(|flow| flow.value.is_stopped);
+        self.cluster.wait_for_view(has_left).await;
+        let is_stopped = self.cluster.view().flow_of(&self.id).is_none_or(|flow| flow.value.is_stopped);
         Ok((has_started && !was_idle && !is_stopped).then_some(pause))
     }
 
     async fn validate(&self, cx: &MoveContext) -> Result<()> {
         let epoch = {
-            let view = self.agent.view();
+            let view = self.cluster.view();
             let (_, assignment) = self.assignment(&view)?;
             if assignment.owner != cx.to.host {
                 return Err(interrupted(&self.id, &format!("`{}` has taken it over", assignment.owner)));
@@ -251,7 +255,7 @@ impl Movable for PartMover {
     async fn hold(&self, cx: &MoveContext) -> Result<()> {
         let mut paused = cx.to.clone();
         paused.is_paused = true;
-        let is_moving = self.assignment(&self.agent.view())?.1.target.as_ref() == Some(&cx.to);
+        let is_moving = self.assignment(&self.cluster.view())?.1.target.as_ref() == Some(&cx.to);
         if is_moving {
             self.set_target(&cx.to.migration, Some(&paused)).await?;
         }
@@ -260,7 +264,7 @@ impl Movable for PartMover {
 
     async fn abort(&self, cx: &MoveContext) -> Result<()> {
         // A hand-over replaces a revision that names the target, so none can succeed after this.
-        if self.agent.fresh_view().await?.parts.contains_key(&self.id) {
+        if self.cluster.fresh_view().await?.parts.contains_key(&self.id) {
             self.set_target(&cx.to.migration, None).await?;
         }
         Ok(())

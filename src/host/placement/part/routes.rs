@@ -7,14 +7,14 @@ use kailash_core::node::BoxFuture;
 use kailash_edge::orchestration::{ClusterView, PartId};
 use kailash_runtime::{LinkTransport, PeerConnector};
 
-use super::super::{agent::Agent, protocol::StreamRequest};
+use super::super::{client::ClusterClient, protocol::StreamRequest};
 
 /// How long the owner of a producer may take to accept a link.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The routes of a part during one epoch.
 pub(super) struct PartRoutes {
-    pub(super) agent: Arc<Agent>,
+    pub(super) cluster: Arc<ClusterClient>,
     pub(super) consumer: PartId,
     pub(super) epoch: u64,
 }
@@ -33,18 +33,18 @@ impl PeerConnector for PartRoutes {
             let assignment = view.parts.get(&producer).filter(|assignment| assignment.value.epoch > 0)?;
             Some((assignment.value.owner.clone(), producer))
         };
-        let (owner, producer) = self.agent.wait_for_view(started).await;
+        let (owner, producer) = self.cluster.wait_for_view(started).await;
         let request = StreamRequest::Link { producer, consumer: self.consumer.clone(), epoch: self.epoch };
-        let opened = self.agent.peers.open::<()>(&owner, &request, ACCEPT_TIMEOUT).await;
+        let opened = self.cluster.peers.open::<()>(&owner, &request, ACCEPT_TIMEOUT).await;
         Ok(opened.map_err(io::Error::other)?.1)
     }
 
     fn rerouted(&self, node: &str) -> BoxFuture<'static, ()> {
-        let agent = Arc::clone(&self.agent);
-        let view = self.agent.view();
+        let cluster = Arc::clone(&self.cluster);
+        let view = self.cluster.view();
         let producer = self.producer(&view, node);
         let epoch = move |view: &ClusterView| Some(view.parts.get(producer.as_ref()?)?.value.epoch);
         let known = epoch(&view);
-        Box::pin(async move { agent.wait_for_view(|view| (epoch(view) > known).then_some(())).await })
+        Box::pin(async move { cluster.wait_for_view(|view| (epoch(view) > known).then_some(())).await })
     }
 }

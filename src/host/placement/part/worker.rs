@@ -15,12 +15,8 @@ use kailash_runtime::standby::PartCopy;
 use tokio::time::{Instant, sleep_until};
 
 use super::{
-    super::{
-        agent::{Agent, AgentPhase},
-        blocking, conflict,
-        protocol::PartActivity,
-    },
-    PartHandle, copy_folder,
+    super::{blocking, client::ClusterClient, conflict, protocol::PartActivity},
+    DrainPhase, LocalParts, PartHandle, copy_folder,
     definition::PartDefinition,
     handle::HandOverRequest,
     leadership::Leadership,
@@ -34,13 +30,17 @@ mod node_control;
 /// The delay before a write that has failed is tried again, unless the view changes.
 const WRITE_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Registers the part with `agent`, and returns the task of its worker. That ends when the host has no more role in it.
-pub(in super::super) fn run_part(agent: &Arc<Agent>, id: PartId) -> impl Future<Output = ()> + Send + use<> {
+/// Registers the part with `parts`, and returns the task of its worker. That ends when the host has no more role in it.
+pub(in super::super) fn run_part(
+    parts: &Arc<LocalParts>,
+    id: PartId,
+) -> impl Future<Output = ()> + Send + use<> {
     let part = Arc::new(PartHandle::new(id.clone()));
-    agent.parts.send_modify(|parts| drop(parts.insert(id, Arc::clone(&part))));
+    parts.handles.send_modify(|handles| drop(handles.insert(id, Arc::clone(&part))));
     let worker = PartWorker {
-        machine: OwnershipMachine::new(agent.host.clone()),
-        agent: Arc::clone(agent),
+        machine: OwnershipMachine::new(parts.cluster.host.clone()),
+        cluster: Arc::clone(&parts.cluster),
+        parts: Arc::clone(parts),
         part,
         written: None,
         definition: None,
@@ -58,7 +58,8 @@ pub(in super::super) fn run_part(agent: &Arc<Agent>, id: PartId) -> impl Future<
 }
 
 struct PartWorker {
-    agent: Arc<Agent>,
+    cluster: Arc<ClusterClient>,
+    parts: Arc<LocalParts>,
     part: Arc<PartHandle>,
     machine: OwnershipMachine,
     /// The last assignment that this worker has written. The view may not have it yet.
@@ -90,10 +91,9 @@ struct Situation<'v> {
 
 impl PartWorker {
     async fn run(mut self) {
-        let agent = Arc::clone(&self.agent);
-        let mut views = agent.views.subscribe();
-        let mut leases = agent.lease.subscribe();
-        let mut phases = agent.phase.subscribe();
+        let mut views = self.cluster.views.subscribe();
+        let mut leases = self.parts.lease.clone();
+        let mut phases = self.parts.phase.subscribe();
         loop {
             let view = Arc::clone(&views.borrow_and_update());
             let (Some(flow), Some(stored)) = (view.flow_of(&self.part.id), view.parts.get(&self.part.id))
@@ -141,7 +141,7 @@ impl PartWorker {
     async fn decide(&mut self, situation: &Situation<'_>) -> Result<bool> {
         let Situation { view, assignment, revision, .. } = *situation;
         self.answer_hand_over(assignment);
-        if assignment.involves(&self.agent.host) {
+        if assignment.involves(&self.cluster.host) {
             if Instant::now() < self.not_before {
                 self.decide_again_at(self.not_before);
                 return Ok(true);
@@ -161,13 +161,13 @@ impl PartWorker {
                 copy.set_complete(false).await?;
             }
             // A restored copy runs only if no other one can be newer. Its consumers then check what it has.
-            let is_only_copy = assignment.owner == self.agent.host && assignment.in_sync().next().is_none();
+            let is_only_copy = assignment.owner == self.cluster.host && assignment.in_sync().next().is_none();
             let is_usable = |copy: &PartCopy| copy.is_complete() && (is_only_copy || !copy.is_restored());
             let facts = LocalFacts {
                 lease,
                 leases: &view.leases,
                 has_copy: self.copy.as_ref().is_some_and(is_usable),
-                is_draining: *self.agent.phase.borrow() > AgentPhase::Serving,
+                is_draining: *self.parts.phase.borrow() > DrainPhase::Serving,
                 standbys: &standbys,
             };
             let wanted_write = match self.machine.decide(assignment, revision, &facts) {
@@ -176,15 +176,15 @@ impl PartWorker {
                 OwnershipStep::Lead(epoch) => {
                     let copy = self.copy.as_ref().ok_or_else(|| Error::internal("a part has no copy"))?;
                     self.lead =
-                        Some(Leadership::new(&self.agent, &self.part, epoch, copy.lead(epoch).await?));
-                    self.part.log(format!("{} owns it in epoch {epoch}", self.agent.host));
+                        Some(Leadership::new(&self.parts, &self.part, epoch, copy.lead(epoch).await?));
+                    self.part.log(format!("{} owns it in epoch {epoch}", self.cluster.host));
                     continue;
                 }
                 OwnershipStep::Resign => {
                     self.lead = None;
                     let reason =
-                        if assignment.owner == self.agent.host { "stops it" } else { "has given it up" };
-                    self.part.log(format!("{} {reason}", self.agent.host));
+                        if assignment.owner == self.cluster.host { "stops it" } else { "has given it up" };
+                    self.part.log(format!("{} {reason}", self.cluster.host));
                     continue;
                 }
                 OwnershipStep::Discard => return Ok(false),
@@ -230,14 +230,14 @@ impl PartWorker {
         }
         let wanted = assignment.version.min(flow.value.version);
         if self.definition.as_ref().is_none_or(|definition| definition.version < wanted) {
-            let agent = Arc::clone(&self.agent);
+            let builder = Arc::clone(&self.parts.builder);
             let flow = flow.clone();
             let part = id.part.clone();
             self.definition =
-                Some(Arc::new(blocking(move || PartDefinition::new(&agent, &flow.value, &part)).await?));
+                Some(Arc::new(blocking(move || PartDefinition::new(&builder, &flow.value, &part)).await?));
         }
         if let (None, Some(definition)) = (&self.copy, &self.definition) {
-            let folder = copy_folder(&self.agent.folder, &id);
+            let folder = copy_folder(&self.parts.folder, &id);
             let ledgers = definition.part.ledgers();
             let open = move || {
                 mark_if_copied(&folder)?;
@@ -246,7 +246,7 @@ impl PartWorker {
             self.copy = Some(blocking(open).await?);
         }
         if let Some(copy) = &self.copy {
-            if assignment.epoch == 0 && assignment.owner == self.agent.host {
+            if assignment.epoch == 0 && assignment.owner == self.cluster.host {
                 copy.set_complete(true).await?;
             }
             self.part
@@ -259,7 +259,7 @@ impl PartWorker {
     /// Handles a failure of this host: it cannot build the nodes or use its copy. A standby takes over if there is one.
     fn fail_locally(&mut self, error: Error) {
         self.resign();
-        self.part.log(format!("failed on {}: {error}", self.agent.host));
+        self.part.log(format!("failed on {}: {error}", self.cluster.host));
         self.part.snapshot.send_modify(|snapshot| {
             (snapshot.copy, snapshot.activity) =
                 (Some(Err(error.clone())), PartActivity::Failed((&error).into()));
@@ -268,12 +268,12 @@ impl PartWorker {
         let is_disk = error.code().starts_with("log.");
         self.not_before = Instant::now() + self.backoff.next_delay(error);
         self.decide_again_at(self.not_before);
-        let view = self.agent.view();
+        let view = self.cluster.view();
         let Some(Revised { revision, value }) = view.parts.get(&self.part.id).filter(|_| is_disk) else {
             return;
         };
         let heir = value.in_sync().find_map(|host| Some((host, *view.leases.get(host)?)));
-        if let Some((heir, lease)) = heir.filter(|_| value.owner == self.agent.host) {
+        if let Some((heir, lease)) = heir.filter(|_| value.owner == self.cluster.host) {
             self.start_write(value.next_epoch(heir, Some(lease), CopyState::Failed), *revision);
         }
     }
@@ -299,12 +299,12 @@ impl PartWorker {
         if self.write.is_some() {
             return;
         }
-        let agent = Arc::clone(&self.agent);
+        let cluster = Arc::clone(&self.cluster);
         let id = self.part.id.clone();
         let write = async move {
             let change =
                 ViewChange::Part { id: id.clone(), expected: Some(revision), value: Some(next.clone()) };
-            let written = change.write(&agent.store).await;
+            let written = change.write(&cluster.store).await;
             if let Err(error) = &written {
                 if !is_stale_write(error) {
                     tracing::debug!(part = %id, %error, "cannot update the assignment of a part");
@@ -312,7 +312,7 @@ impl PartWorker {
                 let has_changed = |view: &ClusterView| {
                     view.parts.get(&id).is_none_or(|part| part.revision > revision).then_some(())
                 };
-                drop(tokio::time::timeout(WRITE_RETRY_DELAY, agent.wait_for_view(has_changed)).await);
+                drop(tokio::time::timeout(WRITE_RETRY_DELAY, cluster.wait_for_view(has_changed)).await);
             }
             Ok(Revised::new(written?, next))
         };
@@ -323,13 +323,13 @@ impl PartWorker {
     async fn discard(mut self) {
         (self.lead, self.copy) = (None, None);
         self.part.snapshot.send_modify(|snapshot| snapshot.copy = None);
-        let folder = copy_folder(&self.agent.folder, &self.part.id);
+        let folder = copy_folder(&self.parts.folder, &self.part.id);
         if let Err(error) = blocking(move || remove_copy(&folder)).await {
             tracing::warn!(part = %self.part.id, %error, "cannot delete the copy of a part");
         }
-        self.agent.parts.send_modify(|parts| drop(parts.remove(&self.part.id)));
+        self.parts.handles.send_modify(|handles| drop(handles.remove(&self.part.id)));
         // The host may have been given a new role meanwhile.
-        self.agent.wakeup.notify_one();
+        self.cluster.wakeup.notify_one();
     }
 }
 

@@ -14,9 +14,9 @@ const LAPSE_GRACE: Duration = Duration::from_secs(5);
 impl PartWorker {
     /// Returns the token under which this host may run the part now, and decides again when that changes.
     pub(super) fn usable_lease(&mut self, assignment: &Assignment) -> Option<Token> {
-        let lease = (*self.agent.lease.borrow())?;
+        let lease = (*self.parts.lease.borrow())?;
         let token = lease.valid_token()?;
-        if assignment.owner != self.agent.host && Instant::now() < lease.takeover_from {
+        if assignment.owner != self.cluster.host && Instant::now() < lease.takeover_from {
             self.decide_again_at(lease.takeover_from);
             return None;
         }

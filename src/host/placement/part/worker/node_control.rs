@@ -9,7 +9,8 @@ use tokio::time::Instant;
 
 use super::{
     super::{
-        super::{agent::AgentPhase, protocol::PartActivity},
+        super::protocol::PartActivity,
+        DrainPhase,
         handle::interrupted,
         leadership::NodesState,
         nodes::{NodesExit, STOP_TIMEOUT_CODE, StopRequest},
@@ -69,7 +70,7 @@ impl PartWorker {
                 self.decide_again_at(retry_at);
             }
             // Without a lease no new epoch would follow, and the links would not be served either.
-            _ if self.agent.lease.borrow().is_none_or(|lease| lease.valid_token().is_none()) => {}
+            _ if self.parts.lease.borrow().is_none_or(|lease| lease.valid_token().is_none()) => {}
             NodesState::Stopped | NodesState::Ended | NodesState::Failed { .. } => {
                 self.resign();
                 return None;
@@ -104,11 +105,9 @@ impl PartWorker {
         let producers: Vec<_> =
             producers.map(|part| PartId { part: part.clone(), ..self.part.id.clone() }).collect();
         // Producers stop first, so that their reliable links are emptied.
-        if *self.agent.phase.borrow() >= AgentPhase::Stopping {
+        if *self.parts.phase.borrow() >= DrainPhase::Stopping {
             let runs_here = |id: &PartId| {
-                self.agent
-                    .parts
-                    .borrow()
+                self.parts
                     .get(id)
                     .is_some_and(|part| part.snapshot.borrow().activity == PartActivity::Running)
             };
