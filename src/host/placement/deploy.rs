@@ -22,8 +22,8 @@ use kailash_runtime::{FlowRuntime, task};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    PartState, PartStatus, PlacedFlow, Placement, blocking, client::ClusterClient, conflict,
-    part::FlowBuilder, protocol::StreamRequest, status::placed_flow,
+    PartState, PartStatus, PlacedFlow, Placement, client::ClusterClient, conflict, part::FlowBuilder,
+    protocol::StreamRequest, status::placed_flow,
 };
 use crate::host::flows::FlowStatus;
 
@@ -195,7 +195,7 @@ async fn flow_spec(
     let parts = parts_of(workflow, overrides)?;
     let document = write(workflow.document(), Dialect::Own)?;
     let builder = Arc::clone(builder);
-    blocking(move || {
+    task::blocking(move || {
         // From the stored form, as the other hosts will build it.
         let (workflow, params) = builder.build(&document, parameters.clone())?;
         let nodes: Vec<_> = workflow.nodes().iter().map(|node| node.id.clone()).collect();

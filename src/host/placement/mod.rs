@@ -44,7 +44,6 @@ use kailash_edge::{
     directory::HostProfile,
     orchestration::{Orchestration, Orchestrator},
 };
-use kailash_runtime::task;
 
 pub(super) use self::data_links::DataLinks;
 pub(super) use self::function_streams::FunctionServer;
@@ -148,10 +147,4 @@ impl PlacementService {
 /// Builds an error that a retry would not fix.
 fn conflict(code: &'static str, message: impl Into<String>) -> Error {
     Error::new(ErrorKind::Conflict, code, message).with_retry(Retry::Never)
-}
-
-/// Runs disk or CPU work off the executor.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    let result = task::spawn_blocking(work).await;
-    result.unwrap_or_else(|error| Err(Error::internal(format!("a placement task failed: {error}"))))
 }

@@ -8,10 +8,10 @@ use kailash_edge::{
     desired::{DesiredState, Reconciler, reconcile},
     orchestration::ClusterView,
 };
+use kailash_runtime::task;
 use tokio::task::JoinSet;
 
 use super::{
-    blocking,
     members::MemberWatcher,
     part::{LocalParts, copy_folder, remove_copy, run_part},
 };
@@ -70,7 +70,7 @@ pub(super) async fn follow_desired_state(
 
 /// Deletes the copies that were given up while this host was down.
 async fn remove_copies_except(folder: PathBuf, needed: BTreeSet<PathBuf>) {
-    let removed = blocking(move || {
+    let removed = task::blocking(move || {
         let copies = std::fs::read_dir(&folder).into_iter().flatten().flatten().map(|entry| entry.path());
         copies.filter(|copy| copy.is_dir() && !needed.contains(copy)).try_for_each(|copy| remove_copy(&copy))
     });

@@ -17,6 +17,7 @@ use std::{
 
 use kailash_core::{
     Error, Result, Text,
+    folders::sync_folder,
     log::{create_private_folder, disk_error},
 };
 use kailash_edge::orchestration::Workload;
@@ -200,7 +201,7 @@ pub(super) fn rename(from: &Path, to: &Path) -> Result<()> {
 }
 
 pub(super) fn sync(path: &Path) -> Result<()> {
-    File::open(path).and_then(|file| file.sync_all()).map_err(|error| file_error("sync", path, &error))
+    sync_folder(path).map_err(|error| file_error("sync", path, &error))
 }
 
 fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {

@@ -39,12 +39,13 @@ use std::{
 use async_trait::async_trait;
 use kailash_core::{Result, Text};
 use kailash_edge::orchestration::Workload;
+use kailash_runtime::task;
 
 pub(super) use self::wire::FilesRequest;
 use self::{
     folder::{MoveFolder, TRASH, migration_of, moves_folders, remove, rename},
     sender::{FileSender, FilesPeer, until_unchanged},
-    turn::{Turn, Turns, blocking},
+    turn::{Turn, Turns},
 };
 use super::{
     movable::{Movable, MoveContext},
@@ -78,7 +79,7 @@ impl FileStore {
     /// model.
     pub(super) async fn remove_abandoned(&self, is_active: impl Fn(&str) -> bool + Send + 'static) {
         let store = self.clone();
-        let removed = blocking(move || {
+        let removed = task::blocking(move || {
             for moves in moves_folders(&store.data) {
                 let trash = moves.join(TRASH);
                 remove(&trash)?;
@@ -102,7 +103,7 @@ impl FileStore {
         until_unchanged(|| {
             let data = self.data.clone();
             let workload = workload.clone();
-            blocking(move || original::size(&data, &workload))
+            task::blocking(move || original::size(&data, &workload))
         })
         .await
     }

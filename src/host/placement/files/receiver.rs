@@ -3,6 +3,7 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use kailash_core::Result;
+use kailash_runtime::task;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -10,7 +11,7 @@ use super::{
     FileStore,
     manifest::{MAX_ENTRIES, Manifest, ManifestEntry, invalid_request},
     staging::{NameState, StagedCopy},
-    turn::{Turn, blocking},
+    turn::Turn,
     wire::{
         CopyMessage, FilesAction, FilesOffer, FilesReply, FilesRequest, FilesStream, PAGE_SIZE,
         SILENCE_TIMEOUT, UNREACHABLE, unexpected_message,
@@ -113,7 +114,7 @@ impl FileReceiver<'_> {
             let (CopyMessage::Entries { is_last }, body) = self.stream.read().await? else {
                 return Err(unexpected_message());
             };
-            let page = blocking(move || {
+            let page = task::blocking(move || {
                 let page = serde_json::from_slice::<Vec<ManifestEntry>>(&body).ok();
                 page.filter(|page| page.len() <= PAGE_SIZE).ok_or_else(unexpected_message)
             });

@@ -10,7 +10,7 @@ use std::{
 };
 
 use kailash_core::{Error, ErrorKind, Result, locks::MutexExt};
-use kailash_runtime::task;
+use kailash_runtime::task::blocking;
 use tokio_util::sync::CancellationToken;
 
 use super::folder::MoveFolder;
@@ -88,11 +88,4 @@ pub(super) fn check_turn(ended: &CancellationToken) -> Result<()> {
         return Err(Error::new(ErrorKind::Cancelled, SUPERSEDED, "a later step has replaced this transfer"));
     }
     Ok(())
-}
-
-pub(super) async fn blocking<T: Send + 'static>(
-    operation: impl FnOnce() -> Result<T> + Send + 'static,
-) -> Result<T> {
-    let result = task::spawn_blocking(operation).await;
-    result.unwrap_or_else(|error| Err(Error::internal(format!("a file operation has failed: {error}"))))
 }

@@ -3,18 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use kailash_core::{Error, ErrorKind, Map, Result};
-use kailash_runtime::{FlowControl, standby::Primary};
+use kailash_runtime::{FlowControl, standby::Primary, task};
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
 };
 
-use super::{
-    super::{blocking, protocol::PartActivity},
-    PartHandle,
-    definition::PartDefinition,
-    routes::PartRoutes,
-};
+use super::{super::protocol::PartActivity, PartHandle, definition::PartDefinition, routes::PartRoutes};
 
 /// How the nodes of a part have exited without an error.
 pub(super) enum NodesExit {
@@ -44,7 +39,7 @@ pub(super) async fn run_nodes(
     let deployment = part.id.deployment;
     let epoch = routes.epoch;
     let start = move || Ok(definition.part.start(deployment, &primary, Arc::new(routes))?);
-    let flow = blocking(start).await?;
+    let flow = task::blocking(start).await?;
     let control = flow.control();
     part.snapshot.send_if_modified(|snapshot| {
         // The epoch may have ended meanwhile.

@@ -11,11 +11,11 @@ use kailash_edge::{
         StandbyHealth, ViewChange,
     },
 };
-use kailash_runtime::standby::PartCopy;
+use kailash_runtime::{standby::PartCopy, task};
 use tokio::time::{Instant, sleep_until};
 
 use super::{
-    super::{blocking, client::ClusterClient, conflict, protocol::PartActivity},
+    super::{client::ClusterClient, conflict, protocol::PartActivity},
     DrainPhase, LocalParts, PartHandle, copy_folder,
     definition::PartDefinition,
     handle::HandOverRequest,
@@ -233,8 +233,9 @@ impl PartWorker {
             let builder = Arc::clone(&self.parts.builder);
             let flow = flow.clone();
             let part = id.part.clone();
-            self.definition =
-                Some(Arc::new(blocking(move || PartDefinition::new(&builder, &flow.value, &part)).await?));
+            self.definition = Some(Arc::new(
+                task::blocking(move || PartDefinition::new(&builder, &flow.value, &part)).await?,
+            ));
         }
         if let (None, Some(definition)) = (&self.copy, &self.definition) {
             let folder = copy_folder(&self.parts.folder, &id);
@@ -243,7 +244,7 @@ impl PartWorker {
                 mark_if_copied(&folder)?;
                 PartCopy::open(&folder, id.deployment, &ledgers)
             };
-            self.copy = Some(blocking(open).await?);
+            self.copy = Some(task::blocking(open).await?);
         }
         if let Some(copy) = &self.copy {
             if assignment.epoch == 0 && assignment.owner == self.cluster.host {
@@ -324,7 +325,7 @@ impl PartWorker {
         (self.lead, self.copy) = (None, None);
         self.part.snapshot.send_modify(|snapshot| snapshot.copy = None);
         let folder = copy_folder(&self.parts.folder, &self.part.id);
-        if let Err(error) = blocking(move || remove_copy(&folder)).await {
+        if let Err(error) = task::blocking(move || remove_copy(&folder)).await {
             tracing::warn!(part = %self.part.id, %error, "cannot delete the copy of a part");
         }
         self.parts.handles.send_modify(|handles| drop(handles.remove(&self.part.id)));
