@@ -252,8 +252,10 @@ impl Migration {
             let failure = self.failure.clone().or_else(|| Some((&gone("source", source)).into()));
             return Some(Self { failure, ..self.clone() }.ended(MigrationPhase::Failed, now));
         }
-        let is_restored =
-            |workload: &Workload| self.host_of(workload, view).is_none_or(|host| host == source);
+        // A flow that seems removed may only be unreadable.
+        let is_restored = |workload: &Workload| {
+            self.host_of(workload, view).map_or(!view.has_unreadable_flows, |host| host == source)
+        };
         match self.phase {
             _ if !is_gone(target) => None,
             MigrationPhase::Rollback if !self.has_source_aborted => None,

@@ -117,8 +117,10 @@ pub struct ClusterView {
     pub migrations: BTreeMap<Text, Revised<Migration>>,
     /// Whether migrations may proceed, if that was ever set. They do by default.
     pub migrator: Option<Revised<bool>>,
-    /// Whether a later release has written flows or assignments that are missing here. Nothing may be deleted then.
+    /// Whether a later release has written flows or assignments that are missing here. Their parts must not be deleted.
     pub has_unreadable_flows: bool,
+    /// The records of those flows and assignments.
+    pub(super) unreadable: Vec<RecordKey>,
 }
 
 /// A write to one record. `expected` is the revision that it replaces, and a `value` of `None` deletes the record.
@@ -215,8 +217,23 @@ impl ClusterView {
                 _ => {}
             }
         }
-        let stored = state.keys().filter(|key| key.kind == FLOW || key.kind == PART).count();
-        self.has_unreadable_flows = stored > self.flows.len() + self.parts.len();
+        let is_missing = |key: &&RecordKey| match key.kind.as_str() {
+            FLOW => !self.flows.contains_key(&key.name),
+            PART => PartId::from_record_name(&key.name).is_none_or(|id| !self.parts.contains_key(&id)),
+            _ => false,
+        };
+        self.unreadable = state.keys().filter(is_missing).cloned().collect();
+        self.has_unreadable_flows = !self.unreadable.is_empty();
+    }
+
+    /// Returns whether a record of the deployment of `part` cannot be read. Its assignments and state must stay then.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_unreadable(&self, part: &PartId) -> bool {
+        self.unreadable.iter().any(|key| {
+            key.name.split('/').next() == Some(part.flow.as_str())
+                && PartId::from_record_name(&key.name).is_none_or(|id| id.deployment == part.deployment)
+        })
     }
 
     /// Returns whether migrations may proceed.

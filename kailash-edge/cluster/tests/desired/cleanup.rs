@@ -1,10 +1,10 @@
 //! The controller ends the migrations of lost hosts and deletes old records.
 
 use kailash_cluster::{
-    desired::Revised,
-    orchestration::{Migration, MigrationControl, MigrationPhase, MigrationRequest},
+    desired::{DesiredRecord, DesiredState, RecordKey, Revised},
+    orchestration::{Migration, MigrationControl, MigrationPhase, MigrationRequest, ViewChange},
 };
-use kailash_core::exec::Timestamp;
+use kailash_core::{Value, exec::Timestamp, to_value};
 
 use crate::desired::fleet::Fleet;
 
@@ -19,6 +19,27 @@ fn assignments_go_with_their_deployment() {
     fleet.view.flows.clear();
     fleet.settle();
     assert!(fleet.view.parts.is_empty());
+}
+
+#[test]
+fn unreadable_record_freezes_only_its_own_flow() {
+    for unreadable in 0..2 {
+        let mut fleet = Fleet::new("a");
+        fleet.deploy("f", &[("x", "")]);
+        fleet.run();
+        fleet.deploy("g", &[("x", "")]);
+        let part = format!("f/{}/x", fleet.id("f/x").deployment);
+        let mut records = [
+            DesiredRecord::new(RecordKey::new("flow", "f"), to_value(&*fleet.view.flows["f"].value).unwrap()),
+            DesiredRecord::new(RecordKey::new("part", part), to_value(fleet.part("f/x")).unwrap()),
+            DesiredRecord::new(RecordKey::new("flow", "g"), to_value(&*fleet.view.flows["g"].value).unwrap()),
+        ];
+        records[unreadable].parameters = Value::Null;
+        let state = DesiredState::from(records.map(|record| (record.key.clone(), Revised::new(1, record))));
+        fleet.view.update(&state, &DesiredState::new());
+        let plan = fleet.plan();
+        assert!(matches!(&plan[..], [ViewChange::Part { id, .. }] if id.flow == "g"), "{plan:?}");
+    }
 }
 
 #[test]

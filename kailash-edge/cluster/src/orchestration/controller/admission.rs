@@ -40,6 +40,8 @@ pub fn place_flow(view: &ClusterView, name: &Text, flow: &FlowSpec) -> Result<BT
     }
     let deployment = view.flows.get(name).map_or(flow.id, |deployed| deployed.value.id);
     let mut view = view.clone();
+    // Every part gets a decision, and none is stored.
+    view.unreadable.clear();
     view.flows.insert(name.clone(), Revised::new(0, FlowSpec { id: deployment, ..flow.clone() }));
     let mut draft = PlanDraft::new(&view);
     let mut decisions = BTreeMap::new();
@@ -93,6 +95,7 @@ fn pending_parts(draft: &PlanDraft<'_>) -> Vec<PendingPart> {
             let id = PartId { flow: name.clone(), deployment: flow.value.id, part: part.clone() };
             let may_preempt = spec.rules.policy == Some(AllocationPolicy::Priority);
             let is_bound = match draft.parts().get(&id) {
+                None if draft.view.is_unreadable(&id) => continue,
                 None => false,
                 Some(current) => {
                     let is_free = current.epoch == 0 && !draft.is_moving(&id);

@@ -16,7 +16,7 @@ use crate::{
 /// A plan in the making.
 pub(super) struct PlanDraft<'a> {
     pub(super) view: &'a ClusterView,
-    /// The assignments of the deployed flows.
+    /// The assignments of the deployed flows whose records are all readable.
     parts: BTreeMap<PartId, Arc<Assignment>>,
     /// The members. A part that is moving reserves its resources on the target, too.
     candidates: Vec<Candidate>,
@@ -26,7 +26,8 @@ pub(super) struct PlanDraft<'a> {
 
 impl<'a> PlanDraft<'a> {
     pub(super) fn new(view: &'a ClusterView) -> Self {
-        let deployed = view.parts.iter().filter(|(id, _)| view.flow_of(id).is_some());
+        let deployed =
+            view.parts.iter().filter(|(id, _)| view.flow_of(id).is_some() && !view.is_unreadable(id));
         let parts = deployed.map(|(id, stored)| (id.clone(), Arc::clone(&stored.value))).collect();
         let mut draft = Self { view, parts, candidates: candidates(view), moving: BTreeSet::new() };
         for migration in view.migrations.values().map(|stored| &stored.value).filter(|m| m.is_active()) {
@@ -96,7 +97,10 @@ impl<'a> PlanDraft<'a> {
     /// Returns the writes that turn the assignments of the view into those of the draft.
     pub(super) fn into_changes(self) -> Vec<ViewChange> {
         let stored = &self.view.parts;
-        let removed = stored.keys().filter(|id| !self.parts.contains_key(*id)).map(|id| (id, None));
+        let removed = stored
+            .keys()
+            .filter(|id| !self.parts.contains_key(*id) && !self.view.is_unreadable(id))
+            .map(|id| (id, None));
         let changed =
             self.parts.iter().filter(|(id, next)| stored.get(*id).is_none_or(|old| old.value != **next));
         let mut writes: Vec<_> =
