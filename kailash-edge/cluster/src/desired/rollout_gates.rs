@@ -113,6 +113,11 @@ impl HealthGates<'_> {
         sample.calls >= self.representative_calls()
     }
 
+    /// Returns whether a `sample` that has passed proves its version. Without a baseline, calls that hang pass too.
+    pub(super) fn is_proof(&self, sample: CallSample) -> bool {
+        self.is_representative(sample) && (self.baseline.timed_calls() > 0 || !sample.is_undecided())
+    }
+
     pub(super) fn representative_calls(&self) -> u64 {
         self.options.min_calls.filter(|calls| *calls > 0).unwrap_or(REPRESENTATIVE_CALLS)
     }

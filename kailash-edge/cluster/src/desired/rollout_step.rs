@@ -230,7 +230,7 @@ impl<V> FleetRollout<V> {
             let total =
                 CallSample::merge(self.candidate_reports(reports).iter().map(|(_, report)| report.sample));
             let pending = PendingVerdict { baseline: gates.baseline, called_since: None };
-            self.unproven = (!gates.is_representative(total)).then_some(pending);
+            self.unproven = (!gates.is_proof(total)).then_some(pending);
             self.switched.clear();
             return self.enter(RolloutPhase::Completed, now);
         };

@@ -23,6 +23,8 @@ enum Build {
     Cold,
     /// No call ends.
     Hanging,
+    /// No call ends after the first 30.
+    Stalling,
     /// It cannot be staged.
     Broken,
 }
@@ -39,6 +41,7 @@ impl Build {
             Self::Hanging => {
                 CallSample { calls: 0, running: calls, p95_ms: elapsed.as_secs_f64() * 1e3, ..good }
             }
+            Self::Stalling => CallSample { calls: calls.min(30), running: calls.saturating_sub(30), ..good },
             _ => good,
         }
     }
@@ -442,6 +445,14 @@ fn unproven_version_is_judged_by_its_first_calls() {
         assert_eq!(fleet.finish(), expected, "{candidate:?}");
         assert_eq!(fleet.rollout.reason().is_some(), has_failed, "{candidate:?}");
     }
+}
+
+#[test]
+fn first_version_that_stalls_stays_unproven() {
+    let mut fleet = SimulatedFleet::new(1, None, Build::Stalling, options(DeploymentStrategy::Rolling));
+    assert_eq!(fleet.finish(), RolloutState::Completed);
+    (0..30).for_each(|_| fleet.tick());
+    assert!(fleet.rollout.is_unproven());
 }
 
 #[test]
