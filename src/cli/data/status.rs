@@ -92,7 +92,11 @@ impl CollectionResponse {
         } else {
             facts.push(("replicas", self.replica_list()));
             let size = |ReplicaSize { keys, bytes, .. }| {
-                format!("{}, {}", plural(keys, "key"), format_bytes(bytes as f64))
+                format!(
+                    "{}, {} (with deleted entries until they are collected)",
+                    plural(keys, "key"),
+                    format_bytes(bytes as f64)
+                )
             };
             facts.push(("this host", self.size.map_or_else(|| "no usable replica".to_owned(), size)));
         }
@@ -180,7 +184,7 @@ mod tests {
         let expected = [
             "products: map, latest_wins, 3 replicas wanted, zones gdpr pci",
             "  replicas   depot, shop (home), van, old (leaving)",
-            "  this host  12 keys, 3.4 kB",
+            "  this host  12 keys, 3.4 kB (with deleted entries until they are collected)",
             "  conflicts  2; see `kailash data conflicts products`",
             "  peer   pending  staleness  clock offset  error",
             "  depot  0        40 ms      -2 ms",
