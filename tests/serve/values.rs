@@ -5,6 +5,7 @@ use kailash::{
     functions::EdgeCache,
     host::{
         device::ExecuteOptions,
+        flows::NodePlacement,
         hub::{NewDevice, ResultQuery},
     },
     pipeline::Includes,
@@ -144,6 +145,14 @@ async fn every_value_survives_the_way_from_a_device_to_its_hub() {
     let entries = hub.entries("van", "state/", "", 100).await.unwrap();
     let entries: Value = entries.into_iter().map(|entry| entry.value).collect();
     assert_unchanged("entries", &entries, &Value::list(value_samples()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn flow_refuses_a_parameter_that_a_restart_would_change() {
+    let server = TestServer::new().await;
+    let parameters = value!({"x": [{"$bytes": "AA=="}]}).into_map().unwrap();
+    let deployed = server.host.flows.deploy("count", None, parameters, NodePlacement::default()).await;
+    assert_eq!(deployed.unwrap_err().code(), "json.value");
 }
 
 /// Sends the samples through a node that returns its input `data` as `result`.

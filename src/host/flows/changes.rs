@@ -1,6 +1,6 @@
 //! The requests that change a flow: deploy, stop, restart and remove. They run one at a time.
 
-use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, locks::MutexExt};
+use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value, locks::MutexExt};
 use kailash_runtime::task;
 
 use super::{
@@ -29,6 +29,10 @@ impl Flows {
         parameters: Map,
         placement: NodePlacement,
     ) -> Result<FlowState> {
+        parameters
+            .values()
+            .try_for_each(Value::check_no_json_tags)
+            .map_err(|error| error.at("parameters"))?;
         self.change(name, move |this, name| async move {
             this.0.workflows.check_owner(&name, None)?;
             let version = this.version(&name, number)?;

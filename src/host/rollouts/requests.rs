@@ -46,6 +46,9 @@ impl Rollouts {
         let key = SubjectKey { kind, name };
         let candidate = SelectedVersion { subject: version, selector };
         options.validate()?;
+        if let Some(parameters) = candidate.subject.payload.get("parameters") {
+            parameters.check_no_json_tags().map_err(|error| error.at("parameters"))?;
+        }
         self.check_request(&key, &candidate)?;
         if let Some(links) = &self.0.links {
             links.refresh().await?;
