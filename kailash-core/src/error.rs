@@ -11,6 +11,7 @@ mod preview;
 
 use std::{borrow::Cow, error::Error as StdError, fmt, sync::Arc, time::Duration};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{Map, Value};
@@ -22,8 +23,9 @@ const MAX_CAUSES: usize = 8;
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// The class of a failure. HTTP statuses and process exit codes derive from it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(title = "ErrorKind")]
 pub enum ErrorKind {
     /// The document, parameter or value is invalid. Repeating the request fails again.
     Invalid,

@@ -1,5 +1,6 @@
 //! Events that a run emits to its listeners. Events never contain the values of nodes.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{ErrorKind, RunId, Text, exec::Timestamp};
@@ -10,10 +11,12 @@ pub use crate::deprecated::event::*;
 /// The version of the event format. Readers ignore unknown event types and fields.
 pub const EVENT_VERSION: u32 = 1;
 
-/// An event of a run.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+/// An event of a run. Types and fields may be added; readers must ignore unknown ones.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "Event")]
 pub struct Event {
     /// The format version, [`EVENT_VERSION`].
+    #[schemars(description = "The version of the event format.", extend("const" = EVENT_VERSION))]
     pub v: u32,
     /// The id of the run.
     pub run: RunId,
@@ -22,11 +25,12 @@ pub struct Event {
     pub seq: u64,
     /// The wall-clock time, RFC 3339 in JSON.
     pub at: Timestamp,
-    /// The unit, formatted as a [`crate::UnitId`]. Absent for events of the run itself.
+    /// The node, with its iteration or item, as a `UnitId` prints it. Absent for events of the run itself.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub unit: Option<Text>,
     /// The attempt number of the unit, starting at 1.
     #[serde(skip_serializing_if = "Option::is_none", default)]
+    #[schemars(range(min = 1))]
     pub attempt: Option<u32>,
     /// The type of the event and its data.
     #[serde(flatten)]
@@ -34,7 +38,7 @@ pub struct Event {
 }
 
 /// The type of an event and its data. Later releases may add types, but never remove any.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "type", content = "data")]
 #[non_exhaustive]
 pub enum EventKind {
@@ -60,6 +64,7 @@ pub enum EventKind {
         /// The final status.
         status: RunStatus,
         /// The wall-clock time since the run started, in milliseconds, including suspensions.
+        #[schemars(range(min = 0))]
         duration_ms: f64,
     },
     /// The run has no runnable work and is suspended until a deadline or a signal.
@@ -78,6 +83,7 @@ pub enum EventKind {
     #[serde(rename = "node.finished")]
     NodeFinished {
         /// The wall-clock duration of the attempt, in milliseconds.
+        #[schemars(range(min = 0))]
         duration_ms: f64,
     },
     /// A node failed and will not be retried.
@@ -96,6 +102,7 @@ pub enum EventKind {
         /// The error message.
         message: String,
         /// The delay before the next attempt, in milliseconds.
+        #[schemars(range(min = 0))]
         delay_ms: f64,
     },
     /// A node was skipped because its branch was not taken or an upstream node failed.
@@ -145,8 +152,9 @@ pub enum EventKind {
 }
 
 /// The status of a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(title = "RunStatus")]
 pub enum RunStatus {
     /// The run is queued behind other runs and has not started.
     Pending,

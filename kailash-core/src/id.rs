@@ -10,6 +10,7 @@ use std::{
     },
 };
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -19,9 +20,10 @@ use crate::{
 };
 
 /// The id of one execution of a workflow. It is a version 7 UUID (RFC 9562), so ids sort by start time.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
-pub struct RunId(Uuid);
+#[schemars(title = "RunId", extend("format" = "uuid"))]
+pub struct RunId(#[schemars(with = "String")] Uuid);
 
 impl RunId {
     /// Generates a new id.

@@ -6,6 +6,7 @@ use std::{
     str::FromStr,
 };
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{Error, Result};
@@ -14,8 +15,10 @@ use crate::{Error, Result};
 const MAX_QUOTED_CHARS: usize = 80;
 
 /// The BLAKE3 hash of an artifact's content. As text it is 64 hexadecimal digits, as `b3sum` prints them.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ArtifactHash([u8; 32]);
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, JsonSchema)]
+pub struct ArtifactHash(
+    #[schemars(with = "String", pattern("^[0-9a-fA-F]{64}$"), length(equal = 64))] [u8; 32],
+);
 
 impl ArtifactHash {
     /// Returns the hash of `content`.

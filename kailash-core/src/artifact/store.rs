@@ -3,23 +3,27 @@
 use std::io::{self, Read};
 
 use bytes::Bytes;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::ArtifactHash;
 use crate::{Error, ErrorKind, Result, Text, log::disk_error};
 
 /// A signature that is stored beside an artifact. A store neither reads nor checks it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ArtifactSignature {
     /// The public key of the signer.
+    #[schemars(pattern("^[0-9a-fA-F]{64}$"), length(equal = 64))]
     pub key: Text,
     /// The signature.
+    #[schemars(pattern("^[0-9a-fA-F]{128}$"), length(equal = 128))]
     pub signature: Text,
 }
 
 /// A stored artifact.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
+#[schemars(title = "Artifact")]
 pub struct ArtifactInfo {
     /// The hash of the content.
     pub hash: ArtifactHash,
@@ -39,8 +43,9 @@ impl ArtifactInfo {
 }
 
 /// An unfinished part.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
+#[schemars(title = "ArtifactUpload")]
 pub struct PartInfo {
     /// The announced hash.
     pub hash: ArtifactHash,

@@ -5,12 +5,14 @@ use std::{
     time::{Duration, Instant},
 };
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// A point in wall-clock time, RFC 3339 in JSON. Use it for display and records, never to measure durations.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
-pub struct Timestamp(jiff::Timestamp);
+#[schemars(description = "A time.", extend("format" = "date-time"))]
+pub struct Timestamp(#[schemars(with = "String")] jiff::Timestamp);
 
 impl Timestamp {
     /// Creates the timestamp `millis` milliseconds after 1970-01-01T00:00:00Z, or the maximum timestamp if that is out

@@ -8,6 +8,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Clock, Monotonic};
@@ -15,7 +16,7 @@ use crate::{Error, ErrorKind, Result, Text, locks::MutexExt};
 
 /// A fencing token, which increases with every grant of a key. A resource rejects writes with a lower token than it has
 /// seen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub struct Token(pub u64);
 
 /// A granted lease.

@@ -2,12 +2,13 @@
 
 use std::{any::TypeId, sync::Arc};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{Error, Kind, Result, Text, Value};
 
 /// The side effects of a node. They determine whether it may run again after a crash.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Effect {
     /// No side effects: the outputs depend only on the inputs.

@@ -2,12 +2,13 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::{Error, ErrorKind, Text};
 
 /// Whether an issue prevents the workflow from running.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
     /// The workflow cannot run.
@@ -17,7 +18,8 @@ pub enum Severity {
 }
 
 /// An error or warning about a workflow.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[schemars(title = "Issue")]
 pub struct Issue {
     /// Whether the issue prevents the workflow from running.
     pub severity: Severity,
@@ -30,6 +32,7 @@ pub struct Issue {
     /// A hint on how to fix it.
     pub hint: Option<String>,
     /// The location in the document, such as `nodes.reader.config.file_path` or `connections[2]`.
+    #[schemars(extend("examples" = ["nodes.sum.config.expression"]))]
     pub place: Option<String>,
     /// The class of the failure: `Invalid`, unless the host caused it.
     #[serde(skip)]

@@ -1,6 +1,7 @@
 //! The human-readable history of a run, in journal order.
 
 use kailash_core::{Error, Result, RunId, RunStatus, Text, UnitId, exec::Timestamp};
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{
@@ -10,14 +11,17 @@ use super::{
 };
 
 /// One journal record, without its values.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct HistoryEntry {
     /// The position in the journal, from 0.
     pub seq: u64,
     /// `begun`, `started`, `done`, `failed`, `suspended`, `woken`, `signalled`, `parked`, `resumed` or `ended`.
     #[serde(rename = "type")]
+    #[schemars(extend("enum" = [
+        "begun", "started", "done", "failed", "suspended", "woken", "signalled", "parked", "resumed", "ended",
+    ]))]
     pub what: &'static str,
-    /// The unit, formatted as a [`UnitId`].
+    /// The node, with its iteration or item, as a `UnitId` prints it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unit: Option<Text>,
     /// The time of a run-level record, or the time until which a suspended unit waits.
@@ -38,8 +42,9 @@ pub struct HistoryEntry {
 }
 
 /// A [`HistoryEntry`] with the time that its node ran.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, JsonSchema)]
 #[non_exhaustive]
+#[schemars(title = "Happened", description = "An entry of a run's history.")]
 pub struct TimedHistoryEntry {
     /// The entry.
     #[serde(flatten)]

@@ -12,6 +12,7 @@ use kailash_core::{
     exec::{BlobRef, BlobStore, Timestamp},
     node::Wake,
 };
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{NodeTime, SignalUsage};
@@ -126,7 +127,8 @@ pub(crate) struct MemoryChange {
 }
 
 /// The condition on which a suspended run resumes.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "Wait")]
 pub struct ResumeCondition {
     /// The latest time at which the run resumes.
     pub until: Option<Timestamp>,

@@ -11,6 +11,7 @@ use kailash_core::{
     Error, Map, Result, Retry, Text,
     exec::{Backoff, Jitter, RetryPolicy, Timestamp},
 };
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::timetable::{INTERVAL_REPEAT_LIMIT, Timetable};
@@ -137,7 +138,7 @@ pub struct ScheduleProgress {
 }
 
 /// The error of a scheduled run.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ScheduleFailure {
     /// The stable code.

@@ -25,10 +25,13 @@ use prometheus_client::metrics::counter::Counter;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::stored::{ListedSchedule, Schedules};
 use self::{
     claims::ClusterClaims,
     timetable::{DueOccurrence, Timetable, TimetableCursor},
+};
+pub(crate) use self::{
+    record::ScheduleDefinition,
+    stored::{ListedSchedule, Schedules},
 };
 use super::{
     Cluster, Metrics,

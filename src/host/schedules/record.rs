@@ -8,6 +8,7 @@ use kailash_core::{
     from_value, to_ordered_value,
 };
 use kailash_edge::desired::{DesiredRecord, RecordKey};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::machine::{ScheduleProgress, ScheduleRule, invalid};
@@ -19,18 +20,31 @@ pub(super) const KIND: &str = "schedule";
 const MIN_INTERVAL_S: f64 = 0.1;
 const MAX_INPUT_BYTES: usize = 64 << 10;
 
-/// What a schedule runs, and when. It has one target and one of `at`, `every_s` and `cron`.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+/// What a schedule runs, and when. It has one of `workflow` and `function`, and one of `at`, `every_s` and `cron`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
+#[schemars(title = "ScheduleDefinition")]
 pub(crate) struct ScheduleDefinition {
+    /// The registered workflow, whose newest version runs.
     pub(crate) workflow: Option<Text>,
+    /// The deployed function.
     pub(crate) function: Option<Text>,
+    /// The inputs of the workflow, or the input of the function; at most 64 KiB. Shown only to the key that set it, and
+    /// with the scope `manage`.
     pub(crate) input: Value,
+    /// The time of the only run.
     pub(crate) at: Option<Timestamp>,
+    /// The seconds between the starts of runs. The first run starts at once.
+    #[schemars(range(min = MIN_INTERVAL_S))]
     pub(crate) every_s: Option<f64>,
+    /// A cron pattern; with six fields, the first is the second.
     pub(crate) cron: Option<String>,
+    /// The IANA time zone of `cron`; UTC by default.
     pub(crate) timezone: Option<String>,
+    /// The number of successful runs after which the schedule ends.
     pub(crate) max_runs: Option<NonZeroU64>,
+    /// How a failed run is retried. Without it: five attempts, with delays that double from 1 s.
+    #[schemars(extend("properties" = { "max_attempts": { "minimum": 1, "maximum": 1000 } }))]
     pub(crate) retry: Option<RetryPolicy>,
 }
 

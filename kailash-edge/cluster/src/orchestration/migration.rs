@@ -1,6 +1,7 @@
 //! The record of a migration: its plan, its phase and its results.
 
 use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, exec::Timestamp};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Workload;
@@ -242,7 +243,7 @@ pub struct MigrationCheckpoint {
 }
 
 /// An error in the form in which it is stored or sent to another host.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Failure {
     /// The kind.
