@@ -69,7 +69,7 @@ impl Agent {
         });
         let workloads = LocalWorkloads {
             parts: Arc::clone(&parts),
-            runs: RunMover::new(host.runs.clone()),
+            runs: RunMover::new(host.runs.hand_over().clone()),
             files: FileStore::new(data),
         };
         let server = Arc::new(StreamServer {

@@ -11,7 +11,7 @@ use super::{
     peers::{PeerStream, send_reply},
     protocol::StreamRequest,
 };
-use crate::host::runs::Runs;
+use crate::host::runs::RunHandOver;
 
 /// How long the target may take to load the journal of a run, and to resume it.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
@@ -28,11 +28,11 @@ pub(super) enum RunMoveRequest {
 /// Sends and receives the runs of a host.
 #[derive(Clone)]
 pub(super) struct RunMover {
-    runs: Runs,
+    runs: RunHandOver,
 }
 
 impl RunMover {
-    pub(super) fn new(runs: Runs) -> Self {
+    pub(super) fn new(runs: RunHandOver) -> Self {
         Self { runs }
     }
 
@@ -52,7 +52,7 @@ impl RunMover {
 
 /// A run on its owner.
 struct MovableRun {
-    runs: Runs,
+    runs: RunHandOver,
     run: RunId,
 }
 

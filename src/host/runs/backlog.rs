@@ -7,11 +7,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kailash_core::{Result, RunId, locks::MutexExt};
+use kailash_core::Result;
 use tokio::{sync::Semaphore, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-use super::Runs;
+use super::RunResumer;
 
 /// How often the limit is recomputed during the ramp-up.
 const RAMP_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -38,38 +38,32 @@ impl BacklogRamp {
         let part = (extra as u128 * elapsed.as_millis().min(duration)).checked_div(duration);
         1 + part.and_then(|part| usize::try_from(part).ok()).unwrap_or(extra)
     }
-}
 
-impl Runs {
     /// Resumes the runs of the backlog, until `stop`.
-    pub(in crate::host) async fn resume_backlog(
+    pub(super) async fn resume_backlog(
         self,
-        ramp: BacklogRamp,
+        resumer: Arc<RunResumer>,
         stop: CancellationToken,
     ) -> Result<()> {
         let started = Instant::now();
         let permits = Arc::new(Semaphore::new(0));
         let mut granted = 0;
-        while let (false, Some(run)) = (self.is_draining(), self.next_in_backlog()) {
-            let allowed = ramp.allowed(started.elapsed());
+        while let Some(run) = resumer.next_in_backlog() {
+            let allowed = self.allowed(started.elapsed());
             permits.add_permits(allowed - granted);
             granted = allowed;
             let permit = tokio::select! {
                 permit = Arc::clone(&permits).acquire_owned() => permit.ok(),
-                () = tokio::time::sleep(RAMP_POLL_INTERVAL), if granted < ramp.max_permits() => continue,
+                () = tokio::time::sleep(RAMP_POLL_INTERVAL), if granted < self.max_permits() => continue,
                 () = stop.cancelled() => return Ok(()),
             };
             tokio::select! {
-                () = self.resume_due(run, permit) => {}
+                () = resumer.resume_due(run, permit) => {}
                 () = stop.cancelled() => return Ok(()),
             }
         }
         stop.cancelled().await;
         Ok(())
-    }
-
-    fn next_in_backlog(&self) -> Option<RunId> {
-        self.0.state.locked().table.next_in_backlog()
     }
 }
 

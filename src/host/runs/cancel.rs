@@ -2,39 +2,26 @@
 
 use std::sync::Arc;
 
-use kailash_core::{Error, Result, Retry, RunId, RunStatus, locks::MutexExt, node::BoxFuture};
-use kailash_edge::coordination::RunRequest;
+use kailash_core::{Error, Result, Retry, RunId, RunStatus, locks::MutexExt};
 
 use super::{
-    RunOutcome, Runs, cluster::owner_unreachable, completion, detached::run_detached, table::ResumeClaim,
-    unknown,
+    DrainGate, RunOutcome, RunResumer, RunStore, cluster::owner_unreachable, completion,
+    detached::run_detached, table::ResumeClaim, unknown,
 };
+use crate::host::metrics::Metrics;
 
-impl Runs {
-    /// Cancels a run on the host that drives it, and waits until it has stopped.
-    ///
-    /// A suspended run is resumed and then cancelled. If this release cannot resume it, it is cancelled directly in its
-    /// journal.
-    ///
-    /// # Errors
-    /// Kind `Missing` for an unknown run; kind `Conflict`, code `run.ended`, for an ended run; kind `Unavailable`, code
-    /// `run.unreached`, if the host that drives it does not respond.
-    pub async fn cancel(&self, run: RunId) -> Result<Arc<RunOutcome>> {
-        let runs = self.clone();
-        let local = move || -> BoxFuture<'static, Result<Arc<RunOutcome>>> {
-            let runs = runs.clone();
-            Box::pin(async move { runs.cancel_locally(run).await })
-        };
-        if let Some(outcome) = self.run_on_owner(run, RunRequest::Cancel, local).await? {
-            return Ok(outcome);
-        }
-        self.wait_until_done(run).await;
-        self.load_outcome(run).await
-    }
+/// Cancels the runs that this host drives or can take over.
+pub(super) struct RunCanceller {
+    pub(super) store: Arc<RunStore>,
+    pub(super) gate: Arc<DrainGate>,
+    pub(super) resumer: Arc<RunResumer>,
+    pub(super) metrics: Metrics,
+}
 
-    pub(super) async fn cancel_locally(&self, run: RunId) -> Result<Arc<RunOutcome>> {
+impl RunCanceller {
+    pub(super) async fn cancel_locally(self: &Arc<Self>, run: RunId) -> Result<Arc<RunOutcome>> {
         loop {
-            let active = match self.get_or_resume(run).await {
+            let active = match self.resumer.get_or_resume(run).await {
                 Ok(active) => active,
                 Err(resume_error) => return self.cancel_in_journal(run, resume_error).await,
             };
@@ -45,7 +32,7 @@ impl Runs {
                 return Ok(outcome);
             }
             // The cancellation may have reached the journal, and a second attempt would then be rejected.
-            if self.cluster().is_lost(run)? {
+            if self.store.cluster().is_lost(run)? {
                 return Err(owner_unreachable(format!(
                     "this host lost run {run}; it may still be cancelled"
                 )));
@@ -57,20 +44,20 @@ impl Runs {
     ///
     /// # Errors
     /// `resume_error`, if it is temporary or the run is not suspended; a storage failure.
-    async fn cancel_in_journal(&self, run: RunId, resume_error: Error) -> Result<Arc<RunOutcome>> {
-        if self.0.storage.is_none() || resume_error.retry() != Retry::Never {
+    async fn cancel_in_journal(self: &Arc<Self>, run: RunId, resume_error: Error) -> Result<Arc<RunOutcome>> {
+        if self.store.storage.is_none() || resume_error.retry() != Retry::Never {
             return Err(resume_error);
         }
         let (claim, token) = {
-            let mut state = self.0.state.locked();
-            match (self.drain_guard(&state), state.table.claim(run)) {
+            let mut state = self.store.state.locked();
+            match (self.gate.enter(&state), state.table.claim(run)) {
                 (Some(token), Some(claim)) => (claim, token),
                 _ => return Err(resume_error),
             }
         };
-        let runs = self.clone();
+        let canceller = Arc::clone(self);
         run_detached(async move {
-            let outcome = runs.cancel_claimed(run, claim).await;
+            let outcome = canceller.cancel_claimed(run, claim).await;
             drop(token);
             outcome
         })
@@ -78,18 +65,18 @@ impl Runs {
     }
 
     async fn cancel_claimed(&self, run: RunId, claim: ResumeClaim) -> Result<Arc<RunOutcome>> {
-        let summary = self.summary(run)?;
-        let end = match (&self.0.storage, self.cluster().take_over(run).await) {
+        let summary = self.store.summary(run)?;
+        let end = match (&self.store.storage, self.store.cluster().take_over(run).await) {
             (_, Err(error)) => Err(error),
-            (Some(storage), Ok(())) => storage.cancel(run, self.now()).await,
+            (Some(storage), Ok(())) => storage.cancel(run, self.store.now()).await,
             (None, Ok(())) => Err(unknown(run)),
         };
         match &end {
-            Ok(end) => self.0.state.locked().table.set(run, end.status, Some(end.at), None),
-            Err(_) => self.0.state.locked().table.set(run, RunStatus::Suspended, None, claim.until),
+            Ok(end) => self.store.state.locked().table.set(run, end.status, Some(end.at), None),
+            Err(_) => self.store.state.locked().table.set(run, RunStatus::Suspended, None, claim.until),
         }
-        self.cluster().request_refresh(run);
-        self.0.changed.notify_waiters();
+        self.store.cluster().request_refresh(run);
+        self.store.changed.notify_waiters();
         let end = end?;
         let outcome = RunOutcome {
             run,
@@ -103,7 +90,7 @@ impl Runs {
             errors: Vec::new(),
             wait: None,
         };
-        self.0.metrics.record_run(&outcome);
+        self.metrics.record_run(&outcome);
         Ok(Arc::new(outcome))
     }
 }

@@ -4,19 +4,22 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
-    time::Duration,
 };
 
 use kailash_core::{
     Error, ErrorKind, Result, RunId, RunStatus, Workflow, exec::Timestamp, locks::MutexExt, node::BoxFuture,
 };
-use kailash_runtime::Prepared;
+use kailash_runtime::{Prepared, Runtime};
 use tokio::{runtime::Handle, sync::watch};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
-    ActiveRun, RunOutcome, Runs, cluster::NO_QUORUM, drain::suspend_or_cancel, outcome::OutcomeParts,
+    ActiveRun, DrainGate, RunOutcome, RunStore,
+    cluster::{NO_QUORUM, adjust_for_takeover},
+    drain::suspend_or_cancel,
+    outcome::OutcomeParts,
 };
+use crate::host::{metrics::Metrics, run_usage::RunUsageRecorder, workflows::Workflows};
 
 /// How many outcomes of runs without a journal a host retains.
 const MAX_RECENT_OUTCOMES: usize = 256;
@@ -64,20 +67,30 @@ impl Drop for RunFuture {
     }
 }
 
-impl Runs {
+/// Drives prepared runs, and records their outcomes.
+pub(super) struct RunExecutor {
+    pub(super) store: Arc<RunStore>,
+    pub(super) gate: Arc<DrainGate>,
+    pub(super) runtime: Arc<dyn Runtime>,
+    pub(super) workflows: Workflows,
+    pub(super) metrics: Metrics,
+    pub(super) usage: RunUsageRecorder,
+}
+
+impl RunExecutor {
     /// Registers a prepared run as active. The duration of a `resumed` run is not recorded, because it includes the
     /// suspension.
     pub(super) fn track(
-        &self,
+        self: &Arc<Self>,
         mut prepared: Prepared,
         (workflow, version): (&Workflow, u32),
         resumed: bool,
         token: TaskTrackerToken,
     ) -> (ActiveRun, RunFuture) {
-        let storage = self.0.storage.as_ref();
+        let storage = self.store.storage.as_ref();
         let recorder = storage.and_then(|storage| storage.recorder_for(workflow.document()));
         if let Some(recorder) = recorder {
-            let recorder = recorder.for_run(self.0.state.locked().table.get(prepared.id()));
+            let recorder = recorder.for_run(self.store.state.locked().table.get(prepared.id()));
             prepared.end_with(Arc::new(recorder));
         }
         let keeps_journal = storage.is_some() && recorder.is_none();
@@ -86,69 +99,38 @@ impl Runs {
         let run = prepared.id();
         let active = ActiveRun { control: control.clone(), outcome, is_moving: false };
         {
-            let mut state = self.0.state.locked();
+            let mut state = self.store.state.locked();
             state.active.insert(run, active.clone());
             // Use the journal's start time, so that it is the same after a restart.
             state.table.set_start_time(run, control.began());
             if !resumed && let Some(summary) = state.table.get(run) {
-                self.0.usage.record_start(&summary.workflow, version, summary.began);
+                self.usage.record_start(&summary.workflow, version, summary.began);
             }
         }
-        self.0.changed.notify_waiters();
-        if self.is_draining() {
+        self.store.changed.notify_waiters();
+        if self.gate.is_closed() {
             // The drain may have scanned the active runs just before the insert.
             suspend_or_cancel(&active.control);
         }
-        let runs = self.clone();
+        let executor = Arc::clone(self);
         let drive = async move {
             let parts = OutcomeParts::from(prepared.drive().await);
-            if let Some(storage) = runs.0.storage.as_ref().filter(|_| resumed) {
+            if let Some(storage) = executor.store.storage.as_ref().filter(|_| resumed) {
                 storage.crashes.clear(run);
             }
-            let stop = runs.record_outcome(run, version, parts, control.ended(), keeps_journal);
+            let stop = executor.record_outcome(run, version, parts, control.ended(), keeps_journal);
             let outcome = Arc::clone(&stop.outcome);
-            runs.0.workflows.record_run(&outcome);
+            executor.workflows.record_run(&outcome);
             if !resumed {
-                runs.0.usage.record_end(&outcome);
+                executor.usage.record_end(&outcome);
             }
             // There may be no receiver.
             sender.send_replace(Some(stop));
-            runs.0.changed.notify_waiters();
-            drop((runs, token));
+            executor.store.changed.notify_waiters();
+            drop((executor, token));
             outcome
         };
         (active, RunFuture { run: Some(Box::pin(drive)), tokio: Handle::current() })
-    }
-
-    /// Returns the age of each active run of this version of a workflow. A suspended run is not active.
-    pub(in crate::host) fn running_times(&self, workflow: &str, version: u32) -> Vec<Duration> {
-        let now = self.now();
-        let state = self.0.state.locked();
-        let summaries = state.active.keys().filter_map(|run| state.table.get(*run));
-        let own = summaries.filter(|summary| summary.version == version && *summary.workflow == *workflow);
-        own.map(|summary| now.saturating_since(summary.began)).collect()
-    }
-
-    /// Waits until a run has ended, or until it is suspended after having been active.
-    pub(crate) fn wait_until_done(&self, run: RunId) -> BoxFuture<'static, ()> {
-        let runs = self.clone();
-        Box::pin(async move {
-            loop {
-                let mut changed = std::pin::pin!(runs.0.changed.notified());
-                changed.as_mut().enable();
-                let active = {
-                    let state = runs.0.state.locked();
-                    if state.table.get(run).is_none_or(|summary| summary.status.is_end()) {
-                        return;
-                    }
-                    state.active.get(&run).cloned()
-                };
-                match active {
-                    Some(active) => return drop(wait_for_outcome(active.outcome).await),
-                    None => changed.await,
-                }
-            }
-        })
     }
 
     /// Records the outcome of a run. `at` is the end time in its journal.
@@ -160,15 +142,16 @@ impl Runs {
         at: Option<Timestamp>,
         keeps_journal: bool,
     ) -> RunStop {
-        let OutcomeParts { status, results, error, errors, wait } = self.adjust_for_takeover(run, parts);
-        let at = at.unwrap_or_else(|| self.now());
-        let mut state = self.0.state.locked();
+        let OutcomeParts { status, results, error, errors, wait } =
+            adjust_for_takeover(&self.store, run, parts);
+        let at = at.unwrap_or_else(|| self.store.now());
+        let mut state = self.store.state.locked();
         let was_moving = state.active.remove(&run).is_some_and(|active| active.is_moving);
         match status {
             RunStatus::Suspended => {
                 let until = wait.as_ref().and_then(|wait| wait.until);
                 state.table.set(run, status, None, until);
-                self.0.timer.notify_one();
+                self.store.timer.notify_one();
             }
             _ => state.table.set(run, status, Some(at), None),
         }
@@ -176,15 +159,15 @@ impl Runs {
             Some(summary) => (summary.workflow.clone(), summary.began),
             None => (kailash_core::Text::default(), at),
         };
-        let wait = self.0.clock.to_wall_clock(wait);
+        let wait = self.store.clock.to_wall_clock(wait);
         let outcome = RunOutcome { run, workflow, version, status, began, at, results, error, errors, wait };
         let outcome = Arc::new(outcome);
-        if self.0.storage.is_none() || !keeps_journal && status.is_end() {
+        if self.store.storage.is_none() || !keeps_journal && status.is_end() {
             if state.recent_outcomes.len() == MAX_RECENT_OUTCOMES
                 && let Some(oldest) = state.recent_outcomes.pop_front()
             {
                 let has_key = state.table.get(oldest.run).is_some_and(|summary| summary.key.is_some());
-                if has_key && self.0.storage.is_some() {
+                if has_key && self.store.storage.is_some() {
                     state.keyed_results.insert(oldest.run);
                 } else {
                     state.table.remove(oldest.run);
@@ -199,9 +182,9 @@ impl Runs {
         drop(state);
         if status != RunStatus::Completed {
             // The run may have ended here without a journal, or before its journal records the end.
-            self.cluster().request_refresh(run);
+            self.store.cluster().request_refresh(run);
         }
-        self.0.metrics.record_run(&outcome);
+        self.metrics.record_run(&outcome);
         RunStop { outcome, is_moving: was_moving && status == RunStatus::Suspended }
     }
 }

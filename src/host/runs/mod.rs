@@ -27,20 +27,31 @@
 //!
 //! `runs_by_key` and `runs_by_schedule` are only indexes, and may still contain ended runs.
 //!
-//! # Files
+//! # Parts
 //!
-//! | Subject | Files |
-//! |---|---|
-//! | Starting a run | `submit`; `run_limiter` (permits), `place` (eligible hosts), `origin` (who started it), `scheduled_runs` (overlap) |
-//! | Driving it | `completion`, `outcome`; `replay` (the outcome from the journal) |
-//! | Continuing or stopping it | `resume`, `signal`, `cancel`; `detached` (outlives a cancelled caller) |
-//! | Host startup and shutdown | `recovery`, `backlog`, `quarantine` (crash loops), `drain` |
-//! | Storage | `table` (in memory), `run_storage` (selects the journal), `local_journal`, `label`, `retention` |
-//! | Other hosts | `cluster/`, behind the trait `ClusterProtocol`, which does nothing on a single host |
+//! [`Runs`] is a handle to these parts, with its methods in `commands` and `queries`. A part holds only parts above it.
+//!
+//! | Part | File | Job |
+//! |---|---|---|
+//! | `RunStore` | `store` | has the state and the journals; see `table`, `run_storage`, `recovery` and `quarantine` |
+//! | `DrainGate` | `drain` | rejects new runs at shutdown, and waits for the active ones |
+//! | `PlaceCheck` | `place` | keeps runs off hosts that break their rules |
+//! | `RunAdmission` | `admission` | grants permits |
+//! | `RunExecutor` | `completion` | drives a run, and records its outcome |
+//! | `RunReplayer` | `replay` | rebuilds a workflow or an outcome from the journal |
+//! | `RunStarter` | `start` | checks limits and idempotency keys, and starts a run |
+//! | `RunResumer` | `resume` | resumes a run for a timer, a request or the `backlog` |
+//! | `SignalDelivery`, `RunCanceller` | `signal`, `cancel` | reach an active or suspended run |
+//! | `RunRetention` | `retention` | deletes ended runs |
+//! | `RunHandOver` | `cluster/hand_over` | moves a run to another host |
+//!
+//! The rest of `cluster/` is behind the trait `ClusterProtocol`, which does nothing on a single host.
 
+mod admission;
 mod backlog;
 mod cancel;
 mod cluster;
+mod commands;
 mod completion;
 mod detached;
 mod drain;
@@ -50,6 +61,7 @@ mod origin;
 mod outcome;
 mod place;
 mod quarantine;
+mod queries;
 mod recovery;
 mod replay;
 mod resume;
@@ -58,31 +70,43 @@ mod run_limiter;
 mod run_storage;
 mod scheduled_runs;
 mod signal;
+mod start;
+mod store;
 mod submit;
 mod table;
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{
-        Arc, Mutex, Weak,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
-    },
+    path::Path,
+    sync::{Arc, Weak},
+    time::Duration,
 };
 
-use kailash_core::{
-    Error, ErrorKind, Result, Retry, RunId, RunStatus, SyncBox, Text,
-    exec::{Priority, Timestamp},
-    locks::MutexExt,
-};
-use kailash_runtime::{HistoryEntry, ResumeCondition, RunControl, Runtime, TimedHistoryEntry};
-use tokio::sync::{Notify, watch};
-use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
+use kailash_core::{Error, ErrorKind, Result, Retry, RunId, SyncBox, Text};
+use kailash_edge::coordination::Coordinator;
+use kailash_runtime::{RunControl, Runtime};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::origin::Submitter;
-pub(super) use self::{
-    backlog::BacklogRamp, place::RunHosts, resume::flatten_error, run_storage::RunStorage,
+use self::{
+    admission::RunAdmission,
+    cancel::RunCanceller,
+    completion::{RunExecutor, RunStop},
+    drain::DrainGate,
+    place::PlaceCheck,
+    replay::RunReplayer,
+    resume::RunResumer,
+    retention::RunRetention,
+    signal::SignalDelivery,
+    start::RunStarter,
+    store::RunStore,
+    table::RunTable,
 };
-use self::{completion::RunStop, run_limiter::RunLimiter, table::RunTable};
+pub(super) use self::{
+    backlog::BacklogRamp, cluster::RunHandOver, place::RunHosts, resume::flatten_error,
+    run_storage::RunStorage,
+};
 pub use self::{
     origin::RunOrigin,
     outcome::RunOutcome,
@@ -91,7 +115,7 @@ pub use self::{
 };
 use super::{
     audit::AuditLog, clock::HostClock, config::RunsSection, metrics::Metrics, run_usage::RunUsageRecorder,
-    trace::Spans, workflows::Workflows,
+    trace::Spans, unusable_files::UnusableFiles, workflows::Workflows,
 };
 
 #[doc(hidden)]
@@ -111,33 +135,18 @@ impl WeakRuns {
 }
 
 struct Inner {
-    runtime: Arc<dyn Runtime>,
-    storage: Option<RunStorage>,
-    workflows: Workflows,
-    metrics: Metrics,
-    spans: Spans,
-    usage: RunUsageRecorder,
-    audit: AuditLog,
-    clock: HostClock,
-    /// `None` without a cluster.
-    hosts: Option<RunHosts>,
-    state: Mutex<RunsState>,
-    /// Notified when a run starts, ends or is suspended.
-    changed: Notify,
-    /// Notified when a timer is added.
-    timer: Notify,
-    /// Limits the number of concurrent runs.
-    limiter: RunLimiter,
-    max_waiting: usize,
-    max_suspended: usize,
-    waiting: AtomicUsize,
-    /// Whether new runs are rejected. Set under the state lock.
-    draining: AtomicBool,
-    /// Tracks every task that is starting or driving a run.
-    tasks: TaskTracker,
+    store: Arc<RunStore>,
+    gate: Arc<DrainGate>,
+    starter: Arc<RunStarter>,
+    resumer: Arc<RunResumer>,
+    replayer: Arc<RunReplayer>,
+    signals: Arc<SignalDelivery>,
+    canceller: Arc<RunCanceller>,
+    retention: RunRetention,
+    hand_over: RunHandOver,
 }
 
-/// The state that all files of this module share. The module documentation explains how to read it.
+/// The state that the parts share. The module documentation explains how to read it.
 #[derive(Default)]
 struct RunsState {
     /// The status, timer and idempotency key of each run.
@@ -183,145 +192,104 @@ impl Runs {
         clock: HostClock,
         hosts: Option<RunHosts>,
     ) -> Self {
-        Self(Arc::new(SyncBox::new(Inner {
-            runtime,
-            storage,
-            workflows,
-            metrics,
-            spans,
+        let store = Arc::new(RunStore::new(storage, clock));
+        let gate = Arc::new(DrainGate::default());
+        let place = Arc::new(PlaceCheck { hosts, shares_journals: store.is_in_cluster() });
+        let admission = Arc::new(RunAdmission::new(Arc::clone(&store), limits));
+        let executor = Arc::new(RunExecutor {
+            store: Arc::clone(&store),
+            gate: Arc::clone(&gate),
+            runtime: Arc::clone(&runtime),
+            workflows: workflows.clone(),
+            metrics: metrics.clone(),
             usage,
+        });
+        let replayer = Arc::new(RunReplayer { store: Arc::clone(&store), runtime, workflows });
+        let starter = Arc::new(RunStarter {
+            store: Arc::clone(&store),
+            gate: Arc::clone(&gate),
+            admission: Arc::clone(&admission),
+            executor: Arc::clone(&executor),
+            place: Arc::clone(&place),
+            spans,
             audit,
-            clock,
-            hosts,
-            state: Mutex::default(),
-            changed: Notify::new(),
-            timer: Notify::new(),
-            limiter: RunLimiter::new(limits.max_running),
-            max_waiting: limits.max_waiting,
             max_suspended: limits.max_suspended,
-            waiting: AtomicUsize::new(0),
-            draining: AtomicBool::new(false),
-            tasks: TaskTracker::new(),
-        })))
+        });
+        let resumer = Arc::new(RunResumer {
+            store: Arc::clone(&store),
+            gate: Arc::clone(&gate),
+            admission: Arc::clone(&admission),
+            replayer: Arc::clone(&replayer),
+            place: Arc::clone(&place),
+            executor,
+        });
+        let signals =
+            Arc::new(SignalDelivery { store: Arc::clone(&store), resumer: Arc::clone(&resumer), admission });
+        let canceller = Arc::new(RunCanceller {
+            store: Arc::clone(&store),
+            gate: Arc::clone(&gate),
+            resumer: Arc::clone(&resumer),
+            metrics,
+        });
+        let retention = RunRetention { store: Arc::clone(&store) };
+        let hand_over = RunHandOver {
+            store: Arc::clone(&store),
+            gate: Arc::clone(&gate),
+            resumer: Arc::clone(&resumer),
+            replayer: Arc::clone(&replayer),
+            place,
+        };
+        let inner =
+            Inner { store, gate, starter, resumer, replayer, signals, canceller, retention, hand_over };
+        Self(Arc::new(SyncBox::new(inner)))
     }
 
     /// Returns the runtime that executes the runs.
     pub(super) fn runtime(&self) -> &Arc<dyn Runtime> {
-        &self.0.runtime
+        &self.0.starter.executor.runtime
+    }
+
+    /// Returns the part that moves runs between hosts.
+    pub(super) fn hand_over(&self) -> &RunHandOver {
+        &self.0.hand_over
+    }
+
+    /// Loads the runs of the local journal in `folder`.
+    pub(super) async fn recover(&self, folder: &Path, unusable: &UnusableFiles) -> Result<()> {
+        recovery::recover(&self.0.store, folder, unusable).await
+    }
+
+    pub(super) async fn watch_remote_runs(
+        self,
+        coordinator: Option<Coordinator>,
+        stop: CancellationToken,
+    ) -> Result<()> {
+        cluster::watch_remote_runs(Arc::clone(&self.0.store), Arc::new(self.downgrade()), coordinator, stop)
+            .await
+    }
+
+    pub(super) async fn run_timers(self, stop: CancellationToken) -> Result<()> {
+        Arc::clone(&self.0.resumer).run_timers(stop).await
+    }
+
+    pub(super) async fn resume_backlog(self, ramp: BacklogRamp, stop: CancellationToken) -> Result<()> {
+        ramp.resume_backlog(Arc::clone(&self.0.resumer), stop).await
+    }
+
+    pub(super) async fn enforce_retention(self, stop: CancellationToken) -> Result<()> {
+        self.0.retention.clone().enforce_retention(stop).await
+    }
+
+    pub(super) async fn watch_journal(self, stop: CancellationToken) -> Result<()> {
+        self.0.retention.clone().watch_journal(stop).await
+    }
+
+    pub(super) async fn drain(&self, timeout: Duration) {
+        self.0.gate.drain(&self.0.store, timeout).await;
     }
 
     pub(super) fn downgrade(&self) -> WeakRuns {
         WeakRuns(Arc::downgrade(&self.0))
-    }
-
-    /// Returns the storage that has the journal of `run`. A pipeline of a device has none once it has ended.
-    fn storage_of(&self, run: RunId) -> Option<&RunStorage> {
-        let is_keyed_result = self.0.state.locked().keyed_results.contains(&run);
-        self.0.storage.as_ref().filter(|_| !is_keyed_result && self.recent_outcome(run).is_none())
-    }
-
-    /// Returns the summary of a run.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `run.unknown`.
-    pub fn summary(&self, run: RunId) -> Result<RunSummary> {
-        self.0.state.locked().table.get(run).cloned().ok_or_else(|| unknown(run))
-    }
-
-    /// Returns at most `limit` runs that match `filter`, newest first.
-    #[must_use]
-    pub fn list(&self, filter: &Filter, limit: usize) -> Vec<(RunId, RunSummary)> {
-        self.list_for_workflows(filter, limit, |_| true)
-    }
-
-    /// Like [`Runs::list`], but only for the workflows that `workflows` accepts.
-    pub(crate) fn list_for_workflows(
-        &self,
-        filter: &Filter,
-        limit: usize,
-        workflows: impl Fn(&str) -> bool,
-    ) -> Vec<(RunId, RunSummary)> {
-        let state = self.0.state.locked();
-        let matching = state.table.list(filter).filter(|(_, summary)| workflows(&summary.workflow));
-        matching.take(limit).map(|(run, summary)| (run, summary.clone())).collect()
-    }
-
-    /// Returns the number of runs with `status`. For running runs, counts only those of this host.
-    #[must_use]
-    pub fn count(&self, status: RunStatus) -> usize {
-        let state = self.0.state.locked();
-        let remote = if status == RunStatus::Running { state.remote_owner.len() } else { 0 };
-        state.table.count(status).saturating_sub(remote)
-    }
-
-    /// Returns the resume condition of a suspended run.
-    ///
-    /// # Errors
-    /// Kind `Missing` for an unknown run; damaged storage.
-    pub async fn waits_for(&self, run: RunId) -> Result<Option<ResumeCondition>> {
-        match self.storage_of(run) {
-            Some(storage) => Ok(self.0.clock.to_wall_clock(storage.journal.summary(run).await?.wait)),
-            None => Ok(None),
-        }
-    }
-
-    /// Returns at most `limit` history entries of a run, starting at journal position `from`. Empty without a journal.
-    ///
-    /// # Errors
-    /// Kind `Missing` for an unknown run; damaged storage.
-    pub async fn history(&self, run: RunId, from: u64, limit: usize) -> Result<Vec<HistoryEntry>> {
-        Ok(self.timed_history(run, from, limit).await?.into_iter().map(|timed| timed.entry).collect())
-    }
-
-    /// Like [`Runs::history`], with the times of the nodes.
-    pub(crate) async fn timed_history(
-        &self,
-        run: RunId,
-        from: u64,
-        limit: usize,
-    ) -> Result<Vec<TimedHistoryEntry>> {
-        self.summary(run)?;
-        match self.storage_of(run) {
-            Some(storage) => storage.journal.timed_history_page(run, from, limit).await,
-            None => Ok(Vec::new()),
-        }
-    }
-
-    /// Returns whether runs are blocked because the journal accepts no writes, usually because its disk is full.
-    /// The result log of a device counts as its journal.
-    #[must_use]
-    pub fn is_blocked_on_journal(&self) -> bool {
-        self.0.storage.as_ref().is_some_and(|storage| {
-            storage.journal.is_blocked()
-                || storage.recorder.as_ref().is_some_and(|recorder| recorder.is_blocked())
-        })
-    }
-
-    /// Returns whether the host is stopping and rejects new runs.
-    #[must_use]
-    pub fn is_draining(&self) -> bool {
-        self.0.draining.load(Ordering::Acquire)
-    }
-
-    /// Returns a token that delays the shutdown while a run starts, or `None` if the host is draining. Requires the
-    /// state lock.
-    fn drain_guard(&self, _locked: &RunsState) -> Option<TaskTrackerToken> {
-        (!self.is_draining()).then(|| self.0.tasks.token())
-    }
-
-    /// Returns the priority of a run.
-    fn priority(&self, run: RunId) -> Priority {
-        self.0.state.locked().table.get(run).map(|summary| summary.priority).unwrap_or_default()
-    }
-
-    /// Returns the wall-clock time, for records.
-    fn now(&self) -> Timestamp {
-        self.0.clock.wall()
-    }
-
-    /// Returns the time that [`RunSummary::until`] is compared with.
-    fn timer_now(&self) -> Timestamp {
-        self.0.clock.timer_now()
     }
 }
 
@@ -331,5 +299,5 @@ fn unknown(run: RunId) -> Error {
 
 fn stopping() -> Error {
     Error::new(ErrorKind::Unavailable, "host.stopping", "the host is stopping")
-        .with_retry(Retry::After(std::time::Duration::from_secs(5)))
+        .with_retry(Retry::After(Duration::from_secs(5)))
 }

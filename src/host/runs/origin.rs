@@ -1,16 +1,17 @@
-//! Records who started a run: in its journal, in the audit log and in the run count of the API key.
+//! Records who started a run: in its journal and in the run count of the API key.
 
-use std::{borrow::Cow, net::IpAddr, sync::Arc};
+use std::{
+    borrow::Cow,
+    net::IpAddr,
+    sync::{Arc, Mutex},
+};
 
-use kailash_core::{Error, ErrorKind, Map, Result, Retry, RunId, Text, exec::Timestamp, locks::MutexExt};
+use kailash_core::{Error, ErrorKind, Map, Result, Retry, RunId, Text, locks::MutexExt};
 use kailash_runtime::Summary;
 use serde::Serialize;
 
-use super::{Runs, RunsState};
-use crate::host::{
-    audit::{AuditEntry, Series},
-    keys::Key,
-};
+use super::RunsState;
+use crate::host::keys::Key;
 
 /// Labels in the first record of a journal.
 const KEY: &str = "api_key";
@@ -111,39 +112,23 @@ impl RunsState {
 
 /// Counts a synchronous function call against the limit of its key until it is dropped.
 pub(crate) struct KeyCallPermit<'r> {
-    runs: &'r Runs,
+    state: &'r Mutex<RunsState>,
     key: Text,
+}
+
+impl<'r> KeyCallPermit<'r> {
+    pub(super) fn acquire(state: &'r Mutex<RunsState>, key: &Key) -> Result<Option<Self>> {
+        let mut locked = state.locked();
+        let Some(key) = locked.check_key_limit(Some(key))? else { return Ok(None) };
+        *locked.calls_by_key.entry(key.clone()).or_default() += 1;
+        Ok(Some(Self { state, key }))
+    }
 }
 
 impl Drop for KeyCallPermit<'_> {
     fn drop(&mut self) {
-        if let Some(calls) = self.runs.0.state.locked().calls_by_key.get_mut(&self.key) {
+        if let Some(calls) = self.state.locked().calls_by_key.get_mut(&self.key) {
             *calls -= 1;
         }
-    }
-}
-
-impl Runs {
-    /// Counts a synchronous function call like a run of `key`. A key without a limit needs no permit.
-    ///
-    /// # Errors
-    /// Kind `Limit`, code `key.runs`, at that limit.
-    pub(crate) fn admit_call(&self, key: &Key) -> Result<Option<KeyCallPermit<'_>>> {
-        let mut state = self.0.state.locked();
-        let Some(key) = state.check_key_limit(Some(key))? else { return Ok(None) };
-        *state.calls_by_key.entry(key.clone()).or_default() += 1;
-        Ok(Some(KeyCallPermit { runs: self, key }))
-    }
-
-    /// Returns who started a run, or `None` if the journal has not recorded it.
-    pub async fn origin(&self, run: RunId) -> Option<RunOrigin> {
-        RunOrigin::from_labels(&self.0.storage.as_ref()?.journal.summary(run).await.ok()?.labels)
-    }
-
-    pub(super) fn audit_start(&self, run: RunId, workflow: &str, at: Timestamp, submitter: &Submitter) {
-        let mut entry = AuditEntry::at(at, Cow::Borrowed(&submitter.route), workflow.into());
-        entry.key = submitter.key.as_ref().map(|key| key.id.as_str().into());
-        (entry.address, entry.run) = (submitter.address, Some(run));
-        self.0.audit.record(Series::Activity, &entry);
     }
 }

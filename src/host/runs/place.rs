@@ -9,7 +9,6 @@ use kailash_edge::{
     placement::{Candidate, PlacementRequest, explain},
 };
 
-use super::Runs;
 use crate::host::config::RuntimeName;
 
 /// What a member of a cluster checks the rules under `place` against.
@@ -34,13 +33,21 @@ impl RunHosts {
     }
 }
 
-impl Runs {
+/// Checks the rules under `place` before a run starts or resumes.
+pub(super) struct PlaceCheck {
+    /// `None` without a cluster.
+    pub(super) hosts: Option<RunHosts>,
+    /// Whether every member stores the journals.
+    pub(super) shares_journals: bool,
+}
+
+impl PlaceCheck {
     /// Checks that this host may execute every node of `workflow`. A host without a cluster may.
     ///
     /// # Errors
     /// Kind `Conflict`, code `place.rejected`.
-    pub(in crate::host) fn check_place(&self, workflow: &Workflow) -> Result<()> {
-        let Some(hosts) = &self.0.hosts else { return Ok(()) };
+    pub(super) fn check_executor(&self, workflow: &Workflow) -> Result<()> {
+        let Some(hosts) = &self.hosts else { return Ok(()) };
         let hint = "send the request to a host that satisfies the rules of all nodes; `kailash place hosts` lists the hosts";
         check_rules(workflow, &|rules| {
             check_host(&hosts.executor, workflow, rules.clone()).map_err(|error| error.with_hint(hint))
@@ -48,8 +55,8 @@ impl Runs {
     }
 
     /// Checks that the journal of a new run of `workflow` reaches no member outside its zones.
-    pub(in crate::host) fn check_journal_zones(&self, workflow: &Workflow) -> Result<()> {
-        let Some(hosts) = self.0.hosts.as_ref().filter(|_| self.is_in_cluster()) else { return Ok(()) };
+    pub(super) fn check_journal_zones(&self, workflow: &Workflow) -> Result<()> {
+        let Some(hosts) = self.hosts.as_ref().filter(|_| self.shares_journals) else { return Ok(()) };
         let hint = "every member stores the inputs and outputs of a run; set `journal.storage = \"host\"` to keep them in the zone";
         let unknown = || {
             let message = "a member that would store the journal has not published its zones";

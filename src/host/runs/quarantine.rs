@@ -14,9 +14,8 @@ use std::{
     sync::Mutex,
 };
 
-use kailash_core::{Error, ErrorKind, Result, Retry, RunId, RunStatus, locks::MutexExt};
+use kailash_core::{Error, ErrorKind, Result, Retry, RunId, locks::MutexExt};
 
-use super::Runs;
 use crate::host::private_folder;
 
 /// The file content for a run that was still running at a clean shutdown.
@@ -104,68 +103,23 @@ impl CrashCounts {
         }
     }
 
-    fn is_at_limit(&self, run: RunId) -> bool {
+    /// Lets a quarantined run resume until the next crash.
+    pub(super) fn allow_one_more(&self, run: RunId) {
+        self.counts.locked().insert(run, self.limit - 1);
+    }
+
+    /// Undoes [`CrashCounts::allow_one_more`].
+    pub(super) fn quarantine(&self, run: RunId) {
+        self.counts.locked().insert(run, self.limit);
+        self.write(run, &(self.limit - 1).to_string());
+    }
+
+    pub(super) fn is_at_limit(&self, run: RunId) -> bool {
         self.limit > 0 && self.counts.locked().get(&run).is_some_and(|crashes| *crashes >= self.limit)
     }
 
-    fn runs(&self) -> Vec<RunId> {
+    pub(super) fn runs(&self) -> Vec<RunId> {
         self.counts.locked().keys().copied().collect()
-    }
-}
-
-impl Runs {
-    /// Returns whether the host no longer resumes this run automatically, because it was running during
-    /// `runs.max_crashes` consecutive crashes.
-    #[must_use]
-    pub fn is_quarantined(&self, run: RunId) -> bool {
-        self.0.storage.as_ref().is_some_and(|storage| storage.crashes.is_at_limit(run))
-            && self
-                .counts
-                .locked()
-                .table
-                .get(run)
-                .is_some_and(|summary| summary.status == RunStatus::Suspended)
-    }
-
-    /// Returns the quarantined runs, oldest first.
-    #[must_use]
-    pub fn quarantined(&self) -> Vec<RunId> {
-        let mut runs = self.0.storage.as_ref().map(|storage| storage.crashes.runs()).unwrap_or_default();
-        runs.retain(|run| self.is_quarantined(*run));
-        runs.sort_unstable();
-        runs
-    }
-
-    /// Resumes a quarantined run. The next crash quarantines it again.
-    ///
-    /// # Errors
-    /// Kind `Missing` for an unknown run; kind `Conflict`, code `run.not_quarantined`, for a run that is not
-    /// quarantined; any error from resuming it.
-    pub async fn resume_quarantined(&self, run: RunId) -> Result<()> {
-        let status = self.summary(run)?.status;
-        let Some(storage) = self.0.storage.as_ref().filter(|_| self.is_quarantined(run)) else {
-            let message = format!("run {run} is not quarantined: it is {}", status.as_str());
-            return Err(Error::new(ErrorKind::Conflict, "run.not_quarantined", message));
-        };
-        storage.crashes.counts.locked().insert(run, storage.crashes.limit - 1);
-        let resumed = self.get_or_resume(run).await;
-        if resumed.is_err() {
-            // It stays quarantined, so that the command can be repeated.
-            storage.crashes.counts.locked().insert(run, storage.crashes.limit);
-            storage.crashes.write(run, &(storage.crashes.limit - 1).to_string());
-        }
-        resumed.map(drop)
-    }
-
-    /// Clears the crash counts of runs that ended outside this process: just before a crash, or on another host.
-    pub(super) fn clear_stale_crashes(&self) {
-        let Some(storage) = &self.0.storage else { return };
-        for run in storage.crashes.runs() {
-            // The runs of a cluster are loaded one by one, so an unknown run may still exist.
-            if self.summary(run).map_or(!self.is_in_cluster(), |summary| summary.status.is_end()) {
-                storage.crashes.clear(run);
-            }
-        }
     }
 }
 

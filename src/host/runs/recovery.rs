@@ -5,98 +5,92 @@ use std::{collections::HashMap, path::Path};
 use kailash_core::{Map, Result, RunId, RunStatus, exec::Timestamp, locks::MutexExt};
 use kailash_runtime::{RunEnd, Summary};
 
-use super::{RunStorage, RunSummary, Runs, SubmitKey, label};
+use super::{RunStorage, RunStore, RunSummary, SubmitKey, label};
 use crate::host::unusable_files::UnusableFiles;
 
 /// How many runs are read at a time.
 const PAGE_SIZE: usize = 1000;
 
-impl Runs {
-    /// Loads every run of the journal. Interrupted runs join the backlog, like overdue runs. An unreadable run is
-    /// reported, and stays in the journal in `folder`.
-    ///
-    /// # Errors
-    /// The runs cannot be listed.
-    pub(in crate::host) async fn recover(&self, folder: &Path, unusable: &UnusableFiles) -> Result<()> {
-        // For journals in the cluster, `cluster::remote_runs` loads the runs of all hosts.
-        let Some(storage) = self.0.storage.as_ref().filter(|_| !self.is_in_cluster()) else {
-            return Ok(());
-        };
-        let mut last: Option<RunId> = None;
-        let mut total: u64 = 0;
-        let mut interrupted: u64 = 0;
-        let now = self.timer_now();
-        let mut unsettled = HashMap::new();
-        loop {
-            let page = storage.journal.runs(last, PAGE_SIZE).await?;
-            let Some(newest) = page.last() else { break };
-            last = Some(*newest);
-            for run in page {
-                let summary = match storage.journal.summary(run).await {
-                    Ok(summary) => summary,
-                    Err(error) => {
-                        unusable.report(folder, format!("run {run} is skipped"), error);
-                        continue;
-                    }
-                };
-                (total, interrupted) =
-                    (total + 1, interrupted + u64::from(summary.status() == RunStatus::Running));
-                if storage.recorder.is_some() && summary.end.as_ref().is_none_or(was_salvaged) {
-                    unsettled.insert(run, summary.end.clone());
+/// Loads every run of the journal. Interrupted runs join the backlog, like overdue runs. An unreadable run is
+/// reported, and stays in the journal in `folder`.
+///
+/// # Errors
+/// The runs cannot be listed.
+pub(super) async fn recover(store: &RunStore, folder: &Path, unusable: &UnusableFiles) -> Result<()> {
+    // For journals in the cluster, `cluster::remote_runs` loads the runs of all hosts.
+    let Some(storage) = store.storage.as_ref().filter(|_| !store.is_in_cluster()) else {
+        return Ok(());
+    };
+    let mut last: Option<RunId> = None;
+    let mut total: u64 = 0;
+    let mut interrupted: u64 = 0;
+    let now = store.timer_now();
+    let mut unsettled = HashMap::new();
+    loop {
+        let page = storage.journal.runs(last, PAGE_SIZE).await?;
+        let Some(newest) = page.last() else { break };
+        last = Some(*newest);
+        for run in page {
+            let summary = match storage.journal.summary(run).await {
+                Ok(summary) => summary,
+                Err(error) => {
+                    unusable.report(folder, format!("run {run} is skipped"), error);
+                    continue;
                 }
-                let entry = to_run_summary(&summary, now);
-                let mut state = self.0.state.locked();
-                state.track_journaled(&summary);
-                state.table.recover(run, entry, now);
-            }
-        }
-        self.settle_pipeline_runs(storage, unsettled).await?;
-        if let Some(recorder) = &storage.recorder {
-            let mut state = self.0.state.locked();
-            recorder.scan_keyed_runs(storage.section.keep_runs, |run, summary| {
-                state.table.insert(run, summary);
-                state.keyed_results.insert(run);
-            })?;
-        }
-        if self.count(RunStatus::Suspended) == 0 {
-            self.0.clock.reset();
-        }
-        if total > 0 {
-            let suspended = (self.count(RunStatus::Suspended) as u64).saturating_sub(interrupted);
-            tracing::info!(
-                runs = total,
-                interrupted,
-                suspended,
-                "runs were recovered; interrupted runs resume"
-            );
-        }
-        Ok(())
-    }
-
-    /// Deletes the journals of those `runs` that have a result, because a crash came between the two. A run that ended
-    /// when its journal was salvaged gets its result first.
-    async fn settle_pipeline_runs(
-        &self,
-        storage: &RunStorage,
-        runs: HashMap<RunId, Option<RunEnd>>,
-    ) -> Result<()> {
-        let Some(recorder) = &storage.recorder else { return Ok(()) };
-        let with_result = recorder.ended_among(&runs.keys().copied().collect())?;
-        for (run, end) in runs {
-            let has_result = match end {
-                _ if with_result.contains(&run) => true,
-                Some(end) => storage.record_result(run, &end).await?,
-                None => false,
             };
-            if has_result {
-                self.0.state.locked().table.remove(run);
-                if let Err(error) = storage.journal.prune(run).await {
-                    tracing::warn!(%run, %error, "cannot delete the journal of an ended run");
-                }
+            total += 1;
+            interrupted += u64::from(summary.status() == RunStatus::Running);
+            if storage.recorder.is_some() && summary.end.as_ref().is_none_or(was_salvaged) {
+                unsettled.insert(run, summary.end.clone());
+            }
+            let entry = to_run_summary(&summary, now);
+            let mut state = store.state.locked();
+            state.track_journaled(&summary);
+            state.table.recover(run, entry, now);
+        }
+    }
+    settle_pipeline_runs(store, storage, unsettled).await?;
+    if let Some(recorder) = &storage.recorder {
+        let mut state = store.state.locked();
+        recorder.scan_keyed_runs(storage.section.keep_runs, |run, summary| {
+            state.table.insert(run, summary);
+            state.keyed_results.insert(run);
+        })?;
+    }
+    let suspended = store.state.locked().table.count(RunStatus::Suspended);
+    if suspended == 0 {
+        store.clock.reset();
+    }
+    if total > 0 {
+        let suspended = (suspended as u64).saturating_sub(interrupted);
+        tracing::info!(runs = total, interrupted, suspended, "runs were recovered; interrupted runs resume");
+    }
+    Ok(())
+}
+
+/// Deletes the journals of those `runs` that have a result, because a crash came between the two. A run that ended
+/// when its journal was salvaged gets its result first.
+async fn settle_pipeline_runs(
+    store: &RunStore,
+    storage: &RunStorage,
+    runs: HashMap<RunId, Option<RunEnd>>,
+) -> Result<()> {
+    let Some(recorder) = &storage.recorder else { return Ok(()) };
+    let with_result = recorder.ended_among(&runs.keys().copied().collect())?;
+    for (run, end) in runs {
+        let has_result = match end {
+            _ if with_result.contains(&run) => true,
+            Some(end) => storage.record_result(run, &end).await?,
+            None => false,
+        };
+        if has_result {
+            store.state.locked().table.remove(run);
+            if let Err(error) = storage.journal.prune(run).await {
+                tracing::warn!(%run, %error, "cannot delete the journal of an ended run");
             }
         }
-        Ok(())
     }
+    Ok(())
 }
 
 fn was_salvaged(end: &RunEnd) -> bool {

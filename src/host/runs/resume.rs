@@ -1,21 +1,21 @@
 //! Resumes suspended runs when their timer fires or a request needs them.
 
-use std::{pin::pin, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use kailash_core::{
-    Error, ErrorKind, Result, Retry, RunId, RunStatus, Text, Value, Workflow, WorkflowBuilder,
+    Error, ErrorKind, Result, Retry, RunId, RunStatus, Text, Value,
     exec::{TAKEN_OVER, Timestamp},
     locks::MutexExt,
     node::BoxFuture,
     validate::Issue,
 };
-use kailash_runtime::{JournaledRun, Permit, RunError, StartOptions};
+use kailash_runtime::{Permit, RunError, StartOptions};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::{sync::CancellationToken, task::task_tracker::TaskTrackerToken};
 
 use super::{
-    ActiveRun, RunStorage, Runs, cluster::owned_elsewhere, detached::run_detached, stopping,
-    table::ResumeClaim, unknown,
+    ActiveRun, DrainGate, PlaceCheck, RunAdmission, RunExecutor, RunReplayer, RunStorage, RunStore,
+    cluster::owned_elsewhere, detached::run_detached, stopping, table::ResumeClaim, unknown,
 };
 
 /// The longest time between two readings of the clock, which jumps when the downtime or the cluster time becomes known.
@@ -39,18 +39,28 @@ pub(super) enum RunLookup {
     Resuming,
 }
 
-impl Runs {
+/// Claims suspended runs, and makes them active again.
+pub(super) struct RunResumer {
+    pub(super) store: Arc<RunStore>,
+    pub(super) gate: Arc<DrainGate>,
+    pub(super) admission: Arc<RunAdmission>,
+    pub(super) executor: Arc<RunExecutor>,
+    pub(super) replayer: Arc<RunReplayer>,
+    pub(super) place: Arc<PlaceCheck>,
+}
+
+impl RunResumer {
     /// Returns an active run, and resumes it first if it is suspended.
-    pub(super) async fn get_or_resume(&self, run: RunId) -> Result<ActiveRun> {
+    pub(super) async fn get_or_resume(self: &Arc<Self>, run: RunId) -> Result<ActiveRun> {
         loop {
-            let mut changed = pin!(self.0.changed.notified());
+            let mut changed = pin!(self.store.changed.notified());
             changed.as_mut().enable();
             match self.lookup_or_claim(run)? {
                 RunLookup::Active(active) => return Ok(active),
                 RunLookup::Claimed(claim, token) => {
-                    let runs = self.clone();
+                    let resumer = Arc::clone(self);
                     return run_detached(async move {
-                        runs.resume(run, claim, None, runs.admission(run), token).await
+                        resumer.resume(run, claim, None, resumer.admission.admit(run), token).await
                     })
                     .await;
                 }
@@ -61,7 +71,7 @@ impl Runs {
 
     /// Looks up a run that has not ended. A suspended run is claimed for the caller.
     pub(super) fn lookup_or_claim(&self, run: RunId) -> Result<RunLookup> {
-        let mut state = self.0.state.locked();
+        let mut state = self.store.state.locked();
         let summary = state.table.get(run).ok_or_else(|| unknown(run))?;
         if summary.status.is_end() {
             let message = format!("run {run} has ended: it is {}", summary.status.as_str());
@@ -73,7 +83,7 @@ impl Runs {
         if let Some(host) = state.remote_owner.get(&run) {
             return Err(owned_elsewhere(run, host));
         }
-        let token = self.drain_guard(&state).ok_or_else(stopping)?;
+        let token = self.gate.enter(&state).ok_or_else(stopping)?;
         Ok(match state.table.claim(run) {
             Some(claim) => RunLookup::Claimed(claim, token),
             None => RunLookup::Resuming,
@@ -81,15 +91,15 @@ impl Runs {
     }
 
     /// Resumes runs when their timers fire, until `stop`.
-    pub(in crate::host) async fn run_timers(self, stop: CancellationToken) -> Result<()> {
+    pub(super) async fn run_timers(self: Arc<Self>, stop: CancellationToken) -> Result<()> {
         loop {
-            if self.is_draining() {
+            if self.gate.is_closed() {
                 stop.cancelled().await;
                 return Ok(());
             }
-            let next = self.0.state.locked().table.next_timer();
+            let next = self.store.state.locked().table.next_timer();
             let wait = match next {
-                Some((at, _)) => MAX_SLEEP.min(at.saturating_since(self.timer_now())),
+                Some((at, _)) => MAX_SLEEP.min(at.saturating_since(self.store.timer_now())),
                 None => IDLE_SLEEP,
             };
             if let (Some((_, run)), true) = (next, wait.is_zero()) {
@@ -101,23 +111,28 @@ impl Runs {
             }
             tokio::select! {
                 () = tokio::time::sleep(wait) => {}
-                () = self.0.timer.notified() => {}
+                () = self.store.timer.notified() => {}
                 () = stop.cancelled() => return Ok(()),
             }
         }
     }
 
+    /// Returns the next run of the backlog, unless the host is draining.
+    pub(super) fn next_in_backlog(&self) -> Option<RunId> {
+        self.store.state.locked().table.next_in_backlog().filter(|_| !self.gate.is_closed())
+    }
+
     /// Resumes a due run as soon as it gets a permit. The run holds `backlog_permit` until it ends.
     pub(super) async fn resume_due(&self, run: RunId, backlog_permit: Option<OwnedSemaphorePermit>) {
-        let run_permit = self.0.limiter.acquire(self.priority(run)).await;
+        let run_permit = self.admission.admit_due(run).await;
         let claimed = {
-            let mut state = self.0.state.locked();
-            self.drain_guard(&state).and_then(|token| Some((state.table.claim(run)?, token)))
+            let mut state = self.store.state.locked();
+            self.gate.enter(&state).and_then(|token| Some((state.table.claim(run)?, token)))
         };
         let Some((claim, token)) = claimed else { return };
         let permit = Box::new((run_permit, backlog_permit)) as Permit;
         let admission: BoxFuture<'static, Permit> = Box::pin(std::future::ready(permit));
-        match self.resume(run, claim, None, Ok(Some(admission)), token).await {
+        match self.resume(run, claim, None, Ok(admission), token).await {
             Err(error) if error.code() == TAKEN_OVER => {
                 tracing::debug!(%run, "another host resumed the run first");
             }
@@ -133,54 +148,43 @@ impl Runs {
         run: RunId,
         claim: ResumeClaim,
         signal: Option<(Text, Value)>,
-        admission: Result<Option<BoxFuture<'static, Permit>>>,
+        admission: Result<BoxFuture<'static, Permit>>,
         token: TaskTrackerToken,
     ) -> Result<ActiveRun> {
-        let resumed = match (&self.0.storage, admission) {
+        let resumed = match (&self.store.storage, admission) {
             (_, Err(error)) => Err(error),
             (None, _) => Err(unknown(run)),
             (Some(storage), Ok(admission)) => {
-                self.resume_from(
-                    storage,
-                    run,
-                    StartOptions { signal, admission, ..StartOptions::default() },
-                    token,
-                )
-                .await
+                let start = StartOptions { signal, admission: Some(admission), ..StartOptions::default() };
+                self.resume_from(storage, run, start, token).await
             }
         };
-        if let (Err(_), Some(storage)) = (&resumed, &self.0.storage) {
+        if let (Err(_), Some(storage)) = (&resumed, &self.store.storage) {
             storage.crashes.abandon(run);
         }
         if let Err(error) = &resumed
             && error.code() == TAKEN_OVER
         {
             // No refresh restores the timer of a run that this host still owns, which it does until a move succeeds.
-            let retry_at = Timestamp::from_unix_millis(self.timer_now().unix_millis() + MOVE_RETRY_DELAY_MS);
-            let until = claim.until.filter(|_| matches!(self.cluster().is_lost(run), Ok(false)));
-            self.return_to_suspended(run, until.map(|until| until.max(retry_at)));
-            self.cluster().request_refresh(run);
+            let retry_at =
+                Timestamp::from_unix_millis(self.store.timer_now().unix_millis() + MOVE_RETRY_DELAY_MS);
+            let until = claim.until.filter(|_| matches!(self.store.cluster().is_lost(run), Ok(false)));
+            self.store.return_to_suspended(run, until.map(|until| until.max(retry_at)));
+            self.store.cluster().request_refresh(run);
         } else if let Err(error) = &resumed {
-            let retry_at = Timestamp::from_unix_millis(self.timer_now().unix_millis() + RETRY_DELAY_MS);
+            let retry_at = Timestamp::from_unix_millis(self.store.timer_now().unix_millis() + RETRY_DELAY_MS);
             let until =
                 claim.until.filter(|_| error.retry() != Retry::Never).map(|until| until.max(retry_at));
-            self.return_to_suspended(run, until);
+            self.store.return_to_suspended(run, until);
             if error.retry() == Retry::Never {
-                self.cluster().release_incompatible(self, run).await;
+                self.store.cluster().release_incompatible(&self.store, run).await;
             }
             // A run with a timer is refreshed at its retry.
             if until.is_none() {
-                self.cluster().request_refresh(run);
+                self.store.cluster().request_refresh(run);
             }
         }
         resumed
-    }
-
-    /// Releases the claim on a run. The run is suspended again and resumes at `until`.
-    pub(super) fn return_to_suspended(&self, run: RunId, until: Option<Timestamp>) {
-        self.0.state.locked().table.set(run, RunStatus::Suspended, None, until);
-        self.0.changed.notify_waiters();
-        self.0.timer.notify_one();
     }
 
     async fn resume_from(
@@ -190,32 +194,21 @@ impl Runs {
         start: StartOptions,
         token: TaskTrackerToken,
     ) -> Result<ActiveRun> {
-        self.cluster().take_over(run).await?;
-        self.0.clock.wait_for_sync().await;
+        self.store.cluster().take_over(run).await?;
+        self.store.clock.wait_for_sync().await;
         // Count the attempt before the journal is loaded, because loading alone may exhaust the memory.
         storage.crashes.record_resume(run, storage.journal.tail(run).await?.wait.is_none())?;
         let journaled = storage.journal.load(run).await?;
-        let version = self.summary(run)?.version;
-        let workflow = self.workflow_of(&journaled, version).map_err(|error| document_error(&error))?;
-        self.check_place(&workflow)?;
-        self.0.state.locked().table.set(run, RunStatus::Running, None, None);
-        let prepared = self.0.runtime.prepare_resumed(&workflow, journaled, start).map_err(flatten_error)?;
-        let (active, future) = self.track(prepared, (&workflow, version), true, token);
+        let version = self.store.summary(run)?.version;
+        let workflow =
+            self.replayer.workflow_of(&journaled, version).map_err(|error| document_error(&error))?;
+        self.place.check_executor(&workflow)?;
+        self.store.state.locked().table.set(run, RunStatus::Running, None, None);
+        let prepared =
+            self.executor.runtime.prepare_resumed(&workflow, journaled, start).map_err(flatten_error)?;
+        let (active, future) = self.executor.track(prepared, (&workflow, version), true, token);
         future.spawn();
         Ok(active)
-    }
-
-    /// Returns the workflow of a run: the registered one if it is unchanged, otherwise one built from the run's
-    /// document.
-    pub(super) fn workflow_of(&self, journaled: &JournaledRun, version: u32) -> Result<Workflow> {
-        let registered = self.0.workflows.version(&journaled.document().name, version);
-        if let Ok(registered) = registered
-            && registered.workflow.document() == journaled.document()
-        {
-            return Ok(registered.workflow);
-        }
-        let built = WorkflowBuilder::from(journaled.document().clone()).build(self.0.workflows.registry());
-        built.map_err(Error::from)
     }
 }
 

@@ -1,12 +1,12 @@
 //! Enforces the retention limits of the journal, and deletes runs on request.
 
-use std::{pin::pin, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use kailash_core::{Error, ErrorKind, Result, RunId, exec::Timestamp, locks::MutexExt};
 use tokio_util::sync::CancellationToken;
 
-use super::{RunStorage, Runs, local_journal::LocalJournal};
+use super::{RunStorage, RunStore, local_journal::LocalJournal};
 use crate::host::{clock::RetentionCutoff, config::JournalSection};
 
 /// How often the retention limits are enforced.
@@ -26,25 +26,28 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-impl Runs {
+/// Keeps the journal within its limits.
+#[derive(Clone)]
+pub(super) struct RunRetention {
+    pub(super) store: Arc<RunStore>,
+}
+
+impl RunRetention {
     /// Deletes a run that has ended.
-    ///
-    /// # Errors
-    /// Kind `Missing` for an unknown run; kind `Conflict`, code `run.open`, for one that has not ended.
-    pub async fn delete(&self, run: RunId) -> Result<()> {
-        if self.is_in_cluster() && self.summary(run)?.ended.is_none() {
+    pub(super) async fn delete(&self, run: RunId) -> Result<()> {
+        if self.store.is_in_cluster() && self.store.summary(run)?.ended.is_none() {
             // Another host may have reported its end just now.
-            self.cluster().refresh_now(self, run).await?;
+            self.store.cluster().refresh_now(&self.store, run).await?;
         }
-        if self.summary(run)?.ended.is_none() {
+        if self.store.summary(run)?.ended.is_none() {
             let message = format!("run {run} has not ended");
             return Err(Error::new(ErrorKind::Conflict, "run.open", message).with_hint("cancel it first"));
         }
-        let is_keyed_result = self.0.state.locked().keyed_results.contains(&run);
-        if let Some(storage) = self.0.storage.as_ref().filter(|_| !is_keyed_result) {
+        let is_keyed_result = self.store.state.locked().keyed_results.contains(&run);
+        if let Some(storage) = self.store.storage.as_ref().filter(|_| !is_keyed_result) {
             storage.journal.prune(run).await?;
         }
-        let mut state = self.0.state.locked();
+        let mut state = self.store.state.locked();
         state.table.remove(run);
         state.keyed_results.remove(&run);
         state.recent_outcomes.retain(|outcome| outcome.run != run);
@@ -52,9 +55,9 @@ impl Runs {
     }
 
     /// Deletes runs that exceed the limits on age, count or size, until `stop`.
-    pub(in crate::host) async fn enforce_retention(self, stop: CancellationToken) -> Result<()> {
-        let Some(storage) = &self.0.storage else { return Ok(()) };
-        let interval = if self.is_in_cluster() { CLUSTER_SWEEP_INTERVAL } else { SWEEP_INTERVAL };
+    pub(super) async fn enforce_retention(self, stop: CancellationToken) -> Result<()> {
+        let Some(storage) = &self.store.storage else { return Ok(()) };
+        let interval = if self.store.is_in_cluster() { CLUSTER_SWEEP_INTERVAL } else { SWEEP_INTERVAL };
         loop {
             self.clear_stale_crashes();
             self.trim(storage).await;
@@ -74,7 +77,7 @@ impl Runs {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         loop {
-            let mut changed = pin!(self.0.changed.notified());
+            let mut changed = pin!(self.store.changed.notified());
             changed.as_mut().enable();
             if journal.is_nearly_full() {
                 return;
@@ -86,8 +89,8 @@ impl Runs {
     }
 
     /// Fails when the journal permanently stops accepting writes, because no run could end then.
-    pub(in crate::host) async fn watch_journal(self, stop: CancellationToken) -> Result<()> {
-        let Some(storage) = &self.0.storage else { return Ok(()) };
+    pub(super) async fn watch_journal(self, stop: CancellationToken) -> Result<()> {
+        let Some(storage) = &self.store.storage else { return Ok(()) };
         loop {
             if let Some(error) = storage.fatal_error() {
                 return Err(error);
@@ -100,7 +103,7 @@ impl Runs {
     }
 
     async fn trim(&self, storage: &RunStorage) {
-        if let Err(error) = self.cluster().trim(self, &storage.section).await {
+        if let Err(error) = self.store.cluster().trim(&self.store, &storage.section).await {
             tracing::warn!(%error, "cannot delete old runs in the cluster");
         }
         if let Some(journal) = storage.local()
@@ -113,7 +116,7 @@ impl Runs {
     async fn trim_local(&self, storage: &RunStorage, journal: &LocalJournal) -> Result<()> {
         let mut needs_space = journal.is_nearly_full();
         loop {
-            let (ended, count, retention) = self.ended_runs(&storage.section);
+            let (ended, count, retention) = ended_runs(&self.store, &storage.section);
             let mut runs = count.saturating_sub(storage.section.keep_runs);
             let mut bytes = if needs_space { journal.excess() } else { 0 };
             let mut to_delete = Vec::new();
@@ -146,13 +149,25 @@ impl Runs {
         }
     }
 
-    /// Returns the ended runs (oldest first), the total number of runs and the age cutoff.
-    pub(super) fn ended_runs(
-        &self,
-        section: &JournalSection,
-    ) -> (Vec<(RunId, Timestamp)>, usize, RetentionCutoff) {
-        let retention = self.0.clock.retention(DAY * section.keep_days);
-        let state = self.0.state.locked();
-        (state.table.ended().collect(), state.table.len(), retention)
+    /// Clears the crash counts of runs that ended outside this process: just before a crash, or on another host.
+    fn clear_stale_crashes(&self) {
+        let Some(storage) = &self.store.storage else { return };
+        for run in storage.crashes.runs() {
+            // The runs of a cluster are loaded one by one, so an unknown run may still exist.
+            if self.store.summary(run).map_or(!self.store.is_in_cluster(), |summary| summary.status.is_end())
+            {
+                storage.crashes.clear(run);
+            }
+        }
     }
+}
+
+/// Returns the ended runs (oldest first), the total number of runs and the age cutoff.
+pub(super) fn ended_runs(
+    store: &RunStore,
+    section: &JournalSection,
+) -> (Vec<(RunId, Timestamp)>, usize, RetentionCutoff) {
+    let retention = store.clock.retention(DAY * section.keep_days);
+    let state = store.state.locked();
+    (state.table.ended().collect(), state.table.len(), retention)
 }

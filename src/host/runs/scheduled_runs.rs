@@ -1,9 +1,9 @@
-//! Tracks the open runs of each schedule, so that a schedule can avoid overlapping runs.
+//! What a schedule checks before it submits a run: its open runs, its earlier keys, and where the run may execute.
 
-use kailash_core::{RunId, locks::MutexExt};
+use kailash_core::{Result, RunId, Workflow, locks::MutexExt};
 use kailash_runtime::Summary;
 
-use super::{RunOrigin, Runs, RunsState, SubmitKey, Submitter};
+use super::{RunOrigin, Runs, RunsState, SubmitKey, Submitter, cluster};
 
 /// The prefix of the route of a scheduled run.
 const ROUTE_PREFIX: &str = "schedule ";
@@ -39,17 +39,37 @@ impl RunsState {
 
 impl Runs {
     pub(in crate::host) fn add_scheduled(&self, name: &str, run: RunId) {
-        self.0.state.locked().add_scheduled(name, run);
+        self.0.store.state.locked().add_scheduled(name, run);
     }
 
     /// Returns a run of the schedule `name` that has not ended.
     pub(in crate::host) fn open_scheduled(&self, name: &str) -> Option<RunId> {
-        let state = self.0.state.locked();
+        let state = self.0.store.state.locked();
         state.runs_by_schedule.get(name)?.iter().copied().find(|run| state.table.is_open(*run))
     }
 
     /// Returns whether a run was submitted with `key`.
     pub(in crate::host) fn has_key(&self, key: SubmitKey) -> bool {
-        !matches!(self.0.state.locked().table.run_for_key(key), Ok(None))
+        !matches!(self.0.store.state.locked().table.run_for_key(key), Ok(None))
+    }
+
+    /// Returns whether the cluster stores the journals, so that every host tracks every run.
+    pub(in crate::host) fn is_in_cluster(&self) -> bool {
+        self.0.store.is_in_cluster()
+    }
+
+    /// Loads the current runs of the cluster, if it stores the journals.
+    pub(in crate::host) async fn discover_all(&self) -> Result<()> {
+        cluster::discover_all(&self.0.store).await
+    }
+
+    /// Checks that this host may execute every node of `workflow`.
+    pub(in crate::host) fn check_place(&self, workflow: &Workflow) -> Result<()> {
+        self.0.starter.place.check_executor(workflow)
+    }
+
+    /// Checks that the journal of a new run of `workflow` reaches no member outside its zones.
+    pub(in crate::host) fn check_journal_zones(&self, workflow: &Workflow) -> Result<()> {
+        self.0.starter.place.check_journal_zones(workflow)
     }
 }

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{ClusterStorage, errors::taken_over, owned_elsewhere, remote_runs::BATCH_DELAY};
 use crate::host::runs::{
-    RunOutcome, Runs,
+    DrainGate, PlaceCheck, RunOutcome, RunReplayer, RunResumer, RunStore,
     completion::{wait_for_outcome, wait_for_stop},
     resume::document_error,
     unknown,
@@ -30,13 +30,23 @@ const MAX_ATTEMPTS: u32 = 10;
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 const STALL_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-impl Runs {
+/// Both sides of the move of a run.
+#[derive(Clone)]
+pub(in crate::host) struct RunHandOver {
+    pub(in crate::host::runs) store: Arc<RunStore>,
+    pub(in crate::host::runs) gate: Arc<DrainGate>,
+    pub(in crate::host::runs) resumer: Arc<RunResumer>,
+    pub(in crate::host::runs) replayer: Arc<RunReplayer>,
+    pub(in crate::host::runs) place: Arc<PlaceCheck>,
+}
+
+impl RunHandOver {
     /// Returns whether this host drives a run that has not ended, or drove it last.
     ///
     /// # Errors
     /// Code `migration.journal` if this host has the run, but the cluster does not have its journal.
     pub(in crate::host) async fn can_hand_over(&self, run: RunId) -> Result<bool> {
-        if !self.is_in_cluster() && !self.0.state.locked().table.is_open(run) {
+        if !self.store.is_in_cluster() && !self.store.state.locked().table.is_open(run) {
             return Ok(false);
         }
         let cluster = self.shared_storage(run)?;
@@ -44,13 +54,13 @@ impl Runs {
         match cluster.journals.last_driver(run)? {
             Some(host) => Ok(host == cluster.journals.host() && !cluster.has_ended(run).await?),
             // Its first record is still in flight.
-            None => Ok(self.0.state.locked().active.contains_key(&run)),
+            None => Ok(self.store.state.locked().active.contains_key(&run)),
         }
     }
 
     /// Waits until the cluster has the records of a run so far.
     pub(in crate::host) async fn flush_journal(&self, run: RunId) {
-        let active = self.0.state.locked().active.get(&run).cloned();
+        let active = self.store.state.locked().active.get(&run).cloned();
         if let Some(active) = active
             && active.control.recorded().await.is_err()
         {
@@ -66,13 +76,13 @@ impl Runs {
         if cluster.has_ended(run).await? {
             return Ok(());
         }
-        self.discover(run).await?;
+        self.store.discover(run).await?;
         let journaled = cluster.journal.load(run).await?;
-        let workflow = self.workflow_of(&journaled, self.summary(run)?.version);
-        self.check_place(&workflow.map_err(|error| document_error(&error))?)
+        let workflow = self.replayer.workflow_of(&journaled, self.store.summary(run)?.version);
+        self.place.check_executor(&workflow.map_err(|error| document_error(&error))?)
     }
 
-    /// Suspends a run, and awaits `resume`, which must make the host `to` call [`Runs::accept_hand_over`]. Returns for how
+    /// Suspends a run, and awaits `resume`, which must make the host `to` call [`Self::accept_hand_over`]. Returns for how
     /// long a running run was stopping or stopped. A run that ends first stays here.
     pub(in crate::host) async fn hand_over(
         &self,
@@ -110,10 +120,10 @@ impl Runs {
     async fn suspend_for_move(&self, run: RunId, to: &Text) -> Result<Option<bool>> {
         let mut was_running = false;
         loop {
-            let mut changed = pin!(self.0.changed.notified());
+            let mut changed = pin!(self.store.changed.notified());
             changed.as_mut().enable();
             {
-                let mut state = self.0.state.locked();
+                let mut state = self.store.state.locked();
                 let status = state.table.get(run).map(|summary| summary.status);
                 if let Some(active) = state.active.get_mut(&run) {
                     active.control.suspend()?;
@@ -135,12 +145,12 @@ impl Runs {
         let cluster = self.shared_storage(run)?;
         let mut attempts = 0;
         loop {
-            self.cluster().refresh_now(self, run).await?;
+            self.store.cluster().refresh_now(&self.store, run).await?;
             if !cluster.journals.check_successor(run)? {
                 return Err(taken_over("the source no longer offers the run"));
             }
             attempts += 1;
-            match self.get_or_resume(run).await {
+            match self.resumer.get_or_resume(run).await {
                 Err(error) if error.code() == TAKEN_OVER && attempts < MAX_ATTEMPTS => {
                     sleep(BATCH_DELAY * attempts).await;
                 }
@@ -168,7 +178,7 @@ impl Runs {
 
     /// Withdraws the offer of a run, so that it resumes here unless the successor has it.
     pub(in crate::host) async fn cancel_hand_over(&self, run: RunId) -> Result<()> {
-        match self.cluster_storage() {
+        match self.store.cluster_storage() {
             Some(cluster) => cluster.journals.clear_successor(run).await,
             None => Ok(()),
         }
@@ -183,11 +193,11 @@ impl Runs {
         let run = suspended.run;
         let cluster = self.shared_storage(run)?;
         let mut last_running = Instant::now();
-        while !self.is_draining() && last_running.elapsed() < STALL_TIMEOUT {
-            let mut changed = pin!(self.0.changed.notified());
+        while !self.gate.is_closed() && last_running.elapsed() < STALL_TIMEOUT {
+            let mut changed = pin!(self.store.changed.notified());
             changed.as_mut().enable();
             let (status, active) = {
-                let state = self.0.state.locked();
+                let state = self.store.state.locked();
                 (state.table.get(run).ok_or_else(|| unknown(run))?.status, state.active.get(&run).cloned())
             };
             if let Some(active) = active {
@@ -199,16 +209,18 @@ impl Runs {
                 continue;
             }
             if status.is_end() {
-                return self.load_outcome(run).await;
+                return self.replayer.load_outcome(run).await;
             }
             match cluster.journal.tail(run).await?.wait {
                 // A run that was suspended on request is due at once.
-                Some(wait) if wait.until.is_some_and(|until| until <= self.timer_now()) => {}
+                Some(wait) if wait.until.is_some_and(|until| until <= self.store.timer_now()) => {}
                 Some(_) if status == RunStatus::Suspended => {
-                    let wait = self.waits_for(run).await?;
+                    let wait = self.store.waits_for(run).await?;
                     return Ok(Arc::new(RunOutcome { wait, ..RunOutcome::clone(&suspended) }));
                 }
-                None if self.is_remote(run) && cluster.journals.has_quorum() => last_running = Instant::now(),
+                None if self.store.is_remote(run) && cluster.journals.has_quorum() => {
+                    last_running = Instant::now();
+                }
                 _ => {}
             }
             timeout(STALL_POLL_INTERVAL, changed).await.ok();
@@ -217,7 +229,7 @@ impl Runs {
     }
 
     fn shared_storage(&self, run: RunId) -> Result<&ClusterStorage> {
-        self.cluster_storage().ok_or_else(|| {
+        self.store.cluster_storage().ok_or_else(|| {
             let message =
                 format!("run {run} cannot move: `journal.storage` is not \"cluster\" on both hosts");
             Error::invalid("migration.journal", message).with_hint(

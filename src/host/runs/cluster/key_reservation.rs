@@ -6,16 +6,21 @@ use kailash_core::{Error, ErrorKind, Result, Retry, RunId, locks::MutexExt};
 use kailash_runtime::task;
 
 use super::{ClusterStorage, remote_runs::BATCH_DELAY};
-use crate::host::runs::{Runs, SubmitKey, table::key_conflict};
+use crate::host::runs::{RunStore, RunsState, SubmitKey, table::key_conflict};
 
 /// How long a request waits for the first record of a run that has the same key.
 const FIRST_RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl ClusterStorage {
     /// Reserves an idempotency key for `run` in the cluster. Returns the run that already holds it, if any.
-    pub(super) async fn reserve(&self, runs: &Runs, run: RunId, key: SubmitKey) -> Result<Option<RunId>> {
-        runs.0.state.locked().reserving.insert(run);
-        if let Some(first) = runs.0.state.locked().table.run_for_key(key)? {
+    pub(super) async fn reserve(
+        &self,
+        store: &RunStore,
+        run: RunId,
+        key: SubmitKey,
+    ) -> Result<Option<RunId>> {
+        store.state.locked().reserving.insert(run);
+        if let Some(first) = store.state.locked().table.run_for_key(key)? {
             return Ok(Some(first));
         }
         let scope = format!("{:032x}", key.scope);
@@ -29,8 +34,8 @@ impl ClusterStorage {
         }
         // The host that holds the key may be about to start the run.
         let started = Instant::now();
-        while runs.summary(first).is_err() {
-            runs.discover(first).await?;
+        while store.summary(first).is_err() {
+            store.discover(first).await?;
             if started.elapsed() > FIRST_RECORD_TIMEOUT {
                 let message = format!("run {first} has this idempotency key and has not started yet");
                 return Err(
@@ -55,11 +60,10 @@ impl ClusterStorage {
     }
 }
 
-impl Runs {
+impl RunsState {
     /// Returns whether no task on this host is about to write the first record of a run.
     pub(super) fn will_never_start(&self, run: RunId) -> bool {
-        let state = self.0.state.locked();
-        let has_ended = state.table.get(run).is_none_or(|summary| summary.status.is_end());
-        has_ended && !state.active.contains_key(&run) && !state.reserving.contains(&run)
+        let has_ended = self.table.get(run).is_none_or(|summary| summary.status.is_end());
+        has_ended && !self.active.contains_key(&run) && !self.reserving.contains(&run)
     }
 }

@@ -1,7 +1,7 @@
 //! Runs whose journals are in the cluster: every host lists them, and one host at a time owns each.
 //!
 //! The code of a single host calls [`ClusterProtocol`], which is empty unless the cluster stores the journals. Two
-//! wrappers complete it: [`Runs::run_on_owner`] forwards a request, and [`Runs::adjust_for_takeover`] converts an outcome.
+//! wrappers complete it: [`run_on_owner`] forwards a request, and [`adjust_for_takeover`] converts an outcome.
 //!
 //! | File | Subject |
 //! |---|---|
@@ -23,14 +23,19 @@ mod remote_runs;
 mod retention;
 mod storage;
 
+use kailash_core::{Result, RunId, locks::MutexExt};
+
+pub(in crate::host) use self::hand_over::RunHandOver;
 use self::protocol::{ClusterProtocol, SingleHost};
 pub(super) use self::{
     errors::{NO_QUORUM, owned_elsewhere, owner_unreachable},
+    ownership::{adjust_for_takeover, run_on_owner},
+    remote_runs::{discover_all, watch_remote_runs},
     storage::ClusterStorage,
 };
-use super::Runs;
+use super::RunStore;
 
-impl Runs {
+impl RunStore {
     /// Returns the protocol between this host and the others.
     pub(super) fn cluster(&self) -> &dyn ClusterProtocol {
         match self.cluster_storage() {
@@ -40,11 +45,21 @@ impl Runs {
     }
 
     /// Returns whether the cluster stores the journals, so that every host tracks every run.
-    pub(in crate::host) fn is_in_cluster(&self) -> bool {
+    pub(super) fn is_in_cluster(&self) -> bool {
         self.cluster_storage().is_some()
     }
 
+    /// Loads a run that another host has just started, if it is not in the table yet.
+    pub(super) async fn discover(&self, run: RunId) -> Result<()> {
+        let Some(cluster) = self.cluster_storage() else { return Ok(()) };
+        if self.state.locked().table.get(run).is_some() {
+            return Ok(());
+        }
+        cluster.journals.catch_up().await?;
+        cluster.refresh(self, run, true).await
+    }
+
     fn cluster_storage(&self) -> Option<&ClusterStorage> {
-        self.0.storage.as_ref()?.cluster()
+        self.storage.as_ref()?.cluster()
     }
 }

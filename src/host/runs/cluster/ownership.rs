@@ -14,7 +14,7 @@ use super::{
     errors::{NO_QUORUM, no_quorum, owned_elsewhere, owner_unreachable, taken_over},
     remote_runs::{BATCH_DELAY, OWNER_GRACE_MS},
 };
-use crate::host::runs::{Runs, WeakRuns, outcome::OutcomeParts, stopping, unknown};
+use crate::host::runs::{RunStore, WeakRuns, outcome::OutcomeParts, stopping, unknown};
 
 /// How often a request follows a run that changes its owner.
 const MAX_REDIRECTS: u32 = 30;
@@ -62,10 +62,10 @@ impl ClusterStorage {
     }
 
     /// Gives up the ownership of a run that cannot resume here, and marks the run as incompatible.
-    pub(super) async fn release(&self, runs: &Runs, run: RunId) {
+    pub(super) async fn release(&self, store: &RunStore, run: RunId) {
         let release = async {
             let records = self.journals.status(run)?.map_or(0, |ownership| ownership.records);
-            runs.0.state.locked().incompatible.insert(run, records);
+            store.state.locked().incompatible.insert(run, records);
             self.journals.leave(run).await
         };
         if let Err(error) = release.await {
@@ -74,61 +74,63 @@ impl ClusterStorage {
     }
 }
 
-impl Runs {
-    /// Performs an operation on the owner of a run: calls `local`, or sends `request` to the owner. Returns `None` if
-    /// the remote owner performed it.
-    ///
-    /// # Errors
-    /// The error of the operation, local or remote.
-    pub(in crate::host::runs) async fn run_on_owner<T>(
-        &self,
-        run: RunId,
-        request: RunRequest,
-        local: impl Fn() -> BoxFuture<'static, Result<T>>,
-    ) -> Result<Option<T>> {
-        let mut redirects = 0;
-        loop {
-            let moved = match local().await {
-                Err(error) if error.code() == TAKEN_OVER => error,
-                result => return result.map(Some),
-            };
-            let Some(cluster) = self.cluster_storage() else { return Err(moved) };
-            if redirects == MAX_REDIRECTS {
-                return Err(owner_unreachable(format!(
-                    "run {run} is moving between hosts, and none drives it yet"
-                )));
-            }
-            match cluster.journals.relay(run, request.clone()).await {
-                Err(error) if error.code() == TAKEN_OVER => {}
-                response => return response.map(|()| None),
-            }
-            // The run is changing its owner.
-            redirects += 1;
-            self.cluster().refresh_now(self, run).await?;
-            tokio::time::sleep(BATCH_DELAY * redirects).await;
+/// Performs an operation on the owner of a run: calls `local`, or sends `request` to the owner. Returns `None` if
+/// the remote owner performed it.
+///
+/// # Errors
+/// The error of the operation, local or remote.
+pub(in crate::host::runs) async fn run_on_owner<T>(
+    store: &RunStore,
+    run: RunId,
+    request: RunRequest,
+    local: impl Fn() -> BoxFuture<'static, Result<T>>,
+) -> Result<Option<T>> {
+    let mut redirects = 0;
+    loop {
+        let moved = match local().await {
+            Err(error) if error.code() == TAKEN_OVER => error,
+            result => return result.map(Some),
+        };
+        let Some(cluster) = store.cluster_storage() else { return Err(moved) };
+        if redirects == MAX_REDIRECTS {
+            return Err(owner_unreachable(format!(
+                "run {run} is moving between hosts, and none drives it yet"
+            )));
         }
+        match cluster.journals.relay(run, request.clone()).await {
+            Err(error) if error.code() == TAKEN_OVER => {}
+            response => return response.map(|()| None),
+        }
+        // The run is changing its owner.
+        redirects += 1;
+        store.cluster().refresh_now(store, run).await?;
+        tokio::time::sleep(BATCH_DELAY * redirects).await;
     }
+}
 
-    /// Adjusts the local outcome of a run. A run that another host took over counts as suspended, not failed.
-    pub(in crate::host::runs) fn adjust_for_takeover(&self, run: RunId, parts: OutcomeParts) -> OutcomeParts {
-        let takeover = parts.error.as_ref().filter(|error| error.code() == TAKEN_OVER);
-        let Some(error) = takeover else { return parts };
-        tracing::warn!(%run, %error, "a run is left to the other hosts");
-        let empty = OutcomeParts { results: None, errors: Vec::new(), ..parts };
-        let is_journaled = self.cluster_storage().is_some_and(
-            |cluster| matches!(cluster.journals.status(run), Ok(Some(ownership)) if ownership.records > 0),
-        );
-        if is_journaled {
-            // If no other host takes it over, it resumes here.
-            let until = Timestamp::from_unix_millis(self.timer_now().unix_millis() + OWNER_GRACE_MS);
-            let wait = Some(ResumeCondition { until: Some(until), signals: Vec::new() });
-            return OutcomeParts { status: RunStatus::Suspended, error: None, wait, ..empty };
-        }
-        let message = "the cluster has not confirmed the run's journal: the run may resume on another host";
-        let error = Error::new(ErrorKind::Unavailable, NO_QUORUM, message);
-        let hint = "a request with an idempotency key can be repeated";
-        OutcomeParts { status: RunStatus::Failed, error: Some(error.with_hint(hint)), wait: None, ..empty }
+/// Adjusts the local outcome of a run. A run that another host took over counts as suspended, not failed.
+pub(in crate::host::runs) fn adjust_for_takeover(
+    store: &RunStore,
+    run: RunId,
+    parts: OutcomeParts,
+) -> OutcomeParts {
+    let takeover = parts.error.as_ref().filter(|error| error.code() == TAKEN_OVER);
+    let Some(error) = takeover else { return parts };
+    tracing::warn!(%run, %error, "a run is left to the other hosts");
+    let empty = OutcomeParts { results: None, errors: Vec::new(), ..parts };
+    let is_journaled = store.cluster_storage().is_some_and(
+        |cluster| matches!(cluster.journals.status(run), Ok(Some(ownership)) if ownership.records > 0),
+    );
+    if is_journaled {
+        // If no other host takes it over, it resumes here.
+        let until = Timestamp::from_unix_millis(store.timer_now().unix_millis() + OWNER_GRACE_MS);
+        let wait = Some(ResumeCondition { until: Some(until), signals: Vec::new() });
+        return OutcomeParts { status: RunStatus::Suspended, error: None, wait, ..empty };
     }
+    let message = "the cluster has not confirmed the run's journal: the run may resume on another host";
+    let error = Error::new(ErrorKind::Unavailable, NO_QUORUM, message);
+    let hint = "a request with an idempotency key can be repeated";
+    OutcomeParts { status: RunStatus::Failed, error: Some(error.with_hint(hint)), wait: None, ..empty }
 }
 
 impl RunDriver for WeakRuns {
@@ -140,12 +142,14 @@ impl RunDriver for WeakRuns {
             // yet.
             runs.discover(run).await?;
             // Never forward again: the requesting host looks up the owner itself.
-            if runs.is_remote(run) {
+            if runs.0.store.is_remote(run) {
                 return Err(taken_over("another host now drives the run"));
             }
             match request {
-                RunRequest::Signal { name, value } => runs.signal_locally(run, name, value.value()?).await,
-                RunRequest::Cancel => runs.cancel_locally(run).await.map(drop),
+                RunRequest::Signal { name, value } => {
+                    runs.0.signals.signal_locally(run, name, value.value()?).await
+                }
+                RunRequest::Cancel => runs.0.canceller.cancel_locally(run).await.map(drop),
             }
         })
     }

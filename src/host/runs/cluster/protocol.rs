@@ -7,7 +7,7 @@ use kailash_core::{Result, RunId, node::BoxFuture};
 
 use crate::host::{
     config::JournalSection,
-    runs::{Runs, SubmitKey},
+    runs::{RunStore, SubmitKey},
 };
 
 /// The result of a step. Only a step that may wait allocates, so a single host never does.
@@ -23,7 +23,7 @@ pub(super) fn boxed<'a, T>(future: impl Future<Output = T> + Send + 'a) -> Proto
 
 /// Coordinates the runs of this host with the other hosts. The default methods are those of a [`SingleHost`].
 ///
-/// A method that receives the [`Runs`] may lock their state, so the caller must not hold that lock.
+/// A method that receives the [`RunStore`] may lock its state, so the caller must not hold that lock.
 pub(in crate::host::runs) trait ClusterProtocol: Sync {
     /// Rejects a new run that cannot be journaled now. Without a quorum, it first waits for one.
     ///
@@ -41,7 +41,7 @@ pub(in crate::host::runs) trait ClusterProtocol: Sync {
     /// quorum.
     fn reserve_key<'a>(
         &'a self,
-        _runs: &'a Runs,
+        _store: &'a RunStore,
         _run: RunId,
         _key: SubmitKey,
     ) -> ProtocolFuture<'a, Result<Option<RunId>>> {
@@ -49,7 +49,7 @@ pub(in crate::host::runs) trait ClusterProtocol: Sync {
     }
 
     /// Completes [`Self::reserve_key`]. Releases the key unless the run has started.
-    fn end_reservation(&self, _runs: &Runs, _run: RunId, _has_started: bool) {}
+    fn end_reservation(&self, _store: &RunStore, _run: RunId, _has_started: bool) {}
 
     /// Makes this host the owner of a run, before it resumes the run or writes to its journal.
     ///
@@ -67,7 +67,7 @@ pub(in crate::host::runs) trait ClusterProtocol: Sync {
 
     /// Releases a run that cannot resume here. Other hosts may run another release, or have the resources that it
     /// needs.
-    fn release_incompatible<'a>(&'a self, _runs: &'a Runs, _run: RunId) -> ProtocolFuture<'a, ()> {
+    fn release_incompatible<'a>(&'a self, _store: &'a RunStore, _run: RunId) -> ProtocolFuture<'a, ()> {
         ready(())
     }
 
@@ -78,12 +78,16 @@ pub(in crate::host::runs) trait ClusterProtocol: Sync {
     ///
     /// # Errors
     /// Kind `Unavailable` without a quorum; damaged storage.
-    fn refresh_now<'a>(&'a self, _runs: &'a Runs, _run: RunId) -> ProtocolFuture<'a, Result<()>> {
+    fn refresh_now<'a>(&'a self, _store: &'a RunStore, _run: RunId) -> ProtocolFuture<'a, Result<()>> {
         ready(Ok(()))
     }
 
     /// Deletes the runs in the cluster that exceed the retention limits. Only the leader does so.
-    fn trim<'a>(&'a self, _runs: &'a Runs, _section: &'a JournalSection) -> ProtocolFuture<'a, Result<()>> {
+    fn trim<'a>(
+        &'a self,
+        _store: &'a RunStore,
+        _section: &'a JournalSection,
+    ) -> ProtocolFuture<'a, Result<()>> {
         ready(Ok(()))
     }
 }

@@ -15,11 +15,11 @@ use std::{
 };
 
 use kailash_core::{Result, Retry, RunId, RunStatus, Text, exec::Timestamp, locks::MutexExt};
-use kailash_edge::coordination::{ChangedRuns, Coordinator, Journals, RunOwner};
+use kailash_edge::coordination::{ChangedRuns, Coordinator, Journals, RunDriver, RunOwner};
 use tokio_util::sync::CancellationToken;
 
 use super::{ClusterStorage, errors::taken_over};
-use crate::host::runs::{RunSummary, Runs, recovery::to_run_summary};
+use crate::host::runs::{RunStore, RunSummary, RunsState, recovery::to_run_summary};
 
 /// How long changes accumulate between two refreshes, and the maximum time without a refresh.
 pub(super) const BATCH_DELAY: Duration = Duration::from_millis(5);
@@ -70,166 +70,147 @@ fn remote_view(
     RemoteRunView { status, until, owner }
 }
 
-impl Runs {
-    /// Tracks the runs of the other hosts, until `stop`.
-    pub(in crate::host) async fn watch_remote_runs(
-        self,
-        coordinator: Option<Coordinator>,
-        stop: CancellationToken,
-    ) -> Result<()> {
-        let Some(cluster) = self.cluster_storage() else {
-            // This host may have stored its journals in the cluster before its restart.
-            if let Some(coordinator) = coordinator {
-                let warn_if_leader = async {
-                    Journals::release_stale_lease(&coordinator).await;
-                    Journals::wait_until_leading_drivers(&coordinator).await?;
-                    tracing::warn!(
-                        "this leader does not store its journals in the cluster, so old runs there are not deleted; give \
+/// Tracks the runs of the other hosts, until `stop`. `driver` serves their requests.
+pub(in crate::host::runs) async fn watch_remote_runs(
+    store: Arc<RunStore>,
+    driver: Arc<dyn RunDriver>,
+    coordinator: Option<Coordinator>,
+    stop: CancellationToken,
+) -> Result<()> {
+    let Some(cluster) = store.cluster_storage() else {
+        // This host may have stored its journals in the cluster before its restart.
+        if let Some(coordinator) = coordinator {
+            let warn_if_leader = async {
+                Journals::release_stale_lease(&coordinator).await;
+                Journals::wait_until_leading_drivers(&coordinator).await?;
+                tracing::warn!(
+                    "this leader does not store its journals in the cluster, so old runs there are not deleted; give \
                          all hosts the same `journal.storage`"
-                    );
-                    Ok(())
-                };
-                return stop.run_until_cancelled(warn_if_leader).await.unwrap_or(Ok(()));
-            }
-            return Ok(());
-        };
-        let journals = &cluster.journals;
-        journals.serve(Arc::new(self.downgrade()));
-        // Catch up on the changes from before this task started.
-        let mut missed = cluster.refresh_changed(&self, ChangedRuns::all()).await;
-        let mut last_quorum = Instant::now();
-        loop {
-            let changed = tokio::select! {
-                changed = journals.changed() => changed?,
-                () = tokio::time::sleep(POLL_INTERVAL) => ChangedRuns::default(),
-                () = stop.cancelled() => {
-                    // Release the lease, so that the other hosts need not wait until this host is declared dead.
-                    if tokio::time::timeout(LEASE_RELEASE_TIMEOUT, journals.release_lease()).await.is_err() {
-                        tracing::debug!("cannot release the lease of this host's runs; it expires");
-                    }
-                    return Ok(());
-                }
+                );
+                Ok(())
             };
-            if journals.has_quorum() {
-                last_quorum = Instant::now();
-                // The next iteration retries.
-                if let Err(error) = journals.ensure_lease().await {
-                    tracing::debug!(%error, "this host cannot drive runs yet");
+            return stop.run_until_cancelled(warn_if_leader).await.unwrap_or(Ok(()));
+        }
+        return Ok(());
+    };
+    let journals = &cluster.journals;
+    journals.serve(driver);
+    // Catch up on the changes from before this task started.
+    let mut missed = cluster.refresh_changed(&store, ChangedRuns::all()).await;
+    let mut last_quorum = Instant::now();
+    loop {
+        let changed = tokio::select! {
+            changed = journals.changed() => changed?,
+            () = tokio::time::sleep(POLL_INTERVAL) => ChangedRuns::default(),
+            () = stop.cancelled() => {
+                // Release the lease, so that the other hosts need not wait until this host is declared dead.
+                if tokio::time::timeout(LEASE_RELEASE_TIMEOUT, journals.release_lease()).await.is_err() {
+                    tracing::debug!("cannot release the lease of this host's runs; it expires");
                 }
-            } else if last_quorum.elapsed() > QUORUM_LOSS_TIMEOUT {
-                last_quorum = Instant::now();
-                self.abandon_active_runs();
-                journals.discard_lease();
+                return Ok(());
             }
-            missed = cluster.refresh_changed(&self, missed.and(changed)).await;
-            tokio::time::sleep(BATCH_DELAY).await;
+        };
+        if journals.has_quorum() {
+            last_quorum = Instant::now();
+            // The next iteration retries.
+            if let Err(error) = journals.ensure_lease().await {
+                tracing::debug!(%error, "this host cannot drive runs yet");
+            }
+        } else if last_quorum.elapsed() > QUORUM_LOSS_TIMEOUT {
+            last_quorum = Instant::now();
+            abandon_active_runs(&store);
+            journals.discard_lease();
         }
+        missed = cluster.refresh_changed(&store, missed.and(changed)).await;
+        tokio::time::sleep(BATCH_DELAY).await;
     }
+}
 
-    /// Abandons all active runs, because they cannot be journaled. They resume on a host that has a quorum.
-    fn abandon_active_runs(&self) {
-        let active: Vec<_> =
-            self.0.state.locked().active.values().map(|active| active.control.clone()).collect();
-        if active.is_empty() {
-            return;
-        }
-        let message = "quorum lost: the run resumes on another host, or here when the quorum returns";
-        tracing::error!(count = active.len(), "quorum lost: abandoning the active runs");
-        for control in active {
-            control.give_up(taken_over(message));
-        }
+/// Abandons all active runs, because they cannot be journaled. They resume on a host that has a quorum.
+fn abandon_active_runs(store: &RunStore) {
+    let active: Vec<_> = store.state.locked().active.values().map(|active| active.control.clone()).collect();
+    if active.is_empty() {
+        return;
     }
+    let message = "quorum lost: the run resumes on another host, or here when the quorum returns";
+    tracing::error!(count = active.len(), "quorum lost: abandoning the active runs");
+    for control in active {
+        control.give_up(taken_over(message));
+    }
+}
 
+/// Loads the current runs of the cluster, if it stores the journals.
+///
+/// # Errors
+/// Kind `Unavailable` without a quorum; damaged storage.
+pub(in crate::host::runs) async fn discover_all(store: &RunStore) -> Result<()> {
+    let Some(cluster) = store.cluster_storage() else { return Ok(()) };
+    cluster.journals.catch_up().await?;
+    let runs = cluster.all_run_ids(store).await?;
+    for page in runs.chunks(PAGE_SIZE) {
+        for &run in page {
+            if store.summary(run).is_err()
+                && let Err(error) = cluster.refresh(store, run, true).await
+            {
+                tracing::debug!(%run, %error, "cannot read the journal of a run");
+            }
+        }
+        tokio::task::yield_now().await;
+    }
+    Ok(())
+}
+
+impl RunsState {
     /// Returns whether another host has driven the run since the last refresh.
     fn has_run_elsewhere(&self, run: RunId, records: u64) -> bool {
-        let state = self.0.state.locked();
-        state.remote_owner.contains_key(&run)
-            || state.incompatible.get(&run).is_some_and(|before| *before != records)
+        self.remote_owner.contains_key(&run)
+            || self.incompatible.get(&run).is_some_and(|before| *before != records)
     }
 
-    /// Stores the view of a run in the table. `new_entry` is set for a run that was not in the table.
+    /// Stores the view of a run in the table. `new_entry` is set for a run that was not in the table. Returns whether
+    /// the run needs another refresh.
     fn update_remote(
-        &self,
+        &mut self,
         run: RunId,
         new_entry: Option<RunSummary>,
         (records, ended): (u64, Option<Timestamp>),
         view: RemoteRunView,
-    ) {
+    ) -> bool {
         let RemoteRunView { status, until, owner } = view;
-        let mut state = self.0.state.locked();
-        let current = state.table.get(run).map(|entry| entry.status);
+        let current = self.table.get(run).map(|entry| entry.status);
         // A pending run is being resumed here, and the resuming task triggers another refresh.
-        if state.active.contains_key(&run) || current == Some(RunStatus::Pending) {
-            return;
+        if self.active.contains_key(&run) || current == Some(RunStatus::Pending) {
+            return false;
         }
         if current.is_some() == new_entry.is_some() {
             // Another task has just added the run, perhaps from an older state.
-            drop(state);
-            return self.cluster().request_refresh(run);
+            return true;
         }
         // A run that has since progressed on another host may be resumable here too.
-        let is_incompatible = state.incompatible.get(&run) == Some(&records);
+        let is_incompatible = self.incompatible.get(&run) == Some(&records);
         if !is_incompatible {
-            state.incompatible.remove(&run);
+            self.incompatible.remove(&run);
         }
         let until = until.filter(|_| !is_incompatible);
         match new_entry {
-            None => state.table.set(run, status, ended, until),
-            Some(entry) => state.table.insert(run, RunSummary { status, until, ended, ..entry }),
+            None => self.table.set(run, status, ended, until),
+            Some(entry) => self.table.insert(run, RunSummary { status, until, ended, ..entry }),
         }
         match owner {
-            Some(host) => drop(state.remote_owner.insert(run, host)),
-            None => drop(state.remote_owner.remove(&run)),
+            Some(host) => drop(self.remote_owner.insert(run, host)),
+            None => drop(self.remote_owner.remove(&run)),
         }
-    }
-
-    /// Returns whether another host is driving a run.
-    pub(in crate::host::runs) fn is_remote(&self, run: RunId) -> bool {
-        self.0.state.locked().remote_owner.contains_key(&run)
-    }
-
-    /// Loads a run that another host has just started, if it is not in the table yet.
-    ///
-    /// # Errors
-    /// Kind `Unavailable`, code `coordinate.no_quorum`, in which case the run may exist; damaged storage.
-    pub async fn discover(&self, run: RunId) -> Result<()> {
-        let Some(cluster) = self.cluster_storage() else { return Ok(()) };
-        if self.0.state.locked().table.get(run).is_some() {
-            return Ok(());
-        }
-        cluster.journals.catch_up().await?;
-        cluster.refresh(self, run, true).await
-    }
-
-    /// Loads the current runs of the cluster, if it stores the journals.
-    ///
-    /// # Errors
-    /// Kind `Unavailable` without a quorum; damaged storage.
-    pub(in crate::host) async fn discover_all(&self) -> Result<()> {
-        let Some(cluster) = self.cluster_storage() else { return Ok(()) };
-        cluster.journals.catch_up().await?;
-        let runs = cluster.all_run_ids(self).await?;
-        for page in runs.chunks(PAGE_SIZE) {
-            for &run in page {
-                if self.summary(run).is_err()
-                    && let Err(error) = cluster.refresh(self, run, true).await
-                {
-                    tracing::debug!(%run, %error, "cannot read the journal of a run");
-                }
-            }
-            tokio::task::yield_now().await;
-        }
-        Ok(())
+        false
     }
 }
 
 impl ClusterStorage {
     /// Refreshes the changed runs. Returns those that could not be read, for a retry.
-    async fn refresh_changed(&self, runs: &Runs, changed: ChangedRuns) -> ChangedRuns {
+    async fn refresh_changed(&self, store: &RunStore, changed: ChangedRuns) -> ChangedRuns {
         let mut missed = ChangedRuns::default();
         let mut pending = changed.runs;
         if changed.all {
-            match self.all_run_ids(runs).await {
+            match self.all_run_ids(store).await {
                 Ok(all) => pending.extend(all),
                 Err(error) => {
                     tracing::error!(%error, "cannot read the journals of the cluster");
@@ -238,11 +219,11 @@ impl ClusterStorage {
             }
         }
         if changed.drivers {
-            let state = runs.0.state.locked();
+            let state = store.state.locked();
             pending.extend(state.remote_owner.keys().chain(state.active.keys()));
         }
         while let Some(run) = pending.pop_first() {
-            if let Err(error) = self.refresh(runs, run, false).await {
+            if let Err(error) = self.refresh(store, run, false).await {
                 tracing::error!(%run, %error, "cannot read the journal of a run");
                 if error.retry() != Retry::Never {
                     // The remaining runs would fail too.
@@ -253,14 +234,14 @@ impl ClusterStorage {
             }
             tokio::task::yield_now().await;
         }
-        runs.0.changed.notify_waiters();
-        runs.0.timer.notify_one();
+        store.changed.notify_waiters();
+        store.timer.notify_one();
         missed
     }
 
     /// Returns the ids of all runs in the journals and in the local table.
-    async fn all_run_ids(&self, runs: &Runs) -> Result<Vec<RunId>> {
-        let mut all = runs.0.state.locked().table.runs();
+    async fn all_run_ids(&self, store: &RunStore) -> Result<Vec<RunId>> {
+        let mut all = store.state.locked().table.runs();
         let mut last = None;
         loop {
             let page = self.journal.runs(last, PAGE_SIZE).await?;
@@ -272,13 +253,13 @@ impl ClusterStorage {
 
     /// Refreshes the local state of a run from the cluster. With `only_new`, runs that are already in the table stay
     /// unchanged.
-    pub(super) async fn refresh(&self, runs: &Runs, run: RunId, only_new: bool) -> Result<()> {
+    pub(super) async fn refresh(&self, store: &RunStore, run: RunId, only_new: bool) -> Result<()> {
         let ownership = self.journals.status(run)?;
-        let active = runs.0.state.locked().active.get(&run).map(|active| active.control.clone());
+        let active = store.state.locked().active.get(&run).map(|active| active.control.clone());
         let (owner, active) = match (ownership, active) {
             // The run is about to start, on this host or another.
             (Some(ownership), _) if ownership.records == 0 => {
-                if ownership.driver == RunOwner::Here && runs.will_never_start(run) {
+                if ownership.driver == RunOwner::Here && store.state.locked().will_never_start(run) {
                     self.release_key(run);
                 }
                 return Ok(());
@@ -290,7 +271,7 @@ impl ClusterStorage {
                 if self.journals.status(run)?.is_some() {
                     return Ok(());
                 }
-                let mut state = runs.0.state.locked();
+                let mut state = store.state.locked();
                 // A run that is about to start here has no journal yet.
                 if state.table.get(run).is_some_and(|entry| entry.status != RunStatus::Pending) && !only_new {
                     state.table.remove(run);
@@ -303,7 +284,7 @@ impl ClusterStorage {
         };
         let is_local = owner == RunOwner::Here;
         if is_local {
-            let mut state = runs.0.state.locked();
+            let mut state = store.state.locked();
             state.remote_owner.remove(&run);
             // A failure or a cancellation may have been reported before the journal recorded the end.
             let may_differ = |status: RunStatus| status.is_end() && status != RunStatus::Completed;
@@ -316,16 +297,16 @@ impl ClusterStorage {
             return Ok(());
         }
         // The immutable fields are read only once.
-        let is_new = match runs.0.state.locked().table.get(run) {
+        let is_new = match store.state.locked().table.get(run) {
             Some(_) if only_new => return Ok(()),
             entry => entry.is_none(),
         };
         let summary = if is_new { Some(self.journal.summary(run).await?) } else { None };
-        let new_entry = summary.as_ref().map(|summary| to_run_summary(summary, runs.timer_now()));
+        let new_entry = summary.as_ref().map(|summary| to_run_summary(summary, store.timer_now()));
         let tail = self.journal.tail(run).await?;
         if tail.wait.is_some()
-            && runs.has_run_elsewhere(run, tail.records)
-            && let Some(storage) = &runs.0.storage
+            && store.state.locked().has_run_elsewhere(run, tail.records)
+            && let Some(storage) = &store.storage
         {
             storage.crashes.clear(run);
         }
@@ -335,10 +316,14 @@ impl ClusterStorage {
         }
         let until = tail.wait.as_ref().and_then(|wait| wait.until);
         let view =
-            remote_view(tail.status(), until, owner, runs.timer_now(), self.journals.jitter_millis(run));
-        runs.update_remote(run, new_entry, (tail.records, tail.end.map(|end| end.at)), view);
+            remote_view(tail.status(), until, owner, store.timer_now(), self.journals.jitter_millis(run));
+        let ended = tail.end.map(|end| end.at);
+        let is_stale = store.state.locked().update_remote(run, new_entry, (tail.records, ended), view);
+        if is_stale {
+            self.journals.touch(run);
+        }
         if let Some(summary) = &summary {
-            runs.0.state.locked().track_journaled(summary);
+            store.state.locked().track_journaled(summary);
         }
         Ok(())
     }
@@ -349,16 +334,10 @@ mod tests {
     use kailash_core::exec::Priority;
 
     use super::*;
-    use crate::host::{Host, config::Layers};
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn an_incompatible_run_is_retried_only_when_its_journal_has_grown() {
-        let folder = tempfile::tempdir().unwrap();
-        let data = format!("host.data={}", folder.path().join("data").display());
-        let config =
-            Layers::new().settings([data.as_str(), "journal.enabled=false"]).unwrap().config().unwrap();
-        let host = Host::start(config).await.unwrap();
-        let runs = host.runs.clone();
+    #[test]
+    fn an_incompatible_run_is_retried_only_when_its_journal_has_grown() {
+        let mut state = RunsState::default();
         let run = RunId::generate();
         let at = Timestamp::from_unix_millis;
         let status = RunStatus::Suspended;
@@ -375,17 +354,15 @@ mod tests {
             until: None,
             key: None,
         };
-        runs.0.state.locked().table.insert(run, summary);
-        runs.0.state.locked().incompatible.insert(run, 3);
+        state.table.insert(run, summary);
+        state.incompatible.insert(run, 3);
         // Another host tries to resume the run and fails too.
         let attempt = RemoteRunView { status: RunStatus::Running, until: None, owner: Some("edge-2".into()) };
-        runs.update_remote(run, None, (3, None), attempt);
-        runs.update_remote(run, None, (3, None), RemoteRunView { status, until, owner: None });
-        assert_eq!(runs.summary(run).unwrap().until, None, "the run does not bounce between hosts");
-        runs.update_remote(run, None, (4, None), RemoteRunView { status, until, owner: None });
-        assert_eq!(runs.summary(run).unwrap().until, until);
-        host.shutdown().await;
-        host.stop().await;
+        state.update_remote(run, None, (3, None), attempt);
+        state.update_remote(run, None, (3, None), RemoteRunView { status, until, owner: None });
+        assert_eq!(state.table.get(run).unwrap().until, None, "the run does not bounce between hosts");
+        state.update_remote(run, None, (4, None), RemoteRunView { status, until, owner: None });
+        assert_eq!(state.table.get(run).unwrap().until, until);
     }
 
     #[test]

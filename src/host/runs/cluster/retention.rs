@@ -3,7 +3,10 @@
 use kailash_core::Result;
 
 use super::ClusterStorage;
-use crate::host::{config::JournalSection, runs::Runs};
+use crate::host::{
+    config::JournalSection,
+    runs::{RunStore, retention::ended_runs},
+};
 
 /// The fraction of `journal.cluster_bytes` above which ended runs are deleted.
 const TRIM_THRESHOLD: (u64, u64) = (3, 4);
@@ -14,9 +17,9 @@ const DELETE_BATCH_SIZE: usize = 256;
 impl ClusterStorage {
     /// Deletes runs of the cluster in batches, because each batch needs a quorum write. The hosts see the deletions
     /// like any other change.
-    pub(super) async fn delete_old_runs(&self, runs: &Runs, section: &JournalSection) -> Result<()> {
+    pub(super) async fn delete_old_runs(&self, store: &RunStore, section: &JournalSection) -> Result<()> {
         self.journals.remove_orphans().await?;
-        let (ended, count, retention) = runs.ended_runs(section);
+        let (ended, count, retention) = ended_runs(store, section);
         let mut surplus = count.saturating_sub(section.keep_runs);
         let (numerator, denominator) = TRIM_THRESHOLD;
         let mut bytes =

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::host::{
     config::JournalSection,
-    runs::{Runs, SubmitKey},
+    runs::{RunStore, SubmitKey},
 };
 
 /// The journals of all hosts.
@@ -56,15 +56,15 @@ impl ClusterProtocol for ClusterStorage {
 
     fn reserve_key<'a>(
         &'a self,
-        runs: &'a Runs,
+        store: &'a RunStore,
         run: RunId,
         key: SubmitKey,
     ) -> ProtocolFuture<'a, Result<Option<RunId>>> {
-        boxed(self.reserve(runs, run, key))
+        boxed(self.reserve(store, run, key))
     }
 
-    fn end_reservation(&self, runs: &Runs, run: RunId, has_started: bool) {
-        runs.0.state.locked().reserving.remove(&run);
+    fn end_reservation(&self, store: &RunStore, run: RunId, has_started: bool) {
+        store.state.locked().reserving.remove(&run);
         if !has_started {
             self.release_key(run);
         }
@@ -78,22 +78,26 @@ impl ClusterProtocol for ClusterStorage {
         Ok(self.journals.status(run)?.is_some_and(|ownership| ownership.driver != RunOwner::Here))
     }
 
-    fn release_incompatible<'a>(&'a self, runs: &'a Runs, run: RunId) -> ProtocolFuture<'a, ()> {
-        boxed(self.release(runs, run))
+    fn release_incompatible<'a>(&'a self, store: &'a RunStore, run: RunId) -> ProtocolFuture<'a, ()> {
+        boxed(self.release(store, run))
     }
 
     fn request_refresh(&self, run: RunId) {
         self.journals.touch(run);
     }
 
-    fn refresh_now<'a>(&'a self, runs: &'a Runs, run: RunId) -> ProtocolFuture<'a, Result<()>> {
+    fn refresh_now<'a>(&'a self, store: &'a RunStore, run: RunId) -> ProtocolFuture<'a, Result<()>> {
         boxed(async move {
             self.journals.catch_up().await?;
-            self.refresh(runs, run, false).await
+            self.refresh(store, run, false).await
         })
     }
 
-    fn trim<'a>(&'a self, runs: &'a Runs, section: &'a JournalSection) -> ProtocolFuture<'a, Result<()>> {
-        if self.journals.is_leader() { boxed(self.delete_old_runs(runs, section)) } else { ready(Ok(())) }
+    fn trim<'a>(
+        &'a self,
+        store: &'a RunStore,
+        section: &'a JournalSection,
+    ) -> ProtocolFuture<'a, Result<()>> {
+        if self.journals.is_leader() { boxed(self.delete_old_runs(store, section)) } else { ready(Ok(())) }
     }
 }
