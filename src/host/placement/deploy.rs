@@ -8,7 +8,7 @@ use std::{
 
 use futures_util::future::join_all;
 use kailash_core::{
-    Error, ErrorKind, Map, Result, Retry, RunId, Text, Workflow,
+    Error, ErrorKind, Map, Result, Retry, RunId, Text, Value, Workflow,
     format::write,
     nearest,
     workflow::{Dialect, PlaceRules, PlaceSection, validate_place},
@@ -192,6 +192,7 @@ async fn flow_spec(
     parameters: Map,
     overrides: &PlaceSection,
 ) -> Result<FlowSpec> {
+    parameters.values().try_for_each(Value::check_no_json_tags).map_err(|error| error.at("parameters"))?;
     let parts = parts_of(workflow, overrides)?;
     let document = write(workflow.document(), Dialect::Own)?;
     let builder = Arc::clone(builder);
