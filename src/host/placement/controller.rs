@@ -42,7 +42,7 @@ pub(super) async fn run_controller(
             measured = Some(Instant::now());
         }
         let view = Arc::clone(&views.borrow_and_update());
-        if is_leader && !view.has_unreadable_flows {
+        if is_leader {
             let mut view = ClusterView::clone(&view);
             for (id, host) in &mut view.hosts {
                 host.load = loads.get(id).cloned().unwrap_or_default();

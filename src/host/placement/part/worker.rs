@@ -98,7 +98,7 @@ impl PartWorker {
             let view = Arc::clone(&views.borrow_and_update());
             let (Some(flow), Some(stored)) = (view.flow_of(&self.part.id), view.parts.get(&self.part.id))
             else {
-                if !view.has_unreadable_flows {
+                if !view.is_unreadable(&self.part.id) {
                     break;
                 }
                 // The part may still exist, so its copy stays.
