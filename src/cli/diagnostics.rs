@@ -11,7 +11,11 @@
 
 use std::io::{self, Write};
 
-use kailash_core::{format::Position, secrets::mask_line, validate::Issue};
+use kailash_core::{
+    format::Position,
+    secrets::{is_request_part, mask_line},
+    validate::Issue,
+};
 
 use super::{
     refusal::Refusal,
@@ -59,6 +63,12 @@ fn is_param_issue(issue: &Issue) -> bool {
     issue.code.starts_with("param.")
 }
 
+/// An excerpt cannot mask such a secret: the body has a syntax of its own, and may span lines.
+fn is_secret_in_body(issue: &Issue) -> bool {
+    let field = issue.place.as_deref().and_then(|place| place.rsplit('.').next()?.split('[').next());
+    issue.code == "config.secret" && field.is_some_and(is_request_part)
+}
+
 fn print_issue(out: &mut impl Write, issue: &Issue, refusal: &Refusal, paint: TermPainter) -> io::Result<()> {
     let code = &issue.code;
     let label = if issue.is_error() {
@@ -91,7 +101,9 @@ fn print_issue(out: &mut impl Write, issue: &Issue, refusal: &Refusal, paint: Te
     if !location.is_empty() {
         writeln!(out, "{:margin$}{} {}", "", paint.cyan("-->"), sanitize(&location))?;
     }
-    if let (Some(at), Some(source)) = (at, source) {
+    if let (Some(at), Some(source)) = (at, source)
+        && !refusal.issues.iter().any(is_secret_in_body)
+    {
         print_excerpt(out, at, source, margin, paint)?;
     }
     if let Some(hint) = &issue.hint {
@@ -181,5 +193,12 @@ mod tests {
         print(&mut out, &refusal, TermPainter::none()).unwrap();
         let text = String::from_utf8(out).unwrap();
         assert_eq!(text, "error[x.y]: bad\n  --> f.json (nodes.a)\n   = help: do it so\n");
+    }
+
+    #[test]
+    fn only_a_secret_in_a_body_hides_the_excerpts() {
+        let hides = |place: &str| is_secret_in_body(&Issue::warning("config.secret", "a secret").at(place));
+        assert!(hides("nodes.a.config.body") && hides("nodes[0].config.data[1]"));
+        assert!(!hides("nodes.a.config.headers.Cookie"));
     }
 }

@@ -7,7 +7,9 @@ use super::{is_literal, is_secret_name, query_secret_ranges, scalar_at};
 const CDATA_START: &str = "<![CDATA[";
 
 /// Returns whether `key` names a part of a request that has fields.
-pub(super) fn is_request_part(key: &str) -> bool {
+#[doc(hidden)]
+#[must_use]
+pub fn is_request_part(key: &str) -> bool {
     ["body", "data", "headers", "params"].contains(&key)
 }
 

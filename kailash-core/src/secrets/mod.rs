@@ -10,7 +10,9 @@ use std::ops::Range;
 
 use serde_json::Value as Json;
 
-use self::bodies::{field_secret_ranges, is_request_part};
+use self::bodies::field_secret_ranges;
+#[doc(hidden)]
+pub use self::bodies::is_request_part;
 pub use self::names::{Secrecy, is_secret_name, is_sensitive_name};
 use crate::{Map, Value};
 
