@@ -9,11 +9,7 @@ use crate::host::{
 use anyhow::Result;
 use kailash_core::{RunId, exec::Timestamp, validate::Issue};
 
-use super::{
-    refusal::Refusal,
-    term::{TermPainter, err, out},
-    time_argument,
-};
+use super::{refusal::Refusal, term::out, time_argument, warning::warn};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -64,7 +60,7 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
         let entry = match entry {
             Ok(entry) => entry,
             Err(error) if error.code() == "audit.line" => {
-                writeln!(err(), "{}: {error}", TermPainter::stderr().yellow("warning"))?;
+                warn(&error.to_string())?;
                 continue;
             }
             Err(error) => return Err(error.into()),

@@ -1,6 +1,6 @@
 //! `kailash forecast`: forecasts a time series.
 
-use std::{fmt::Write as _, io::Write as _, path::PathBuf, process::ExitCode};
+use std::{fmt::Write as _, path::PathBuf, process::ExitCode};
 
 use anyhow::{Result, bail};
 use jiff::Timestamp;
@@ -20,7 +20,7 @@ use super::{
     file,
     plot::{self, BLUE, PlotLine, PlotPanel, RED},
     series::{self, SeriesColumns},
-    term::{TermPainter, err},
+    warning::warn,
 };
 
 const EXAMPLES: &str = "\
@@ -85,11 +85,7 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
     history.sort_by_key(|point| point.at);
     let recent = training_window(&history);
     if is_too_sparse(recent) {
-        let label = TermPainter::stderr().yellow("warning");
-        writeln!(
-            err(),
-            "{label}: the values are more than three hours apart, which is too sparse for a forecast"
-        )?;
+        warn("the values are more than three hours apart, which is too sparse for a forecast")?;
     }
     let predicted = predict(recent, args.minutes)?;
     let limit = args.limit.map(|limit| {

@@ -18,8 +18,9 @@ use serde_json::{Value as Json, json};
 
 use super::{
     refusal::Refusal,
-    term::{TermPainter, err, out, sanitize},
+    term::{err, out, sanitize},
     time_argument,
+    warning::warn,
 };
 
 const EXAMPLES: &str = "\
@@ -123,12 +124,10 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
                 keys.add_restricted(name, scopes, restrictions.into()).map_err(Refusal::from)?;
             record_audit(&args.data, "keys add", &key)?;
             if !keys.has_host() {
-                writeln!(
-                    err(),
-                    "{}: no host has used `{}` yet; for an existing host, pass its folder with --data",
-                    TermPainter::stderr().yellow("warning"),
-                    sanitize(&args.data.to_string_lossy())
-                )?;
+                warn(&format!(
+                    "no host has used `{}` yet; for an existing host, pass its folder with --data",
+                    args.data.display()
+                ))?;
             }
             if args.json {
                 let mut created = key_json(&key);
@@ -175,7 +174,7 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
 fn record_audit(data: &Path, command: &'static str, key: &Key) -> Result<()> {
     let target = format!("{} ({}; {})", key.id, key.name, key.scopes);
     if let Err(error) = AuditLog::append_change(data, &AuditEntry::new(command, target)) {
-        writeln!(err(), "{}: cannot write the audit log: {error}", TermPainter::stderr().yellow("warning"))?;
+        warn(&format!("cannot write the audit log: {error}"))?;
     }
     Ok(())
 }

@@ -8,7 +8,10 @@ use kailash_nodes::data::table::{
     Batch, Column, ColumnData, ColumnType, DateFormat, Inference, Table, TableSettings,
 };
 
-use super::term::{TermPainter, err};
+use super::{
+    term::{TermPainter, err},
+    warning::warn,
+};
 
 /// The options that select the time column and configure the table reader.
 #[derive(Debug, Default, clap::Args)]
@@ -126,11 +129,9 @@ pub(super) fn read(path: &Path, columns: &SeriesColumns) -> Result<Vec<SeriesPoi
         bail!("`{}`: column `{name}` has no value that can be read{example}", path.display());
     }
     if let Some((word, line)) = first_word {
-        let label = TermPainter::stderr().yellow("warning");
-        writeln!(
-            err(),
-            "{label}: {words} cells of column `{name}` are treated as missing, the first on line {line}: `{word}`"
-        )?;
+        warn(&format!(
+            "{words} cells of column `{name}` are treated as missing, the first on line {line}: `{word}`"
+        ))?;
     }
     Ok(points)
 }

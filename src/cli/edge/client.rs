@@ -1,10 +1,6 @@
 //! Calls the API of a device: in the process that holds its data folder, or else in this one.
 
-use std::{
-    io::{self, Write},
-    os::unix::net::UnixStream,
-    sync::Arc,
-};
+use std::{io, os::unix::net::UnixStream, sync::Arc};
 
 use axum::http::Request;
 use bytes::Bytes;
@@ -19,7 +15,7 @@ use crate::{
         refusal::Refusal,
         remote::{ClientError, parse_response},
         serve,
-        term::{TermPainter, err},
+        warning::warn,
     },
     host::{Host, HostPurpose, config::Config},
     http::{OwnerApi, SocketPath},
@@ -90,11 +86,7 @@ impl DeviceClient {
                     trimmed(hub) == trimmed(change.value.as_str())
                 }
                 Some(("edge", "api_key")) => {
-                    let label = TermPainter::stderr().yellow("warning");
-                    drop(writeln!(
-                        err(),
-                        "{label}: the running device uses its own key, not the one in the arguments"
-                    ));
+                    drop(warn("the running device uses its own key, not the one in the arguments"));
                     true
                 }
                 _ => false,

@@ -1,6 +1,6 @@
 //! `kailash edge sync` and `enrol`: the commands that contact the hub.
 
-use std::{collections::BTreeMap, io::Write, process::ExitCode};
+use std::{collections::BTreeMap, process::ExitCode};
 
 use anyhow::Result;
 use kailash_core::validate::Issue;
@@ -15,11 +15,7 @@ use super::{
     settings::DeviceSettings,
 };
 use crate::{
-    cli::{
-        entry::exit_with,
-        refusal::Refusal,
-        term::{TermPainter, err},
-    },
+    cli::{entry::exit_with, refusal::Refusal, warning::warn},
     host::{config::Endpoint, device, exposure::is_plain_and_remote},
 };
 
@@ -88,7 +84,6 @@ pub(super) async fn enrol(
 ) -> Result<ExitCode> {
     let edge = settings.config().map_err(Refusal::from)?.edge.unwrap_or_default();
     settings.prepare_folder().map_err(Refusal::from)?;
-    let warn = |message: &str| writeln!(err(), "{}: {message}", TermPainter::stderr().yellow("warning"));
     if hub.as_str().parse().is_ok_and(|url| is_plain_and_remote(&url)) {
         warn("the code, the key and all results travel without TLS; use an https:// URL")?;
     }

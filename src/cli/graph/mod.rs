@@ -2,17 +2,13 @@
 
 mod text;
 
-use std::{io::Write, path::PathBuf, process::ExitCode};
+use std::{path::PathBuf, process::ExitCode};
 
 use crate::graph::{MAX_DRAWN, Picture};
 use anyhow::Result;
 use kailash_core::validate::Issue;
 
-use super::{
-    file, load,
-    refusal::Refusal,
-    term::{TermPainter, err},
-};
+use super::{file, load, refusal::Refusal, warning::warn};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -54,12 +50,8 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let (_, document) = load::document(&args.file)?;
     let (picture, dangling) = Picture::of(&document, &load::registry());
     if dangling > 0 {
-        let label = TermPainter::stderr().yellow("warning");
         let subject = if dangling == 1 { "connection leads" } else { "connections lead" };
-        writeln!(
-            err(),
-            "{label}: {dangling} {subject} to no node and cannot be drawn: see `kailash validate`"
-        )?;
+        warn(&format!("{dangling} {subject} to no node and cannot be drawn: see `kailash validate`"))?;
     }
     let extension =
         args.output.as_ref().and_then(|path| path.extension()).and_then(|extension| extension.to_str());

@@ -25,6 +25,7 @@ use crate::cli::{
     signals,
     source::SourceText,
     term::{TermPainter, err, sanitize},
+    warning::warn,
 };
 
 /// The time that abandoned tasks get to clean up.
@@ -187,11 +188,9 @@ fn print_warnings<'w>(warnings: impl Iterator<Item = &'w Issue>) -> std::io::Res
 fn warn_non_finite(non_finite: usize, quiet: bool) -> Result<()> {
     if non_finite > 0 && !quiet {
         let subject = if non_finite == 1 { "number that is" } else { "numbers that are" };
-        let label = TermPainter::stderr().yellow("warning");
-        writeln!(
-            err(),
-            "{label}: {non_finite} {subject} NaN or infinite, which JSON cannot represent: written as null"
-        )?;
+        warn(&format!(
+            "{non_finite} {subject} NaN or infinite, which JSON cannot represent: written as null"
+        ))?;
     }
     Ok(())
 }

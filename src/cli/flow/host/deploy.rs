@@ -29,7 +29,8 @@ use crate::cli::{
     place::parse_rules,
     refusal::Refusal,
     remote::{ClientError, HostClient, encode_segment},
-    term::{TermPainter, err, sanitize},
+    term::err,
+    warning::warn,
 };
 
 const EXAMPLES: &str = "\
@@ -193,12 +194,8 @@ fn warn_of_unpinned_files(workflow: &Workflow, overrides: &PlaceSection) -> Resu
             && !is_pinned(&node.id)
             && !is_pinned(ALL_NODES)
         {
-            let label = TermPainter::stderr().yellow("warning");
-            let id = sanitize(&node.id);
-            writeln!(
-                err(),
-                "{label}: the files of `{id}` do not move with it; pin it with `--place {id}.hosts=HOST`"
-            )?;
+            let id = &node.id;
+            warn(&format!("the files of `{id}` do not move with it; pin it with `--place {id}.hosts=HOST`"))?;
         }
     }
     Ok(())
