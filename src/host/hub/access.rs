@@ -1,14 +1,11 @@
 //! Recognizes devices by their keys. Nothing is cached, so a revocation applies to the next request.
 
-use std::{collections::BTreeMap, fmt};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use kailash_core::{Error, ErrorKind, Result, RunId, Text};
 
-use super::{
-    Hub,
-    database::{SqlParam, SqlRow, params},
-};
-use crate::host::uplink::LogPosition;
+use super::database::{HubDatabase, SqlParam, SqlRow, params};
+use crate::host::{clock::HostClock, metrics::HubMetrics, uplink::LogPosition};
 
 /// A device that has shown a valid key. Each use checks the key again.
 #[derive(Clone)]
@@ -58,12 +55,15 @@ pub(super) fn revoked() -> Error {
         .with_hint("enrol the device again with a new code")
 }
 
-impl Hub {
-    /// Returns the device that has `key`.
-    ///
-    /// # Errors
-    /// Kind `Denied`, code `hub.key_wrong`, `hub.key_revoked` or `hub.key_expired`.
-    pub async fn authenticate(&self, key: &str) -> Result<DeviceIdentity> {
+/// Checks the keys of devices.
+pub(super) struct DeviceAuthenticator {
+    pub(super) database: Arc<HubDatabase>,
+    pub(super) clock: HostClock,
+    pub(super) metrics: Arc<HubMetrics>,
+}
+
+impl DeviceAuthenticator {
+    pub(super) async fn authenticate(&self, key: &str) -> Result<DeviceIdentity> {
         let key_hash = blake3::hash(key.as_bytes());
         let DeviceState { id, name, .. } = self.state_by_key(&key_hash).await?;
         Ok(DeviceIdentity { id, name, key_hash })
@@ -78,18 +78,26 @@ impl Hub {
         let sql = "SELECT id, name, labels, is_revoked, key_expires_ms, position_next, position_last, replica_token, \
                    (SELECT catalog_token FROM hub_state) AS catalog_token FROM hub_devices WHERE key_hash = ?";
         let key = params![key_hash.as_bytes().as_slice()];
-        let row = self.0.database.read().await?.fetch_optional(sql, key).await?;
+        let row = self.database.read().await?.fetch_optional(sql, key).await?;
         let Some(row) = row else {
             let error = Error::new(ErrorKind::Denied, "hub.key_wrong", "no device of this hub has this key");
-            return Err(self.deny(error.with_hint("enrol the device with a code from `kailash hub code`")));
+            return Err(deny(
+                &self.metrics,
+                error.with_hint("enrol the device with a code from `kailash hub code`"),
+            ));
         };
         if row.flag("is_revoked")? {
-            return Err(self.deny(revoked()));
+            return Err(deny(&self.metrics, revoked()));
         }
-        if let Some(expiry) = row.optional_time("key_expires_ms")?.filter(|expiry| *expiry <= self.now()) {
+        if let Some(expiry) =
+            row.optional_time("key_expires_ms")?.filter(|expiry| *expiry <= self.clock.wall())
+        {
             let message = format!("the device's key expired at {expiry}");
             let error = Error::new(ErrorKind::Denied, "hub.key_expired", message);
-            return Err(self.deny(error.with_hint("extend the key at the hub, or enrol the device again")));
+            return Err(deny(
+                &self.metrics,
+                error.with_hint("extend the key at the hub, or enrol the device again"),
+            ));
         }
         Ok(DeviceState {
             id: row.integer("id")?,
@@ -100,10 +108,10 @@ impl Hub {
             catalog_token: row.integer("catalog_token")?,
         })
     }
+}
 
-    /// Counts a rejected key or code.
-    pub(super) fn deny(&self, error: Error) -> Error {
-        self.0.metrics.denied.inc();
-        error
-    }
+/// Counts a rejected key or code.
+pub(super) fn deny(metrics: &HubMetrics, error: Error) -> Error {
+    metrics.denied.inc();
+    error
 }

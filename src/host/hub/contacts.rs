@@ -3,7 +3,12 @@
 //! A device with nothing else to upload therefore causes no transaction of its own. A crash loses those seconds, which
 //! the next contact makes up for, except for the samples.
 
-use std::{collections::HashMap, mem, sync::Mutex, time::Duration};
+use std::{
+    collections::HashMap,
+    mem,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use kailash_core::{Result, Text, exec::Timestamp, locks::MutexExt};
 use kailash_runtime::task;
@@ -11,12 +16,12 @@ use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    DeviceIdentity, Hub,
-    database::{SqlParam, params, to_json},
+    DeviceIdentity,
+    database::{HubDatabase, SqlParam, params, to_json},
     events::{self, EventRow},
     task_failed,
 };
-use crate::host::uplink::DeviceReport;
+use crate::host::{clock::HostClock, uplink::DeviceReport};
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 /// The size at which a contact waits until the earlier ones are written.
@@ -53,31 +58,35 @@ struct UnsavedContacts {
 }
 
 /// The contacts that are not written yet.
-#[derive(Default)]
 pub(super) struct ContactBuffer {
+    database: Arc<HubDatabase>,
+    clock: HostClock,
     unsaved: Mutex<UnsavedContacts>,
     /// Held during a write, so that a reader can wait for it.
     saving: tokio::sync::Mutex<()>,
 }
 
-impl Hub {
-    /// Notes that `device` is online. The other requests of a device do this themselves.
-    pub fn note_contact(&self, device: &DeviceIdentity) {
-        let now = self.now();
+impl ContactBuffer {
+    pub(super) fn new(database: Arc<HubDatabase>, clock: HostClock) -> Self {
+        Self { database, clock, unsaved: Mutex::default(), saving: tokio::sync::Mutex::default() }
+    }
+
+    pub(super) fn note_contact(&self, device: &DeviceIdentity) {
+        let now = self.clock.wall();
         let contact = params![device.id, now, online_until(now, DEFAULT_INTERVAL_SECONDS), NO_REPORT];
         // A contact with a report is worth more than one that is a few seconds newer.
-        self.0.contacts.unsaved.locked().devices.entry(device.id).or_insert(contact);
+        self.unsaved.locked().devices.entry(device.id).or_insert(contact);
     }
 
     /// Notes the report and the samples that `device` has sent at the time `now`.
     pub(super) async fn note_report(
-        &self,
+        self: &Arc<Self>,
         device: i64,
         now: Timestamp,
         report: DeviceReport,
         samples: Vec<EventRow>,
     ) -> Result<()> {
-        let is_full = self.0.contacts.unsaved.locked().bytes >= MAX_BUFFERED_BYTES;
+        let is_full = self.unsaved.locked().bytes >= MAX_BUFFERED_BYTES;
         if is_full {
             self.save_contacts().await?;
         }
@@ -85,7 +94,7 @@ impl Hub {
         let clock_offset_ms = report.clock.map(|clock| clock.unix_millis() - now.unix_millis());
         let report = to_json(&StoredReport { report: bounded(report), clock_offset_ms })?;
         let sample_bytes: usize = samples.iter().map(|sample| sample.record.len() + OVERHEAD_BYTES).sum();
-        let mut unsaved = self.0.contacts.unsaved.locked();
+        let mut unsaved = self.unsaved.locked();
         unsaved.bytes += report.len() + OVERHEAD_BYTES + sample_bytes;
         unsaved.devices.insert(device, params![device, now, online_until, report]);
         unsaved.samples.extend(samples);
@@ -93,36 +102,36 @@ impl Hub {
     }
 
     /// Writes the contacts before an operator reads them. Reading must also work while the disk is full.
-    pub(super) async fn show_contacts(&self) {
+    pub(super) async fn flush(self: &Arc<Self>) {
         if let Err(error) = self.save_contacts().await {
             tracing::debug!(%error, "cannot write the last contacts of devices");
         }
     }
 
     /// Writes the contacts at intervals. At the stop, it writes them once more and closes the database.
-    pub(super) async fn save_contacts_until(self, stop: CancellationToken) -> Result<()> {
+    pub(super) async fn save_contacts_until(self: Arc<Self>, stop: CancellationToken) -> Result<()> {
         while !stop.is_cancelled() {
             stop.run_until_cancelled(tokio::time::sleep(SAVE_INTERVAL)).await;
-            self.show_contacts().await;
+            self.flush().await;
         }
         // Those that arrived during the last write.
-        self.show_contacts().await;
-        self.0.database.close().await;
+        self.flush().await;
+        self.database.close().await;
         Ok(())
     }
 
     /// Writes the contacts, or keeps them for the next attempt. A cancelled caller does not interrupt it.
-    async fn save_contacts(&self) -> Result<()> {
-        let hub = self.clone();
+    async fn save_contacts(self: &Arc<Self>) -> Result<()> {
+        let buffer = Arc::clone(self);
         let task = task::spawn(async move {
-            let _exclusive = hub.0.contacts.saving.lock().await;
-            let mut contacts = mem::take(&mut *hub.0.contacts.unsaved.locked());
+            let _exclusive = buffer.saving.lock().await;
+            let mut contacts = mem::take(&mut *buffer.unsaved.locked());
             if contacts.devices.is_empty() {
                 return Ok(());
             }
-            let written = hub.write_contacts(&contacts).await;
+            let written = buffer.write_contacts(&contacts).await;
             if written.is_err() {
-                let mut unsaved = hub.0.contacts.unsaved.locked();
+                let mut unsaved = buffer.unsaved.locked();
                 let newer = mem::take(&mut *unsaved);
                 contacts.devices.extend(newer.devices);
                 contacts.samples.extend(newer.samples);
@@ -138,7 +147,7 @@ impl Hub {
         let sql = "UPDATE hub_devices SET contact_ms = v.column2, online_until_ms = v.column3, \
                    report = COALESCE(NULLIF(v.column4, 'null'), report) FROM ({rows}) AS v WHERE id = v.column1";
         let rows = contacts.devices.values().cloned().collect();
-        let mut transaction = self.0.database.write().await?;
+        let mut transaction = self.database.write().await?;
         transaction.execute_for(sql, rows).await?;
         events::store(&mut transaction, contacts.samples.clone()).await?;
         transaction.commit().await

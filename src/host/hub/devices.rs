@@ -1,14 +1,18 @@
-//! Lists, changes and removes devices.
+//! Lists, changes, revokes and removes devices.
+
+use std::sync::Arc;
 
 use kailash_core::{Error, Result, exec::Timestamp};
 
 use super::{
-    DevicePage, DeviceQuery, DeviceStatus, DeviceSummary, DeviceUpdate, Hub,
-    contacts::StoredReport,
-    database::{HubConnection, SqlRow, params, to_json},
+    DevicePage, DeviceQuery, DeviceStatus, DeviceSummary, DeviceUpdate,
+    contacts::{ContactBuffer, StoredReport},
+    database::{HubConnection, HubDatabase, SqlRow, params, to_json},
+    enrolment::key_expiry,
     names, page_size,
-    pipelines::PipelineCatalog,
+    pipelines::{CatalogCache, PipelineCatalog},
 };
+use crate::host::clock::HostClock;
 
 const SELECT_DEVICES: &str = "SELECT name, labels, location, created_ms, key_expires_ms, is_revoked, \
      CAST(COALESCE(LENGTH(key_hash), 0) AS BIGINT) AS has_key, contact_ms, online_until_ms, report, results, \
@@ -25,12 +29,16 @@ pub(super) async fn device_id(connection: &mut HubConnection, name: &str) -> Res
     row.ok_or_else(|| unknown_device(name))?.integer("id")
 }
 
-impl Hub {
-    /// Returns a page of the devices.
-    ///
-    /// # Errors
-    /// Kind `Invalid` for a label or the limit.
-    pub async fn devices(&self, query: &DeviceQuery) -> Result<DevicePage> {
+/// The devices as operators see them.
+pub(super) struct DeviceRegistry {
+    pub(super) database: Arc<HubDatabase>,
+    pub(super) contacts: Arc<ContactBuffer>,
+    pub(super) catalog: Arc<CatalogCache>,
+    pub(super) clock: HostClock,
+}
+
+impl DeviceRegistry {
+    pub(super) async fn devices(&self, query: &DeviceQuery) -> Result<DevicePage> {
         let size = page_size(query.limit)?;
         names::check_labels(&query.labels)?;
         let mut sql = format!("{SELECT_DEVICES} WHERE name > ?");
@@ -43,33 +51,25 @@ impl Hub {
         }
         sql.push_str(" ORDER BY name LIMIT ?");
         params.push((size + 1).into());
-        self.show_contacts().await;
-        let catalog = self.current_catalog().await?;
-        let rows = self.0.database.read().await?.fetch(&sql, params).await?;
-        let now = self.now();
+        self.contacts.flush().await;
+        let catalog = self.catalog.current().await?;
+        let rows = self.database.read().await?.fetch(&sql, params).await?;
+        let now = self.clock.wall();
         let devices: Vec<_> =
             rows.iter().take(size).map(|row| summary(row, &catalog, now)).collect::<Result<_>>()?;
         let next = devices.last().filter(|_| rows.len() > size).map(|device| device.name.clone());
         Ok(DevicePage { devices, next })
     }
 
-    /// Returns the device `name`.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `hub.device_unknown`.
-    pub async fn device(&self, name: &str) -> Result<DeviceSummary> {
-        self.show_contacts().await;
-        let catalog = self.current_catalog().await?;
+    pub(super) async fn device(&self, name: &str) -> Result<DeviceSummary> {
+        self.contacts.flush().await;
+        let catalog = self.catalog.current().await?;
         let sql = format!("{SELECT_DEVICES} WHERE name = ?");
-        let row = self.0.database.read().await?.fetch_optional(&sql, params![name]).await?;
-        summary(&row.ok_or_else(|| unknown_device(name))?, &catalog, self.now())
+        let row = self.database.read().await?.fetch_optional(&sql, params![name]).await?;
+        summary(&row.ok_or_else(|| unknown_device(name))?, &catalog, self.clock.wall())
     }
 
-    /// Changes the labels of a device, its position or the expiry of its key.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `hub.device_unknown`; kind `Invalid` for a label, position or lifetime.
-    pub async fn update_device(&self, name: &str, update: DeviceUpdate) -> Result<DeviceSummary> {
+    pub(super) async fn update_device(&self, name: &str, update: DeviceUpdate) -> Result<DeviceSummary> {
         let mut changes = Vec::new();
         if let Some(labels) = update.labels {
             names::check_labels(&labels)?;
@@ -82,10 +82,10 @@ impl Hub {
             changes.push(("UPDATE hub_devices SET location = ? WHERE name = ?", change));
         }
         if let Some(days) = update.expires_in_days {
-            let change = params![self.key_expiry(days)?, name];
+            let change = params![key_expiry(self.clock.wall(), days)?, name];
             changes.push(("UPDATE hub_devices SET key_expires_ms = ? WHERE name = ?", change));
         }
-        let mut transaction = self.0.database.write().await?;
+        let mut transaction = self.database.write().await?;
         for (sql, params) in changes {
             transaction.execute(sql, params).await?;
         }
@@ -93,13 +93,8 @@ impl Hub {
         self.device(name).await
     }
 
-    /// Removes a device with its key, results, events and entries. They disappear at once, and their space is freed in
-    /// the background. Assignments that name the device apply to a later one of the same name.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `hub.device_unknown`.
-    pub async fn remove_device(&self, name: &str) -> Result<()> {
-        let mut transaction = self.0.database.write().await?;
+    pub(super) async fn remove_device(&self, name: &str) -> Result<()> {
+        let mut transaction = self.database.write().await?;
         let id = device_id(&mut transaction, name).await?;
         for sql in [
             "DELETE FROM hub_devices WHERE id = ?",
@@ -110,6 +105,16 @@ impl Hub {
             transaction.execute(sql, params![id]).await?;
         }
         transaction.commit().await
+    }
+
+    pub(super) async fn revoke(&self, name: &str) -> Result<DeviceSummary> {
+        let sql = "UPDATE hub_devices SET is_revoked = 1, code_hash = NULL WHERE name = ?";
+        let mut transaction = self.database.write().await?;
+        if transaction.execute(sql, params![name]).await? == 0 {
+            return Err(unknown_device(name));
+        }
+        transaction.commit().await?;
+        self.device(name).await
     }
 }
 

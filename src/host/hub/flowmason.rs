@@ -3,35 +3,31 @@
 use kailash_core::{Error, MAX_DEPTH, Result, RunStatus, Text, Value};
 
 use super::{
-    DeviceIdentity, FlowmasonResult, Hub,
+    DeviceIdentity, FlowmasonResult,
     access::DeviceState,
     database::to_msgpack,
     ingest::{IngestBatch, ResultRow},
     pipelines::{PipelineRelease, unknown_pipeline},
-    upload::check_size,
+    upload::{DeviceGateway, check_size},
 };
 
 const MAX_ID_BYTES: usize = 200;
 
-impl Hub {
-    /// Stores a result durably. Returns `false` if the device has sent one with its id before.
-    ///
-    /// # Errors
-    /// As [`Hub::authenticate`]; kind `Invalid`, code `hub.record`, if it is too large or has no id.
-    pub async fn store_flowmason_result(
+impl DeviceGateway {
+    pub(super) async fn store_flowmason_result(
         &self,
         device: &DeviceIdentity,
         result: FlowmasonResult,
     ) -> Result<bool> {
         let state = self.greet_flowmason(device).await?;
-        self.0.metrics.uploads.inc();
-        let record = encode(&result, self.max_record_bytes()).inspect_err(|_| {
-            self.0.metrics.rejected_records.inc();
+        self.metrics.uploads.inc();
+        let record = encode(&result, self.max_record_bytes).inspect_err(|_| {
+            self.metrics.rejected_records.inc();
         })?;
         // The ids of the uplink have 16 bytes, and this one may be any text.
         let mut id = [0; 16];
         blake3::Hasher::new().update(result.id.as_bytes()).finalize_xof().fill(&mut id);
-        let mut batch = IngestBatch::new(state.id, self.now(), None);
+        let mut batch = IngestBatch::new(state.id, self.clock.wall(), None);
         batch.results.push(ResultRow {
             id,
             pipeline: result.pipeline_name,
@@ -40,32 +36,23 @@ impl Hub {
             is_flowmason: true,
             record,
         });
-        Ok(self.0.ingest.store(batch).await?.new_results > 0)
+        Ok(self.ingest.store(batch).await?.new_results > 0)
     }
 
-    /// Returns the names of the published pipelines that are assigned to `device`. Workflow documents are left out,
-    /// because FlowMason would report a run of one as completed without doing anything.
-    ///
-    /// # Errors
-    /// As [`Hub::authenticate`].
-    pub async fn flowmason_pipelines(&self, device: &DeviceIdentity) -> Result<Vec<Text>> {
+    pub(super) async fn flowmason_pipelines(&self, device: &DeviceIdentity) -> Result<Vec<Text>> {
         Ok(self.flowmason_releases(device).await?.iter().map(|release| release.name().clone()).collect())
     }
 
-    /// Returns the document of one of the [`flowmason_pipelines`](Hub::flowmason_pipelines).
-    ///
-    /// # Errors
-    /// As [`Hub::authenticate`]; kind `Missing`, code `hub.pipeline_unknown`.
-    pub async fn flowmason_pipeline(&self, device: &DeviceIdentity, name: &str) -> Result<Value> {
+    pub(super) async fn flowmason_pipeline(&self, device: &DeviceIdentity, name: &str) -> Result<Value> {
         let releases = self.flowmason_releases(device).await?;
         let release = releases.iter().find(|release| release.name() == name);
-        let content = self.released_content(release.ok_or_else(|| unknown_pipeline(name))?).await?;
+        let content = self.catalog.released_content(release.ok_or_else(|| unknown_pipeline(name))?).await?;
         Ok(content.ok_or_else(|| unknown_pipeline(name))?.document)
     }
 
     async fn flowmason_releases(&self, device: &DeviceIdentity) -> Result<Vec<PipelineRelease>> {
         let state = self.greet_flowmason(device).await?;
-        let catalog = self.catalog(state.catalog_token).await?;
+        let catalog = self.catalog.at(state.catalog_token).await?;
         Ok(catalog
             .assigned(&state.name, &state.labels)
             .filter(|release| release.has_stages)
@@ -75,8 +62,8 @@ impl Hub {
 
     /// Checks the key, and notes the contact.
     async fn greet_flowmason(&self, device: &DeviceIdentity) -> Result<DeviceState> {
-        let state = self.state_of(device).await?;
-        self.note_contact(device);
+        let state = self.access.state_of(device).await?;
+        self.contacts.note_contact(device);
         Ok(state)
     }
 }

@@ -1,12 +1,16 @@
 //! Reads pages of results and events, newest first by their arrival.
 
+use std::sync::Arc;
+
 use kailash_core::{Result, RunId, RunStatus, Text, Value, exec::Timestamp, from_value, to_value, value};
+use kailash_runtime::task;
 
 use super::{
-    EventPage, EventQuery, FlowmasonResult, Hub, ResultPage, ResultQuery, StoredEvent, StoredResult,
-    database::{HubConnection, SqlParam, SqlRow, damaged, params},
+    EventPage, EventQuery, FlowmasonResult, ResultPage, ResultQuery, StoredEvent, StoredResult,
+    contacts::ContactBuffer,
+    database::{HubConnection, HubDatabase, SqlParam, SqlRow, damaged, params},
     devices::device_id,
-    page_size, run_blocking,
+    page_size,
 };
 use crate::host::uplink::{DeviceRecord, RecordContent, ResultError, RunResult, footprint, record_footprint};
 
@@ -65,15 +69,17 @@ impl RowFilter {
     }
 }
 
-impl Hub {
-    /// Returns a page of the results of one device, or of all.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `hub.device_unknown`; kind `Invalid` for the limit.
-    pub async fn results(&self, query: &ResultQuery) -> Result<ResultPage> {
+/// Reads what devices have uploaded.
+pub(super) struct HistoryReader {
+    pub(super) database: Arc<HubDatabase>,
+    pub(super) contacts: Arc<ContactBuffer>,
+}
+
+impl HistoryReader {
+    pub(super) async fn results(&self, query: &ResultQuery) -> Result<ResultPage> {
         let size = page_size(query.limit)?;
         let mut filter = RowFilter::new("hub_results", query.before);
-        let mut connection = self.0.database.read().await?;
+        let mut connection = self.database.read().await?;
         match &query.device {
             Some(name) => filter.require("device = ?", params![device_id(&mut connection, name).await?]),
             None => filter.require("device NOT IN (SELECT id FROM hub_removed_devices)", Vec::new()),
@@ -96,19 +102,15 @@ impl Hub {
             false => record_footprint(row.bytes("record")?),
         };
         let (results, next) =
-            run_blocking(move || decode_page(&rows, next, measure, stored_result)).await??;
+            task::blocking(move || decode_page(&rows, next, measure, stored_result)).await?;
         Ok(ResultPage { results, next })
     }
 
-    /// Returns a page of the alerts, logs and samples of `device`.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `hub.device_unknown`; kind `Invalid` for the limit.
-    pub async fn events(&self, device: &str, query: &EventQuery) -> Result<EventPage> {
+    pub(super) async fn events(&self, device: &str, query: &EventQuery) -> Result<EventPage> {
         let size = page_size(query.limit)?;
         let mut filter = RowFilter::new("hub_events", query.before);
-        self.show_contacts().await;
-        let mut connection = self.0.database.read().await?;
+        self.contacts.flush().await;
+        let mut connection = self.database.read().await?;
         filter.require("device = ?", params![device_id(&mut connection, device).await?]);
         if let Some(kind) = query.kind {
             filter.require("kind = ?", params![kind.as_str()]);
@@ -116,7 +118,7 @@ impl Hub {
         let (rows, next) = filter.page(&mut connection, "seq, id, received_ms, kind, record", size).await?;
         drop(connection);
         let measure = |row: &SqlRow| record_footprint(row.bytes("record")?);
-        let (events, next) = run_blocking(move || decode_page(&rows, next, measure, stored_event)).await??;
+        let (events, next) = task::blocking(move || decode_page(&rows, next, measure, stored_event)).await?;
         Ok(EventPage { events, next })
     }
 }

@@ -2,19 +2,24 @@
 //!
 //! A transaction has a fixed number of statements plus those of its rows, however many devices it serves.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::{
+    collections::{HashMap, HashSet, VecDeque},
+    sync::Arc,
+};
 
 use kailash_core::{Result, RunStatus, Text, exec::Timestamp};
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Hub,
-    access::{revoked, stored_position},
-    database::{HubConnection, SqlParam, params, stopped},
+    access::{deny, revoked, stored_position},
+    database::{HubConnection, HubDatabase, SqlParam, params, stopped},
     events::{self, EventRow},
 };
-use crate::host::uplink::{LogPosition, Upload};
+use crate::host::{
+    metrics::HubMetrics,
+    uplink::{LogPosition, Upload},
+};
 
 /// The most batches in the queue, and in one transaction.
 const MAX_BATCHES: usize = 1024;
@@ -78,15 +83,17 @@ type IngestJob = (IngestBatch, oneshot::Sender<Result<IngestOutcome>>);
 
 /// The batches that wait for a transaction.
 pub(super) struct IngestQueue {
+    database: Arc<HubDatabase>,
+    metrics: Arc<HubMetrics>,
     sender: mpsc::Sender<IngestJob>,
     /// Outlives the task, which restarts after a panic.
     receiver: Mutex<mpsc::Receiver<IngestJob>>,
 }
 
 impl IngestQueue {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(database: Arc<HubDatabase>, metrics: Arc<HubMetrics>) -> Self {
         let (sender, receiver) = mpsc::channel(MAX_BATCHES);
-        Self { sender, receiver: Mutex::new(receiver) }
+        Self { database, metrics, sender, receiver: Mutex::new(receiver) }
     }
 
     /// Stores `batch`, and returns once its transaction is committed.
@@ -95,12 +102,10 @@ impl IngestQueue {
         self.sender.send((batch, reply)).await.map_err(|_| stopped())?;
         outcome.await.map_err(|_| stopped())?
     }
-}
 
-impl Hub {
     /// Stores batches until the stop, and then those that are queued.
-    pub(super) async fn ingest_until(self, stop: CancellationToken) -> Result<()> {
-        let mut receiver = self.0.ingest.receiver.lock().await;
+    pub(super) async fn ingest_until(self: Arc<Self>, stop: CancellationToken) -> Result<()> {
+        let mut receiver = self.receiver.lock().await;
         let mut waiting = VecDeque::new();
         loop {
             if stop.is_cancelled() {
@@ -116,7 +121,7 @@ impl Hub {
                 }
             }
             // Batches keep arriving while another writer has the database.
-            let transaction = self.0.database.write().await;
+            let transaction = self.database.write().await;
             while waiting.len() < MAX_BATCHES
                 && let Ok(job) = receiver.try_recv()
             {
@@ -130,7 +135,9 @@ impl Hub {
             };
             for (device, reply) in devices.into_iter().zip(replies) {
                 let outcome = match &outcomes {
-                    Ok(outcomes) => outcomes.get(&device).copied().ok_or_else(|| self.deny(revoked())),
+                    Ok(outcomes) => {
+                        outcomes.get(&device).copied().ok_or_else(|| deny(&self.metrics, revoked()))
+                    }
                     Err(error) => Err(error.clone()),
                 };
                 // It fails only if the device has hung up. Its next upload finds the position.
@@ -183,7 +190,7 @@ impl Hub {
         transaction.execute_for(sql, updates).await?;
         transaction.commit().await?;
 
-        let metrics = &self.0.metrics;
+        let metrics = &self.metrics;
         metrics.results.inc_by(inserted);
         metrics.duplicate_results.inc_by(offered.saturating_sub(inserted));
         metrics.lost_records.inc_by(outcomes.values().map(|outcome| outcome.gap).sum());

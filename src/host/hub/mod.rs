@@ -7,6 +7,8 @@
 //! operator ──> devices, enrolment, pipelines ─────────────────────┘
 //! ```
 //!
+//! Each of these parts is a type that holds only what it uses. [`Hub`] connects them, and passes each call to one.
+//!
 //! The database holds all state, so one backup is consistent, and an idle device takes no memory. Replicas and
 //! assignments are cached together with a random token that each change replaces in the database. A cache that is out of
 //! date, for example after a restore, is therefore noticed by the next request.
@@ -17,6 +19,7 @@
 mod access;
 mod contacts;
 mod database;
+mod device_api;
 mod devices;
 mod enrolment;
 mod events;
@@ -25,17 +28,32 @@ mod history;
 mod ingest;
 mod maintenance;
 mod names;
+mod operator_api;
 mod pipelines;
 mod replicas;
+mod retention;
 mod types;
 mod upload;
 
 use std::{fmt, sync::Arc};
 
-use kailash_core::{Error, Result, Services, SyncBox, exec::Timestamp};
-use kailash_nodes::{pipeline::Environment, policy::NodePolicy};
-use kailash_runtime::task;
+use kailash_core::{Error, Result, Services, SyncBox};
+use kailash_nodes::policy::NodePolicy;
 
+use self::{
+    access::DeviceAuthenticator,
+    contacts::ContactBuffer,
+    database::HubDatabase,
+    devices::DeviceRegistry,
+    enrolment::KeyIssuer,
+    history::HistoryReader,
+    ingest::IngestQueue,
+    maintenance::DatabaseMaintenance,
+    pipelines::{CatalogCache, PipelinePublisher, PipelineTester, VersionStore},
+    replicas::{ReplicaCache, ReplicaStore, ReplicaSync},
+    retention::HistoryRetention,
+    upload::DeviceGateway,
+};
 pub use self::{
     access::DeviceIdentity,
     types::{
@@ -45,15 +63,10 @@ pub use self::{
         ResultPage, ResultQuery, StoredEvent, StoredResult, TestReport, TestRequest,
     },
 };
-use self::{
-    contacts::ContactBuffer, database::HubDatabase, ingest::IngestQueue, pipelines::CatalogCache,
-    replicas::ReplicaCache,
-};
 use super::{
     Metrics,
     clock::HostClock,
-    config::{Config, DevicesSection},
-    metrics::HubMetrics,
+    config::Config,
     runs::Runs,
     supervisor::{FailurePolicy, Supervisor},
     workflows::Workflows,
@@ -67,19 +80,20 @@ const MAX_PAGE_SIZE: usize = 10_000;
 pub struct Hub(Arc<SyncBox<Inner>>);
 
 struct Inner {
-    settings: DevicesSection,
-    collects_garbage: bool,
-    database: HubDatabase,
-    ingest: IngestQueue,
-    contacts: ContactBuffer,
-    catalog: CatalogCache,
-    replicas: ReplicaCache,
-    workflows: Workflows,
-    runs: Runs,
-    environment: Environment,
-    policy: NodePolicy,
-    clock: HostClock,
-    metrics: HubMetrics,
+    access: Arc<DeviceAuthenticator>,
+    enrolment: KeyIssuer,
+    devices: DeviceRegistry,
+    gateway: DeviceGateway,
+    contacts: Arc<ContactBuffer>,
+    ingest: Arc<IngestQueue>,
+    history: HistoryReader,
+    versions: VersionStore,
+    tester: PipelineTester,
+    publisher: PipelinePublisher,
+    replicas: Arc<ReplicaStore>,
+    sync: ReplicaSync,
+    maintenance: Arc<DatabaseMaintenance>,
+    database: Arc<HubDatabase>,
 }
 
 impl fmt::Debug for Hub {
@@ -89,53 +103,116 @@ impl fmt::Debug for Hub {
 }
 
 impl Hub {
-    /// Starts the hub if `config` has the section `[devices]`. It also starts while its database is down.
+    /// Opens the hub if `config` has the section `[devices]`. It also opens while its database is down.
     ///
     /// # Errors
     /// An unusable `devices.database`; code `format.newer` for the database of a later release.
-    pub(super) async fn start(
+    pub(super) async fn open(
         config: &Config,
         services: &Services,
         workflows: &Workflows,
         runs: &Runs,
         clock: HostClock,
         metrics: &Metrics,
-        supervisor: &mut Supervisor,
     ) -> Result<Option<Self>> {
         let Some(settings) = config.devices.clone() else { return Ok(None) };
-        let metrics = metrics.add_hub();
-        let database = HubDatabase::open(&settings, config.host.data.join("hub"), metrics.clone()).await?;
-        let hub = Self(Arc::new(SyncBox::new(Inner {
-            settings,
-            collects_garbage: config.data.collect_garbage,
+        let metrics = Arc::new(metrics.add_hub());
+        let folder = config.host.data.join("hub");
+        let database = Arc::new(HubDatabase::open(&settings, folder, Arc::clone(&metrics)).await?);
+        let catalog = Arc::new(CatalogCache::new(Arc::clone(&database)));
+        let contacts = Arc::new(ContactBuffer::new(Arc::clone(&database), clock.clone()));
+        let ingest = Arc::new(IngestQueue::new(Arc::clone(&database), Arc::clone(&metrics)));
+        let access = Arc::new(DeviceAuthenticator {
+            database: Arc::clone(&database),
+            clock: clock.clone(),
+            metrics: Arc::clone(&metrics),
+        });
+        let replicas = Arc::new(ReplicaStore {
+            database: Arc::clone(&database),
+            cache: ReplicaCache::new(),
+            clock: clock.clone(),
+            max_entries_bytes: u64::from(settings.max_entries_mb) << 20,
+        });
+        let parts = Inner {
+            enrolment: KeyIssuer {
+                database: Arc::clone(&database),
+                clock: clock.clone(),
+                metrics: Arc::clone(&metrics),
+                key_days: settings.key_days,
+            },
+            devices: DeviceRegistry {
+                database: Arc::clone(&database),
+                contacts: Arc::clone(&contacts),
+                catalog: Arc::clone(&catalog),
+                clock: clock.clone(),
+            },
+            gateway: DeviceGateway {
+                access: Arc::clone(&access),
+                catalog: Arc::clone(&catalog),
+                contacts: Arc::clone(&contacts),
+                ingest: Arc::clone(&ingest),
+                clock: clock.clone(),
+                metrics: Arc::clone(&metrics),
+                max_record_bytes: settings.max_result_kb as usize * 1024,
+            },
+            history: HistoryReader { database: Arc::clone(&database), contacts: Arc::clone(&contacts) },
+            versions: VersionStore {
+                database: Arc::clone(&database),
+                workflows: workflows.clone(),
+                clock: clock.clone(),
+            },
+            tester: PipelineTester {
+                database: Arc::clone(&database),
+                replicas: Arc::clone(&replicas),
+                workflows: workflows.clone(),
+                runs: runs.clone(),
+                environment: services.get().cloned().unwrap_or_default(),
+                policy: NodePolicy::of(services),
+            },
+            publisher: PipelinePublisher { database: Arc::clone(&database), clock: clock.clone() },
+            sync: ReplicaSync {
+                access: Arc::clone(&access),
+                catalog,
+                replicas: Arc::clone(&replicas),
+                clock: clock.clone(),
+                metrics: Arc::clone(&metrics),
+                collects_garbage: config.data.collect_garbage,
+            },
+            maintenance: Arc::new(DatabaseMaintenance {
+                database: Arc::clone(&database),
+                contacts: Arc::clone(&contacts),
+                replicas: Arc::clone(&replicas),
+                retention: HistoryRetention {
+                    database: Arc::clone(&database),
+                    clock: clock.clone(),
+                    keep_days: settings.keep_days,
+                },
+                clock,
+                metrics,
+            }),
+            access,
+            contacts,
+            ingest,
+            replicas,
             database,
-            ingest: IngestQueue::new(),
-            contacts: ContactBuffer::default(),
-            catalog: CatalogCache::default(),
-            replicas: ReplicaCache::new(),
-            workflows: workflows.clone(),
-            runs: runs.clone(),
-            environment: services.get().cloned().unwrap_or_default(),
-            policy: NodePolicy::of(services),
-            clock,
-            metrics,
-        })));
-        // Started first, so that it stops last and closes the database.
-        let contacts = hub.clone();
-        supervisor.start("hub-contacts", FailurePolicy::Restart, move |stop| {
-            contacts.clone().save_contacts_until(stop)
-        });
-        let ingest = hub.clone();
-        supervisor.start("hub-ingest", FailurePolicy::Restart, move |stop| ingest.clone().ingest_until(stop));
-        let maintenance = hub.clone();
-        supervisor.start("hub-maintenance", FailurePolicy::Restart, move |stop| {
-            maintenance.clone().maintain_until(stop)
-        });
-        Ok(Some(hub))
+        };
+        Ok(Some(Self(Arc::new(SyncBox::new(parts)))))
     }
 
-    fn now(&self) -> Timestamp {
-        self.0.clock.wall()
+    /// Starts the background tasks.
+    pub(super) fn spawn(&self, supervisor: &mut Supervisor) {
+        // Started first, so that it stops last and closes the database.
+        let contacts = Arc::clone(&self.0.contacts);
+        supervisor.start("hub-contacts", FailurePolicy::Restart, move |stop| {
+            Arc::clone(&contacts).save_contacts_until(stop)
+        });
+        let ingest = Arc::clone(&self.0.ingest);
+        supervisor
+            .start("hub-ingest", FailurePolicy::Restart, move |stop| Arc::clone(&ingest).ingest_until(stop));
+        let maintenance = Arc::clone(&self.0.maintenance);
+        supervisor.start("hub-maintenance", FailurePolicy::Restart, move |stop| {
+            Arc::clone(&maintenance).maintain_until(stop)
+        });
     }
 }
 
@@ -155,11 +232,6 @@ fn random_token() -> Result<i64> {
     let token =
         getrandom::u64().map_err(|error| Error::internal(format!("cannot get random bytes: {error}")))?;
     Ok(token.cast_signed())
-}
-
-/// Runs `work` off the async threads.
-async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
-    task::spawn_blocking(work).await.map_err(|error| task_failed(&error))
 }
 
 fn task_failed(error: &tokio::task::JoinError) -> Error {

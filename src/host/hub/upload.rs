@@ -1,18 +1,25 @@
 //! Takes the upload of a device: checks its records one by one, and answers once they are durable.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use kailash_core::{Error, Result, Value, exec::Timestamp};
+use kailash_runtime::task;
 
 use super::{
-    DeviceIdentity, Hub,
+    DeviceIdentity,
+    access::DeviceAuthenticator,
+    contacts::ContactBuffer,
     events::{EventRow, KEPT_EVENTS},
-    ingest::{IngestBatch, LogSpan, ResultRow},
-    run_blocking,
+    ingest::{IngestBatch, IngestQueue, LogSpan, ResultRow},
+    pipelines::CatalogCache,
 };
-use crate::host::uplink::{
-    DeviceRecord, RecordBatch, RecordContent, RecordKind, RejectedRecord, Upload, UploadReply,
-    record_footprint,
+use crate::host::{
+    clock::HostClock,
+    metrics::HubMetrics,
+    uplink::{
+        DeviceRecord, RecordBatch, RecordContent, RecordKind, RejectedRecord, Upload, UploadReply,
+        record_footprint,
+    },
 };
 
 /// Up to this size, decoding takes less time than a switch to another thread.
@@ -32,16 +39,23 @@ struct CheckedUpload {
     rejected: Vec<RejectedRecord>,
 }
 
-impl Hub {
-    /// Stores the records of `upload` if they continue what the hub has, and notes the contact.
-    ///
-    /// # Errors
-    /// As [`Hub::authenticate`]. After a storage error, the records may or may not be stored; a repeat is safe.
-    pub async fn upload(&self, device: &DeviceIdentity, mut upload: Upload) -> Result<UploadReply> {
-        let state = self.state_of(device).await?;
-        let now = self.now();
-        self.0.metrics.uploads.inc();
-        let revision = self.catalog(state.catalog_token).await?.revision(&state, state.replica_token);
+/// Answers the uploads of devices, and the requests of FlowMason's.
+pub(super) struct DeviceGateway {
+    pub(super) access: Arc<DeviceAuthenticator>,
+    pub(super) catalog: Arc<CatalogCache>,
+    pub(super) contacts: Arc<ContactBuffer>,
+    pub(super) ingest: Arc<IngestQueue>,
+    pub(super) clock: HostClock,
+    pub(super) metrics: Arc<HubMetrics>,
+    pub(super) max_record_bytes: usize,
+}
+
+impl DeviceGateway {
+    pub(super) async fn upload(&self, device: &DeviceIdentity, mut upload: Upload) -> Result<UploadReply> {
+        let state = self.access.state_of(device).await?;
+        let now = self.clock.wall();
+        self.metrics.uploads.inc();
+        let revision = self.catalog.at(state.catalog_token).await?.revision(&state, state.replica_token);
         let mut reply = UploadReply {
             is_accepted: upload.continues(state.position),
             position: state.position,
@@ -54,26 +68,22 @@ impl Hub {
         let has_records = !upload.records.is_empty();
         let report = std::mem::take(&mut upload.report);
         let id = state.id;
-        let max_bytes = self.max_record_bytes();
+        let max_bytes = self.max_record_bytes;
         let checked = match upload.records.bytes() + upload.samples.bytes() {
             ..=MAX_INLINE_BYTES => check(&upload, id, now, max_bytes),
-            _ => run_blocking(move || check(&upload, id, now, max_bytes)).await?,
+            _ => task::blocking(move || Ok(check(&upload, id, now, max_bytes))).await?,
         };
-        self.note_report(id, now, report, checked.samples).await?;
+        self.contacts.note_report(id, now, report, checked.samples).await?;
         if has_records {
             // The position may have moved since it was read, so the transaction decides again.
-            let outcome = self.0.ingest.store(checked.batch).await?;
+            let outcome = self.ingest.store(checked.batch).await?;
             (reply.is_accepted, reply.position) = (outcome.is_accepted, outcome.position);
             if outcome.is_accepted {
-                self.0.metrics.rejected_records.inc_by(checked.rejected.len() as u64);
+                self.metrics.rejected_records.inc_by(checked.rejected.len() as u64);
                 reply.rejected = checked.rejected;
             }
         }
         Ok(reply)
-    }
-
-    pub(super) fn max_record_bytes(&self) -> usize {
-        self.0.settings.max_result_kb as usize * 1024
     }
 }
 

@@ -111,16 +111,10 @@ impl Host {
             Runs::new(runtime, storage, workflows.clone(), recorders, &config.runs, clock.clone(), hosts);
         runs.recover(&config.host.data.join("journal"), &unusable).await?;
         #[cfg(feature = "sql")]
-        let hub = crate::host::hub::Hub::start(
-            &config,
-            &flow_services,
-            &workflows,
-            &runs,
-            clock.clone(),
-            &metrics,
-            &mut supervisor,
-        )
-        .await?;
+        let hub =
+            crate::host::hub::Hub::open(&config, &flow_services, &workflows, &runs, clock.clone(), &metrics)
+                .await?
+                .inspect(|hub| hub.spawn(&mut supervisor));
         let mut device = None;
         if let Some(recorder) = result_recorder {
             let config = &config;

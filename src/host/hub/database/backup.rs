@@ -2,12 +2,13 @@
 
 use std::{fs, io, path::Path};
 
-use kailash_core::{Error, Result, exec::Timestamp};
+use kailash_core::{Error, Result, exec::Timestamp, folders::sync_folder};
+use kailash_runtime::task;
 
 use super::{FILE, HubDatabase};
 use crate::host::{
     files::{create_private, remove_if_present},
-    hub::{HubBackup, run_blocking},
+    hub::HubBackup,
     private_folder,
     recovery::copy_database,
 };
@@ -38,11 +39,11 @@ impl HubDatabase {
         }
         let time = jiff::Timestamp::from_microsecond(now.unix_micros()).unwrap_or_default();
         let path = folder.join(format!("hub-{}.db", time.strftime("%Y%m%dT%H%M%S%.6fZ")));
-        let finished = run_blocking(move || match finish(&unfinished, &path, &folder) {
+        let finished = task::blocking(move || match finish(&unfinished, &path, &folder) {
             Ok(bytes) => Ok(HubBackup { path, bytes }),
             Err(error) => Err(Error::io(&path, error)),
         });
-        finished.await?.map_err(of_file)
+        finished.await.map_err(of_file)
     }
 }
 
@@ -51,8 +52,6 @@ fn finish(unfinished: &Path, path: &Path, folder: &Path) -> io::Result<u64> {
     let file = fs::OpenOptions::new().write(true).open(unfinished)?;
     file.sync_all()?;
     fs::rename(unfinished, path)?;
-    if cfg!(unix) {
-        fs::File::open(folder)?.sync_all()?;
-    }
+    sync_folder(folder)?;
     Ok(file.metadata()?.len())
 }

@@ -32,8 +32,8 @@ pub(super) struct FailureReporter {
 }
 
 impl FailureReporter {
-    pub(super) fn new(metrics: HubMetrics, is_sqlite: bool) -> Self {
-        Self { metrics: Arc::new(metrics), logged_at: Arc::default(), is_sqlite }
+    pub(super) fn new(metrics: Arc<HubMetrics>, is_sqlite: bool) -> Self {
+        Self { metrics, logged_at: Arc::default(), is_sqlite }
     }
 
     /// Logs only the message of `error`, because its hint is about the options of a node.

@@ -11,6 +11,7 @@ mod value;
 
 use std::{
     path::{Path, PathBuf},
+    sync::Arc,
     time::Duration,
 };
 
@@ -65,7 +66,7 @@ impl HubDatabase {
     pub(super) async fn open(
         settings: &DevicesSection,
         folder: PathBuf,
-        metrics: HubMetrics,
+        metrics: Arc<HubMetrics>,
     ) -> Result<Self> {
         let (readers, writer) = match &settings.database {
             Some(address) => postgres_pools(address).map_err(|error| error.at("devices.database"))?,

@@ -9,9 +9,8 @@ use tokio::sync::Mutex;
 
 use crate::host::{
     hub::{
-        Hub,
         access::DeviceState,
-        database::{HubConnection, params},
+        database::{HubConnection, HubDatabase, params},
         random_token,
     },
     uplink::SharedPipeline,
@@ -80,25 +79,32 @@ impl PipelineCatalog {
     }
 }
 
-/// The catalog that was loaded last. Its lock lets one request load a new one for all.
-#[derive(Default)]
-pub(in crate::host::hub) struct CatalogCache(Mutex<Option<Arc<PipelineCatalog>>>);
-
 /// Marks every cached catalog as out of date.
 pub(super) async fn invalidate(transaction: &mut HubConnection) -> Result<()> {
     transaction.execute("UPDATE hub_state SET catalog_token = ?", params![random_token()?]).await.map(drop)
 }
 
-impl Hub {
+/// The catalog that was loaded last.
+pub(in crate::host::hub) struct CatalogCache {
+    database: Arc<HubDatabase>,
+    /// Its lock lets one request load a new catalog for all.
+    cached: Mutex<Option<Arc<PipelineCatalog>>>,
+}
+
+impl CatalogCache {
+    pub(in crate::host::hub) fn new(database: Arc<HubDatabase>) -> Self {
+        Self { database, cached: Mutex::default() }
+    }
+
     /// Returns the catalog that had `token` in the database, or a later one.
-    pub(in crate::host::hub) async fn catalog(&self, token: i64) -> Result<Arc<PipelineCatalog>> {
-        let mut cached = self.0.catalog.0.lock().await;
+    pub(in crate::host::hub) async fn at(&self, token: i64) -> Result<Arc<PipelineCatalog>> {
+        let mut cached = self.cached.lock().await;
         if let Some(catalog) = cached.as_ref().filter(|catalog| catalog.token == token) {
             return Ok(Arc::clone(catalog));
         }
         let sql = "SELECT name, target, version, hash, has_stages FROM hub_pipelines \
                    JOIN hub_versions ON pipeline = name AND version = published ORDER BY name";
-        let rows = self.0.database.read().await?.fetch(sql, Vec::new()).await?;
+        let rows = self.database.read().await?.fetch(sql, Vec::new()).await?;
         let mut releases = Vec::new();
         for row in rows {
             let Some(target) = row.json::<Option<DesiredTarget>>("target")? else { continue };
@@ -112,16 +118,11 @@ impl Hub {
         Ok(Arc::clone(cached.insert(Arc::new(PipelineCatalog { token, releases }))))
     }
 
-    pub(in crate::host::hub) async fn current_catalog(&self) -> Result<Arc<PipelineCatalog>> {
-        let row = self
-            .0
-            .database
-            .read()
-            .await?
-            .fetch_one("SELECT catalog_token FROM hub_state", Vec::new())
-            .await?;
+    pub(in crate::host::hub) async fn current(&self) -> Result<Arc<PipelineCatalog>> {
+        let row =
+            self.database.read().await?.fetch_one("SELECT catalog_token FROM hub_state", Vec::new()).await?;
         let token = row.integer("catalog_token")?;
-        self.catalog(token).await
+        self.at(token).await
     }
 
     /// Returns the content of `release`, unless its pipeline was removed since the catalog was loaded.
@@ -131,7 +132,7 @@ impl Hub {
     ) -> Result<Option<SharedPipeline>> {
         let sql = "SELECT content FROM hub_versions WHERE pipeline = ? AND version = ? AND hash = ?";
         let key = params![release.name(), release.version, &release.record.version];
-        let Some(row) = self.0.database.read().await?.fetch_optional(sql, key).await? else {
+        let Some(row) = self.database.read().await?.fetch_optional(sql, key).await? else {
             return Ok(None);
         };
         Ok(Some(SharedPipeline { version: release.version.to_string().into(), ..row.msgpack("content")? }))

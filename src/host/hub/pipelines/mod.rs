@@ -14,7 +14,12 @@ mod versions;
 use kailash_core::{Error, Result, Text, exec::Timestamp};
 use kailash_edge::desired::DesiredTarget;
 
-pub(super) use self::catalog::{CatalogCache, PipelineCatalog, PipelineRelease};
+pub(super) use self::{
+    catalog::{CatalogCache, PipelineCatalog, PipelineRelease},
+    release::PipelinePublisher,
+    test_run::PipelineTester,
+    versions::VersionStore,
+};
 use super::{
     PipelineAssignment, PipelineSummary,
     database::{HubConnection, SqlRow, params, to_json},

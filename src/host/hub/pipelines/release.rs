@@ -1,29 +1,38 @@
 //! Decides which version of a pipeline devices get, and which devices.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use kailash_core::{Error, ErrorKind, Result, Text, workflow::PlaceRules};
 use kailash_edge::desired::DesiredTarget;
 
 use super::{PipelineRow, catalog};
-use crate::host::hub::{
-    Hub, PipelineAssignment, PipelineSummary,
-    database::{HubConnection, params},
-    devices::unknown_device,
-    names,
+use crate::host::{
+    clock::HostClock,
+    hub::{
+        PipelineAssignment, PipelineSummary,
+        database::{HubConnection, HubDatabase, params},
+        devices::unknown_device,
+        names,
+    },
 };
 
 /// How many times in a row a pipeline can be rolled back.
 const MAX_ROLLBACKS: usize = 20;
 const MAX_NAMED_DEVICES: usize = 1000;
 
-impl Hub {
-    /// Publishes `version` of a pipeline, by default the latest. Its devices get it at their next sync.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `hub.pipeline_unknown` or `hub.version_unknown`; kind `Conflict`, code `hub.untested`.
-    pub async fn publish(&self, name: &str, version: Option<u32>) -> Result<PipelineSummary> {
-        let mut transaction = self.0.database.write().await?;
+/// Publishes versions, and assigns pipelines to devices.
+pub(in crate::host::hub) struct PipelinePublisher {
+    pub(in crate::host::hub) database: Arc<HubDatabase>,
+    pub(in crate::host::hub) clock: HostClock,
+}
+
+impl PipelinePublisher {
+    pub(in crate::host::hub) async fn publish(
+        &self,
+        name: &str,
+        version: Option<u32>,
+    ) -> Result<PipelineSummary> {
+        let mut transaction = self.database.write().await?;
         let mut pipeline = PipelineRow::load(&mut transaction, name).await?;
         let version = version.unwrap_or(pipeline.latest);
         if !pipeline.version(&mut transaction, version, "has_passed").await?.flag("has_passed")? {
@@ -40,12 +49,8 @@ impl Hub {
         self.commit_release(transaction, pipeline).await
     }
 
-    /// Publishes the version that was published before the present one. Repeating it goes back further.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `hub.pipeline_unknown`; kind `Conflict`, code `hub.rollback`, if there is none.
-    pub async fn rollback(&self, name: &str) -> Result<PipelineSummary> {
-        let mut transaction = self.0.database.write().await?;
+    pub(in crate::host::hub) async fn rollback(&self, name: &str) -> Result<PipelineSummary> {
+        let mut transaction = self.database.write().await?;
         let mut pipeline = PipelineRow::load(&mut transaction, name).await?;
         pipeline.published = pipeline.earlier.pop().ok_or_else(|| {
             Error::new(
@@ -58,13 +63,13 @@ impl Hub {
         self.commit_release(transaction, pipeline).await
     }
 
-    /// Replaces the assignment of a pipeline. Devices that it no longer includes delete the pipeline at their next sync.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `hub.pipeline_unknown` or `hub.device_unknown`; kind `Invalid` for the assignment.
-    pub async fn assign(&self, name: &str, assignment: PipelineAssignment) -> Result<PipelineSummary> {
+    pub(in crate::host::hub) async fn assign(
+        &self,
+        name: &str,
+        assignment: PipelineAssignment,
+    ) -> Result<PipelineSummary> {
         let target = target_of(assignment)?;
-        let mut transaction = self.0.database.write().await?;
+        let mut transaction = self.database.write().await?;
         let mut pipeline = PipelineRow::load(&mut transaction, name).await?;
         if let Some(DesiredTarget::Rules(rules)) = &target {
             check_devices_exist(&mut transaction, &rules.hosts).await?;
@@ -78,7 +83,7 @@ impl Hub {
         mut transaction: HubConnection,
         mut pipeline: PipelineRow,
     ) -> Result<PipelineSummary> {
-        pipeline.save(&mut transaction, self.now()).await?;
+        pipeline.save(&mut transaction, self.clock.wall()).await?;
         catalog::invalidate(&mut transaction).await?;
         transaction.commit().await?;
         Ok(pipeline.into_summary())

@@ -1,18 +1,23 @@
 //! Adds, reads and removes pipelines and their versions.
 
+use std::sync::Arc;
+
 use kailash_core::{
     Error, ErrorKind, MAX_DEPTH, Result, Retry, Text, Workflow, format::document_of, validate::Issues,
 };
 use kailash_nodes::pipeline;
+use kailash_runtime::task;
 
 use super::{PipelineRow, SELECT_PIPELINES, catalog, unknown_pipeline};
 use crate::host::{
+    clock::HostClock,
     hub::{
-        DraftError, Hub, PipelineDetails, PipelineDraft, PipelineSummary, PipelineVersion,
-        database::{HubConnection, SqlRow, params, to_msgpack},
-        names, run_blocking,
+        DraftError, PipelineDetails, PipelineDraft, PipelineSummary, PipelineVersion,
+        database::{HubConnection, HubDatabase, SqlRow, params, to_msgpack},
+        names,
     },
     uplink::SharedPipeline,
+    workflows::Workflows,
 };
 
 const MAX_PIPELINES: u64 = 1000;
@@ -25,14 +30,15 @@ const ENTRY_LEVELS: usize = 2;
 
 const VERSION_COLUMNS: &str = "version, hash, created_ms, has_passed, last_test";
 
-impl Hub {
-    /// Validates `draft`, and adds it as the next version of the pipeline `name`. If it equals the latest version, that
-    /// one is returned, so a request can be repeated.
-    ///
-    /// # Errors
-    /// Every problem of the document; kind `Conflict`, code `hub.base_version`, if another version was added since the
-    /// draft's base; kind `Invalid` for the name or the size; kind `Limit`, code `hub.pipelines`.
-    pub async fn put_pipeline(
+/// Keeps the versions of pipelines.
+pub(in crate::host::hub) struct VersionStore {
+    pub(in crate::host::hub) database: Arc<HubDatabase>,
+    pub(in crate::host::hub) workflows: Workflows,
+    pub(in crate::host::hub) clock: HostClock,
+}
+
+impl VersionStore {
+    pub(in crate::host::hub) async fn put_pipeline(
         &self,
         name: &str,
         draft: PipelineDraft,
@@ -42,10 +48,10 @@ impl Hub {
         let has_stages = pipeline::is_pipeline(&document);
         let content = SharedPipeline { document, includes, version: Text::default() };
         let encoded = encode(&content)?;
-        self.build(content).await?.map_err(DraftError::Document)?;
+        build(&self.workflows, content).await?.map_err(DraftError::Document)?;
         let hash = Text::from(&blake3::hash(&encoded).to_hex()[..32]);
 
-        let mut transaction = self.0.database.write().await?;
+        let mut transaction = self.database.write().await?;
         let mut pipeline = match PipelineRow::find(&mut transaction, name).await? {
             Some(pipeline) => {
                 let latest = pipeline.version(&mut transaction, pipeline.latest, VERSION_COLUMNS).await?;
@@ -60,7 +66,7 @@ impl Hub {
             return Err(stale_base(&pipeline, base).into());
         }
         pipeline.latest += 1;
-        pipeline.save(&mut transaction, self.now()).await?;
+        pipeline.save(&mut transaction, self.clock.wall()).await?;
         let version = pipeline.latest;
         let created_at = pipeline.updated_at;
         let sql = "INSERT INTO hub_versions (pipeline, version, hash, created_ms, has_stages, content) \
@@ -71,22 +77,18 @@ impl Hub {
         Ok(PipelineVersion { version, hash, created_at, has_passed: false, last_test: None })
     }
 
-    /// Returns all pipelines, in the order of their names.
-    ///
-    /// # Errors
-    /// A storage error.
-    pub async fn pipelines(&self) -> Result<Vec<PipelineSummary>> {
+    pub(in crate::host::hub) async fn pipelines(&self) -> Result<Vec<PipelineSummary>> {
         let sql = format!("{SELECT_PIPELINES} ORDER BY name");
-        let rows = self.0.database.read().await?.fetch(&sql, Vec::new()).await?;
+        let rows = self.database.read().await?.fetch(&sql, Vec::new()).await?;
         rows.iter().map(|row| Ok(PipelineRow::read(row)?.into_summary())).collect()
     }
 
-    /// Returns the pipeline `name` with the content of `version`, by default the latest.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `hub.pipeline_unknown` or `hub.version_unknown`.
-    pub async fn pipeline(&self, name: &str, version: Option<u32>) -> Result<PipelineDetails> {
-        let mut connection = self.0.database.read().await?;
+    pub(in crate::host::hub) async fn pipeline(
+        &self,
+        name: &str,
+        version: Option<u32>,
+    ) -> Result<PipelineDetails> {
+        let mut connection = self.database.read().await?;
         let pipeline = PipelineRow::load(&mut connection, name).await?;
         let version = version.unwrap_or(pipeline.latest);
         let SharedPipeline { document, includes, .. } =
@@ -98,31 +100,14 @@ impl Hub {
         Ok(PipelineDetails { summary: pipeline.into_summary(), versions, version, document, includes })
     }
 
-    /// Removes a pipeline with all its versions. Devices delete it at their next sync; its results stay.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `hub.pipeline_unknown`.
-    pub async fn remove_pipeline(&self, name: &str) -> Result<()> {
-        let mut transaction = self.0.database.write().await?;
+    pub(in crate::host::hub) async fn remove_pipeline(&self, name: &str) -> Result<()> {
+        let mut transaction = self.database.write().await?;
         if transaction.execute("DELETE FROM hub_pipelines WHERE name = ?", params![name]).await? == 0 {
             return Err(unknown_pipeline(name));
         }
         transaction.execute("DELETE FROM hub_versions WHERE pipeline = ?", params![name]).await?;
         catalog::invalidate(&mut transaction).await?;
         transaction.commit().await
-    }
-
-    /// Builds the workflow of `content` with the node types of this host.
-    pub(super) async fn build(&self, content: SharedPipeline) -> Result<Result<Workflow, Issues>> {
-        let workflows = self.0.workflows.clone();
-        run_blocking(move || {
-            let document = match pipeline::is_pipeline(&content.document) {
-                true => pipeline::translate(&content.document, &content.includes)?,
-                false => document_of(&content.document)?,
-            };
-            workflows.build(document)
-        })
-        .await
     }
 
     async fn new_pipeline(&self, transaction: &mut HubConnection, name: &str) -> Result<PipelineRow> {
@@ -135,9 +120,25 @@ impl Hub {
                 .with_hint("remove one that is no longer needed"));
         }
         let name = name.into();
-        let updated_at = self.now();
+        let updated_at = self.clock.wall();
         Ok(PipelineRow { name, latest: 0, published: 0, earlier: Vec::new(), target: None, updated_at })
     }
+}
+
+/// Builds the workflow of `content` with the node types of this host.
+pub(super) async fn build(
+    workflows: &Workflows,
+    content: SharedPipeline,
+) -> Result<Result<Workflow, Issues>> {
+    let workflows = workflows.clone();
+    let translate_and_build = move || -> Result<Workflow, Issues> {
+        let document = match pipeline::is_pipeline(&content.document) {
+            true => pipeline::translate(&content.document, &content.includes)?,
+            false => document_of(&content.document)?,
+        };
+        workflows.build(document)
+    };
+    task::blocking(move || Ok(translate_and_build())).await
 }
 
 /// Encodes the content of a version, if it fits an entry of a replica.

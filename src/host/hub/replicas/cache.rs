@@ -1,12 +1,11 @@
 //! Keeps the replicas that were used last in memory, and lets one operation at a time use each.
 
 use std::{
-    collections::{BTreeMap, HashMap},
     sync::{Mutex, MutexGuard},
     time::Duration,
 };
 
-use kailash_core::locks::MutexExt;
+use kailash_core::{locks::MutexExt, lru::LruMap};
 use tokio::time::Instant;
 
 use super::DeviceReplica;
@@ -25,24 +24,25 @@ struct CachedReplica {
     bytes: u64,
 }
 
-#[derive(Default)]
 struct State {
-    /// By the number of their last use.
-    replicas: BTreeMap<u64, CachedReplica>,
-    last_use: HashMap<i64, u64>,
-    uses: u64,
+    /// By the id of their device.
+    replicas: LruMap<i64, CachedReplica>,
     bytes: u64,
 }
 
 impl State {
     fn remove(&mut self, device: i64) -> Option<DeviceReplica> {
-        let cached = self.replicas.remove(&self.last_use.remove(&device)?)?;
+        let cached = self.replicas.remove(&device)?;
         self.bytes -= cached.bytes;
         Some(cached.replica)
     }
 
+    fn oldest(&self) -> Option<&CachedReplica> {
+        self.replicas.by_age().next().map(|(_, cached)| cached)
+    }
+
     fn evict_while(&mut self, is_due: impl Fn(&Self, &CachedReplica) -> bool) {
-        while let Some(oldest) = self.replicas.values().next().filter(|oldest| is_due(self, oldest)) {
+        while let Some(oldest) = self.oldest().filter(|oldest| is_due(self, oldest)) {
             let device = oldest.replica.device;
             self.remove(device);
         }
@@ -57,7 +57,12 @@ pub(in crate::host::hub) struct ReplicaCache {
 
 impl ReplicaCache {
     pub(in crate::host::hub) fn new() -> Self {
-        Self { state: Mutex::default(), locks: (0..LOCKS).map(|_| tokio::sync::Mutex::new(())).collect() }
+        // The limit of the memory is reached first.
+        let replicas = LruMap::new((MAX_BYTES / OVERHEAD_BYTES) as usize + 1);
+        Self {
+            state: Mutex::new(State { replicas, bytes: 0 }),
+            locks: (0..LOCKS).map(|_| tokio::sync::Mutex::new(())).collect(),
+        }
     }
 
     /// Frees the replicas that were not used for `idle`.
@@ -77,11 +82,8 @@ impl ReplicaCache {
         let bytes = replica.replica.size().bytes.max(replica.stored_bytes) + OVERHEAD_BYTES;
         let mut state = self.state();
         state.remove(replica.device);
-        state.uses += 1;
         state.bytes += bytes;
-        let number = state.uses;
-        state.last_use.insert(replica.device, number);
-        state.replicas.insert(number, CachedReplica { replica, used_at: Instant::now(), bytes });
+        state.replicas.insert(replica.device, CachedReplica { replica, used_at: Instant::now(), bytes });
         state.evict_while(|state, _| state.bytes > MAX_BYTES && state.replicas.len() > 1);
     }
 
@@ -105,8 +107,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn cache_evicts_the_least_recently_used_and_the_idle() {
         let cache = ReplicaCache::new();
-        let cached =
-            || cache.state().replicas.values().map(|cached| cached.replica.device).collect::<Vec<_>>();
+        let cached = || cache.state().replicas.by_age().map(|(device, _)| *device).collect::<Vec<_>>();
         (1..=3).for_each(|device| cache.put(replica(device, 10 << 20)));
         cache.put(cache.take(1).unwrap());
         cache.put(replica(4, 10 << 20));

@@ -7,72 +7,61 @@ use kailash_edge::{
     sync::{Change, Conflict, Entry, Expect, Resolution, Write},
 };
 
-use super::ReplicaLease;
+use super::{ReplicaLease, ReplicaStore};
 use crate::host::{
-    hub::{Hub, devices::device_id, names::quoted, page_size},
+    hub::{devices::device_id, names::quoted, page_size},
     uplink::{SETTINGS_PREFIX, STATE_PREFIX, readable_conflicts, readable_entries},
 };
 
-impl Hub {
-    /// Returns up to `limit` entries of `device` whose keys start with `prefix` and come after `after`, in order.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `hub.device_unknown`; kind `Invalid` for a limit above 10,000.
-    pub async fn entries(&self, device: &str, prefix: &str, after: &str, limit: usize) -> Result<Vec<Entry>> {
+impl ReplicaStore {
+    pub(in crate::host::hub) async fn entries(
+        &self,
+        device: &str,
+        prefix: &str,
+        after: &str,
+        limit: usize,
+    ) -> Result<Vec<Entry>> {
         let size = page_size(Some(limit))?;
         Ok(readable_entries(&self.lease_by_name(device).await?.get()?.replica, prefix, after, size))
     }
 
-    /// Like [`Hub::entries`], but bounded by the memory of the values.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `hub.device_unknown`.
-    pub async fn entry_page(&self, device: &str, range: &KeyRange) -> Result<DataPage<Entry>> {
+    pub(in crate::host::hub) async fn entry_page(
+        &self,
+        device: &str,
+        range: &KeyRange,
+    ) -> Result<DataPage<Entry>> {
         Ok(DataPage::of_entries(&self.lease_by_name(device).await?.get()?.replica, range))
     }
 
-    /// Writes the entry `settings/NAME` or `state/NAME` of `device`.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `hub.device_unknown`; kind `Invalid`, code `hub.entry_key`; kind `Limit` for the value.
-    pub async fn set_entry(&self, device: &str, key: &str, value: Value) -> Result<Entry> {
+    pub(in crate::host::hub) async fn set_entry(
+        &self,
+        device: &str,
+        key: &str,
+        value: Value,
+    ) -> Result<Entry> {
         check_key(key)?;
         let entry = self.write_entry(device, Write::new(key, Change::Put(value))).await?;
         entry.ok_or_else(|| Error::internal("an entry is missing after its write"))
     }
 
-    /// Deletes the entry `settings/NAME` or `state/NAME` of `device`.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `hub.device_unknown` or `sync.missing`; kind `Invalid`, code `hub.entry_key`.
-    pub async fn delete_entry(&self, device: &str, key: &str) -> Result<()> {
+    pub(in crate::host::hub) async fn delete_entry(&self, device: &str, key: &str) -> Result<()> {
         check_key(key)?;
         self.write_entry(device, Write::new(key, Change::Delete).expecting(Expect::Present)).await.map(drop)
     }
 
-    /// Returns the entries that the hub and `device` have changed concurrently, in the order of their keys.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `hub.device_unknown`.
-    pub async fn conflicts(&self, device: &str) -> Result<Vec<Conflict>> {
+    pub(in crate::host::hub) async fn conflicts(&self, device: &str) -> Result<Vec<Conflict>> {
         Ok(readable_conflicts(&self.lease_by_name(device).await?.get()?.replica))
     }
 
-    /// Like [`Hub::conflicts`], but bounded by the memory of the values.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `hub.device_unknown`.
-    pub async fn conflict_page(&self, device: &str, range: &KeyRange) -> Result<DataPage<Conflict>> {
+    pub(in crate::host::hub) async fn conflict_page(
+        &self,
+        device: &str,
+        range: &KeyRange,
+    ) -> Result<DataPage<Conflict>> {
         Ok(DataPage::of_conflicts(&self.lease_by_name(device).await?.get()?.replica, range))
     }
 
-    /// Settles the conflict of any entry of `device`, and returns the entry unless it is deleted. With the id of the
-    /// `conflict`, a version that has arrived since it was read cannot be lost unseen.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `hub.device_unknown` or `sync.no_conflict`; kind `Conflict`, code `sync.conflict_changed`;
-    /// kind `Invalid`, code `sync.version`.
-    pub async fn resolve(
+    pub(in crate::host::hub) async fn resolve(
         &self,
         device: &str,
         key: &str,
@@ -96,13 +85,13 @@ impl Hub {
 
     async fn write_entry(&self, device: &str, write: Write) -> Result<Option<Entry>> {
         let mut lease = self.lease_by_name(device).await?;
-        lease.get()?.write(std::slice::from_ref(&write), self.now())?;
+        lease.get()?.write(std::slice::from_ref(&write), self.clock.wall())?;
         lease.save().await?;
         lease.get()?.replica.get(&write.key)
     }
 
     async fn lease_by_name(&self, name: &str) -> Result<ReplicaLease<'_>> {
-        let device = device_id(&mut self.0.database.read().await?, name).await?;
+        let device = device_id(&mut self.database.read().await?, name).await?;
         self.lease_replica(device).await
     }
 }

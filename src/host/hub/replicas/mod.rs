@@ -7,20 +7,20 @@ mod cache;
 mod entries;
 mod sync;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use kailash_core::{Result, Text, exec::Timestamp};
 use kailash_edge::sync::{Applied, ConflictStrategy, MergeType, Record, Replica, SessionId, Settings, Write};
+use kailash_runtime::task;
 use tokio::sync::MutexGuard;
 
-pub(super) use self::cache::ReplicaCache;
+pub(super) use self::{cache::ReplicaCache, sync::ReplicaSync};
 use super::{
-    Hub,
-    database::{damaged, params, to_json, unavailable},
-    random_token, run_blocking,
+    database::{HubDatabase, damaged, params, to_json, unavailable},
+    random_token,
 };
-use crate::host::uplink::HUB;
+use crate::host::{clock::HostClock, uplink::HUB};
 
 /// A snapshot replaces the records when there are more, or when most of their bytes are outdated.
 const MAX_RECORDS: usize = 64;
@@ -68,7 +68,7 @@ impl DeviceReplica {
 
 /// The exclusive use of a device's replica. Dropping it keeps the replica in the cache, unless it has unsaved changes.
 struct ReplicaLease<'a> {
-    hub: &'a Hub,
+    store: &'a ReplicaStore,
     /// `None` only while it is dropped.
     replica: Option<DeviceReplica>,
     _exclusive: MutexGuard<'a, ()>,
@@ -81,7 +81,7 @@ impl ReplicaLease<'_> {
 
     /// Stores the changes durably.
     async fn save(&mut self) -> Result<()> {
-        let hub = self.hub;
+        let store = self.store;
         let state = self.get()?;
         if state.unsaved.is_empty() {
             return Ok(());
@@ -98,7 +98,7 @@ impl ReplicaLease<'_> {
             (count, bytes) = (records.len(), total(&records));
         }
 
-        let mut transaction = hub.0.database.write().await?;
+        let mut transaction = store.database.write().await?;
         let sql = "UPDATE hub_devices SET replica_token = ?, conflicts = ?, delivered = ? \
                    WHERE id = ? AND replica_token = ?";
         let change = params![token, size.conflicts, to_json(&state.delivered)?, state.device, state.token];
@@ -125,21 +125,29 @@ impl ReplicaLease<'_> {
 impl Drop for ReplicaLease<'_> {
     fn drop(&mut self) {
         if let Some(replica) = self.replica.take().filter(|replica| replica.unsaved.is_empty()) {
-            self.hub.0.replicas.put(replica);
+            self.store.cache.put(replica);
         }
     }
 }
 
-impl Hub {
+/// Loads and stores the replicas of devices.
+pub(super) struct ReplicaStore {
+    pub(super) database: Arc<HubDatabase>,
+    pub(super) cache: ReplicaCache,
+    pub(super) clock: HostClock,
+    pub(super) max_entries_bytes: u64,
+}
+
+impl ReplicaStore {
     /// Waits for the other operations on the replica of `device`, and returns it as the database has it.
     async fn lease_replica(&self, device: i64) -> Result<ReplicaLease<'_>> {
-        let exclusive = self.0.replicas.lock(device).await;
-        let mut connection = self.0.database.read().await?;
+        let exclusive = self.cache.lock(device).await;
+        let mut connection = self.database.read().await?;
         let sql = "SELECT replica_token, delivered FROM hub_devices WHERE id = ?";
         let row = connection.fetch_optional(sql, params![device]).await?.ok_or_else(changed_meanwhile)?;
         let token = row.integer("replica_token")?;
-        if let Some(cached) = self.0.replicas.take(device).filter(|cached| cached.token == token) {
-            return Ok(ReplicaLease { hub: self, replica: Some(cached), _exclusive: exclusive });
+        if let Some(cached) = self.cache.take(device).filter(|cached| cached.token == token) {
+            return Ok(ReplicaLease { store: self, replica: Some(cached), _exclusive: exclusive });
         }
         let delivered = row.json("delivered")?;
         let sql = "SELECT record FROM hub_replica_records WHERE device = ? ORDER BY seq";
@@ -155,11 +163,11 @@ impl Hub {
         let mut settings = Settings::new(HUB, MergeType::LastWrite);
         // The hub's version is shown, whatever the device's clock says; the other is reported as a conflict.
         settings.strategy = ConflictStrategy::LocalWins;
-        settings.max_bytes = HUB_LIMIT_FACTOR * self.max_entries_bytes();
+        settings.max_bytes = HUB_LIMIT_FACTOR * self.max_entries_bytes;
         settings.min_garbage = MIN_GARBAGE;
         let session = SessionId(random_token()?.cast_unsigned());
-        let replica = run_blocking(move || Replica::open(settings, session, records)).await?;
-        let replica = replica.map_err(|error| damaged(&error))?;
+        let open = move || Replica::open(settings, session, records).map_err(|error| damaged(&error));
+        let replica = task::blocking(open).await?;
         let loaded = DeviceReplica {
             device,
             replica,
@@ -169,11 +177,7 @@ impl Hub {
             stored_bytes,
             unsaved: Vec::new(),
         };
-        Ok(ReplicaLease { hub: self, replica: Some(loaded), _exclusive: exclusive })
-    }
-
-    fn max_entries_bytes(&self) -> u64 {
-        u64::from(self.0.settings.max_entries_mb) << 20
+        Ok(ReplicaLease { store: self, replica: Some(loaded), _exclusive: exclusive })
     }
 }
 

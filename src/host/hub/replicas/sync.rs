@@ -2,15 +2,22 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::Duration,
 };
 
 use kailash_core::{Error, ErrorKind, Result, Retry, Text, exec::Timestamp, to_ordered_value};
 use kailash_edge::sync::{Batch, Change, MAX_VALUE_BYTES, Pull, Write};
 
-use super::{DeviceReplica, changed_meanwhile};
+use super::{DeviceReplica, ReplicaStore, changed_meanwhile};
 use crate::host::{
-    hub::{DeviceIdentity, Hub, pipelines::PipelineRelease},
+    clock::HostClock,
+    hub::{
+        DeviceIdentity,
+        access::DeviceAuthenticator,
+        pipelines::{CatalogCache, PipelineRelease},
+    },
+    metrics::HubMetrics,
     uplink::{DEVICE, HUB, PIPELINES_PREFIX, SyncReply, SyncRequest},
 };
 
@@ -19,16 +26,24 @@ const PULL_BYTES: u32 = 256 << 10;
 /// A batch exceeds that size by one entry at most, which may hold the versions of a conflict.
 const MAX_BATCH_BYTES: usize = PULL_BYTES as usize + 4 * MAX_VALUE_BYTES;
 
-impl Hub {
-    /// Stores the changes of `device`, and answers with the hub's, including the pipelines that are assigned to it.
-    ///
-    /// The hub ignores a batch that answers a pull from before its restart. The pull in the reply asks for it again.
-    ///
-    /// # Errors
-    /// As [`Hub::authenticate`]; kind `Invalid`, code `sync.damaged`; kind `Limit`, code `hub.entries`.
-    pub async fn sync(&self, device: &DeviceIdentity, request: SyncRequest) -> Result<SyncReply> {
-        let state = self.state_of(device).await?;
-        self.0.metrics.syncs.inc();
+/// Exchanges changes with devices, and delivers their pipelines.
+pub(in crate::host::hub) struct ReplicaSync {
+    pub(in crate::host::hub) access: Arc<DeviceAuthenticator>,
+    pub(in crate::host::hub) catalog: Arc<CatalogCache>,
+    pub(in crate::host::hub) replicas: Arc<ReplicaStore>,
+    pub(in crate::host::hub) clock: HostClock,
+    pub(in crate::host::hub) metrics: Arc<HubMetrics>,
+    pub(in crate::host::hub) collects_garbage: bool,
+}
+
+impl ReplicaSync {
+    pub(in crate::host::hub) async fn sync(
+        &self,
+        device: &DeviceIdentity,
+        request: SyncRequest,
+    ) -> Result<SyncReply> {
+        let state = self.access.state_of(device).await?;
+        self.metrics.syncs.inc();
         if let Some(bytes) =
             request.batch.as_ref().map(|batch| batch.len()).filter(|len| *len > MAX_BATCH_BYTES)
         {
@@ -36,18 +51,18 @@ impl Hub {
         }
         let pull = Pull::decode(request.pull)?;
         let batch = request.batch.map(Batch::decode).transpose()?;
-        let catalog = self.catalog(state.catalog_token).await?;
+        let catalog = self.catalog.at(state.catalog_token).await?;
         let releases: Vec<_> = catalog.assigned(&state.name, &state.labels).collect();
 
-        let mut lease = self.lease_replica(state.id).await?;
+        let mut lease = self.replicas.lease_replica(state.id).await?;
         // Before the device's batch: a write that had seen the device's edit would replace it without a conflict.
         self.deliver(lease.get()?, &releases).await?;
-        let now = self.now();
+        let now = self.clock.wall();
         if let Some(batch) = batch {
-            admit(lease.get()?, batch, now, self.max_entries_bytes())?;
+            admit(lease.get()?, batch, now, self.replicas.max_entries_bytes)?;
             // The batch may have deleted a release, or brought back one that a restore has undone.
             self.deliver(lease.get()?, &releases).await?;
-            if self.0.collects_garbage {
+            if self.collects_garbage {
                 // The batch shows what the device has, and the reply makes it forget the same.
                 let record = lease.get()?.replica.collect(&[DEVICE.into()].into(), Duration::ZERO, now);
                 lease.get()?.apply(record)?;
@@ -72,7 +87,7 @@ impl Hub {
             let stamp = release.stamp();
             let key = key_of(name);
             if state.delivered.get(name) != Some(&stamp) || !matches!(state.replica.get(&key), Ok(Some(_))) {
-                let content = self.released_content(release).await?.ok_or_else(changed_meanwhile)?;
+                let content = self.catalog.released_content(release).await?.ok_or_else(changed_meanwhile)?;
                 writes.push(Write::new(key, Change::Put(to_ordered_value(&content)?)));
             }
             delivered.insert(name.clone(), stamp);
@@ -80,7 +95,7 @@ impl Hub {
         for name in state.delivered.keys().filter(|name| !delivered.contains_key(*name)) {
             writes.push(Write::new(key_of(name), Change::Delete));
         }
-        state.write(&writes, self.now())?;
+        state.write(&writes, self.clock.wall())?;
         state.delivered = delivered;
         Ok(())
     }
