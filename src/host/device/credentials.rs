@@ -1,13 +1,16 @@
 //! The enrolment of a device, and the file that holds its hub and its key.
 
-use std::{io, path::Path};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use kailash_core::{Error, ErrorKind, Result, Retry, Text};
 use serde::{Deserialize, Serialize};
 
-use super::{Device, FOLDER, client::HubClient};
+use super::{FOLDER, client::HubClient};
 use crate::host::{
-    config::Endpoint,
+    config::{DeviceKey, Endpoint},
     private_folder,
     unusable_files::open_regular,
     uplink::{DeviceCredentials, Enrolment},
@@ -59,28 +62,33 @@ fn read(folder: &Path) -> Result<Option<CredentialsFile>> {
     }
 }
 
-impl Device {
-    /// Returns whether a hub is configured or the device was enrolled at one.
-    #[must_use]
-    pub fn has_hub(&self) -> bool {
-        self.0.section.cloud_url.is_some() || self.0.folder.join(FILE).exists()
+/// The way to the hub. The config takes precedence over the file in `folder`.
+pub(super) struct HubCredentials {
+    pub(super) folder: PathBuf,
+    pub(super) cloud_url: Option<Endpoint>,
+    pub(super) api_key: Option<DeviceKey>,
+    pub(super) ca_file: Option<PathBuf>,
+}
+
+impl HubCredentials {
+    pub(super) fn has_hub(&self) -> bool {
+        self.cloud_url.is_some() || self.folder.join(FILE).exists()
     }
 
     /// Returns the hub, and the device's name there if it was enrolled.
     pub(super) fn hub_address(&self) -> Option<(Endpoint, Option<Text>)> {
         let (hub, name) =
-            read(&self.0.folder).ok().flatten().map(|file| (file.hub, file.credentials.device)).unzip();
-        Some((self.0.section.cloud_url.clone().or(hub)?, name))
+            read(&self.folder).ok().flatten().map(|file| (file.hub, file.credentials.device)).unzip();
+        Some((self.cloud_url.clone().or(hub)?, name))
     }
 
     /// Returns the hub and the key. They are read for each sync, because both can change while the device runs. Blocks.
     pub(super) fn hub_and_key(&self) -> Result<(Endpoint, String)> {
-        let section = &self.0.section;
-        let is_configured = section.cloud_url.is_some() && section.api_key.is_some();
-        let file = if is_configured { None } else { read(&self.0.folder)? };
+        let is_configured = self.cloud_url.is_some() && self.api_key.is_some();
+        let file = if is_configured { None } else { read(&self.folder)? };
         let (hub, key) = file.map(|file| (file.hub, file.credentials.key)).unzip();
-        let key = section.api_key.as_ref().map(|key| key.read()).transpose()?.or(key);
-        match (section.cloud_url.clone().or(hub), key) {
+        let key = self.api_key.as_ref().map(|key| key.read()).transpose()?.or(key);
+        match (self.cloud_url.clone().or(hub), key) {
             (Some(hub), Some(key)) => Ok((hub, key)),
             (hub, _) => {
                 let message =

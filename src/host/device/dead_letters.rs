@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
-    sync::Mutex,
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use kailash_core::{Error, ErrorKind, Result, Retry, RunId, Text, exec::Timestamp, locks::MutexExt};
 use serde::{Deserialize, Serialize};
 
-use super::Device;
+use super::{blocking, result_log::ResultLog};
 use crate::host::{
     private_folder,
     unusable_files::UnusableFiles,
@@ -168,20 +168,14 @@ impl DeadLetters {
         self.files.locked().remove(&id);
         Ok(())
     }
-}
 
-impl Device {
-    /// Returns the records that the hub has rejected, oldest first. A damaged letter has the damage as its reason.
-    ///
-    /// # Errors
-    /// The executor has shut down.
-    pub async fn dead_letters(&self) -> Result<Vec<DeadLetter>> {
-        self.blocking(|device| {
+    pub(super) async fn list(self: &Arc<Self>) -> Result<Vec<DeadLetter>> {
+        blocking(self, |store| {
             let mut letters = Vec::new();
-            for id in device.0.dead_letters.ids() {
+            for id in store.ids() {
                 let damaged =
                     |error: Error| Some(LetterFile { reason: error.to_string(), record: Bytes::new() });
-                let file = device.0.dead_letters.read(id).unwrap_or_else(damaged);
+                let file = store.read(id).unwrap_or_else(damaged);
                 letters.extend(file.map(|file| file.describe(id)));
             }
             Ok(letters)
@@ -189,21 +183,16 @@ impl Device {
         .await
     }
 
-    /// Puts the dead letters back into the outbox, and returns their number. Damaged ones stay.
-    ///
-    /// # Errors
-    /// A storage failure.
-    pub async fn retry_dead_letters(&self) -> Result<usize> {
-        // A sync could reject a record again before its file is removed.
-        let _session = self.0.session.lock().await;
+    /// Moves the readable letters to `log`, and returns their number.
+    pub(super) async fn requeue(self: &Arc<Self>, log: &Arc<ResultLog>) -> Result<usize> {
         let mut count = 0;
-        for id in self.0.dead_letters.ids() {
-            let Ok(Some(letter)) = self.blocking(move |device| device.0.dead_letters.read(id)).await else {
+        for id in self.ids() {
+            let Ok(Some(letter)) = blocking(self, move |store| store.read(id)).await else {
                 continue;
             };
-            let appended = tokio::time::timeout(RETRY_TIMEOUT, self.0.log.append(&letter.record, true)).await;
-            appended.map_err(|_| Error::io(&self.0.folder, std::io::ErrorKind::StorageFull.into()))??;
-            self.blocking(move |device| device.0.dead_letters.remove(id)).await?;
+            let appended = tokio::time::timeout(RETRY_TIMEOUT, log.append(&letter.record, true)).await;
+            appended.map_err(|_| Error::io(&log.cursor_folder, std::io::ErrorKind::StorageFull.into()))??;
+            blocking(self, move |store| store.remove(id)).await?;
             count += 1;
         }
         Ok(count)

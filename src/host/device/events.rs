@@ -78,12 +78,24 @@ impl EventBuffer {
         }
         samples.push_back(encoded);
     }
+
+    pub(super) fn forward_log(&self, line: Value) {
+        let mut warnings = self.warnings.locked();
+        let current = warnings.hour.filter(|(start, _)| start.elapsed() < HOUR);
+        let (start, count) = current.unwrap_or_else(|| (Instant::now(), 0));
+        if count < MAX_WARNINGS_PER_HOUR && warnings.waiting.len() < MAX_WARNINGS_PER_HOUR as usize {
+            warnings.hour = Some((start, count + 1));
+            warnings.waiting.push(new_record(RecordContent::Log(line)));
+        }
+    }
 }
 
 /// Copies the monitor's notifications into the result log.
 #[derive(Clone)]
 pub(in crate::host) struct AlertForwarder {
-    device: Device,
+    log: Arc<ResultLog>,
+    events: Arc<EventBuffer>,
+    spare_flash: bool,
     monitoring: Monitoring,
     /// Whether a webhook removes the notifications from the monitor. It calls [`AlertForwarder::copy_new`] first.
     has_webhook: bool,
@@ -93,7 +105,14 @@ pub(in crate::host) struct AlertForwarder {
 
 impl AlertForwarder {
     pub(in crate::host) fn new(device: &Device, monitoring: &Monitoring, has_webhook: bool) -> Self {
-        Self { device: device.clone(), monitoring: monitoring.clone(), has_webhook, copied: Arc::default() }
+        Self {
+            log: Arc::clone(&device.0.log),
+            events: Arc::clone(&device.0.events),
+            spare_flash: device.0.spare_flash,
+            monitoring: monitoring.clone(),
+            has_webhook,
+            copied: Arc::default(),
+        }
     }
 
     /// Stores the notifications that were not stored yet.
@@ -106,12 +125,11 @@ impl AlertForwarder {
         for notification in notifications {
             let alert = kailash_nodes::edge::readable(&notification)?;
             let record = new_record(RecordContent::Alert(alert));
-            let device = &self.device.0;
             // An idle device on a busy machine must not write. After a restart, a lasting cause raises the alert again.
-            if device.section.spare_flash && MachineMetrics::is_about_machine(&notification.alert) {
-                device.events.add_sample(record.encode()?);
+            if self.spare_flash && MachineMetrics::is_about_machine(&notification.alert) {
+                self.events.add_sample(record.encode()?);
             } else {
-                append_event(&device.log, &record).await?;
+                append_event(&self.log, &record).await?;
             }
             *copied = Some(notification.sequence);
             if !self.has_webhook {
@@ -122,18 +140,14 @@ impl AlertForwarder {
     }
 }
 
-impl Device {
-    /// Queues a line of the log for the hub, without blocking. Lines beyond a hundred an hour are dropped.
-    pub fn forward_log(&self, line: Value) {
-        let mut warnings = self.0.events.warnings.locked();
-        let current = warnings.hour.filter(|(start, _)| start.elapsed() < HOUR);
-        let (start, count) = current.unwrap_or_else(|| (Instant::now(), 0));
-        if count < MAX_WARNINGS_PER_HOUR && warnings.waiting.len() < MAX_WARNINGS_PER_HOUR as usize {
-            warnings.hour = Some((start, count + 1));
-            warnings.waiting.push(new_record(RecordContent::Log(line)));
-        }
-    }
+/// Moves alerts and warnings into the result log, and samples into the buffer.
+#[derive(Clone)]
+pub(super) struct EventCollector {
+    pub(super) log: Arc<ResultLog>,
+    pub(super) events: Arc<EventBuffer>,
+}
 
+impl EventCollector {
     /// Stores alerts and warnings, and samples the machine, until `stop`.
     pub(super) async fn collect_events(
         self,
@@ -151,14 +165,14 @@ impl Device {
         loop {
             sleep(POLL_INTERVAL).await;
             alerts.copy_new().await?;
-            let warnings = std::mem::take(&mut self.0.events.warnings.locked().waiting);
+            let warnings = std::mem::take(&mut self.events.warnings.locked().waiting);
             for warning in warnings {
-                append_event(&self.0.log, &warning).await?;
+                append_event(&self.log, &warning).await?;
             }
-            if self.0.log.cursor().expects_hub && sampled.is_none_or(|at| at.elapsed() >= SAMPLE_INTERVAL) {
+            if self.log.cursor().expects_hub && sampled.is_none_or(|at| at.elapsed() >= SAMPLE_INTERVAL) {
                 let readings = machine.readings();
                 if !readings.is_empty() {
-                    self.0.events.add_sample(new_record(RecordContent::Sample(readings.into())).encode()?);
+                    self.events.add_sample(new_record(RecordContent::Sample(readings.into())).encode()?);
                     sampled = Some(Instant::now());
                 }
             }

@@ -3,12 +3,13 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use kailash_core::{Error, Map, Result, RunId, RunStatus, Text, Value, Workflow, exec::Priority, from_value};
+use kailash_edge::sync::Store;
 use kailash_nodes::pipeline::{self, Includes};
 use serde::Serialize;
 
-use super::{DeliveryState, Device, StoredResult, recorder};
+use super::{DeliveryState, StoredResult, pipelines::PipelineTable, recorder};
 use crate::host::{
-    runs::{Request, RunOutcome, SubmitError, Submitter, flatten_error},
+    runs::{Request, RunOutcome, Runs, SubmitError, Submitter, flatten_error},
     uplink::PIPELINES_PREFIX,
 };
 
@@ -86,23 +87,25 @@ impl PipelineRun {
     }
 }
 
-impl Device {
-    /// Runs the pipeline `name`, and returns when its result is durable. A run that fails is a result too. If the
-    /// caller is cancelled, the run continues.
-    ///
-    /// # Errors
-    /// The run did not start: code `pipeline.not_cached`, invalid inputs, `outbox.full`, too many waiting runs, or a host
-    /// that stops.
-    pub async fn execute(&self, name: &str, inputs: Map, options: ExecuteOptions) -> Result<PipelineRun> {
+/// Starts the runs of pipelines.
+pub(super) struct PipelineRunner {
+    pub(super) pipelines: Arc<PipelineTable>,
+    pub(super) entries: Store,
+    pub(super) runs: Runs,
+}
+
+impl PipelineRunner {
+    pub(super) async fn execute(
+        &self,
+        name: &str,
+        inputs: Map,
+        options: ExecuteOptions,
+    ) -> Result<PipelineRun> {
         let (workflow, version) = self.workflow_for(name, &options)?;
         self.run(workflow, version, inputs, options).await
     }
 
-    /// Like [`Device::execute`], for a pipeline that is not stored on the device.
-    ///
-    /// # Errors
-    /// As [`Device::execute`]; the problems of the document.
-    pub async fn execute_document(
+    pub(super) async fn execute_document(
         &self,
         document: Value,
         inputs: Map,
@@ -112,35 +115,25 @@ impl Device {
         self.run(workflow, 0, inputs, options).await
     }
 
-    /// Builds the workflow of a pipeline that is not stored on the device. If `stores_results`, each of its runs on this
-    /// host ends in the result log. The pipelines that it needs come from `source`, or else from the device.
-    ///
-    /// # Errors
-    /// The problems of the document.
-    pub fn build_document(
+    pub(super) fn build_document(
         &self,
         document: Value,
         source: &dyn pipeline::PipelineSource,
         stores_results: bool,
     ) -> Result<Workflow> {
-        self.build(None, &self.bundle(document, None, source)?, stores_results)
+        self.pipelines.build(None, &self.pipelines.bundle(document, None, source)?, stores_results)
     }
 
-    /// Starts the pipeline `name`, and returns the id of the run once it would survive a crash. The host's
-    /// [`Runs`](crate::host::runs::Runs) can cancel it, and [`Device::result`] has its result when it has ended.
-    ///
-    /// # Errors
-    /// As [`Device::execute`].
-    pub async fn submit(&self, name: &str, inputs: Map, options: ExecuteOptions) -> Result<RunId> {
+    pub(super) async fn submit(&self, name: &str, inputs: Map, options: ExecuteOptions) -> Result<RunId> {
         let (workflow, version) = self.workflow_for(name, &options)?;
         let request = request(workflow, version, inputs, options.priority);
-        let submitted = self.0.runs.submit_as(request, options.submitter).await.map_err(flatten)?;
+        let submitted = self.runs.submit_as(request, options.submitter).await.map_err(flatten)?;
         submitted.recorded().await?;
         Ok(submitted.run)
     }
 
-    /// Runs a workflow of [`Device::workflow`] or [`Device::build_document`]; `version` is 0 for the latter.
-    pub(crate) async fn run(
+    /// Runs `workflow`, whose `version` is 0 if it is not registered.
+    async fn run(
         &self,
         workflow: Workflow,
         version: u32,
@@ -148,18 +141,18 @@ impl Device {
         options: ExecuteOptions,
     ) -> Result<PipelineRun> {
         let request = request(workflow.clone(), version, inputs, options.priority);
-        let outcome = self.0.runs.execute_as(request, options.submitter).await.map_err(flatten)?.ended;
+        let outcome = self.runs.execute_as(request, options.submitter).await.map_err(flatten)?.ended;
         Ok(PipelineRun::new(&workflow, outcome))
     }
 
     fn workflow_for(&self, name: &str, options: &ExecuteOptions) -> Result<(Workflow, u32)> {
-        let registered = self.workflow(name)?;
+        let registered = self.pipelines.workflow(name)?;
         if options.store_result {
             return Ok((registered.workflow, registered.number));
         }
-        let entry = self.shared(&format!("{PIPELINES_PREFIX}{name}"))?;
+        let entry = self.entries.get(&format!("{PIPELINES_PREFIX}{name}"))?;
         let shared = from_value(&entry.map_or(Value::Null, |entry| entry.value))?;
-        Ok((self.build(Some(name), &shared, false)?, 0))
+        Ok((self.pipelines.build(Some(name), &shared, false)?, 0))
     }
 }
 

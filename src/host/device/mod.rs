@@ -18,6 +18,7 @@ mod entries;
 mod events;
 mod execute;
 mod paged_disk;
+mod pipeline_api;
 mod pipelines;
 mod recorder;
 mod result_key;
@@ -28,22 +29,33 @@ mod salvage;
 mod status;
 mod sync;
 mod transit;
+mod uplink_api;
 mod upload;
 
 #[cfg(test)]
 mod tests;
 
 use std::{
-    path::PathBuf,
     sync::{Arc, Mutex, Weak},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
-use kailash_core::{Error, Result, Services, SyncBox};
+use kailash_core::{Result, Services, SyncBox};
 use kailash_edge::{monitor::Monitoring, sync::Store};
-use kailash_nodes::pipeline::Environment;
 use kailash_runtime::task;
 
+use self::{
+    credentials::HubCredentials,
+    dead_letters::DeadLetters,
+    events::{EventBuffer, EventCollector},
+    execute::PipelineRunner,
+    pipelines::PipelineTable,
+    result_log::ResultLog,
+    results::ResultReader,
+    retention::{ResultRetention, days},
+    sync::HubSync,
+    upload::OutboxUploader,
+};
 pub use self::{
     credentials::enrol,
     dead_letters::DeadLetter,
@@ -53,14 +65,10 @@ pub use self::{
     status::{DeviceStatus, HubConnection, SyncPhase, SyncState},
     sync::SyncReport,
 };
-use self::{
-    dead_letters::DeadLetters, events::EventBuffer, pipelines::PipelineTable, result_log::ResultLog,
-    sync::HubSession,
-};
 pub(super) use self::{events::AlertForwarder, recorder::ResultRecorder};
 use super::{
     clock::HostClock,
-    config::{Config, EdgeSection},
+    config::Config,
     private_folder,
     runs::Runs,
     supervisor::{FailurePolicy, Supervisor},
@@ -85,22 +93,20 @@ impl WeakDevice {
 }
 
 struct Inner {
-    section: EdgeSection,
-    folder: PathBuf,
     log: Arc<ResultLog>,
-    dead_letters: DeadLetters,
+    results: Arc<ResultReader>,
+    retention: Arc<ResultRetention>,
+    dead_letters: Arc<DeadLetters>,
     /// The pipelines, settings and state.
     entries: Store,
-    pipelines: PipelineTable,
-    environment: Option<Environment>,
-    workflows: Workflows,
-    runs: Runs,
-    clock: HostClock,
+    pipelines: Arc<PipelineTable>,
+    runner: PipelineRunner,
+    events: Arc<EventBuffer>,
+    credentials: Arc<HubCredentials>,
+    sync: Arc<HubSync>,
     started: Instant,
-    events: EventBuffer,
-    /// Held during a sync.
-    session: tokio::sync::Mutex<HubSession>,
-    state: Mutex<SyncState>,
+    auto_sync: bool,
+    spare_flash: bool,
 }
 
 /// The services of a host that its device uses.
@@ -121,27 +127,77 @@ impl Device {
         let folder = data.join(FOLDER);
         let entries_folder = section.pipeline_cache_dir.clone().unwrap_or_else(|| data.join("pipelines"));
         private_folder(&entries_folder)?;
-        let device = Self(Arc::new(SyncBox::new(Inner {
-            log: Arc::clone(recorder.log()),
-            dead_letters: DeadLetters::open(&folder, (section.outbox_mb << 20) / 8, parts.unusable),
-            entries: entries::open(&entries_folder, &section, parts.unusable)?,
-            pipelines: PipelineTable::default(),
-            environment: parts.services.get().cloned(),
-            workflows: parts.workflows.clone(),
+        let log = Arc::clone(recorder.log());
+        let dead_letters =
+            Arc::new(DeadLetters::open(&folder, (section.outbox_mb << 20) / 8, parts.unusable));
+        let entries = entries::open(&entries_folder, &section, parts.unusable)?;
+        let stale_after = days(section.pipeline_ttl_days);
+        let pipelines = Arc::new(PipelineTable::new(entries.clone(), Arc::clone(&log), stale_after, parts));
+        let events = Arc::new(EventBuffer::default());
+        let started = Instant::now();
+        let credentials = Arc::new(HubCredentials {
+            folder,
+            cloud_url: section.cloud_url,
+            api_key: section.api_key,
+            ca_file: section.ca_file,
+        });
+        let retention = Arc::new(ResultRetention {
+            log: Arc::clone(&log),
             runs: parts.runs.clone(),
             clock: parts.clock.clone(),
-            started: Instant::now(),
-            events: EventBuffer::default(),
+            max_age: days(section.result_retention_days),
+            max_results: section.max_results,
+        });
+        let results = Arc::new(ResultReader {
+            log: Arc::clone(&log),
+            dead_letters: Arc::clone(&dead_letters),
+            retention: Arc::clone(&retention),
+        });
+        let runner = PipelineRunner {
+            pipelines: Arc::clone(&pipelines),
+            entries: entries.clone(),
+            runs: parts.runs.clone(),
+        };
+        let uploader = Arc::new(OutboxUploader {
+            log: Arc::clone(&log),
+            dead_letters: Arc::clone(&dead_letters),
+            events: Arc::clone(&events),
+            pipelines: Arc::clone(&pipelines),
+            clock: parts.clock.clone(),
+            started,
+            sync_interval: section.sync_interval,
+            when_full: section.when_full,
+        });
+        let sync = Arc::new(HubSync {
+            credentials: Arc::clone(&credentials),
+            uploader,
+            log: Arc::clone(&log),
+            entries: entries.clone(),
+            pipelines: Arc::clone(&pipelines),
+            clock: parts.clock.clone(),
+            interval: Duration::from_secs(section.sync_interval),
             session: tokio::sync::Mutex::default(),
             state: Mutex::default(),
-            section,
-            folder,
-        })));
-        if device.has_hub() {
-            device.0.log.expect_hub();
+        });
+        if credentials.has_hub() {
+            log.expect_hub();
         }
-        device.apply_entries().await?;
-        Ok(device)
+        pipelines.apply_entries().await?;
+        Ok(Self(Arc::new(SyncBox::new(Inner {
+            log,
+            results,
+            retention,
+            dead_letters,
+            entries,
+            pipelines,
+            runner,
+            events,
+            credentials,
+            sync,
+            started,
+            auto_sync: section.auto_sync,
+            spare_flash: section.spare_flash,
+        }))))
     }
 
     /// Starts the background tasks.
@@ -151,18 +207,20 @@ impl Device {
         alerts: &AlertForwarder,
         supervisor: &mut Supervisor,
     ) {
-        let device = self.clone();
+        let retention = Arc::clone(&self.0.retention);
         // No run can end once the log is broken.
-        supervisor.start("results", FailurePolicy::StopHost, move |stop| device.clone().maintain_log(stop));
-        let device = self.clone();
+        supervisor
+            .start("results", FailurePolicy::StopHost, move |stop| Arc::clone(&retention).maintain_log(stop));
+        let collector = EventCollector { log: Arc::clone(&self.0.log), events: Arc::clone(&self.0.events) };
         let monitoring = monitoring.clone();
         let alerts = alerts.clone();
         supervisor.start("events", FailurePolicy::Restart, move |stop| {
-            device.clone().collect_events(monitoring.clone(), alerts.clone(), stop)
+            collector.clone().collect_events(monitoring.clone(), alerts.clone(), stop)
         });
-        if self.0.section.auto_sync {
-            let device = self.clone();
-            supervisor.start("uplink", FailurePolicy::Restart, move |stop| device.clone().sync_until(stop));
+        if self.0.auto_sync {
+            let sync = Arc::clone(&self.0.sync);
+            supervisor
+                .start("uplink", FailurePolicy::Restart, move |stop| Arc::clone(&sync).sync_until(stop));
         }
     }
 
@@ -175,14 +233,13 @@ impl Device {
         self.0.log.save_cursor().await;
         self.0.entries.close().await;
     }
+}
 
-    /// Runs `work`, which reads or writes files, off the async threads.
-    async fn blocking<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&Self) -> Result<T> + Send + 'static,
-    ) -> Result<T> {
-        let device = self.clone();
-        let done = task::spawn_blocking(move || work(&device)).await;
-        done.unwrap_or_else(|error| Err(Error::internal(format!("a task of the device failed: {error}"))))
-    }
+/// Runs `work` on `part` off the async threads, because it reads or writes files.
+async fn blocking<P: Send + Sync + 'static, T: Send + 'static>(
+    part: &Arc<P>,
+    work: impl FnOnce(&P) -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let part = Arc::clone(part);
+    task::blocking(move || work(&part)).await
 }

@@ -1,19 +1,24 @@
 //! The pipelines of a device: entries of its replica, each registered as a workflow of the host.
 
-use std::{collections::BTreeMap, sync::Mutex};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use kailash_core::{
-    Error, Result, Text, Value, Workflow, exec::Timestamp, format::document_of, from_value, locks::MutexExt,
-    to_ordered_value,
+    Error, Map, Result, Text, Value, Workflow, exec::Timestamp, format::document_of, from_value,
+    locks::MutexExt, to_ordered_value,
 };
-use kailash_edge::sync::{Change, Entry, Write};
-use kailash_nodes::pipeline::{self, Includes, PipelineSource};
+use kailash_edge::sync::{Change, Entry, Store, Write};
+use kailash_nodes::pipeline::{self, Environment, Includes, PipelineSource};
 use serde::{Deserialize, Serialize};
 
-use super::{Device, recorder, retention::days};
+use super::{DeviceParts, entries, recorder, result_log::ResultLog};
 use crate::host::{
-    uplink::{HUB, PIPELINES_PREFIX, SharedPipeline},
-    workflows::{Version, check_name},
+    clock::HostClock,
+    uplink::{HUB, PIPELINES_PREFIX, SETTINGS_PREFIX, SharedPipeline},
+    workflows::{Version, Workflows, check_name},
 };
 
 const MAX_VERSION_CHARS: usize = 100;
@@ -53,11 +58,18 @@ pub enum PipelineOrigin {
     Cloud,
 }
 
-#[derive(Default)]
+/// Makes the pipelines and settings in the replica take effect.
 pub(super) struct PipelineTable {
+    entries: Store,
+    workflows: Workflows,
+    environment: Option<Environment>,
+    /// Its cursor has the time of the last sync.
+    log: Arc<ResultLog>,
+    clock: HostClock,
+    stale_after: Duration,
     loaded: Mutex<BTreeMap<Text, LoadedPipeline>>,
     /// Held while changes of the replica take effect.
-    pub(super) applying: tokio::sync::Mutex<()>,
+    applying: tokio::sync::Mutex<()>,
 }
 
 #[derive(Clone)]
@@ -68,6 +80,24 @@ struct LoadedPipeline {
 }
 
 impl PipelineTable {
+    pub(super) fn new(
+        entries: Store,
+        log: Arc<ResultLog>,
+        stale_after: Duration,
+        parts: &DeviceParts<'_>,
+    ) -> Self {
+        Self {
+            entries,
+            workflows: parts.workflows.clone(),
+            environment: parts.services.get().cloned(),
+            log,
+            clock: parts.clock.clone(),
+            stale_after,
+            loaded: Mutex::default(),
+            applying: tokio::sync::Mutex::default(),
+        }
+    }
+
     pub(super) fn len(&self) -> usize {
         self.loaded.locked().len()
     }
@@ -91,35 +121,8 @@ impl PipelineTable {
             }
         })
     }
-}
 
-/// Finds pipelines in a caller's source first, and then on the device.
-pub(super) struct DeviceSource<'a>(pub(super) &'a dyn PipelineSource, pub(super) &'a Device);
-
-impl PipelineSource for DeviceSource<'_> {
-    fn find(&self, name: &str, version: Option<&str>) -> Result<Option<Value>> {
-        if let Some(found) = self.0.find(name, version)? {
-            return Ok(Some(found));
-        }
-        let cached = self.1.0.pipelines.with(name, |pipeline| {
-            let has_version = |version: &str| {
-                let own = pipeline.entry.value.get("document").and_then(|document| document.get("version"));
-                pipeline.version == version || own.and_then(Value::as_str) == Some(version)
-            };
-            pipeline.entry.value.get("document").filter(|_| version.is_none_or(has_version)).cloned()
-        });
-        Ok(cached.ok().flatten())
-    }
-}
-
-impl Device {
-    /// Stores `document`, a pipeline of either dialect or a workflow, under `name`. The default `version` is the
-    /// document's own. The pipelines that it extends, calls or composes are copied with it, from `source` or else from
-    /// the device.
-    ///
-    /// # Errors
-    /// Kind `Invalid` for the name or the document; kind `Limit` above `pipeline_cache_size_mb`; a storage failure.
-    pub async fn cache_pipeline(
+    pub(super) async fn cache_pipeline(
         &self,
         name: &str,
         document: Value,
@@ -131,42 +134,28 @@ impl Device {
         if !is_abstract(&shared) {
             self.build(Some(name), &shared, true)?;
         }
-        self.0.entries.write(Write::new(key_of(name), Change::Put(to_ordered_value(&shared)?))).await?;
+        self.entries.write(Write::new(key_of(name), Change::Put(to_ordered_value(&shared)?))).await?;
         self.apply_entries().await?;
-        self.0.pipelines.with(name, Clone::clone).map(|pipeline| self.describe(&pipeline))
+        self.with(name, Clone::clone).map(|pipeline| self.describe(&pipeline))
     }
 
-    /// Returns the pipelines, by name.
-    #[must_use]
-    pub fn pipelines(&self) -> Vec<CachedPipeline> {
-        let loaded: Vec<_> = self.0.pipelines.loaded.locked().values().cloned().collect();
+    pub(super) fn pipelines(&self) -> Vec<CachedPipeline> {
+        let loaded: Vec<_> = self.loaded.locked().values().cloned().collect();
         loaded.iter().map(|pipeline| self.describe(pipeline)).collect()
     }
 
-    /// Returns the pipeline `name` and its document.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `pipeline.not_cached`.
-    pub fn pipeline(&self, name: &str) -> Result<(CachedPipeline, Value)> {
-        let pipeline = self.0.pipelines.with(name, Clone::clone)?;
+    pub(super) fn pipeline(&self, name: &str) -> Result<(CachedPipeline, Value)> {
+        let pipeline = self.with(name, Clone::clone)?;
         Ok((self.describe(&pipeline), pipeline.entry.value.get("document").cloned().unwrap_or(Value::Null)))
     }
 
-    /// Returns the workflow that runs the pipeline `name`.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `pipeline.not_cached`; the reason why the device cannot run it.
-    pub fn workflow(&self, name: &str) -> Result<Version> {
-        self.0.pipelines.with(name, |pipeline| pipeline.registered.clone())?
+    pub(super) fn workflow(&self, name: &str) -> Result<Version> {
+        self.with(name, |pipeline| pipeline.registered.clone())?
     }
 
-    /// Deletes the pipeline `name`. Its results stay, and runs that have started are not affected.
-    ///
-    /// # Errors
-    /// Kind `Missing`, code `pipeline.not_cached`; a storage failure.
-    pub async fn remove_pipeline(&self, name: &str) -> Result<()> {
-        self.0.pipelines.with(name, |_| ())?;
-        self.0.entries.write(Write::new(key_of(name), Change::Delete)).await?;
+    pub(super) async fn remove_pipeline(&self, name: &str) -> Result<()> {
+        self.with(name, |_| ())?;
+        self.entries.write(Write::new(key_of(name), Change::Delete)).await?;
         self.apply_entries().await.map(drop)
     }
 
@@ -183,7 +172,7 @@ impl Device {
             return Err(Error::invalid("device.version", message).at("version"));
         }
         let includes = match pipeline::is_pipeline(&document) {
-            true => pipeline::includes(&document, &DeviceSource(source, self))?,
+            true => pipeline::includes(&document, &DeviceSource { caller: source, table: self })?,
             false => Includes::new(),
         };
         Ok(SharedPipeline { version: version.into(), includes, document })
@@ -206,15 +195,15 @@ impl Device {
         if stores_results {
             recorder::mark(&mut document, &shared.version);
         }
-        Ok(self.0.workflows.build(document)?)
+        Ok(self.workflows.build(document)?)
     }
 
     /// Registers the new and changed pipelines of the replica, and removes the deleted ones. Returns their names.
-    pub(super) async fn load_pipelines(&self) -> Result<Vec<Text>> {
-        let mut previous = self.0.pipelines.loaded.locked().clone();
+    async fn load_pipelines(&self) -> Result<Vec<Text>> {
+        let mut previous = self.loaded.locked().clone();
         let mut loaded = BTreeMap::new();
         let mut changed = Vec::new();
-        for entry in self.list_shared(PIPELINES_PREFIX)? {
+        for entry in entries::list(&self.entries, PIPELINES_PREFIX) {
             let name = Text::from(&entry.key[PIPELINES_PREFIX.len()..]);
             let known = previous.remove(&name).filter(|known| known.entry.value == entry.value);
             if known.is_none() {
@@ -228,7 +217,7 @@ impl Device {
             };
             loaded.insert(name, pipeline);
         }
-        *self.0.pipelines.loaded.locked() = loaded;
+        *self.loaded.locked() = loaded;
         for name in previous.into_keys() {
             self.unregister(&name).await?;
             changed.push(name);
@@ -241,7 +230,7 @@ impl Device {
         let version = shared.as_ref().map(|shared| shared.version.clone()).unwrap_or_default();
         let is_expected = shared.as_ref().is_ok_and(is_abstract);
         let registered = match shared.and_then(|shared| self.build(Some(name), &shared, true)) {
-            Ok(workflow) => self.0.workflows.register(workflow).await.map(|(version, _)| version),
+            Ok(workflow) => self.workflows.register(workflow).await.map(|(version, _)| version),
             Err(error) => Err(error),
         };
         if let (Err(error), false) = (&registered, is_expected) {
@@ -252,9 +241,9 @@ impl Device {
 
     /// Removes the versions of the workflow `name` that came from a pipeline.
     async fn unregister(&self, name: &str) -> Result<()> {
-        for version in self.0.workflows.versions(name).unwrap_or_default() {
+        for version in self.workflows.versions(name).unwrap_or_default() {
             if recorder::marked_version(version.workflow.document()).is_some() {
-                self.0.workflows.remove(name, Some(version.number)).await?;
+                self.workflows.remove(name, Some(version.number)).await?;
             }
         }
         Ok(())
@@ -264,7 +253,7 @@ impl Device {
         let entry = &pipeline.entry;
         let json = serde_json::to_vec(&entry.value.get("document")).unwrap_or_default();
         let confirmed =
-            self.0.log.cursor().synced_at.map_or(entry.timestamp, |synced| synced.max(entry.timestamp));
+            self.log.cursor().synced_at.map_or(entry.timestamp, |synced| synced.max(entry.timestamp));
         CachedPipeline {
             name: entry.key[PIPELINES_PREFIX.len()..].into(),
             version: pipeline.version.clone(),
@@ -272,10 +261,45 @@ impl Device {
             cached_at: entry.timestamp,
             size_bytes: json.len(),
             source: if entry.host == HUB { PipelineOrigin::Cloud } else { PipelineOrigin::Local },
-            stale: self.0.clock.wall().saturating_since(confirmed) > days(self.0.section.pipeline_ttl_days),
+            stale: self.clock.wall().saturating_since(confirmed) > self.stale_after,
             has_conflict: entry.has_conflict,
             problem: pipeline.registered.as_ref().err().map(ToString::to_string),
         }
+    }
+
+    /// Makes the pipelines and the settings of the replica take effect. Returns the names of the changed pipelines.
+    pub(super) async fn apply_entries(&self) -> Result<Vec<Text>> {
+        let _applying = self.applying.lock().await;
+        if let Some(environment) = &self.environment {
+            let mut settings = Map::new();
+            for entry in entries::list(&self.entries, SETTINGS_PREFIX) {
+                settings.insert(&entry.key[SETTINGS_PREFIX.len()..], entry.value);
+            }
+            environment.provide(settings);
+        }
+        self.load_pipelines().await
+    }
+}
+
+/// Finds pipelines in a caller's source first, and then on the device.
+struct DeviceSource<'a> {
+    caller: &'a dyn PipelineSource,
+    table: &'a PipelineTable,
+}
+
+impl PipelineSource for DeviceSource<'_> {
+    fn find(&self, name: &str, version: Option<&str>) -> Result<Option<Value>> {
+        if let Some(found) = self.caller.find(name, version)? {
+            return Ok(Some(found));
+        }
+        let cached = self.table.with(name, |pipeline| {
+            let has_version = |version: &str| {
+                let own = pipeline.entry.value.get("document").and_then(|document| document.get("version"));
+                pipeline.version == version || own.and_then(Value::as_str) == Some(version)
+            };
+            pipeline.entry.value.get("document").filter(|_| version.is_none_or(has_version)).cloned()
+        });
+        Ok(cached.ok().flatten())
     }
 }
 

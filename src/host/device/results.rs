@@ -1,13 +1,19 @@
 //! The result store: lookups and lists over the result log.
 
-use std::{collections::HashMap, ops::RangeInclusive, sync::Mutex};
+use std::{
+    collections::HashMap,
+    ops::RangeInclusive,
+    sync::{Arc, Mutex},
+};
 
 use kailash_core::{Result, RunId, RunStatus, Text, Value, exec::Timestamp, locks::MutexExt};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Device,
+    blocking,
+    dead_letters::DeadLetters,
     result_log::{LoggedRecord, ResultLog},
+    retention::ResultRetention,
 };
 use crate::host::uplink::{
     DeviceRecord, RecordContent, RecordKind, ResultError, RunResult, record_footprint,
@@ -140,31 +146,31 @@ impl ResultLog {
     }
 }
 
-impl Device {
-    /// Returns the result of `run`, if it has ended and is retained.
-    ///
-    /// # Errors
-    /// A storage failure.
-    pub async fn result(&self, run: RunId) -> Result<Option<StoredResult>> {
-        self.blocking(move |device| {
-            let Some(index) = device.0.log.find(run)? else { return Ok(None) };
-            let record = device.0.log.read(index)?.filter(|record| !device.expiry().applies(index, record));
-            Ok(record.and_then(|record| device.stored_result(index, &record)))
+/// Reads the retained results, with the state of their delivery.
+pub(super) struct ResultReader {
+    pub(super) log: Arc<ResultLog>,
+    pub(super) dead_letters: Arc<DeadLetters>,
+    pub(super) retention: Arc<ResultRetention>,
+}
+
+impl ResultReader {
+    pub(super) async fn result(self: &Arc<Self>, run: RunId) -> Result<Option<StoredResult>> {
+        blocking(self, move |reader| {
+            let Some(index) = reader.log.find(run)? else { return Ok(None) };
+            let record =
+                reader.log.read(index)?.filter(|record| !reader.retention.expiry().applies(index, record));
+            Ok(record.and_then(|record| reader.stored_result(index, &record)))
         })
         .await
     }
 
-    /// Returns a page of results, newest first.
-    ///
-    /// # Errors
-    /// A storage failure.
-    pub async fn results(&self, filter: ResultFilter) -> Result<ResultPage> {
-        self.blocking(move |device| device.read_page(&filter)).await
+    pub(super) async fn results(self: &Arc<Self>, filter: ResultFilter) -> Result<ResultPage> {
+        blocking(self, move |reader| reader.read_page(&filter)).await
     }
 
     fn read_page(&self, filter: &ResultFilter) -> Result<ResultPage> {
-        let log = &self.0.log;
-        let expiry = self.expiry();
+        let log = &self.log;
+        let expiry = self.retention.expiry();
         let end = filter.before.map_or(log.next(), |before| before.min(log.next()));
         let mut page = ResultPage::default();
         let mut bytes = 0;
@@ -196,9 +202,9 @@ impl Device {
             Ok(_) => return None,
             Err(error) => RunResult::unreadable(Text::default(), RunStatus::Failed, &error),
         };
-        let delivery = if self.0.dead_letters.contains(record.id) {
+        let delivery = if self.dead_letters.contains(record.id) {
             DeliveryState::Rejected
-        } else if index < self.0.log.delivered() {
+        } else if index < self.log.delivered() {
             DeliveryState::Synced
         } else {
             DeliveryState::Pending

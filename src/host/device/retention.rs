@@ -10,11 +10,14 @@ use kailash_runtime::task;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Device,
+    blocking,
     cursor::DeliveryCursor,
     result_log::{LoggedRecord, ResultLog},
 };
-use crate::host::clock::RetentionCutoff;
+use crate::host::{
+    clock::{HostClock, RetentionCutoff},
+    runs::Runs,
+};
 
 /// How often the log is checked for a full or failed disk.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,35 +43,43 @@ impl ResultExpiry {
     }
 }
 
-impl Device {
+/// Decides how long results stay, and maintains their log.
+pub(super) struct ResultRetention {
+    pub(super) log: Arc<ResultLog>,
+    pub(super) runs: Runs,
+    pub(super) clock: HostClock,
+    pub(super) max_age: Duration,
+    pub(super) max_results: Option<u64>,
+}
+
+impl ResultRetention {
     pub(super) fn expiry(&self) -> ResultExpiry {
-        let log = &self.0.log;
-        let section = &self.0.section;
-        let cursor = self.0.log.cursor();
+        let log = &self.log;
+        let cursor = self.log.cursor();
         let outbox = if cursor.expects_hub { cursor.delivered.next } else { log.next() };
-        let surplus = section
+        let surplus = self
             .max_results
             .and_then(|max| log.read(outbox.checked_sub(1)?).ok().flatten()?.results.checked_sub(max));
-        let cutoff = self.0.clock.retention(days(section.result_retention_days));
+        let cutoff = self.clock.retention(self.max_age);
         ResultExpiry { cutoff, outbox, surplus: surplus.unwrap_or(0) }
     }
 
     /// Maintains the log until `stop`. Fails if the log is damaged or no longer accepts writes.
-    pub(super) async fn maintain_log(self, stop: CancellationToken) -> Result<()> {
+    pub(super) async fn maintain_log(self: Arc<Self>, stop: CancellationToken) -> Result<()> {
         let mut swept: Option<Instant> = None;
         loop {
-            self.0.log.fatal_error().map_or(Ok(()), Err)?;
+            self.log.fatal_error().map_or(Ok(()), Err)?;
             let is_due = swept.is_none_or(|swept| swept.elapsed() >= SWEEP_INTERVAL);
             if (is_due || self.is_disk_full())
                 && let Some(Err(error)) = stop.run_until_cancelled(self.delete_expired()).await
             {
                 tracing::warn!(%error, "cannot delete old results");
             }
-            if self.is_disk_full() && self.0.log.delivered() < self.0.log.next() {
-                self.0.log.backlog.notify_one();
+            if self.is_disk_full() && self.log.delivered() < self.log.next() {
+                self.log.backlog.notify_one();
             }
             if is_due {
-                self.0.log.save_cursor().await;
+                self.log.save_cursor().await;
                 swept = Some(Instant::now());
             }
             if stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_none() {
@@ -79,19 +90,19 @@ impl Device {
 
     /// Returns whether runs wait for free disk space, for their journals or their results.
     pub(super) fn is_disk_full(&self) -> bool {
-        self.0.runs.is_blocked_on_journal()
+        self.runs.is_blocked_on_journal()
     }
 
-    pub(super) async fn delete_expired(&self) -> Result<()> {
-        let expired = self.blocking(Self::end_of_expired).await?;
+    pub(super) async fn delete_expired(self: &Arc<Self>) -> Result<()> {
+        let expired = blocking(self, Self::end_of_expired).await?;
         // New results matter more than copies of delivered ones.
-        let to = if self.is_disk_full() { expired.max(self.0.log.delivered()) } else { expired };
-        self.0.log.delete_before(to).await
+        let to = if self.is_disk_full() { expired.max(self.log.delivered()) } else { expired };
+        self.log.delete_before(to).await
     }
 
     /// Returns the end of the oldest segments whose first and last records have expired.
     fn end_of_expired(&self) -> Result<u64> {
-        let log = &self.0.log;
+        let log = &self.log;
         let expiry = self.expiry();
         let has_expired = |index| Ok(log.read(index)?.is_some_and(|record| expiry.applies(index, &record)));
         let mut end = log.first();

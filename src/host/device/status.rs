@@ -1,10 +1,7 @@
-//! The state of a device, for its users and for its hub.
+//! The state of a device and of its uplink.
 
 use kailash_core::{Text, exec::Timestamp};
 use serde::{Deserialize, Serialize};
-
-use super::{Device, lock};
-use crate::host::uplink::DeviceReport;
 
 /// The state of a device.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -82,47 +79,4 @@ pub enum HubConnection {
     /// No request has ended since the start.
     #[default]
     Checking,
-}
-
-impl Device {
-    /// Returns the state. It reads a few records, and never waits for the hub.
-    #[must_use]
-    pub fn status(&self) -> DeviceStatus {
-        let log = &self.0.log;
-        let cursor = self.0.log.cursor();
-        let sync = self.hub_address().map(|(hub, device)| SyncState {
-            hub: hub.as_str().to_owned(),
-            device,
-            last_sync: cursor.synced_at,
-            ..lock(&self.0.state).clone()
-        });
-        DeviceStatus {
-            cached_pipelines: self.0.pipelines.len(),
-            stored_results: log.results_from(0),
-            pending_results: log.results_from(cursor.delivered.next),
-            oldest_pending: log.time_at(cursor.delivered.next.max(log.first())),
-            dropped_results: cursor.dropped_results,
-            dead_letters: self.0.dead_letters.len(),
-            conflicts: self.0.entries.replica().size().conflicts,
-            outbox_bytes: log.bytes(),
-            outbox_max_bytes: log.max_bytes(),
-            is_disk_full: self.is_disk_full(),
-            uptime_seconds: self.0.started.elapsed().as_secs_f64(),
-            sync,
-        }
-    }
-
-    /// Returns the report for an upload that ends before the record `next`.
-    pub(super) fn report(&self, next: u64) -> DeviceReport {
-        DeviceReport {
-            release: env!("CARGO_PKG_VERSION").into(),
-            clock: Some(self.0.clock.wall()),
-            uptime_s: self.0.started.elapsed().as_secs(),
-            sync_interval_s: self.0.section.sync_interval,
-            pending_results: self.0.log.results_from(next),
-            dropped_results: self.0.log.cursor().dropped_results,
-            dead_letters: self.0.dead_letters.len() as u64,
-            pipelines: self.0.pipelines.versions(),
-        }
-    }
 }

@@ -1,23 +1,30 @@
 //! A sync with the hub, on request or at intervals: results up, then pipelines, settings and state both ways.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use kailash_core::{
     Error, ErrorKind, Result, Retry, Text,
     exec::{Backoff, Jitter, RetryPolicy},
     locks::MutexExt,
 };
-use kailash_edge::sync::{Batch, Cursor, Pull};
+use kailash_edge::sync::{Batch, Cursor, Pull, Store};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Device, HubConnection, SyncPhase,
+    HubConnection, SyncPhase, SyncState, blocking,
     client::{HubClient, UNREACHABLE},
-    upload::UploadState,
+    credentials::HubCredentials,
+    pipelines::PipelineTable,
+    result_log::ResultLog,
+    upload::{OutboxUploader, UploadState},
 };
 use crate::host::{
+    clock::HostClock,
     config::Endpoint,
     uplink::{self, HUB, SyncReply, SyncRequest},
 };
@@ -54,19 +61,28 @@ pub(super) struct HubSession {
     in_step: Option<(Text, Cursor)>,
 }
 
-impl Device {
-    /// Sends the outbox to the hub, and syncs the pipelines, settings and state. After an error or a crash, the next
-    /// sync continues with the batch that was not acknowledged. Cancel-safe.
-    ///
-    /// # Errors
-    /// Code `device.no_hub`; `hub.unreachable` or `hub.busy`; `hub.denied` for a wrong, revoked or expired key;
-    /// `hub.refused`; a storage failure.
-    pub async fn sync(&self) -> Result<SyncReport> {
-        let mut session = self.0.session.lock().await;
-        let (hub, key) =
-            self.blocking(Self::hub_and_key).await.inspect_err(|error| self.note_failure(error))?;
-        self.0.log.expect_hub();
-        let _syncing = SyncingPhase::enter(self);
+/// Syncs with the hub, and knows how the last attempt ended.
+pub(super) struct HubSync {
+    pub(super) credentials: Arc<HubCredentials>,
+    pub(super) uploader: Arc<OutboxUploader>,
+    pub(super) log: Arc<ResultLog>,
+    pub(super) entries: Store,
+    pub(super) pipelines: Arc<PipelineTable>,
+    pub(super) clock: HostClock,
+    pub(super) interval: Duration,
+    /// Held during a sync.
+    pub(super) session: tokio::sync::Mutex<HubSession>,
+    pub(super) state: Mutex<SyncState>,
+}
+
+impl HubSync {
+    pub(super) async fn sync(&self) -> Result<SyncReport> {
+        let mut session = self.session.lock().await;
+        let (hub, key) = blocking(&self.credentials, HubCredentials::hub_and_key)
+            .await
+            .inspect_err(|error| self.note_failure(error))?;
+        self.log.expect_hub();
+        let _syncing = SyncingPhase::enter(&self.state);
         let synced = self.sync_with(&mut session, hub, &key).await;
         match &synced {
             Ok(_) => self.note_success(),
@@ -75,15 +91,14 @@ impl Device {
         synced
     }
 
-    /// Returns whether the hub answers.
-    pub async fn check_connectivity(&self) -> bool {
-        let client = self.blocking(|device| {
-            let ca_file = device.0.section.ca_file.as_deref();
-            device.hub_address().map(|(hub, _)| HubClient::new(&hub, ca_file)).transpose()
+    pub(super) async fn check_connectivity(&self) -> bool {
+        let client = blocking(&self.credentials, |credentials| {
+            let ca_file = credentials.ca_file.as_deref();
+            credentials.hub_address().map(|(hub, _)| HubClient::new(&hub, ca_file)).transpose()
         });
         let Ok(Some(client)) = client.await else { return false };
         let is_connected = client.check_health().await.is_ok();
-        self.0.state.locked().connection =
+        self.state.locked().connection =
             if is_connected { HubConnection::Connected } else { HubConnection::Disconnected };
         is_connected
     }
@@ -92,34 +107,35 @@ impl Device {
         let client = match session.client.clone().filter(|client| *client.hub() == hub) {
             Some(client) => client,
             None => {
-                let built =
-                    self.blocking(move |device| HubClient::new(&hub, device.0.section.ca_file.as_deref()));
+                let built = blocking(&self.credentials, move |credentials| {
+                    HubClient::new(&hub, credentials.ca_file.as_deref())
+                });
                 let client = Arc::new(built.await?);
                 *session = HubSession { client: Some(Arc::clone(&client)), ..HubSession::default() };
                 client
             }
         };
         let mut report = SyncReport::default();
-        let revision = self.upload_all((&client, key), &mut session.upload, &mut report).await?;
-        let head = self.0.entries.replica().head();
+        let revision = self.uploader.upload_all(&client, key, &mut session.upload, &mut report).await?;
+        let head = self.entries.replica().head();
         if session.in_step.as_ref() != Some(&(revision, head)) {
             session.in_step = None;
             let exchanged = self.exchange_entries(&client, key).await;
             // What has arrived takes effect even if the link broke afterwards.
-            report.pipelines = self.apply_entries().await?;
+            report.pipelines = self.pipelines.apply_entries().await?;
             session.in_step = Some(exchanged?);
             if !report.pipelines.is_empty() {
                 // The hub shows which versions the device runs.
-                self.upload_all((&client, key), &mut session.upload, &mut report).await?;
+                self.uploader.upload_all(&client, key, &mut session.upload, &mut report).await?;
             }
         }
-        report.conflicts = self.0.entries.replica().size().conflicts;
+        report.conflicts = self.entries.replica().size().conflicts;
         Ok(report)
     }
 
     /// Exchanges changes until neither side has any. Returns the hub's revision and this replica's head at that point.
     async fn exchange_entries(&self, client: &HubClient, key: &str) -> Result<(Text, Cursor)> {
-        let store = &self.0.entries;
+        let store = &self.entries;
         let mut batch = None;
         for _ in 0..MAX_STEPS {
             let pull = store.replica().pull(HUB).encode()?;
@@ -149,16 +165,16 @@ impl Device {
     }
 
     /// Syncs at each interval and whenever there is a backlog, until `stop`.
-    pub(super) async fn sync_until(self, stop: CancellationToken) -> Result<()> {
+    pub(super) async fn sync_until(self: Arc<Self>, stop: CancellationToken) -> Result<()> {
         stop.run_until_cancelled(self.sync_forever()).await;
         Ok(())
     }
 
     async fn sync_forever(&self) {
-        let interval = Duration::from_secs(self.0.section.sync_interval);
+        let interval = self.interval;
         let mut failures = 0_u32;
         loop {
-            let synced = if self.has_hub() { self.sync().await.map(drop) } else { Ok(()) };
+            let synced = if self.credentials.has_hub() { self.sync().await.map(drop) } else { Ok(()) };
             let random = f64::from(getrandom::u32().unwrap_or_default()) / f64::from(u32::MAX);
             match synced {
                 Ok(()) => {
@@ -167,7 +183,7 @@ impl Device {
                     let next = sleep(interval.mul_f64(1.0 - random / 10.0));
                     tokio::select! {
                         () = next => {}
-                        () = self.0.log.backlog.notified(), if self.has_hub() => {}
+                        () = self.log.backlog.notified(), if self.credentials.has_hub() => {}
                     }
                 }
                 Err(error) => {
@@ -179,9 +195,9 @@ impl Device {
     }
 
     fn note_success(&self) {
-        let now = self.0.clock.wall();
-        self.0.log.update_cursor(|cursor| cursor.synced_at = Some(now));
-        let mut state = self.0.state.locked();
+        let now = self.clock.wall();
+        self.log.update_cursor(|cursor| cursor.synced_at = Some(now));
+        let mut state = self.state.locked();
         (state.status, state.connection) = (SyncPhase::Idle, HubConnection::Connected);
         if state.last_error.take().is_some() {
             tracing::info!("the device syncs with its hub again");
@@ -189,7 +205,7 @@ impl Device {
     }
 
     fn note_failure(&self, error: &Error) {
-        let mut state = self.0.state.locked();
+        let mut state = self.state.locked();
         let previous = (state.connection, state.last_error.is_some());
         (state.status, state.connection) = match error.code() {
             UNREACHABLE => (SyncPhase::Offline, HubConnection::Disconnected),
@@ -205,19 +221,19 @@ impl Device {
 
 /// Shows a sync as in progress. If the sync is cancelled, dropping it restores the earlier phase.
 struct SyncingPhase<'a> {
-    device: &'a Device,
+    state: &'a Mutex<SyncState>,
     earlier: SyncPhase,
 }
 
 impl<'a> SyncingPhase<'a> {
-    fn enter(device: &'a Device) -> Self {
-        Self { device, earlier: std::mem::replace(&mut device.0.state.locked().status, SyncPhase::Syncing) }
+    fn enter(state: &'a Mutex<SyncState>) -> Self {
+        Self { state, earlier: std::mem::replace(&mut state.locked().status, SyncPhase::Syncing) }
     }
 }
 
 impl Drop for SyncingPhase<'_> {
     fn drop(&mut self) {
-        let mut state = self.device.0.state.locked();
+        let mut state = self.state.locked();
         if state.status == SyncPhase::Syncing {
             state.status = self.earlier;
         }

@@ -3,21 +3,28 @@
 //! The cursor never skips records, not even those that the hub says it has. A lost reply may have listed rejected ones,
 //! and sending them again brings that list back.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use kailash_core::{Error, ErrorKind, Result, Text};
 
 use super::{
-    Device, SyncReport,
+    SyncReport, blocking,
     client::{HubClient, TOO_LARGE},
-    dead_letters,
+    dead_letters::{self, DeadLetters},
+    events::EventBuffer,
+    pipelines::PipelineTable,
+    result_log::ResultLog,
 };
 use crate::host::{
+    clock::HostClock,
     config::OutboxPolicy,
     uplink::{
-        self, DeviceRecord, LogPosition, MAX_BATCH_RECORDS, RecordBatch, RecordKind, RejectedRecord, Upload,
-        UploadReply,
+        self, DeviceRecord, DeviceReport, LogPosition, MAX_BATCH_RECORDS, RecordBatch, RecordKind,
+        RejectedRecord, Upload, UploadReply,
     },
 };
 
@@ -50,15 +57,28 @@ impl UploadState {
     }
 }
 
-impl Device {
+/// Sends the outbox, the samples and the device's report.
+pub(super) struct OutboxUploader {
+    pub(super) log: Arc<ResultLog>,
+    pub(super) dead_letters: Arc<DeadLetters>,
+    pub(super) events: Arc<EventBuffer>,
+    pub(super) pipelines: Arc<PipelineTable>,
+    pub(super) clock: HostClock,
+    pub(super) started: Instant,
+    pub(super) sync_interval: u64,
+    pub(super) when_full: OutboxPolicy,
+}
+
+impl OutboxUploader {
     /// Uploads the records that the log has now. Returns the hub's last revision.
     pub(super) async fn upload_all(
-        &self,
-        (client, key): (&HubClient, &str),
+        self: &Arc<Self>,
+        client: &HubClient,
+        key: &str,
         state: &mut UploadState,
         report: &mut SyncReport,
     ) -> Result<Text> {
-        let end = self.0.log.next();
+        let end = self.log.next();
         let mut repositions = 0;
         // A position of the hub other than the cursor, at which it needs nothing before the cursor.
         let mut checked = None;
@@ -66,9 +86,9 @@ impl Device {
             let was_in_step = std::mem::replace(&mut state.is_in_step, false);
             let max_bytes = if was_in_step || checked.is_some() { state.batch_bytes } else { 0 };
             let (upload, message) =
-                self.blocking(move |device| device.next_upload(max_bytes, checked)).await?;
+                blocking(self, move |uploader| uploader.next_upload(max_bytes, checked)).await?;
             if !upload.records.is_empty() {
-                self.0.log.save_cursor().await;
+                self.log.save_cursor().await;
             }
             let started = Instant::now();
             let sent_bytes = upload.records.bytes() + upload.samples.bytes();
@@ -86,7 +106,7 @@ impl Device {
                         let rejected = vec![RejectedRecord { index: 0, reason: error.message().to_owned() }];
                         // The hub stays where it is.
                         checked = checked.or(Some(upload.from));
-                        self.0.log.end_transit(upload.end()).await;
+                        self.log.end_transit(upload.end()).await;
                         self.advance(upload, rejected, report).await?;
                     } else if sent_bytes <= BATCH_BYTES_RANGE.0 {
                         return Err(error);
@@ -94,8 +114,8 @@ impl Device {
                     continue;
                 }
             };
-            self.0.events.forget_samples(&upload.samples);
-            self.0.log.end_transit(reply.position).await;
+            self.events.forget_samples(&upload.samples);
+            self.log.end_transit(reply.position).await;
             if !reply.is_accepted {
                 repositions += 1;
                 if repositions > MAX_REPOSITIONS {
@@ -110,20 +130,20 @@ impl Device {
             }
             self.advance(upload, reply.rejected, report).await?;
             (state.is_in_step, checked) = (true, None);
-            if self.0.log.delivered() >= end && max_bytes > 0 || self.has_nothing_to_send() {
-                self.0.log.save_cursor().await;
+            if self.log.delivered() >= end && max_bytes > 0 || self.has_nothing_to_send() {
+                self.log.save_cursor().await;
                 return Ok(reply.revision);
             }
         }
     }
 
     fn has_nothing_to_send(&self) -> bool {
-        self.0.log.delivered() >= self.0.log.next() && !self.0.events.has_samples()
+        self.log.delivered() >= self.log.next() && !self.events.has_samples()
     }
 
     /// Reads a batch of about `max_bytes` at the cursor, and encodes it. Blocks.
     fn next_upload(&self, max_bytes: usize, checked: Option<LogPosition>) -> Result<(Upload, Bytes)> {
-        let log = &self.0.log;
+        let log = &self.log;
         let deleting = log.deleting.blocking_lock();
         let from = log.position(log.delivered())?;
         let mut records = RecordBatch::default();
@@ -134,7 +154,7 @@ impl Device {
         {
             records.push(&record.encoded);
         }
-        let samples = self.0.events.oldest_samples(max_bytes.saturating_sub(records.bytes()));
+        let samples = self.events.oldest_samples(max_bytes.saturating_sub(records.bytes()));
         let report = self.report(from.next + records.len() as u64);
         let upload = Upload { from, checked, records, samples, report };
         log.begin_transit(&upload)?;
@@ -145,46 +165,42 @@ impl Device {
 
     /// Moves the cursor behind `upload`, once its `rejected` records are in the dead letters.
     async fn advance(
-        &self,
+        self: &Arc<Self>,
         upload: Upload,
         mut rejected: Vec<RejectedRecord>,
         report: &mut SyncReport,
     ) -> Result<()> {
         let is_result = |record: &&[u8]| matches!(DeviceRecord::peek(record), Ok((_, RecordKind::Result, _)));
-        let (results, rejected_results) = self
-            .blocking(move |device| {
-                let records = upload.records.iter().collect::<Vec<_>>();
-                let mut rejected_results = 0;
-                let mut dropped = 0;
-                rejected.sort_by_key(|rejected| rejected.index);
-                for RejectedRecord { index, reason } in rejected {
-                    let Some(record) = records.get(index as usize) else { continue };
-                    if let Err(error) = device.0.dead_letters.add(record, &reason) {
-                        if error.code() != dead_letters::FULL
-                            || device.0.section.when_full != OutboxPolicy::DropOldest
-                        {
-                            // The records before it can make room on a full disk.
-                            return device
-                                .0
-                                .log
-                                .set_delivered(upload.from.next + u64::from(index))
-                                .and(Err(error));
-                        }
-                        dropped += u64::from(is_result(record));
+        let (results, rejected_results) = blocking(self, move |uploader| {
+            let records = upload.records.iter().collect::<Vec<_>>();
+            let mut rejected_results = 0;
+            let mut dropped = 0;
+            rejected.sort_by_key(|rejected| rejected.index);
+            for RejectedRecord { index, reason } in rejected {
+                let Some(record) = records.get(index as usize) else { continue };
+                if let Err(error) = uploader.dead_letters.add(record, &reason) {
+                    if error.code() != dead_letters::FULL || uploader.when_full != OutboxPolicy::DropOldest {
+                        // The records before it can make room on a full disk.
+                        return uploader
+                            .log
+                            .set_delivered(upload.from.next + u64::from(index))
+                            .and(Err(error));
                     }
-                    rejected_results += u64::from(is_result(record));
+                    dropped += u64::from(is_result(record));
                 }
-                if dropped > 0 {
-                    device.0.log.update_cursor(|cursor| cursor.dropped_results += dropped);
-                    device.0.log.report_drop(dropped)?;
-                }
-                device.0.log.set_delivered(upload.end().next)?;
-                Ok((records.into_iter().filter(is_result).count() as u64, rejected_results))
-            })
-            .await?;
+                rejected_results += u64::from(is_result(record));
+            }
+            if dropped > 0 {
+                uploader.log.update_cursor(|cursor| cursor.dropped_results += dropped);
+                uploader.log.report_drop(dropped)?;
+            }
+            uploader.log.set_delivered(upload.end().next)?;
+            Ok((records.into_iter().filter(is_result).count() as u64, rejected_results))
+        })
+        .await?;
         if rejected_results > 0 {
             // Some may have been dropped.
-            self.0.log.save_cursor().await;
+            self.log.save_cursor().await;
         }
         report.synced += results.saturating_sub(rejected_results);
         report.rejected += rejected_results;
@@ -192,15 +208,15 @@ impl Device {
     }
 
     /// Moves the cursor back to the first record that the hub at `position` may lack.
-    async fn follow(&self, position: LogPosition) -> Result<()> {
-        self.blocking(move |device| {
-            let log = &device.0.log;
+    async fn follow(self: &Arc<Self>, position: LogPosition) -> Result<()> {
+        blocking(self, move |uploader| {
+            let log = &uploader.log;
             let cursor = log.delivered();
             let first = log.first();
             let mut common = log.locate(position)?.unwrap_or(first);
             // A record that was too large to send never moved the hub's position.
             while common < cursor
-                && log.read(common)?.is_some_and(|record| device.0.dead_letters.contains(record.id))
+                && log.read(common)?.is_some_and(|record| uploader.dead_letters.contains(record.id))
             {
                 common += 1;
             }
@@ -213,6 +229,20 @@ impl Device {
             Ok(())
         })
         .await
+    }
+
+    /// Returns the report for an upload that ends before the record `next`.
+    fn report(&self, next: u64) -> DeviceReport {
+        DeviceReport {
+            release: env!("CARGO_PKG_VERSION").into(),
+            clock: Some(self.clock.wall()),
+            uptime_s: self.started.elapsed().as_secs(),
+            sync_interval_s: self.sync_interval,
+            pending_results: self.log.results_from(next),
+            dropped_results: self.log.cursor().dropped_results,
+            dead_letters: self.dead_letters.len() as u64,
+            pipelines: self.pipelines.versions(),
+        }
     }
 }
 

@@ -181,10 +181,10 @@ async fn max_results_deletes_only_delivered_results() {
     for _ in 0..40 {
         runs.push(echo(&device, &"x".repeat(20_000)).await);
     }
-    device.delete_expired().await.unwrap();
+    device.0.retention.delete_expired().await.unwrap();
     assert_eq!(all_ids(&device).await, runs);
     device.0.log.set_delivered(30).unwrap();
-    device.delete_expired().await.unwrap();
+    device.0.retention.delete_expired().await.unwrap();
     assert_eq!(all_ids(&device).await, runs[25..]);
     assert!((20..=25).contains(&device.0.log.first()), "whole segments are deleted");
 }
