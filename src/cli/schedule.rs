@@ -19,7 +19,10 @@ use super::{
     time_argument,
     warning::warn_of_unreadable,
 };
-use crate::host::schedules::machine::DEFAULT_RETRY;
+use crate::{
+    host::schedules::{ScheduleDefinition, machine::DEFAULT_RETRY},
+    http::schedules::{ScheduleList, ScheduleResponse},
+};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -105,13 +108,18 @@ struct AddScheduleArgs {
 }
 
 impl AddScheduleArgs {
-    fn definition(&self) -> Json {
-        let retry = self.attempts.map(|max_attempts| RetryPolicy { max_attempts, ..DEFAULT_RETRY });
-        json!({
-            "workflow": self.workflow, "function": self.function, "input": self.input, "at": self.at,
-            "every_s": self.every.map(|every| every.as_secs_f64()), "cron": self.cron, "timezone": self.timezone,
-            "max_runs": self.max_runs, "retry": retry,
-        })
+    fn definition(&self) -> ScheduleDefinition {
+        ScheduleDefinition {
+            workflow: self.workflow.as_deref().map(Into::into),
+            function: self.function.as_deref().map(Into::into),
+            input: self.input.clone().unwrap_or_default(),
+            at: self.at,
+            every_s: self.every.map(|every| every.as_secs_f64()),
+            cron: self.cron.clone(),
+            timezone: self.timezone.clone(),
+            max_runs: self.max_runs,
+            retry: self.attempts.map(|max_attempts| RetryPolicy { max_attempts, ..DEFAULT_RETRY }),
+        }
     }
 }
 
@@ -151,8 +159,15 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
         }
     };
     let response: Json = block_on(request)?.map_err(Refusal::from)?;
-    warn_of_unreadable(&response)?;
-    let schedules = response["schedules"].as_array().map_or(std::slice::from_ref(&response), Vec::as_slice);
+    let schedules = match args.command {
+        ScheduleCommand::List(_) => {
+            let list: ScheduleList = client.decode(&response)?;
+            warn_of_unreadable(&list.unreadable)?;
+            list.schedules
+        }
+        ScheduleCommand::Rm(_) => Vec::new(),
+        _ => vec![client.decode(&response)?],
+    };
     let mut out = out();
     if options.json {
         writeln!(out, "{response}")?;
@@ -171,36 +186,32 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn row(schedule: &Json) -> [String; 8] {
-    let cell = |value: &Json| match value {
-        Json::Null => "-".to_owned(),
-        Json::String(text) => text.clone(),
-        other => other.to_string(),
+fn row(schedule: &ScheduleResponse) -> [String; 8] {
+    let cell = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
+    let time = |time: Option<Timestamp>| {
+        let time = time.and_then(|time| jiff::Timestamp::from_millisecond(time.unix_millis()).ok());
+        cell(time.map(|time| format!("{time:.0}")))
     };
-    let time = |value: &Json| {
-        let time = value.as_str().and_then(|time| time.parse::<jiff::Timestamp>().ok());
-        time.map_or_else(|| cell(value), |time| format!("{time:.0}"))
+    let definition = &schedule.definition;
+    let target = match &definition.function {
+        Some(function) => format!("function {function}"),
+        None => format!("workflow {}", definition.workflow.as_deref().unwrap_or("-")),
     };
-    let kind = if schedule["function"].is_null() { "workflow" } else { "function" };
-    let when = match (schedule["every_s"].as_f64(), schedule["cron"].as_str()) {
+    let when = match (definition.every_s, &definition.cron) {
         (Some(seconds), _) => format!("every {seconds} s"),
-        (_, Some(cron)) => format!("{cron} {}", schedule["timezone"].as_str().unwrap_or("UTC")),
-        _ => format!("at {}", time(&schedule["at"])),
+        (_, Some(cron)) => format!("{cron} {}", definition.timezone.as_deref().unwrap_or("UTC")),
+        _ => format!("at {}", time(definition.at)),
     };
-    let error = &schedule["last_error"];
-    let error = match error["message"].as_str() {
-        Some(message) => one_line(&format!("{}: {message}", cell(&error["code"])), MAX_ERROR_COLUMNS),
-        None => cell(&error["code"]),
-    };
+    let error = schedule.last_error.as_ref();
     [
-        cell(&schedule["name"]),
-        cell(&schedule["source"]),
-        format!("{kind} {}", cell(&schedule[kind])),
+        schedule.name.clone(),
+        schedule.source.clone(),
+        target,
         when,
-        cell(&schedule["state"]),
-        cell(&schedule["run_count"]),
-        time(&schedule["next_run"]),
-        error,
+        schedule.state.clone(),
+        cell(schedule.run_count.map(|count| count.to_string())),
+        time(schedule.next_run),
+        cell(error.map(|error| one_line(&format!("{}: {}", error.code, error.message), MAX_ERROR_COLUMNS))),
     ]
 }
 
@@ -211,7 +222,7 @@ mod tests {
     #[test]
     fn row_says_why_the_last_run_failed() {
         let failed = json!({ "last_error": { "code": "expression.eval", "message": "division by zero" } });
-        assert_eq!(row(&failed)[7], "expression.eval: division by zero");
-        assert_eq!(row(&json!({}))[7], "-");
+        assert_eq!(row(&serde_json::from_value(failed).unwrap())[7], "expression.eval: division by zero");
+        assert_eq!(row(&ScheduleResponse::default())[7], "-");
     }
 }

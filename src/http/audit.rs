@@ -7,7 +7,7 @@ use axum::{
 };
 use percent_encoding::percent_decode_str;
 
-use super::caller::{Caller, has_entries};
+use super::caller::Caller;
 use crate::host::{
     audit::{AuditEntry, AuditLog, Series},
     keys::Scope,
@@ -15,6 +15,19 @@ use crate::host::{
 
 /// The maximum length of the path in an entry.
 const MAX_TARGET_CHARS: usize = 256;
+
+/// How the requests for a route are recorded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Audit {
+    /// As a change, which is on disk before the response is sent.
+    Change,
+    /// As activity, which is frequent and must not evict changes.
+    Activity,
+    /// As activity, and only with a response: a run is recorded when it starts, whatever happens to the request.
+    Run,
+    /// As a change, unless the status 202 says that the upload is unfinished.
+    Upload,
+}
 
 /// Marks the response to a request that started a run. The run already has an audit entry.
 #[derive(Clone, Copy)]
@@ -26,26 +39,20 @@ pub(super) struct AuditedRequest<'a> {
     log: &'a AuditLog,
     caller: Caller,
     method: Method,
-    route: &'a str,
+    audit: Audit,
     uri: Uri,
     is_recorded: bool,
 }
 
 impl<'a> AuditedRequest<'a> {
-    pub(super) fn start(
-        log: &'a AuditLog,
-        caller: &Caller,
-        route: &'a str,
-        request: &Request,
-    ) -> Option<Self> {
-        (!request.method().is_safe() && !route.is_empty()).then(|| Self {
+    pub(super) fn start(log: &'a AuditLog, caller: &Caller, audit: Audit, request: &Request) -> Option<Self> {
+        (!request.method().is_safe()).then(|| Self {
             log,
             caller: caller.clone(),
             method: request.method().clone(),
-            route,
+            audit,
             uri: request.uri().clone(),
-            // A run is recorded when it starts, whatever happens to the request.
-            is_recorded: starts_a_run(route),
+            is_recorded: audit == Audit::Run,
         })
     }
 
@@ -55,8 +62,7 @@ impl<'a> AuditedRequest<'a> {
         if response.extensions().get::<RunStarted>().is_some() {
             return false;
         }
-        // A range of an unfinished upload changes no artifact.
-        let is_partial = self.route.starts_with("/artifacts/") && response.status() == StatusCode::ACCEPTED;
+        let is_partial = self.audit == Audit::Upload && response.status() == StatusCode::ACCEPTED;
         // After a server error, it is unknown whether the change was made.
         let series =
             if response.status().is_client_error() || is_partial { Series::Activity } else { self.series() };
@@ -72,34 +78,26 @@ impl<'a> AuditedRequest<'a> {
     }
 
     fn series(&self) -> Series {
-        let is_activity = has_entries(self.route)
-            || starts_a_run(self.route)
+        match self.audit {
             // A key without `manage` must not be able to evict the changes of others.
-            || !self.caller.allows(Scope::Manage)
-            || matches!(self.route, "/functions/{name}/invoke" | "/functions/{name}/warm")
-            || ["/signal", "/cancel", "/acknowledge", "/placement", "/validate", "/sync"]
-                .iter()
-                .any(|action| self.route.ends_with(action));
-        if is_activity { Series::Activity } else { Series::Changes }
+            Audit::Change | Audit::Upload if self.caller.allows(Scope::Manage) => Series::Changes,
+            _ => Series::Activity,
+        }
     }
 
     fn entry(&self) -> AuditEntry<'_> {
         let path = percent_decode_str(self.uri.path()).decode_utf8_lossy();
         let mut entry = AuditEntry::new(
             // A client can make up a method of any length.
-            format!("{:.16} {}", self.method.as_str(), self.route),
+            format!("{:.16} {}", self.method.as_str(), self.caller.route),
             path.chars().take(MAX_TARGET_CHARS).collect::<String>(),
         );
         entry.key = self.caller.key.as_ref().map(|key| key.id.as_str().into());
         entry.address = Some(self.caller.connection.address());
-        let run = self.route.split('/').zip(path.split('/')).find(|(part, _)| *part == "{run}");
+        let run = self.caller.route.split('/').zip(path.split('/')).find(|(part, _)| *part == "{run}");
         entry.run = run.and_then(|(_, run)| run.parse().ok());
         entry
     }
-}
-
-fn starts_a_run(route: &str) -> bool {
-    matches!(route, "/execute" | "/workflows/{name}/execute" | "/execute/{name}" | "/run/{name}")
 }
 
 impl Drop for AuditedRequest<'_> {

@@ -1,20 +1,21 @@
-//! Authorization: the caller of a request, and what its API key allows on each route.
+//! The caller of a request, and what its API key allows.
 
 use std::{net::IpAddr, sync::Arc};
 
 use axum::{
-    extract::{FromRequestParts, MatchedPath, RawPathParams},
+    extract::FromRequestParts,
     http::{StatusCode, request::Parts},
 };
-use futures_util::FutureExt;
 use kailash_core::{Error, ErrorKind, RunId};
 use kailash_edge::orchestration::Workload;
 
-use super::{connections::ClientConnection, path::resolve_run, problem::Problem, state::App};
+use super::{connections::ClientConnection, problem::Problem};
 use crate::host::{
+    Host,
     caller_params::InputRights,
     config::HttpSection,
     keys::{Key, Restrictions, Scope},
+    runs::Submitter,
 };
 
 /// The sender of a request that has passed the guard.
@@ -23,6 +24,8 @@ pub(super) struct Caller {
     /// `None` on a loopback address where no key is required; such a caller has all scopes.
     pub(super) key: Option<Arc<Key>>,
     pub(super) connection: ClientConnection,
+    /// The path of the route that it calls, with placeholders.
+    pub(super) route: &'static str,
 }
 
 /// The identity by which per-client limits are counted.
@@ -51,16 +54,16 @@ impl Caller {
         self.restrictions().is_none_or(|restrictions| restrictions.allow_workflow(name))
     }
 
-    pub(super) fn can_see_run(&self, app: &App, run: RunId) -> bool {
+    pub(super) fn can_see_run(&self, host: &Host, run: RunId) -> bool {
         !self.has_workflow_list()
-            || app.0.host.runs.summary(run).is_ok_and(|summary| self.can_see_workflow(&summary.workflow))
+            || host.runs.summary(run).is_ok_and(|summary| self.can_see_workflow(&summary.workflow))
     }
 
     /// Data sets and models belong to no workflow, so a key that lists its workflows does not see them.
-    pub(super) fn can_see_workload(&self, app: &App, workload: &Workload) -> bool {
+    pub(super) fn can_see_workload(&self, host: &Host, workload: &Workload) -> bool {
         match (workload, workload.flow()) {
             (_, Some(flow)) => self.can_see_workflow(flow),
-            (Workload::Run(run), _) => self.can_see_run(app, *run),
+            (Workload::Run(run), _) => self.can_see_run(host, *run),
             _ => !self.has_workflow_list(),
         }
     }
@@ -79,6 +82,12 @@ impl Caller {
         } else {
             InputRights::Open
         }
+    }
+
+    /// Returns the origin of a run that the request starts. Only `POST` starts runs.
+    pub(super) fn submitter(&self) -> Submitter {
+        let route = ["POST ", self.route].concat().into();
+        Submitter { key: self.key.clone(), address: Some(self.connection.address()), route }
     }
 
     /// Rejects a caller without `scope`.
@@ -100,106 +109,22 @@ impl Caller {
     pub(super) fn has_workflow_list(&self) -> bool {
         self.restrictions().is_some_and(|restrictions| restrictions.workflows.is_some())
     }
-
-    /// Applies the restrictions of the key that follow from the path alone. Handlers filter lists and events.
-    async fn check_path(&self, scope: Scope, parts: &mut Parts, app: &App) -> Result<(), Problem> {
-        let route = parts.extensions.get::<MatchedPath>().map_or("", MatchedPath::as_str);
-        let hides_entries = self.restrictions().is_some_and(|restrictions| restrictions.hide_entries);
-        let is_of_device = matches!(
-            route,
-            "/devices/{name}/entries"
-                | "/devices/{name}/conflicts"
-                | "/settings"
-                | "/settings/{key}"
-                | "/conflicts"
-        );
-        if hides_entries && scope == Scope::Read && (has_entries(route) || is_of_device) {
-            let message = "the API key may not read entries of the cluster, of collections or of devices";
-            return Err(denied("key.entries", message.to_owned()));
-        }
-        if !self.has_workflow_list() {
-            return Ok(());
-        }
-        if !is_filtered_by_workflow(route) {
-            let message = format!(
-                "the API key is restricted to certain workflows, and `{route}` covers the whole host"
-            );
-            return Err(denied("key.workflow", message));
-        }
-        let parameters = RawPathParams::from_request_parts(parts, app).await;
-        for (name, value) in &parameters.map_err(|error| Error::invalid("http.path", error.body_text()))? {
-            match name {
-                "name" => self.require_workflow(value)?,
-                "run" => {
-                    let run = resolve_run(app, value).await?;
-                    if !self.can_see_run(app, run) {
-                        return Err(Error::missing("run.unknown", format!("there is no run {run}")).into());
-                    }
-                }
-                _ => {}
-            }
-        }
-        Ok(())
-    }
 }
 
-/// Returns whether a route serves keys that are restricted to certain workflows. All other routes deny such keys, so a
-/// new route is closed by default.
-pub(super) fn is_filtered_by_workflow(route: &str) -> bool {
-    let first = route.split('/').nth(1).unwrap_or_default();
-    ["workflows", "execute", "runs", "flows", "placement", "migrations", "events", "ws", "nodes"]
-        .contains(&first)
-        || ["run", "pipelines", "results", "rollouts", "schedules"].contains(&first)
-        || route == "/status/{run}"
-}
-
-/// Returns whether a route reads or writes entries of the cluster, of a collection or of the state of a device.
-pub(super) fn has_entries(route: &str) -> bool {
-    [
-        "/cluster/map",
-        "/cluster/leases",
-        "/cluster/watch",
-        "/data/{collection}/entries",
-        "/data/{collection}/conflicts",
-        "/state",
-    ]
-    .iter()
-    .any(|prefix| route.starts_with(prefix))
-}
-
-fn denied(code: &'static str, message: String) -> Problem {
+pub(super) fn denied(code: &'static str, message: String) -> Problem {
     Error::new(ErrorKind::Denied, code, message).into()
 }
 
-/// Extracts a caller that has a scope: see [`ReadAccess`], [`ExecuteAccess`], [`ManageAccess`].
-pub(super) struct Authorized<const SCOPE: u8>(pub(super) Caller);
+pub(super) fn key_required() -> Problem {
+    let error = Error::new(ErrorKind::Denied, "key.none", "this route requires an API key");
+    let error = error.with_hint("send `Authorization: Bearer KEY`; `kailash keys add` creates a key");
+    Problem::from(error).with_status(StatusCode::UNAUTHORIZED)
+}
 
-/// A caller with the scope `read`.
-pub(super) type ReadAccess = Authorized<0>;
-/// A caller with the scope `execute`.
-pub(super) type ExecuteAccess = Authorized<1>;
-/// A caller with the scope `manage`.
-pub(super) type ManageAccess = Authorized<2>;
-
-impl<const SCOPE: u8> FromRequestParts<App> for Authorized<SCOPE> {
+impl<S: Sync> FromRequestParts<S> for Caller {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, Problem> {
-        let Some(caller) = parts.extensions.remove::<Caller>() else {
-            let error = Error::new(ErrorKind::Denied, "key.none", "this route requires an API key");
-            let error = error.with_hint("send `Authorization: Bearer KEY`; `kailash keys add` creates a key");
-            return Err(Problem::from(error).with_status(StatusCode::UNAUTHORIZED));
-        };
-        let scope = match SCOPE {
-            0 => Scope::Read,
-            1 => Scope::Execute,
-            _ => Scope::Manage,
-        };
-        caller.require(scope)?;
-        if caller.key.is_some() {
-            // Boxed, because it would make the future of every request as large as its own.
-            caller.check_path(scope, parts, app).boxed().await?;
-        }
-        Ok(Self(caller))
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+        parts.extensions.remove::<Self>().ok_or_else(key_required)
     }
 }

@@ -22,15 +22,27 @@ use tokio::{
 };
 
 use super::{
-    caller::{Caller, ReadAccess},
-    path::{PathParams, resolve_run},
+    access::Visibility::ByWorkflow,
+    caller::Caller,
+    path::{PathParams, parse_query, resolve_run},
     problem::Problem,
+    route::{Route, Topic},
     run_response::{REDACTED_MESSAGE, RunResponse},
     state::App,
     streams::StreamPermit,
-    workflows::parse_query,
 };
-use crate::host::runs::SubmittedRun;
+use crate::host::{keys::Scope::Read, runs::SubmittedRun};
+
+pub(super) const TOPIC: Topic =
+    Topic { name: "events", description: "Live events of runs.", routes: &[routes] };
+
+fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/runs/{run}/events", stream_run).access(Read, ByWorkflow),
+        Route::get("/events", stream_all).access(Read, ByWorkflow),
+        Route::get("/ws", websocket).access(Read, ByWorkflow),
+    ]
+}
 
 /// The interval of keep-alive messages on an idle stream.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
@@ -66,7 +78,7 @@ impl EventSubscription {
             match self.events.recv().await {
                 Ok(event)
                     if self.run.is_none_or(|run| event.run == run)
-                        && self.caller.can_see_run(&self.app, event.run) =>
+                        && self.caller.can_see_run(&self.app.0.host, event.run) =>
                 {
                     return Some(SubscriptionItem::Event(if self.caller.can_see_outputs() {
                         event
@@ -93,9 +105,8 @@ fn redact_messages(mut event: Arc<Event>) -> Arc<Event> {
     event
 }
 
-/// `GET /events`
-pub(super) async fn stream_all(
-    ReadAccess { 0: caller }: ReadAccess,
+async fn stream_all(
+    caller: Caller,
     State(app): State<App>,
     params: Result<Query<EventsQuery>, axum::extract::rejection::QueryRejection>,
 ) -> Result<Response, Problem> {
@@ -104,9 +115,9 @@ pub(super) async fn stream_all(
     Ok(event_stream(permit, subscription_stream(EventSubscription::new(&app, &caller, params.run), None)))
 }
 
-/// `GET /runs/{run}/events`: streams until the run ends or is suspended.
-pub(super) async fn stream_run(
-    ReadAccess { 0: caller }: ReadAccess,
+/// Streams until the run ends or is suspended.
+async fn stream_run(
+    caller: Caller,
     State(app): State<App>,
     PathParams(run): PathParams<String>,
 ) -> Result<Response, Problem> {
@@ -215,9 +226,8 @@ fn is_last(event: &Event) -> bool {
     matches!(event.what, EventKind::RunFinished { .. } | EventKind::RunSuspended { .. })
 }
 
-/// `GET /ws`
-pub(super) async fn websocket(
-    ReadAccess { 0: caller }: ReadAccess,
+async fn websocket(
+    caller: Caller,
     State(app): State<App>,
     params: Result<Query<EventsQuery>, axum::extract::rejection::QueryRejection>,
     upgrade: Result<WebSocketUpgrade, axum::extract::ws::rejection::WebSocketUpgradeRejection>,

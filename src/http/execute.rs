@@ -1,33 +1,43 @@
 //! Handlers that execute a workflow: synchronously, in the background, or with an event stream.
 
-use std::convert::Infallible;
-
 use axum::{
-    extract::{FromRequestParts, State},
-    http::{HeaderValue, StatusCode, request::Parts},
+    extract::State,
     response::{IntoResponse, Response},
 };
 use futures_util::FutureExt;
 use kailash_core::{Error, Map, Text, Value, Workflow, exec::Priority, format::document_of};
-use serde::{Deserialize, Deserializer, de::Error as _};
+use serde::Deserialize;
 
 use super::{
-    audit::RunStarted,
+    access::Visibility::ByWorkflow,
+    audit::{Audit, RunStarted},
     body::RequestBody,
-    caller::{Caller, ExecuteAccess},
+    caller::Caller,
     device, events,
     path::PathParams,
     problem::Problem,
-    run_response::{RunResponse, json_response, mark_replayed, outcome_response, with_status_location},
+    route::{Route, Topic},
+    run_response::{mark_replayed, outcome_response},
     state::App,
     streams::StreamPermit,
+    submit::{ExecuteHeaders, accepted_response, deserialize_version, find_workflow, submit_key},
 };
 use crate::host::{
     caller_params,
-    keys::Scope,
-    runs::{ExecutedRun, Request, SubmitKey, SubmittedRun, Submitter},
-    trace::TraceParent,
+    keys::Scope::{self, Execute},
+    runs::{ExecutedRun, Request},
 };
+
+pub(super) const TOPIC: Topic = Topic { name: "execute", description: "Starting runs.", routes: &[routes] };
+
+fn routes() -> Vec<Route> {
+    vec![
+        Route::post("/workflows/{name}/execute", execute_registered)
+            .access(Execute, ByWorkflow)
+            .audit(Audit::Run),
+        Route::post("/execute", execute_any).access(Execute, ByWorkflow).audit(Audit::Run),
+    ]
+}
 
 /// When and how the host responds to an execute request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -61,36 +71,8 @@ struct ExecuteRequest {
     workflow: Option<Value>,
 }
 
-/// The `Idempotency-Key` and `traceparent` headers of an execute request.
-pub(super) struct ExecuteHeaders {
-    pub(super) key: Option<HeaderValue>,
-    pub(super) parent: Option<TraceParent>,
-}
-
-impl FromRequestParts<App> for ExecuteHeaders {
-    type Rejection = Infallible;
-
-    async fn from_request_parts(parts: &mut Parts, _: &App) -> Result<Self, Infallible> {
-        let parent = parts.headers.get("traceparent").and_then(|parent| parent.to_str().ok());
-        let key = parts.headers.get("idempotency-key").cloned();
-        Ok(Self { key, parent: parent.and_then(TraceParent::parse) })
-    }
-}
-
-/// Deserializes a version number. Accepts both `2` and `2.0`, which JSON does not distinguish.
-pub(super) fn deserialize_version<'de, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<Option<u32>, D::Error> {
-    let Some(number) = Option::<f64>::deserialize(deserializer)? else { return Ok(None) };
-    let version = Value::from(number).as_i64().and_then(|number| u32::try_from(number).ok());
-    version
-        .map(Some)
-        .ok_or_else(|| D::Error::custom(format!("{number} is not a version: versions are integers from 1")))
-}
-
-/// `POST /workflows/{name}/execute`
-pub(super) async fn execute_registered(
-    ExecuteAccess { 0: caller }: ExecuteAccess,
+async fn execute_registered(
+    caller: Caller,
     State(app): State<App>,
     PathParams(name): PathParams<String>,
     headers: ExecuteHeaders,
@@ -102,12 +84,11 @@ pub(super) async fn execute_registered(
         return Err(error.into());
     }
     let selected = find_workflow(&app, &name, body.version)?;
-    execute(&app, &caller, "POST /workflows/{name}/execute", selected, body, headers).await
+    execute(&app, &caller, selected, body, headers).await
 }
 
-/// `POST /execute`
-pub(super) async fn execute_any(
-    ExecuteAccess { 0: caller }: ExecuteAccess,
+async fn execute_any(
+    caller: Caller,
     State(app): State<App>,
     headers: ExecuteHeaders,
     content: RequestBody,
@@ -145,26 +126,16 @@ pub(super) async fn execute_any(
             }
         },
     };
-    execute(&app, &caller, "POST /execute", (workflow, version), body, headers).await
+    execute(&app, &caller, (workflow, version), body, headers).await
 }
 
 fn visible_names(app: &App, caller: &Caller) -> Vec<Text> {
     app.0.host.workflows.names().into_iter().filter(|name| caller.can_see_workflow(name)).collect()
 }
 
-pub(super) fn find_workflow(app: &App, name: &str, version: Option<u32>) -> Result<(Workflow, u32), Problem> {
-    let workflows = &app.0.host.workflows;
-    let selected = match version {
-        Some(version) => workflows.version(name, version)?,
-        None => workflows.newest(name)?,
-    };
-    Ok((selected.workflow, selected.number))
-}
-
 async fn execute(
     app: &App,
     caller: &Caller,
-    route: &'static str,
     (workflow, version): (Workflow, u32),
     body: ExecuteRequest,
     headers: ExecuteHeaders,
@@ -178,11 +149,7 @@ async fn execute(
     let with_events = body.mode == ExecuteMode::Stream;
     let priority = body.priority;
     let request = Request { workflow, version, params, priority, key, listened: with_events, parent };
-    let submitter = Submitter {
-        key: caller.key.clone(),
-        address: Some(caller.connection.address()),
-        route: route.into(),
-    };
+    let submitter = caller.submitter();
     let runs = &app.0.host.runs;
     let (mut response, is_replay) = match body.mode {
         ExecuteMode::Sync => {
@@ -207,41 +174,4 @@ async fn execute(
     }
     response.extensions_mut().insert(RunStarted);
     Ok(response)
-}
-
-pub(super) async fn accepted_response(app: &App, submitted: SubmittedRun) -> Result<Response, Problem> {
-    submitted.recorded().await?;
-    let run = submitted.run;
-    let summary = app.0.host.runs.summary(run)?;
-    Ok(with_status_location(
-        run,
-        json_response(StatusCode::ACCEPTED, &RunResponse::from_summary(run, &summary))?,
-    ))
-}
-
-/// Builds the submit key from the `Idempotency-Key` header, which has up to 255 printable characters.
-pub(super) fn submit_key(
-    caller: &Caller,
-    workflow: &Workflow,
-    version: u32,
-    inputs: &Map,
-    key: &HeaderValue,
-) -> Result<SubmitKey, Problem> {
-    let key = key.to_str().ok().filter(|key| !key.is_empty() && key.len() <= 255);
-    let invalid_key =
-        || Error::invalid("submit.key", "an idempotency key must have 1 to 255 printable ASCII characters");
-    let key = key.ok_or_else(invalid_key)?;
-    // A header cannot contain a line break, so these prefixes form separate namespaces.
-    let key = match &caller.key {
-        // Replaying the request of another caller would reveal the outputs.
-        Some(api_key) if !caller.can_see_outputs() => format!("{}\n{key}", api_key.id),
-        // The keys of schedules are predictable: using one would suppress a scheduled run.
-        _ if key.starts_with("schedule/") => format!("\n{key}"),
-        _ => key.to_owned(),
-    };
-    let mut payload = Value::from(inputs.clone()).to_json()?.into_bytes();
-    if version == 0 {
-        payload.extend_from_slice(&workflow.fingerprint().to_be_bytes());
-    }
-    Ok(SubmitKey::new(workflow.name(), &key, &payload))
 }

@@ -15,23 +15,44 @@ use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use super::{
+    access::Visibility::ByWorkflow,
     body::RequestBody,
-    caller::{Caller, ManageAccess, ReadAccess},
+    caller::Caller,
     connections::ClientConnection,
-    execute::{deserialize_version, find_workflow},
     path::PathParams,
     problem::Problem,
+    route::{Route, Topic},
     run_response::json_response,
     state::App,
+    submit::{deserialize_version, find_workflow},
 };
 use crate::{
     host::{
         Host,
         flows::{FlowState, Isolate, NodePlacement, PROTOCOL, RemoteNodes, SECRET_HEADER},
+        keys::Scope::{Manage, Read},
         placement::{PartState, PlacedFlow},
     },
     json::Lenient,
 };
+
+pub(super) const TOPIC: Topic = Topic {
+    name: "flows",
+    description: "Streaming workflows that the host keeps running.",
+    routes: &[routes],
+};
+
+fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/flows", list).access(Read, ByWorkflow),
+        Route::get("/flows/{name}", get).access(Read, ByWorkflow),
+        Route::put("/flows/{name}", deploy).access(Manage, ByWorkflow),
+        Route::delete("/flows/{name}", remove).access(Manage, ByWorkflow),
+        Route::get("/flows/{name}/links", links).open(),
+        Route::post("/flows/{name}/stop", stop).access(Manage, ByWorkflow),
+        Route::post("/flows/{name}/restart", restart).access(Manage, ByWorkflow),
+    ]
+}
 
 /// The body of `PUT /flows/{name}`.
 #[derive(Deserialize)]
@@ -73,11 +94,7 @@ impl From<PlacedFlow> for FlowReport {
     }
 }
 
-/// `GET /flows`
-pub(super) async fn list(
-    ReadAccess { 0: caller }: ReadAccess,
-    State(app): State<App>,
-) -> Result<Response, Problem> {
+async fn list(caller: Caller, State(app): State<App>) -> Result<Response, Problem> {
     let placed = app.0.host.placement.flows().await.into_iter().map(FlowReport::from);
     let mut reports: Vec<_> =
         app.0.host.flows.all().into_iter().map(FlowReport::from).chain(placed).collect();
@@ -87,9 +104,8 @@ pub(super) async fn list(
     json_response(StatusCode::OK, &json!({ "flows": flows }))
 }
 
-/// `GET /flows/{name}`
-pub(super) async fn get(
-    ReadAccess { 0: caller }: ReadAccess,
+async fn get(
+    caller: Caller,
     State(app): State<App>,
     PathParams(name): PathParams<String>,
 ) -> Result<Response, Problem> {
@@ -101,9 +117,7 @@ pub(super) async fn get(
     flow_response(&redact(report, &caller))
 }
 
-/// `PUT /flows/{name}`
-pub(super) async fn deploy(
-    _: ManageAccess,
+async fn deploy(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
     content: RequestBody,
@@ -131,12 +145,7 @@ pub(super) async fn deploy(
     flow_response(&host.placement.deploy(&workflow, parameters, place.unwrap_or_default()).await?.into())
 }
 
-/// `POST /flows/{name}/stop`
-pub(super) async fn stop(
-    _: ManageAccess,
-    State(app): State<App>,
-    PathParams(name): PathParams<String>,
-) -> Result<Response, Problem> {
+async fn stop(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
     let host = &app.0.host;
     flow_response(&match is_placed(host, &name) {
         true => host.placement.stop(&name).await?.into(),
@@ -144,12 +153,7 @@ pub(super) async fn stop(
     })
 }
 
-/// `POST /flows/{name}/restart`
-pub(super) async fn restart(
-    _: ManageAccess,
-    State(app): State<App>,
-    PathParams(name): PathParams<String>,
-) -> Result<Response, Problem> {
+async fn restart(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
     let host = &app.0.host;
     flow_response(&match is_placed(host, &name) {
         true => host.placement.restart(&name).await?.into(),
@@ -157,12 +161,7 @@ pub(super) async fn restart(
     })
 }
 
-/// `DELETE /flows/{name}`
-pub(super) async fn remove(
-    _: ManageAccess,
-    State(app): State<App>,
-    PathParams(name): PathParams<String>,
-) -> Result<Response, Problem> {
+async fn remove(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
     let host = &app.0.host;
     match is_placed(host, &name) {
         true => host.placement.remove(&name).await?,
@@ -181,8 +180,8 @@ pub(super) fn placement_conflict(message: String, hint: String) -> Problem {
     Error::new(ErrorKind::Conflict, "flow.placed", message).with_retry(Retry::Never).with_hint(hint).into()
 }
 
-/// `GET /flows/{name}/links`: upgrades the connection to the link protocol and serves the flow's links to another host.
-pub(super) async fn links(
+/// Upgrades the connection to the link protocol and serves the flow's links to another host.
+async fn links(
     State(app): State<App>,
     Extension(connection): Extension<ClientConnection>,
     PathParams(name): PathParams<String>,

@@ -11,13 +11,20 @@ use kailash_core::{Error, ErrorKind, Retry};
 use kailash_runtime::task;
 
 use super::{
-    caller::ReadAccess,
-    path::PathParams,
+    access::Visibility::ByWorkflow,
+    path::{PathParams, parse_query},
     problem::Problem,
+    route::{Route, Topic},
     state::App,
-    workflows::{VersionQuery, find_version, parse_query},
+    workflows::{self, VersionQuery, find_version},
 };
-use crate::graph::Picture;
+use crate::{graph::Picture, host::keys::Scope::Read};
+
+pub(super) const TOPIC: Topic = Topic { routes: &[routes], ..workflows::TOPIC };
+
+fn routes() -> Vec<Route> {
+    vec![Route::get("/workflows/{name}/graph", render_svg).access(Read, ByWorkflow)]
+}
 
 /// Limits on the size of a diagram. Rendering time grows faster than linearly in both.
 const MAX_NODES: usize = 500;
@@ -26,10 +33,9 @@ const MAX_CONNECTIONS: usize = 2000;
 /// How long a request waits for a render permit.
 const RENDER_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// `GET /workflows/{name}/graph`: returns an SVG diagram. Names are escaped, and the security policy forbids scripts
+/// Returns an SVG diagram. Names are escaped, and the security policy forbids scripts
 /// and external resources wherever it is opened.
-pub(super) async fn render_svg(
-    _: ReadAccess,
+async fn render_svg(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
     params: Result<Query<VersionQuery>, QueryRejection>,

@@ -1,6 +1,6 @@
 //! Reports the entries of a listing that cannot be read, beside those that can.
 
-use std::fmt::Display;
+use std::{collections::BTreeMap, fmt::Display};
 
 use axum::{http::StatusCode, response::Response};
 use kailash_core::Error;
@@ -19,3 +19,6 @@ pub(super) fn listing_response(
     }
     json_response(StatusCode::OK, &listing)
 }
+
+/// The entries of a listing that cannot be read, by name, with the reasons.
+pub(crate) type Unreadable = BTreeMap<String, Failure>;

@@ -16,15 +16,34 @@ use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use super::{
+    access::Visibility::ByWorkflow,
     body::RequestBody,
-    caller::{Caller, ManageAccess, ReadAccess},
-    path::PathParams,
+    caller::Caller,
+    path::{PathParams, parse_query},
     problem::Problem,
+    route::{Route, Topic},
     run_response::json_response,
     state::App,
-    workflows::parse_query,
 };
-use crate::host::keys::Scope;
+use crate::host::keys::Scope::{Manage, Read};
+
+pub(super) const TOPIC: Topic = Topic {
+    name: "migrations",
+    description: "Moving nodes of flows, runs, data sets and models to another host.",
+    routes: &[routes],
+};
+
+fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/migrations", list).access(Read, ByWorkflow),
+        Route::post("/migrations", create).access(Manage, ByWorkflow),
+        Route::get("/migrations/{id}", get).access(Read, ByWorkflow),
+        Route::post("/migrations/{id}/execute", execute).access(Manage, ByWorkflow),
+        Route::post("/migrations/{id}/pause", pause).access(Manage, ByWorkflow),
+        Route::post("/migrations/{id}/resume", resume).access(Manage, ByWorkflow),
+        Route::post("/migrations/{id}/rollback", rollback).access(Manage, ByWorkflow),
+    ]
+}
 
 /// The longest wait of `?wait=true`. It is below the idle timeouts of common proxies.
 const MAX_WAIT: Duration = Duration::from_secs(20);
@@ -85,11 +104,7 @@ pub(super) struct WaitQuery {
     wait: bool,
 }
 
-/// `GET /migrations`
-pub(super) async fn list(
-    ReadAccess { 0: caller }: ReadAccess,
-    State(app): State<App>,
-) -> Result<Response, Problem> {
+async fn list(caller: Caller, State(app): State<App>) -> Result<Response, Problem> {
     let view = app.0.host.placement.orchestrator().view(false).await?;
     let stored = view.migrations.values().map(|migration| &*migration.value);
     let mut visible: Vec<Migration> =
@@ -97,13 +112,12 @@ pub(super) async fn list(
     visible.sort_by_key(|migration| Reverse(migration.created_at));
     let current = join_all(visible.into_iter().map(|migration| with_progress(&app, migration))).await;
     let migrations: Vec<Json> = current.iter().map(|progress| migration_json(progress, &caller)).collect();
-    let may_manage = caller.allows(Scope::Manage);
+    let may_manage = caller.allows(Manage);
     json_response(StatusCode::OK, &json!({ "migrations": migrations, "may_manage": may_manage }))
 }
 
-/// `GET /migrations/{id}`
-pub(super) async fn get(
-    ReadAccess { 0: caller }: ReadAccess,
+async fn get(
+    caller: Caller,
     State(app): State<App>,
     PathParams(id): PathParams<String>,
     params: Result<Query<WaitQuery>, QueryRejection>,
@@ -129,12 +143,8 @@ pub(super) async fn get(
     json_response(StatusCode::OK, &migration_json(&progress, &caller))
 }
 
-/// `POST /migrations`. A key with the scope `manage` has no list of workflows, so it may move every workload.
-pub(super) async fn create(
-    ManageAccess { 0: caller }: ManageAccess,
-    State(app): State<App>,
-    content: RequestBody,
-) -> Result<Response, Problem> {
+/// A key with the scope `manage` has no list of workflows, so it may move every workload.
+async fn create(caller: Caller, State(app): State<App>, content: RequestBody) -> Result<Response, Problem> {
     let body = content.json::<CreateMigrationRequest>()?;
     let placement = &app.0.host.placement;
     let migration = match body.execute.unwrap_or(true) {
@@ -148,36 +158,32 @@ pub(super) async fn create(
     Ok(response)
 }
 
-/// `POST /migrations/{id}/execute`
-pub(super) async fn execute(
-    ManageAccess { 0: caller }: ManageAccess,
+async fn execute(
+    caller: Caller,
     State(app): State<App>,
     PathParams(id): PathParams<String>,
 ) -> Result<Response, Problem> {
     apply(&app, &caller, &id, MigrationCommand::Execute).await
 }
 
-/// `POST /migrations/{id}/pause`
-pub(super) async fn pause(
-    ManageAccess { 0: caller }: ManageAccess,
+async fn pause(
+    caller: Caller,
     State(app): State<App>,
     PathParams(id): PathParams<String>,
 ) -> Result<Response, Problem> {
     apply(&app, &caller, &id, MigrationCommand::Pause).await
 }
 
-/// `POST /migrations/{id}/resume`
-pub(super) async fn resume(
-    ManageAccess { 0: caller }: ManageAccess,
+async fn resume(
+    caller: Caller,
     State(app): State<App>,
     PathParams(id): PathParams<String>,
 ) -> Result<Response, Problem> {
     apply(&app, &caller, &id, MigrationCommand::Resume).await
 }
 
-/// `POST /migrations/{id}/rollback`
-pub(super) async fn rollback(
-    ManageAccess { 0: caller }: ManageAccess,
+async fn rollback(
+    caller: Caller,
     State(app): State<App>,
     PathParams(id): PathParams<String>,
     content: RequestBody,
@@ -203,7 +209,7 @@ async fn with_progress(app: &App, migration: Migration) -> MigrationProgress {
 }
 
 fn is_visible(app: &App, caller: &Caller, migration: &Migration) -> bool {
-    migration.request.workloads.iter().all(|workload| caller.can_see_workload(app, workload))
+    migration.request.workloads.iter().all(|workload| caller.can_see_workload(&app.0.host, workload))
 }
 
 fn migration_json(progress: &MigrationProgress, caller: &Caller) -> Json {

@@ -4,41 +4,47 @@
 //! connection ──> server (connection and header limits) ──> guard (authentication, rate limits) ──> handler ──> host
 //! ```
 
+mod access;
+mod admission;
 mod app;
-mod artifacts;
+pub(crate) mod artifacts;
 mod audit;
 mod body;
 mod caller;
-mod cluster;
+pub(crate) mod cluster;
 mod connections;
-mod data;
-mod device;
+pub(crate) mod data;
+pub(crate) mod device;
+#[cfg(feature = "sql")]
+mod device_gate;
 mod events;
 mod execute;
-mod flows;
-mod functions;
+pub(crate) mod flows;
+pub(crate) mod functions;
 mod graph;
 mod guard;
 #[cfg(feature = "sql")]
-mod hub;
-mod listing;
-mod migrations;
-mod monitor;
+pub(crate) mod hub;
+pub(crate) mod listing;
+pub(crate) mod migrations;
+pub(crate) mod monitor;
 mod nodes;
 mod openapi;
 mod page;
 mod path;
-mod placement;
+pub(crate) mod placement;
 mod problem;
-mod rollouts;
+pub(crate) mod rollouts;
+mod route;
 mod run_outputs;
 mod run_response;
 mod run_status;
 mod runs;
-mod schedules;
+pub(crate) mod schedules;
 mod server;
 mod state;
 mod streams;
+mod submit;
 mod system;
 #[cfg(feature = "redis")]
 mod worker;

@@ -16,14 +16,34 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{
-    caller::{ExecuteAccess, ReadAccess},
-    path::PathParams,
+    access::Visibility::WholeHost,
+    audit::Audit,
+    path::{PathParams, parse_query},
     problem::Problem,
+    route::{Route, Topic},
     run_response::json_response,
     state::App,
-    workflows::parse_query,
 };
-use crate::host::to_monitor_json;
+use crate::host::{
+    keys::Scope::{Execute, Read},
+    to_monitor_json,
+};
+
+pub(super) const TOPIC: Topic =
+    Topic { name: "monitor", description: "Samples, edge health and alerts.", routes: &[routes] };
+
+fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/monitor", summary).access(Read, WholeHost),
+        Route::get("/monitor/health", health).access(Read, WholeHost),
+        Route::get("/monitor/metrics", metrics).access(Read, WholeHost),
+        Route::get("/monitor/analytics", analytics).access(Read, WholeHost),
+        Route::get("/monitor/alerts", alerts).access(Read, WholeHost),
+        Route::post("/monitor/alerts/{id}/acknowledge", acknowledge)
+            .access(Execute, WholeHost)
+            .audit(Audit::Activity),
+    ]
+}
 
 /// The longest time window of a query: a year.
 pub(super) const MAX_WINDOW_MINUTES: u64 = 366 * 24 * 60;
@@ -117,14 +137,11 @@ fn micros(number: u64, unit: i64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX).saturating_mul(unit)
 }
 
-/// `GET /monitor`
-pub(super) async fn summary(_: ReadAccess, State(app): State<App>) -> Result<Response, Problem> {
+async fn summary(State(app): State<App>) -> Result<Response, Problem> {
     query_monitor(&app, |monitoring| monitoring.with(|monitor, now| monitor.get_summary(now))).await
 }
 
-/// `GET /monitor/health`
-pub(super) async fn health(
-    _: ReadAccess,
+async fn health(
     State(app): State<App>,
     params: Result<Query<HealthQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
@@ -133,9 +150,7 @@ pub(super) async fn health(
         .await
 }
 
-/// `GET /monitor/metrics`
-pub(super) async fn metrics(
-    _: ReadAccess,
+async fn metrics(
     State(app): State<App>,
     params: Result<Query<SamplesQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
@@ -159,9 +174,7 @@ pub(super) async fn metrics(
     .await
 }
 
-/// `GET /monitor/analytics`
-pub(super) async fn analytics(
-    _: ReadAccess,
+async fn analytics(
     State(app): State<App>,
     params: Result<Query<AnalyticsQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
@@ -176,9 +189,7 @@ pub(super) async fn analytics(
     .await
 }
 
-/// `GET /monitor/alerts`
-pub(super) async fn alerts(
-    _: ReadAccess,
+async fn alerts(
     State(app): State<App>,
     params: Result<Query<AlertsQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
@@ -195,9 +206,7 @@ pub(super) async fn alerts(
     .await
 }
 
-/// `POST /monitor/alerts/{id}/acknowledge`
-pub(super) async fn acknowledge(
-    _: ExecuteAccess,
+async fn acknowledge(
     State(app): State<App>,
     PathParams(id): PathParams<String>,
 ) -> Result<Response, Problem> {

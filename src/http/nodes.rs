@@ -8,22 +8,32 @@ use kailash_core::{
 use serde_json::{Value as Json, json};
 
 use super::{
-    caller::ReadAccess, path::PathParams, problem::Problem, run_response::json_response, state::App,
+    access::Visibility::ByWorkflow,
+    path::PathParams,
+    problem::Problem,
+    route::{Route, Topic},
+    run_response::json_response,
+    state::App,
 };
+use crate::host::keys::Scope::Read;
 
-/// `GET /nodes`
-pub(super) async fn list(_: ReadAccess, State(app): State<App>) -> Result<Response, Problem> {
+pub(super) const TOPIC: Topic =
+    Topic { name: "nodes", description: "The node types that documents may use.", routes: &[routes] };
+
+fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/nodes", list).access(Read, ByWorkflow),
+        Route::get("/nodes/{type}", get).access(Read, ByWorkflow),
+    ]
+}
+
+async fn list(State(app): State<App>) -> Result<Response, Problem> {
     let types = app.0.host.workflows.registry().types();
     let summaries: Vec<Json> = types.iter().map(|registered| summary_json(registered)).collect();
     json_response(StatusCode::OK, &json!({ "nodes": summaries }))
 }
 
-/// `GET /nodes/{type}`
-pub(super) async fn get(
-    _: ReadAccess,
-    State(app): State<App>,
-    PathParams(name): PathParams<String>,
-) -> Result<Response, Problem> {
+async fn get(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
     let registered = app.0.host.workflows.registry().get(&name)?;
     let spec = registered.spec();
     let mut body = summary_json(registered);

@@ -1,7 +1,7 @@
-//! Extracts path parameters and resolves run ids.
+//! Extracts path and query parameters, and resolves run ids.
 
 use axum::{
-    extract::{FromRequestParts, Path as Raw},
+    extract::{FromRequestParts, Path as Raw, Query, rejection::QueryRejection},
     http::request::Parts,
 };
 use kailash_core::{Error, RunId};
@@ -32,4 +32,12 @@ pub(super) async fn resolve_run(app: &App, text: &str) -> Result<RunId, Problem>
     let run = parse_run_id(text)?;
     app.0.host.runs.discover(run).await?;
     Ok(run)
+}
+
+/// Converts the rejection of a query into a problem.
+pub(super) fn parse_query<T>(query: Result<Query<T>, QueryRejection>) -> Result<T, Problem> {
+    match query {
+        Ok(Query(query)) => Ok(query),
+        Err(error) => Err(Error::invalid("http.query", error.body_text()).into()),
+    }
 }

@@ -12,14 +12,30 @@ use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use super::{
+    access::Visibility::{ByWorkflow, WholeHost},
+    audit::Audit,
     body::RequestBody,
-    caller::{Caller, ReadAccess},
-    execute::{deserialize_version, find_workflow},
+    caller::Caller,
     problem::Problem,
+    route::{Route, Topic},
     run_response::json_response,
     state::App,
+    submit::{deserialize_version, find_workflow},
 };
-use crate::host::keys::Scope;
+use crate::host::keys::Scope::{self, Read};
+
+pub(super) const TOPIC: Topic = Topic {
+    name: "placement",
+    description: "The hosts of the cluster, and why a node runs on one of them.",
+    routes: &[routes],
+};
+
+fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/hosts", hosts).access(Read, WholeHost),
+        Route::post("/placement", explain).access(Read, ByWorkflow).audit(Audit::Activity),
+    ]
+}
 
 /// The body of `POST /placement`.
 #[derive(Deserialize)]
@@ -36,8 +52,7 @@ struct ExplainRequest {
     place: Option<PlaceSection>,
 }
 
-/// `GET /hosts`
-pub(super) async fn hosts(_: ReadAccess, State(app): State<App>) -> Result<Response, Problem> {
+async fn hosts(State(app): State<App>) -> Result<Response, Problem> {
     let orchestrator = app.0.host.placement.orchestrator();
     let mut hosts = orchestrator.candidates().await?;
     let view = match orchestrator.view(false).await {
@@ -49,12 +64,8 @@ pub(super) async fn hosts(_: ReadAccess, State(app): State<App>) -> Result<Respo
     json_response(StatusCode::OK, &json!({ "hosts": hosts.collect::<Vec<_>>() }))
 }
 
-/// `POST /placement`: changes nothing.
-pub(super) async fn explain(
-    ReadAccess { 0: caller }: ReadAccess,
-    State(app): State<App>,
-    content: RequestBody,
-) -> Result<Response, Problem> {
+/// Changes nothing.
+async fn explain(caller: Caller, State(app): State<App>, content: RequestBody) -> Result<Response, Problem> {
     let body = match content.json()? {
         ExplainRequest { flow: Some(name), workflow: None, version: None, parameters: None, place: None } => {
             caller.require_workflow(&name)?;

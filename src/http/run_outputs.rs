@@ -2,11 +2,9 @@
 
 use std::cell::{Cell, RefCell};
 
-use kailash_core::{Result, Size, Text, Value};
+use kailash_core::{Result, Size, Text, Value, json::Lenient};
 use kailash_runtime::Results;
 use serde::{Serialize, Serializer};
-
-use crate::json::Lenient;
 
 /// The size up to which declared outputs are written, however large the other values of the run are.
 const UNCHECKED_BYTES: u64 = 64 << 20;

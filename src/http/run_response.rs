@@ -14,7 +14,9 @@ use kailash_runtime::{NodeError, ResumeCondition};
 use serde::Serialize;
 use serde_json::{Value as Json, json};
 
-use super::{caller::Caller, problem::Problem, run_outputs::RunOutputs, run_status::failure_status};
+use super::{
+    caller::Caller, problem::Problem, run_outputs::RunOutputs, run_status::failure_status, state::App,
+};
 use crate::host::{
     config::FailedRunStatus,
     runs::{RunOrigin, RunOutcome, RunSummary},
@@ -197,4 +199,31 @@ pub(super) fn json_response(status: StatusCode, content: &impl Serialize) -> Res
 
 fn encode_error(error: &serde_json::Error) -> Problem {
     Error::internal(format!("cannot encode the response: {error}")).into()
+}
+
+pub(super) async fn status_response(app: &App, caller: &Caller, run: RunId) -> Result<Response, Problem> {
+    with_status(app, caller, run, |response| json_response(StatusCode::OK, response)).await
+}
+
+/// Passes the status of `run`, as `caller` may see it, to `encode`.
+pub(super) async fn with_status<T>(
+    app: &App,
+    caller: &Caller,
+    run: RunId,
+    encode: fn(&RunResponse<'_>) -> Result<T, Problem>,
+) -> Result<T, Problem> {
+    let runs = &app.0.host.runs;
+    let summary = runs.summary(run)?;
+    let origin = runs.origin(run).await;
+    let respond = |response: RunResponse<'_>| encode(&response.started_by(origin).visible_to(caller));
+    match summary.status {
+        status if status.is_end() => respond(RunResponse::from_outcome(&*runs.load_outcome(run).await?)),
+        RunStatus::Suspended => {
+            let wait = runs.waits_for(run).await?;
+            respond(
+                RunResponse::suspended(run, &summary, wait.as_ref()).quarantined(runs.is_quarantined(run)),
+            )
+        }
+        _ => respond(RunResponse::from_summary(run, &summary)),
+    }
 }

@@ -10,15 +10,39 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::{
+    access::Visibility::ByWorkflow,
+    audit::Audit,
     body::RequestBody,
-    caller::{Caller, ExecuteAccess, ManageAccess, ReadAccess},
-    path::{PathParams, resolve_run},
+    caller::Caller,
+    device,
+    path::{PathParams, parse_query, resolve_run},
     problem::Problem,
-    run_response::{REDACTED_MESSAGE, RunResponse, json_response},
+    route::{Route, Topic},
+    run_response::{REDACTED_MESSAGE, RunResponse, json_response, status_response},
     state::App,
-    workflows::parse_query,
 };
-use crate::host::{caller_params::check_connected_code, keys::Scope, runs::Filter};
+use crate::host::{
+    caller_params::check_connected_code,
+    keys::Scope::{Execute, Manage, Read},
+    runs::Filter,
+};
+
+pub(super) const TOPIC: Topic =
+    Topic { name: "runs", description: "The status, outputs and control of runs.", routes: &[routes] };
+
+fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/workflows/{name}/status/{run}", workflow_run_status).access(Read, ByWorkflow),
+        Route::get("/status/{run}", device::run_status).access(Read, ByWorkflow),
+        Route::get("/runs", list).access(Read, ByWorkflow),
+        Route::get("/runs/{run}", status).access(Read, ByWorkflow),
+        Route::delete("/runs/{run}", delete).access(Manage, ByWorkflow),
+        Route::get("/runs/{run}/history", history).access(Read, ByWorkflow),
+        Route::post("/runs/{run}/cancel", cancel).access(Execute, ByWorkflow).audit(Audit::Activity),
+        Route::post("/runs/{run}/resume", resume).access(Manage, ByWorkflow),
+        Route::post("/runs/{run}/signal", signal).access(Execute, ByWorkflow).audit(Audit::Activity),
+    ]
+}
 
 /// The default and the maximum number of runs in a page.
 const PAGE_LIMITS: (usize, usize) = (50, 1000);
@@ -34,9 +58,8 @@ pub(super) struct ListRunsQuery {
     limit: Option<usize>,
 }
 
-/// `GET /runs`
-pub(super) async fn list(
-    ReadAccess { 0: caller }: ReadAccess,
+async fn list(
+    caller: Caller,
     State(app): State<App>,
     params: Result<Query<ListRunsQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
@@ -55,18 +78,16 @@ pub(super) async fn list(
     json_response(StatusCode::OK, &json!({ "runs": page, "next": next }))
 }
 
-/// `GET /runs/{run}`
-pub(super) async fn status(
-    ReadAccess { 0: caller }: ReadAccess,
+async fn status(
+    caller: Caller,
     State(app): State<App>,
     PathParams(run): PathParams<String>,
 ) -> Result<Response, Problem> {
     status_response(&app, &caller, resolve_run(&app, &run).await?).await
 }
 
-/// `GET /workflows/{name}/status/{run}`
-pub(super) async fn workflow_run_status(
-    ReadAccess { 0: caller }: ReadAccess,
+async fn workflow_run_status(
+    caller: Caller,
     State(app): State<App>,
     PathParams((name, run)): PathParams<(String, String)>,
 ) -> Result<Response, Problem> {
@@ -78,36 +99,8 @@ pub(super) async fn workflow_run_status(
     status_response(&app, &caller, run).await
 }
 
-pub(super) async fn status_response(app: &App, caller: &Caller, run: RunId) -> Result<Response, Problem> {
-    with_status(app, caller, run, |response| json_response(StatusCode::OK, response)).await
-}
-
-/// Passes the status of `run`, as `caller` may see it, to `encode`.
-pub(super) async fn with_status<T>(
-    app: &App,
-    caller: &Caller,
-    run: RunId,
-    encode: fn(&RunResponse<'_>) -> Result<T, Problem>,
-) -> Result<T, Problem> {
-    let runs = &app.0.host.runs;
-    let summary = runs.summary(run)?;
-    let origin = runs.origin(run).await;
-    let respond = |response: RunResponse<'_>| encode(&response.started_by(origin).visible_to(caller));
-    match summary.status {
-        status if status.is_end() => respond(RunResponse::from_outcome(&*runs.load_outcome(run).await?)),
-        RunStatus::Suspended => {
-            let wait = runs.waits_for(run).await?;
-            respond(
-                RunResponse::suspended(run, &summary, wait.as_ref()).quarantined(runs.is_quarantined(run)),
-            )
-        }
-        _ => respond(RunResponse::from_summary(run, &summary)),
-    }
-}
-
-/// `GET /runs/{run}/history`
-pub(super) async fn history(
-    ReadAccess { 0: caller }: ReadAccess,
+async fn history(
+    caller: Caller,
     State(app): State<App>,
     PathParams(run): PathParams<String>,
     params: Result<Query<HistoryQuery>, QueryRejection>,
@@ -145,9 +138,8 @@ fn page_limit(requested: Option<usize>, default: usize) -> Result<usize, Problem
     }
 }
 
-/// `POST /runs/{run}/cancel`
-pub(super) async fn cancel(
-    ExecuteAccess { 0: caller }: ExecuteAccess,
+async fn cancel(
+    caller: Caller,
     State(app): State<App>,
     PathParams(run): PathParams<String>,
 ) -> Result<Response, Problem> {
@@ -155,12 +147,7 @@ pub(super) async fn cancel(
     json_response(StatusCode::OK, &RunResponse::from_outcome(&ended).visible_to(&caller))
 }
 
-/// `POST /runs/{run}/resume`
-pub(super) async fn resume(
-    _: ManageAccess,
-    State(app): State<App>,
-    PathParams(run): PathParams<String>,
-) -> Result<Response, Problem> {
+async fn resume(State(app): State<App>, PathParams(run): PathParams<String>) -> Result<Response, Problem> {
     let runs = &app.0.host.runs;
     let run = resolve_run(&app, &run).await?;
     runs.resume_quarantined(run).await?;
@@ -176,9 +163,8 @@ struct SignalRequest {
     value: Value,
 }
 
-/// `POST /runs/{run}/signal`
-pub(super) async fn signal(
-    ExecuteAccess { 0: caller }: ExecuteAccess,
+async fn signal(
+    caller: Caller,
     State(app): State<App>,
     PathParams(run): PathParams<String>,
     content: RequestBody,
@@ -190,7 +176,7 @@ pub(super) async fn signal(
             .at("name")
             .into());
     }
-    if !caller.allows(Scope::Manage)
+    if !caller.allows(Manage)
         && let Some(workflow) = app.0.host.runs.unfinished_workflow(run).await?
     {
         check_connected_code(&workflow)?;
@@ -199,12 +185,7 @@ pub(super) async fn signal(
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// `DELETE /runs/{run}`
-pub(super) async fn delete(
-    _: ManageAccess,
-    State(app): State<App>,
-    PathParams(run): PathParams<String>,
-) -> Result<Response, Problem> {
+async fn delete(State(app): State<App>, PathParams(run): PathParams<String>) -> Result<Response, Problem> {
     app.0.host.runs.delete(resolve_run(&app, &run).await?).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

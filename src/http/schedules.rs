@@ -1,48 +1,149 @@
 //! Handlers for schedules.
 
 use axum::{extract::State, http::StatusCode, response::Response};
-use serde_json::{Value as Json, json};
+use kailash_core::{RunId, Value, exec::Timestamp};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::{
+    access::Visibility::ByWorkflow,
     body::RequestBody,
-    caller::{Caller, ExecuteAccess, ReadAccess},
-    listing::listing_response,
+    caller::Caller,
+    listing::Unreadable,
+    openapi::Operation,
     path::PathParams,
     problem::Problem,
+    route::{Route, Topic},
     run_response::json_response,
     state::App,
 };
-use crate::host::{keys::Scope, schedules::ListedSchedule};
+use crate::host::{
+    keys::Scope::{self, Execute, Read},
+    schedules::{ListedSchedule, ScheduleDefinition, machine::ScheduleFailure},
+};
 
-/// `GET /schedules`
-pub(super) async fn list(
-    ReadAccess { 0: caller }: ReadAccess,
-    State(app): State<App>,
-) -> Result<Response, Problem> {
-    let mut schedules = Vec::new();
-    let mut unreadable = Vec::new();
-    for (name, schedule) in app.0.host.schedules.list(caller.key.as_deref()).await? {
-        match schedule {
-            Ok(schedule) => schedules.push(schedule_json(&name, &schedule, &caller)),
-            Err(error) => unreadable.push((name, error)),
-        }
-    }
-    listing_response(json!({ "schedules": schedules }), &unreadable)
+pub(super) const TOPIC: Topic = Topic {
+    name: "schedules",
+    description: "Runs of workflows and functions at set times.",
+    routes: &[routes],
+};
+
+fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/schedules", list).access(Read, ByWorkflow).describe(|api| {
+            api.named("listSchedules", "List the stored schedules and those of the config")
+                .returns::<ScheduleList>(200, "The schedules, by name.")
+        }),
+        Route::get("/schedules/{schedule}", get).access(Read, ByWorkflow).describe(|api| {
+            api.named("getSchedule", "Get a schedule").with(schedule_in_path).returns::<ScheduleResponse>(200, "The schedule.")
+        }),
+        Route::put("/schedules/{schedule}", put).access(Execute, ByWorkflow).describe(|api| {
+            api.named("putSchedule", "Create or replace a schedule")
+                .description(
+                    "Its runs have the rights and limits of the caller's key. Without the scope `manage`, a key \
+                     changes only its own schedules. An unchanged definition keeps its progress.",
+                )
+                .with(changes_schedule)
+                .body::<ScheduleDefinition>()
+                .example(&json!({ "workflow": "report", "cron": "30 6 * * *" }))
+                .returns::<ScheduleResponse>(201, "The schedule is new.")
+                .error(404, "There is no such workflow or function.")
+        }),
+        Route::delete("/schedules/{schedule}", remove).access(Execute, ByWorkflow).describe(|api| {
+            api.named("deleteSchedule", "Delete a schedule; an open run continues")
+                .with(schedule_in_path).returns_empty(204, "It is deleted.").error(409, READ_ONLY)
+        }),
+        Route::post("/schedules/{schedule}/pause", set_paused::<true>).access(Execute, ByWorkflow).describe(|api| {
+            api.named("pauseSchedule", "Pause a schedule; an open run continues").with(changes_schedule)
+        }),
+        Route::post("/schedules/{schedule}/resume", set_paused::<false>).access(Execute, ByWorkflow).describe(|api| {
+            api.named("resumeSchedule", "Resume a schedule").with(changes_schedule)
+        }),
+    ]
 }
 
-/// `GET /schedules/{schedule}`
-pub(super) async fn get(
-    ReadAccess { 0: caller }: ReadAccess,
+const READ_ONLY: &str = "The schedule comes from the config.";
+
+fn schedule_in_path(api: Operation) -> Operation {
+    let schema = json!({ "type": "string", "minLength": 1 });
+    api.parameter("path", "schedule", "The name of the schedule.", schema)
+        .error(404, "There is no such schedule.")
+}
+
+fn changes_schedule(api: Operation) -> Operation {
+    api.with(schedule_in_path).returns::<ScheduleResponse>(200, "The schedule.").error(409, READ_ONLY)
+}
+
+/// The schedules.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "Schedules")]
+pub(crate) struct ScheduleList {
+    /// Ordered by name.
+    pub(crate) schedules: Vec<ScheduleResponse>,
+    /// The schedules that cannot be read, by name, if there are any.
+    #[serde(default, skip_serializing_if = "Unreadable::is_empty")]
+    pub(crate) unreadable: Unreadable,
+}
+
+/// A schedule with its progress.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(title = "Schedule")]
+pub(crate) struct ScheduleResponse {
+    /// The name.
+    pub(crate) name: String,
+    /// A schedule of the config is read-only, and has no counts.
+    #[schemars(extend("enum" = ["config", "stored"]))]
+    pub(crate) source: String,
+    /// `completed` and `failed` are final.
+    #[schemars(extend("enum" = ["waiting", "running", "paused", "completed", "failed"]))]
+    pub(crate) state: String,
+    /// What it runs, and when.
+    #[serde(flatten)]
+    pub(crate) definition: ScheduleDefinition,
+    /// The id of the API key that set it.
+    key: Option<String>,
+    /// When the next run or retry is due.
+    pub(crate) next_run: Option<Timestamp>,
+    /// The host that has an open run.
+    running_on: Option<String>,
+    /// When the last run started.
+    last_run: Option<Timestamp>,
+    /// The id of the last run that the host accepted.
+    #[schemars(with = "Option<String>")]
+    last_run_id: Option<RunId>,
+    /// The successful runs.
+    pub(crate) run_count: Option<u64>,
+    /// The failed runs since the last success.
+    failures: Option<u32>,
+    /// The error of the last run.
+    pub(crate) last_error: Option<ScheduleFailure>,
+}
+
+async fn list(caller: Caller, State(app): State<App>) -> Result<Response, Problem> {
+    let mut schedules = Vec::new();
+    let mut unreadable = Unreadable::new();
+    for (name, schedule) in app.0.host.schedules.list(caller.key.as_deref()).await? {
+        match schedule {
+            Ok(schedule) => schedules.push(schedule_response(&name, &schedule, &caller)),
+            Err(error) => drop(unreadable.insert(name.to_string(), (&error).into())),
+        }
+    }
+    json_response(StatusCode::OK, &ScheduleList { schedules, unreadable })
+}
+
+async fn get(
+    caller: Caller,
     State(app): State<App>,
     PathParams(name): PathParams<String>,
 ) -> Result<Response, Problem> {
     let schedule = app.0.host.schedules.get(&name, caller.key.as_deref()).await?;
-    json_response(StatusCode::OK, &schedule_json(&name, &schedule, &caller))
+    json_response(StatusCode::OK, &schedule_response(&name, &schedule, &caller))
 }
 
-/// `PUT /schedules/{schedule}`
-pub(super) async fn put(
-    ExecuteAccess { 0: caller }: ExecuteAccess,
+async fn put(
+    caller: Caller,
     State(app): State<App>,
     PathParams(name): PathParams<String>,
     content: RequestBody,
@@ -51,12 +152,11 @@ pub(super) async fn put(
     let rights = caller.input_rights(&app.0.config);
     let (record, is_new) = app.0.host.schedules.put(&name, definition, caller.key.as_deref(), rights).await?;
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
-    json_response(status, &schedule_json(&name, &ListedSchedule::Stored(record.into()), &caller))
+    json_response(status, &schedule_response(&name, &ListedSchedule::Stored(record.into()), &caller))
 }
 
-/// `DELETE /schedules/{schedule}`
-pub(super) async fn remove(
-    ExecuteAccess { 0: caller }: ExecuteAccess,
+async fn remove(
+    caller: Caller,
     State(app): State<App>,
     PathParams(name): PathParams<String>,
 ) -> Result<StatusCode, Problem> {
@@ -64,17 +164,16 @@ pub(super) async fn remove(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// `POST /schedules/{schedule}/pause` and `POST /schedules/{schedule}/resume`
-pub(super) async fn set_paused<const PAUSED: bool>(
-    ExecuteAccess { 0: caller }: ExecuteAccess,
+async fn set_paused<const PAUSED: bool>(
+    caller: Caller,
     State(app): State<App>,
     PathParams(name): PathParams<String>,
 ) -> Result<Response, Problem> {
     let record = app.0.host.schedules.set_paused(&name, PAUSED, caller.key.as_deref()).await?;
-    json_response(StatusCode::OK, &schedule_json(&name, &ListedSchedule::Stored(record.into()), &caller))
+    json_response(StatusCode::OK, &schedule_response(&name, &ListedSchedule::Stored(record.into()), &caller))
 }
 
-fn schedule_json(name: &str, schedule: &ListedSchedule, caller: &Caller) -> Json {
+fn schedule_response(name: &str, schedule: &ListedSchedule, caller: &Caller) -> ScheduleResponse {
     let (source, record, next_run) = match schedule {
         ListedSchedule::Config { next_run, .. } => ("config", None, *next_run),
         ListedSchedule::Stored(record) => ("stored", Some(&**record), record.progress.due_at()),
@@ -92,19 +191,26 @@ fn schedule_json(name: &str, schedule: &ListedSchedule, caller: &Caller) -> Json
     // An input may be confidential.
     let sees_input =
         caller.allows(Scope::Manage) || caller.key.as_ref().is_some_and(|own| key == Some(&own.id));
-    let last_error = progress.and_then(|progress| progress.last_error.as_ref()).map(|error| {
-        let message =
-            if caller.can_see_outputs() { &error.message } else { "the API key hides error messages" };
-        json!({ "code": error.code, "message": message })
-    });
-    let definition = schedule.definition();
-    json!({
-        "name": name, "source": source, "state": state, "workflow": definition.workflow, "function": definition.function,
-        "input": sees_input.then_some(&definition.input), "at": definition.at, "every_s": definition.every_s,
-        "cron": definition.cron, "timezone": definition.timezone, "max_runs": definition.max_runs,
-        "retry": definition.retry, "key": key, "next_run": next_run, "running_on": running_on,
-        "last_run": progress.and_then(|progress| progress.last_run), "last_run_id": record.and_then(|record| record.last_run_id),
-        "run_count": progress.map(|progress| progress.run_count), "failures": progress.map(|progress| progress.failures),
-        "last_error": last_error,
-    })
+    let mut definition = schedule.definition().clone();
+    if !sees_input {
+        definition.input = Value::Null;
+    }
+    let mut last_error = progress.and_then(|progress| progress.last_error.clone());
+    if let Some(error) = last_error.as_mut().filter(|_| !caller.can_see_outputs()) {
+        "the API key hides error messages".clone_into(&mut error.message);
+    }
+    ScheduleResponse {
+        name: name.to_owned(),
+        source: source.to_owned(),
+        state: state.to_owned(),
+        definition,
+        key: key.map(str::to_owned),
+        next_run,
+        running_on: running_on.map(str::to_owned),
+        last_run: progress.and_then(|progress| progress.last_run),
+        last_run_id: record.and_then(|record| record.last_run_id),
+        run_count: progress.map(|progress| progress.run_count),
+        failures: progress.map(|progress| progress.failures),
+        last_error,
+    }
 }

@@ -1,12 +1,16 @@
 //! The state that all handlers share.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    collections::HashMap,
+    net::SocketAddr,
+    sync::{Arc, Mutex},
+};
 
 use kailash_core::SyncBox;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use super::{guard::RequestGuard, streams::StreamCounts};
+use super::{admission::RequestGuard, caller::ClientId};
 use crate::host::{Host, config::HttpSection};
 
 const MAX_CONCURRENT_RENDERS: usize = 1;
@@ -19,7 +23,7 @@ pub(super) struct AppState {
     pub(super) host: Arc<Host>,
     pub(super) config: HttpSection,
     pub(super) guard: RequestGuard,
-    pub(super) streams: StreamCounts,
+    pub(super) streams: Mutex<StreamCounts>,
     pub(super) render_limiter: RenderLimiter,
     /// Cancelled when the server shuts down, which ends all open streams.
     pub(super) stopping: CancellationToken,
@@ -43,7 +47,7 @@ impl App {
             host,
             config,
             guard,
-            streams: StreamCounts::default(),
+            streams: Mutex::default(),
             render_limiter: RenderLimiter::default(),
             stopping,
         })))
@@ -57,4 +61,11 @@ impl Default for RenderLimiter {
     fn default() -> Self {
         Self(Arc::new(Semaphore::new(MAX_CONCURRENT_RENDERS)))
     }
+}
+
+/// The number of open streams, in total and per client.
+#[derive(Default)]
+pub(super) struct StreamCounts {
+    pub(super) total: usize,
+    pub(super) by_client: HashMap<ClientId, usize>,
 }

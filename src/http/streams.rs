@@ -1,6 +1,6 @@
 //! Limits the number of open event streams, and ends a stream when its key is revoked or expires.
 
-use std::{collections::HashMap, num::NonZeroUsize, sync::Mutex, time::Duration};
+use std::{num::NonZeroUsize, time::Duration};
 
 use futures_util::{Stream, StreamExt};
 use kailash_core::locks::MutexExt;
@@ -17,16 +17,6 @@ use super::{
 /// How often the key of a stream is checked.
 const KEY_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The number of open streams, in total and per client.
-#[derive(Default)]
-pub(super) struct StreamCounts(Mutex<OpenStreams>);
-
-#[derive(Default)]
-struct OpenStreams {
-    total: usize,
-    by_client: HashMap<ClientId, usize>,
-}
-
 /// A permit for one open stream.
 pub(super) struct StreamPermit {
     app: App,
@@ -41,7 +31,7 @@ impl StreamPermit {
     /// Code `http.streams` at the limit of the host, of the address or of the key.
     pub(super) fn acquire(app: &App, caller: &Caller) -> Result<Self, Problem> {
         let config = &app.0.config;
-        let mut counts = app.0.streams.0.locked();
+        let mut counts = app.0.streams.locked();
         let limit_reached = |subject: &str, limit: usize| {
             Problem::busy(
                 "http.streams",
@@ -103,7 +93,7 @@ impl StreamPermit {
 
 impl Drop for StreamPermit {
     fn drop(&mut self) {
-        let mut counts = self.app.0.streams.0.locked();
+        let mut counts = self.app.0.streams.locked();
         counts.total -= 1;
         for client in self.caller.clients() {
             if let Some(count) = counts.by_client.remove(&client).filter(|count| *count > 1) {

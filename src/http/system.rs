@@ -9,15 +9,35 @@ use kailash_core::{Error, RunStatus};
 use kailash_runtime::task;
 use serde_json::json;
 
-use super::{caller::ReadAccess, problem::Problem, run_response::json_response, state::App};
+use super::{
+    access::Visibility::WholeHost,
+    problem::Problem,
+    route::{Route, Topic},
+    run_response::json_response,
+    state::App,
+};
+use crate::host::keys::Scope::Read;
 
-/// `GET /health`: needs no key.
+pub(super) const TOPIC: Topic = Topic {
+    name: "system",
+    description: "Health, readiness, metrics and security findings of the host.",
+    routes: &[routes],
+};
+
+fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/health", health).probe(),
+        Route::get("/ready", ready).probe(),
+        Route::get("/metrics", metrics).access(Read, WholeHost),
+        Route::get("/security", security).access(Read, WholeHost),
+    ]
+}
+
 pub(super) async fn health() -> Result<Response, Problem> {
     json_response(StatusCode::OK, &json!({ "status": "healthy", "version": env!("CARGO_PKG_VERSION") }))
 }
 
-/// `GET /ready`: needs no key.
-pub(super) async fn ready(State(app): State<App>) -> Result<Response, Problem> {
+async fn ready(State(app): State<App>) -> Result<Response, Problem> {
     let runs = &app.0.host.runs;
     let (status, ready) = readiness(runs.is_draining(), runs.is_blocked_on_journal());
     let count = |status| runs.count(status);
@@ -45,13 +65,11 @@ fn readiness(is_draining: bool, is_journal_blocked: bool) -> (StatusCode, &'stat
     }
 }
 
-/// `GET /metrics`
-pub(super) async fn metrics(_: ReadAccess, State(app): State<App>) -> Result<Response, Problem> {
+async fn metrics(State(app): State<App>) -> Result<Response, Problem> {
     Ok(openmetrics(app.0.host.metrics.text().await?))
 }
 
-/// `GET /security`
-pub(super) async fn security(_: ReadAccess, State(app): State<App>) -> Result<Response, Problem> {
+async fn security(State(app): State<App>) -> Result<Response, Problem> {
     let findings = task::spawn_blocking(move || app.0.host.findings()).await;
     let findings = findings.map_err(|error| Error::internal(error.to_string()))??;
     json_response(StatusCode::OK, &json!({ "findings": findings }))

@@ -16,14 +16,37 @@ use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use super::{
+    access::Visibility::{ByWorkflow, WholeHost},
+    audit::Audit,
     body::RequestBody,
-    caller::{ManageAccess, ReadAccess},
-    path::PathParams,
+    caller::Caller,
+    path::{PathParams, parse_query},
     problem::Problem,
+    route::{Route, Topic},
     run_response::json_response,
     state::App,
 };
-use crate::host::{caller_params::InputRights, keys::Scope, workflows::Version};
+use crate::host::{
+    caller_params::InputRights,
+    keys::Scope::{self, Manage, Read},
+    workflows::Version,
+};
+
+pub(super) const TOPIC: Topic =
+    Topic { name: "workflows", description: "Registered workflows and their versions.", routes: &[routes] };
+
+fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/workflows", list).access(Read, ByWorkflow),
+        Route::post("/workflows", register).access(Manage, ByWorkflow),
+        Route::get("/workflows/{name}", get).access(Read, ByWorkflow),
+        Route::put("/workflows/{name}", put).access(Manage, ByWorkflow),
+        Route::delete("/workflows/{name}", delete).access(Manage, ByWorkflow),
+        Route::get("/workflows/{name}/versions", versions).access(Read, ByWorkflow),
+        Route::get("/workflows/{name}/schema", schema).access(Read, ByWorkflow),
+        Route::post("/validate", validate).access(Manage, WholeHost).audit(Audit::Activity),
+    ]
+}
 
 /// The query parameter that selects a workflow version.
 #[derive(Clone, Copy, Debug, Deserialize)]
@@ -43,16 +66,8 @@ pub(super) struct ListWorkflowsQuery {
 /// The default and the maximum number of workflows in a page.
 const PAGE_LIMITS: (usize, usize) = (100, 1000);
 
-pub(super) fn parse_query<T>(query: Result<Query<T>, QueryRejection>) -> Result<T, Problem> {
-    match query {
-        Ok(Query(query)) => Ok(query),
-        Err(error) => Err(Error::invalid("http.query", error.body_text()).into()),
-    }
-}
-
-/// `GET /workflows`
-pub(super) async fn list(
-    ReadAccess { 0: caller }: ReadAccess,
+async fn list(
+    caller: Caller,
     State(app): State<App>,
     params: Result<Query<ListWorkflowsQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
@@ -77,18 +92,11 @@ pub(super) async fn list(
     json_response(StatusCode::OK, &json!({ "workflows": summaries, "next": next }))
 }
 
-/// `POST /workflows`
-pub(super) async fn register(
-    _: ManageAccess,
-    State(app): State<App>,
-    content: RequestBody,
-) -> Result<Response, Problem> {
+async fn register(State(app): State<App>, content: RequestBody) -> Result<Response, Problem> {
     register_document(&app, parse_document(&content)?).await
 }
 
-/// `PUT /workflows/{name}`
-pub(super) async fn put(
-    _: ManageAccess,
+async fn put(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
     content: RequestBody,
@@ -105,12 +113,8 @@ pub(super) async fn put(
     register_document(&app, document).await
 }
 
-/// `POST /validate`: reports the issues that registering the document would report, and stores nothing.
-pub(super) async fn validate(
-    _: ManageAccess,
-    State(app): State<App>,
-    content: RequestBody,
-) -> Result<Response, Problem> {
+/// Reports the issues that registering the document would report, and stores nothing.
+async fn validate(State(app): State<App>, content: RequestBody) -> Result<Response, Problem> {
     let (text, syntax) = content.document()?;
     let document = pipeline::read(text, syntax, &Includes::new());
     let built = document.and_then(|document| app.0.host.workflows.build(document));
@@ -138,9 +142,7 @@ async fn register_document(app: &App, document: Document) -> Result<Response, Pr
     Ok(response)
 }
 
-/// `GET /workflows/{name}`
-pub(super) async fn get(
-    _: ReadAccess,
+async fn get(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
     params: Result<Query<VersionQuery>, QueryRejection>,
@@ -148,21 +150,16 @@ pub(super) async fn get(
     json_response(StatusCode::OK, &detail_json(&find_version(&app, &name, parse_query(params)?)?)?)
 }
 
-/// `GET /workflows/{name}/versions`
-pub(super) async fn versions(
-    _: ReadAccess,
-    State(app): State<App>,
-    PathParams(name): PathParams<String>,
-) -> Result<Response, Problem> {
+async fn versions(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
     let versions = app.0.host.workflows.versions(&name)?;
     let summaries: Vec<Json> = versions.iter().map(summary_json).collect();
     json_response(StatusCode::OK, &json!({ "versions": summaries }))
 }
 
-/// `GET /workflows/{name}/schema`: returns the input schema. A key that executes gets only the inputs that it may set.
+/// Returns the input schema. A key that executes gets only the inputs that it may set.
 /// The schema of declared outputs is under `$defs`, where it has no effect on a client that validates inputs.
-pub(super) async fn schema(
-    ReadAccess { 0: caller }: ReadAccess,
+async fn schema(
+    caller: Caller,
     State(app): State<App>,
     PathParams(name): PathParams<String>,
     params: Result<Query<VersionQuery>, QueryRejection>,
@@ -176,9 +173,7 @@ pub(super) async fn schema(
     json_response(StatusCode::OK, &schema)
 }
 
-/// `DELETE /workflows/{name}`
-pub(super) async fn delete(
-    _: ManageAccess,
+async fn delete(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
     params: Result<Query<VersionQuery>, QueryRejection>,

@@ -16,7 +16,10 @@ use reqwest::{
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{error::ClientError, json::parse_response};
-use crate::cli::term::{TermPainter, err};
+use crate::cli::{
+    refusal::Refusal,
+    term::{TermPainter, err},
+};
 
 /// The timeouts for connecting and for each read. A host sends a keepalive on a stream every 15 s.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -196,6 +199,11 @@ impl HostClient {
     ) -> Result<T, ClientError> {
         let body = self.read_body(response).await?;
         parse_response(&body).map_err(|error| ClientError::not_a_host(self.url(), &error.to_string()))
+    }
+
+    /// Reads a response as its type. A command keeps `body` for `--json`, because a later release may add members.
+    pub(in crate::cli) fn decode<T: DeserializeOwned>(&self, body: &serde_json::Value) -> Result<T, Refusal> {
+        T::deserialize(body).map_err(|error| ClientError::not_a_host(self.url(), &error.to_string()).into())
     }
 
     /// Reads a response that is not a stream.

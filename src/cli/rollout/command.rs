@@ -206,7 +206,7 @@ fn list(output: &OutputFlags) -> Result<ExitCode> {
     }
     let client = output.host.client()?;
     let listing: Json = block_on(client.get_json("rollouts", &[]))?.map_err(Refusal::from)?;
-    warn_of_unreadable(&listing)?;
+    warn_of_unreadable(&serde_json::from_value(listing["unreadable"].clone()).unwrap_or_default())?;
     let rollouts: Vec<RolloutReport> = serde_json::from_value(listing["rollouts"].clone())?;
     let mut lines = if rollouts.is_empty() { Vec::new() } else { RolloutReport::table(&rollouts) };
     if let Some(placed) = listing["placed_flows"].as_array().filter(|placed| !placed.is_empty()) {

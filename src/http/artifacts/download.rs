@@ -21,15 +21,16 @@ use super::{
     headers::{ContentRange, entity_tag, is_not_modified, requested_range, signature_headers},
 };
 use crate::{
-    host::artifacts::on_disk,
+    host::{artifacts::on_disk, keys::Scope},
     http::{
-        caller::{Caller, ReadAccess},
-        path::PathParams,
-        problem::Problem,
-        state::App,
-        streams::StreamPermit,
+        access::Visibility::WholeHost, caller::Caller, path::PathParams, problem::Problem, route::Route,
+        state::App, streams::StreamPermit,
     },
 };
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![Route::get("/artifacts/{hash}", get).access(Scope::Read, WholeHost)]
+}
 
 /// How many bytes are read from the disk at a time.
 const READ_BYTES: u64 = 512 << 10;
@@ -45,9 +46,9 @@ const REPAIR_TIMEOUT: Duration = Duration::from_secs(3);
 
 type FrameSender = mpsc::Sender<Result<Bytes, Infallible>>;
 
-/// `GET /artifacts/{hash}`, and `HEAD`
-pub(in crate::http) async fn get(
-    ReadAccess { 0: caller }: ReadAccess,
+/// Also serves `HEAD`.
+async fn get(
+    caller: Caller,
     State(app): State<App>,
     PathParams(hash): PathParams<String>,
     method: Method,

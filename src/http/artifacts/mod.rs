@@ -21,16 +21,31 @@ use serde_json::json;
 
 #[cfg(feature = "cli")]
 pub(crate) use self::headers::{ContentRange, read_signature, signature_headers};
-pub(super) use self::{download::get, upload::put};
 use super::{
-    caller::{ManageAccess, ReadAccess},
-    path::PathParams,
+    access::Visibility::WholeHost,
+    path::{PathParams, parse_query},
     problem::Problem,
+    route::{Route, Topic},
     run_response::json_response,
     state::App,
-    workflows::parse_query,
 };
-use crate::host::artifacts::on_disk;
+use crate::host::{
+    artifacts::on_disk,
+    keys::Scope::{Manage, Read},
+};
+
+pub(super) const TOPIC: Topic = Topic {
+    name: "artifacts",
+    description: "Files by the hash of their content, with resumable transfers.",
+    routes: &[routes, download::routes, upload::routes],
+};
+
+fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/artifacts", list).access(Read, WholeHost),
+        Route::delete("/artifacts/{hash}", delete).access(Manage, WholeHost),
+    ]
+}
 
 /// The default and the maximum number of artifacts in a page.
 pub(super) const PAGE_LIMITS: (usize, usize) = (100, 10_000);
@@ -43,9 +58,7 @@ pub(super) struct ListArtifactsQuery {
     limit: Option<usize>,
 }
 
-/// `GET /artifacts`
-pub(super) async fn list(
-    _: ReadAccess,
+async fn list(
     State(app): State<App>,
     params: Result<Query<ListArtifactsQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
@@ -61,9 +74,7 @@ pub(super) async fn list(
     json_response(StatusCode::OK, &json!({ "artifacts": artifacts, "next": next, "uploads": uploads }))
 }
 
-/// `DELETE /artifacts/{hash}`
-pub(super) async fn delete(
-    _: ManageAccess,
+async fn delete(
     State(app): State<App>,
     PathParams(hash): PathParams<String>,
     request: HeaderMap,

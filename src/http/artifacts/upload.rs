@@ -27,17 +27,19 @@ use super::{
     headers::{ContentRange, check_preconditions, entity_tag, read_signature},
 };
 use crate::{
-    host::artifacts::{UploadStart, on_disk},
+    host::{
+        artifacts::{UploadStart, on_disk},
+        keys::Scope::Manage,
+    },
     http::{
-        body::discard,
-        caller::{Caller, ManageAccess},
-        path::PathParams,
-        problem::Problem,
-        run_response::json_response,
-        state::App,
-        streams::StreamPermit,
+        access::Visibility::WholeHost, audit::Audit, body::discard, caller::Caller, path::PathParams,
+        problem::Problem, route::Route, run_response::json_response, state::App, streams::StreamPermit,
     },
 };
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![Route::put("/artifacts/{hash}", put).access(Manage, WholeHost).audit(Audit::Upload)]
+}
 
 /// How many bytes are collected for one write to the disk.
 const WRITE_BYTES: usize = 512 << 10;
@@ -45,9 +47,8 @@ const WRITE_BYTES: usize = 512 << 10;
 /// How many bytes must arrive within each `http.body_timeout_s`, so that a trickle cannot hold an upload forever.
 const MIN_PROGRESS_BYTES: usize = 16 << 10;
 
-/// `PUT /artifacts/{hash}`
-pub(in crate::http) async fn put(
-    ManageAccess { 0: caller }: ManageAccess,
+async fn put(
+    caller: Caller,
     State(app): State<App>,
     PathParams(hash): PathParams<String>,
     request: Request,

@@ -15,12 +15,17 @@ use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use super::{
-    super::{
-        caller::ReadAccess, events::event_stream, problem::Problem, state::App, streams::StreamPermit,
-        workflows::parse_query,
-    },
+    super::{events::event_stream, problem::Problem, state::App, streams::StreamPermit},
     is_hidden, local_coordinator, query_integer,
 };
+use crate::{
+    host::keys::Scope::Read,
+    http::{access::Visibility::Entries, caller::Caller, path::parse_query, route::Route},
+};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![Route::get("/cluster/watch", watch).access(Read, Entries)]
+}
 
 /// The query parameters of `GET /cluster/watch`.
 #[derive(Debug, Deserialize)]
@@ -37,9 +42,8 @@ pub(in crate::http) struct WatchQuery {
 /// The position of a change: its log index, and its ordinal among the changes of that index.
 type ChangePosition = (u64, u64);
 
-/// `GET /cluster/watch`
-pub(in crate::http) async fn watch(
-    ReadAccess { 0: caller }: ReadAccess,
+async fn watch(
+    caller: Caller,
     State(app): State<App>,
     params: Result<Query<WatchQuery>, QueryRejection>,
     headers: HeaderMap,

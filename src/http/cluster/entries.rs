@@ -14,19 +14,31 @@ use serde_json::{Value as Json, json};
 
 use super::{
     super::{
-        body::RequestBody,
-        caller::{ExecuteAccess, ReadAccess},
-        listing::listing_response,
-        path::PathParams,
-        problem::Problem,
-        run_response::json_response,
-        state::App,
-        workflows::parse_query,
+        body::RequestBody, listing::listing_response, path::PathParams, problem::Problem,
+        run_response::json_response, state::App,
     },
     ConsistencyQuery, ListQuery, check_not_reserved, consistency, is_hidden, local_coordinator,
     optional_integer, query_integer, required_integer, ttl_millis,
 };
-use crate::json::Lenient;
+use crate::{
+    host::keys::Scope::{Execute, Read},
+    http::{
+        access::Visibility::{Entries, WholeHost},
+        audit::Audit,
+        path::parse_query,
+        route::Route,
+    },
+    json::Lenient,
+};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/cluster/map", list_entries).access(Read, Entries),
+        Route::get("/cluster/map/{key}", get).access(Read, Entries),
+        Route::put("/cluster/map/{key}", put).access(Execute, WholeHost).audit(Audit::Activity),
+        Route::delete("/cluster/map/{key}", delete).access(Execute, WholeHost).audit(Audit::Activity),
+    ]
+}
 
 /// The body of `PUT /cluster/map/{key}`.
 #[derive(Deserialize)]
@@ -80,9 +92,7 @@ fn entry_json(key: &str, entry: &Entry) -> Result<Json, Error> {
     }))
 }
 
-/// `GET /cluster/map`
-pub(in crate::http) async fn list_entries(
-    _: ReadAccess,
+async fn list_entries(
     State(app): State<App>,
     params: Result<Query<ListQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
@@ -105,9 +115,7 @@ pub(in crate::http) async fn list_entries(
     listing_response(body, &unreadable)
 }
 
-/// `GET /cluster/map/{key}`
-pub(in crate::http) async fn get(
-    _: ReadAccess,
+async fn get(
     State(app): State<App>,
     PathParams(key): PathParams<String>,
     params: Result<Query<ConsistencyQuery>, QueryRejection>,
@@ -122,9 +130,7 @@ pub(in crate::http) async fn get(
     json_response(StatusCode::OK, &body)
 }
 
-/// `PUT /cluster/map/{key}`
-pub(in crate::http) async fn put(
-    _: ExecuteAccess,
+async fn put(
     State(app): State<App>,
     PathParams(key): PathParams<String>,
     content: RequestBody,
@@ -153,9 +159,7 @@ fn put_problem(error: Error) -> Problem {
     if is_too_large { problem.with_status(StatusCode::PAYLOAD_TOO_LARGE) } else { problem }
 }
 
-/// `DELETE /cluster/map/{key}`
-pub(in crate::http) async fn delete(
-    _: ExecuteAccess,
+async fn delete(
     State(app): State<App>,
     PathParams(key): PathParams<String>,
     params: Result<Query<DeleteEntryQuery>, QueryRejection>,

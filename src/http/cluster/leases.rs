@@ -11,18 +11,29 @@ use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use super::{
-    super::{
-        body::RequestBody,
-        caller::{ExecuteAccess, ReadAccess},
-        path::PathParams,
-        problem::Problem,
-        run_response::json_response,
-        state::App,
-        workflows::parse_query,
-    },
+    super::{body::RequestBody, path::PathParams, problem::Problem, run_response::json_response, state::App},
     ConsistencyQuery, ListQuery, check_not_reserved, consistency, local_coordinator, query_integer,
     required_integer, ttl_millis,
 };
+use crate::{
+    host::keys::Scope::{Execute, Read},
+    http::{
+        access::Visibility::{Entries, WholeHost},
+        audit::Audit,
+        path::parse_query,
+        route::Route,
+    },
+};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/cluster/leases", list_leases).access(Read, Entries),
+        Route::get("/cluster/leases/{lease}", holder).access(Read, Entries),
+        Route::post("/cluster/leases/{lease}", acquire).access(Execute, WholeHost).audit(Audit::Activity),
+        Route::put("/cluster/leases/{lease}", renew).access(Execute, WholeHost).audit(Audit::Activity),
+        Route::delete("/cluster/leases/{lease}", release).access(Execute, WholeHost).audit(Audit::Activity),
+    ]
+}
 
 /// The body of `POST /cluster/leases/{lease}`.
 #[derive(Deserialize)]
@@ -56,9 +67,7 @@ fn lease_json(grant: &LeaseGrant) -> Json {
     })
 }
 
-/// `GET /cluster/leases`
-pub(in crate::http) async fn list_leases(
-    _: ReadAccess,
+async fn list_leases(
     State(app): State<App>,
     params: Result<Query<ListQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
@@ -72,9 +81,7 @@ pub(in crate::http) async fn list_leases(
     json_response(StatusCode::OK, &body)
 }
 
-/// `GET /cluster/leases/{lease}`
-pub(in crate::http) async fn holder(
-    _: ReadAccess,
+async fn holder(
     State(app): State<App>,
     PathParams(lease): PathParams<String>,
     params: Result<Query<ConsistencyQuery>, QueryRejection>,
@@ -90,9 +97,7 @@ pub(in crate::http) async fn holder(
     json_response(StatusCode::OK, &body)
 }
 
-/// `POST /cluster/leases/{lease}`
-pub(in crate::http) async fn acquire(
-    _: ExecuteAccess,
+async fn acquire(
     State(app): State<App>,
     PathParams(lease): PathParams<String>,
     content: RequestBody,
@@ -107,9 +112,7 @@ pub(in crate::http) async fn acquire(
     }
 }
 
-/// `PUT /cluster/leases/{lease}`
-pub(in crate::http) async fn renew(
-    _: ExecuteAccess,
+async fn renew(
     State(app): State<App>,
     PathParams(lease): PathParams<String>,
     content: RequestBody,
@@ -131,9 +134,7 @@ pub(in crate::http) async fn renew(
     }
 }
 
-/// `DELETE /cluster/leases/{lease}`
-pub(in crate::http) async fn release(
-    _: ExecuteAccess,
+async fn release(
     State(app): State<App>,
     PathParams(lease): PathParams<String>,
     params: Result<Query<ReleaseLeaseQuery>, QueryRejection>,

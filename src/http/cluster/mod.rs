@@ -4,10 +4,6 @@ mod changes;
 mod entries;
 mod leases;
 
-pub(super) use changes::watch;
-pub(super) use entries::{delete, get, list_entries, put};
-pub(super) use leases::{acquire, holder, list_leases, release, renew};
-
 use axum::{
     extract::State,
     http::StatusCode,
@@ -26,14 +22,32 @@ use serde_json::{Value as Json, json};
 use tokio::sync::broadcast::error::RecvError;
 
 use super::{
-    caller::{ManageAccess, ReadAccess},
+    access::Visibility::WholeHost,
+    caller::Caller,
     events::event_stream,
     path::PathParams,
     problem::Problem,
+    route::{Route, Topic},
     run_response::json_response,
     state::App,
     streams::StreamPermit,
 };
+use crate::host::keys::Scope::{Manage, Read};
+
+pub(super) const TOPIC: Topic = Topic {
+    name: "cluster",
+    description: "Cluster members, the replicated map, leases and the stream of changes.",
+    routes: &[routes, entries::routes, leases::routes, changes::routes],
+};
+
+fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/cluster", status).access(Read, WholeHost),
+        Route::get("/cluster/events", events).access(Read, WholeHost),
+        Route::post("/cluster/step-down", step_down).access(Manage, WholeHost),
+        Route::delete("/cluster/members/{member}", remove).access(Manage, WholeHost),
+    ]
+}
 
 /// The default and the maximum number of entries or leases in a page.
 const PAGE_LIMITS: (usize, usize) = (100, 1000);
@@ -148,8 +162,7 @@ async fn local_coordinator(app: &App) -> Result<&Coordinator, Problem> {
     Ok(app.0.host.cluster.coordination().coordinator().await?)
 }
 
-/// `GET /cluster`
-pub(super) async fn status(_: ReadAccess, State(app): State<App>) -> Result<Response, Problem> {
+async fn status(State(app): State<App>) -> Result<Response, Problem> {
     status_response(&app, local_coordinator(&app).await?).await
 }
 
@@ -196,12 +209,8 @@ fn status_json(status: &Status, lifecycles: &[Option<Lifecycle>]) -> Json {
     })
 }
 
-/// `DELETE /cluster/members/{member}`: the member is given by host name or id.
-pub(super) async fn remove(
-    _: ManageAccess,
-    State(app): State<App>,
-    PathParams(name): PathParams<String>,
-) -> Result<StatusCode, Problem> {
+/// The member is given by host name or id.
+async fn remove(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<StatusCode, Problem> {
     let coordinator = local_coordinator(&app).await?;
     let members = coordinator.status().members;
     let matching: Vec<_> =
@@ -224,18 +233,13 @@ pub(super) async fn remove(
     }
 }
 
-/// `POST /cluster/step-down`
-pub(super) async fn step_down(_: ManageAccess, State(app): State<App>) -> Result<Response, Problem> {
+async fn step_down(State(app): State<App>) -> Result<Response, Problem> {
     let coordinator = local_coordinator(&app).await?;
     coordinator.step_down().await?;
     status_response(&app, coordinator).await
 }
 
-/// `GET /cluster/events`
-pub(super) async fn events(
-    ReadAccess { 0: caller }: ReadAccess,
-    State(app): State<App>,
-) -> Result<Response, Problem> {
+async fn events(caller: Caller, State(app): State<App>) -> Result<Response, Problem> {
     local_coordinator(&app).await?;
     let events = stream::unfold(app.0.host.cluster.events(), async |mut events| {
         let sse = match events.recv().await {

@@ -12,17 +12,32 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map as JsonMap, Value as Json, json};
 
 use super::query::TransferQuery;
-use crate::host::keys::Scope;
-use crate::http::{
-    artifacts::headers::{check_preconditions, entity_tag},
-    body::RequestBody,
-    caller::{Authorized, ExecuteAccess, ManageAccess, ReadAccess},
-    path::PathParams,
-    problem::Problem,
-    run_response::json_response,
-    state::App,
-    workflows::parse_query,
+use crate::{
+    host::keys::Scope::{Execute, Manage, Read},
+    http::{
+        access::Visibility::WholeHost,
+        artifacts::headers::{check_preconditions, entity_tag},
+        audit::Audit,
+        body::RequestBody,
+        caller::Caller,
+        path::{PathParams, parse_query},
+        problem::Problem,
+        route::Route,
+        run_response::json_response,
+        state::App,
+    },
 };
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/data", list).access(Read, WholeHost),
+        Route::get("/data/{collection}", get).access(Read, WholeHost),
+        Route::put("/data/{collection}", define).access(Manage, WholeHost),
+        Route::delete("/data/{collection}", remove).access(Manage, WholeHost),
+        Route::post("/data/{collection}/sync", sync).access(Execute, WholeHost).audit(Audit::Activity),
+        Route::post("/data/{collection}/replicas", replicate).access(Manage, WholeHost),
+    ]
+}
 
 /// The most hosts of one request for replicas.
 const MAX_HOSTS: usize = 64;
@@ -55,8 +70,7 @@ struct DigestResponse {
     digest: Option<String>,
 }
 
-/// `GET /data`
-pub(in crate::http) async fn list(_: ReadAccess, State(app): State<App>) -> Result<Response, Problem> {
+async fn list(State(app): State<App>) -> Result<Response, Problem> {
     let data = &app.0.host.data;
     // A collection that is dropped in between has no status.
     let statuses = |data: &DataService| {
@@ -66,9 +80,8 @@ pub(in crate::http) async fn list(_: ReadAccess, State(app): State<App>) -> Resu
     json_response(StatusCode::OK, &CollectionListResponse { host: data.host(), collections })
 }
 
-/// `GET /data/{collection}`
-pub(in crate::http) async fn get(
-    Authorized(caller): ReadAccess,
+async fn get(
+    caller: Caller,
     State(app): State<App>,
     PathParams(name): PathParams<String>,
     params: Result<Query<DigestQuery>, QueryRejection>,
@@ -83,7 +96,7 @@ pub(in crate::http) async fn get(
         return Ok((etag, json_response(StatusCode::OK, &status)?).into_response());
     }
     // Hashing holds up the replica.
-    caller.require(Scope::Manage)?;
+    caller.require(Manage)?;
     // Asking for the store would create a replica.
     let digest = match status.size {
         Some(_) => Some(digest(data, &name).await?),
@@ -116,9 +129,7 @@ async fn scan<T: Send + 'static>(
     scanning.await.map_err(|error| Error::internal(format!("cannot scan a replica: {error}")))?
 }
 
-/// `PUT /data/{collection}`
-pub(in crate::http) async fn define(
-    _: ManageAccess,
+async fn define(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
     headers: HeaderMap,
@@ -145,19 +156,12 @@ pub(in crate::http) async fn define(
     json_response(StatusCode::OK, &status(data, &name).await?)
 }
 
-/// `DELETE /data/{collection}`
-pub(in crate::http) async fn remove(
-    _: ManageAccess,
-    State(app): State<App>,
-    PathParams(name): PathParams<String>,
-) -> Result<StatusCode, Problem> {
+async fn remove(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<StatusCode, Problem> {
     app.0.host.data.remove(&name).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// `POST /data/{collection}/sync`
-pub(in crate::http) async fn sync(
-    _: ExecuteAccess,
+async fn sync(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
     params: Result<Query<TransferQuery>, QueryRejection>,
@@ -171,9 +175,7 @@ pub(in crate::http) async fn sync(
     json_response(StatusCode::OK, &json!({ "peers": peers }))
 }
 
-/// `POST /data/{collection}/replicas`
-pub(in crate::http) async fn replicate(
-    _: ManageAccess,
+async fn replicate(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
     params: Result<Query<TransferQuery>, QueryRejection>,

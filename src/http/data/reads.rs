@@ -15,16 +15,27 @@ use kailash_edge::{
 
 use super::query::{ListConflictsQuery, ListEntriesQuery, ReadEntryQuery, entry_key};
 use crate::{
+    host::keys::Scope::Read,
     http::{
-        caller::ReadAccess, path::PathParams, problem::Problem, run_response::json_response, state::App,
-        workflows::parse_query,
+        access::Visibility::Entries,
+        path::{PathParams, parse_query},
+        problem::Problem,
+        route::Route,
+        run_response::json_response,
+        state::App,
     },
     json::Lenient,
 };
 
-/// `GET /data/{collection}/entries/{*key}`
-pub(in crate::http) async fn get(
-    _: ReadAccess,
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/data/{collection}/entries", list).access(Read, Entries),
+        Route::get("/data/{collection}/entries/{*key}", get).access(Read, Entries),
+        Route::get("/data/{collection}/conflicts", conflicts).access(Read, Entries),
+    ]
+}
+
+async fn get(
     State(app): State<App>,
     PathParams((name, key)): PathParams<(String, Text)>,
     params: Result<Query<ReadEntryQuery>, QueryRejection>,
@@ -48,9 +59,7 @@ pub(in crate::http) async fn get(
     values_response(&body.into())
 }
 
-/// `GET /data/{collection}/entries`
-pub(in crate::http) async fn list(
-    _: ReadAccess,
+async fn list(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
     params: Result<Query<ListEntriesQuery>, QueryRejection>,
@@ -61,9 +70,7 @@ pub(in crate::http) async fn list(
     })
 }
 
-/// `GET /data/{collection}/conflicts`
-pub(in crate::http) async fn conflicts(
-    _: ReadAccess,
+async fn conflicts(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
     params: Result<Query<ListConflictsQuery>, QueryRejection>,

@@ -14,10 +14,39 @@ use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use super::query::{WriteEntryQuery, entry_key};
-use crate::http::{
-    body::RequestBody, caller::ExecuteAccess, path::PathParams, problem::Problem,
-    run_response::json_response, state::App, workflows::parse_query,
+use crate::{
+    host::keys::Scope::Execute,
+    http::{
+        access::Visibility::WholeHost,
+        audit::Audit,
+        body::RequestBody,
+        path::{PathParams, parse_query},
+        problem::Problem,
+        route::Route,
+        run_response::json_response,
+        state::App,
+    },
 };
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::post("/data/{collection}/entries", write_batch)
+            .access(Execute, WholeHost)
+            .audit(Audit::Activity),
+        Route::put("/data/{collection}/entries/{*key}", put)
+            .access(Execute, WholeHost)
+            .audit(Audit::Activity),
+        Route::patch("/data/{collection}/entries/{*key}", patch)
+            .access(Execute, WholeHost)
+            .audit(Audit::Activity),
+        Route::delete("/data/{collection}/entries/{*key}", delete)
+            .access(Execute, WholeHost)
+            .audit(Audit::Activity),
+        Route::post("/data/{collection}/conflicts/{*key}", resolve)
+            .access(Execute, WholeHost)
+            .audit(Audit::Activity),
+    ]
+}
 
 /// The collection and the key in a path.
 type EntryPath = PathParams<(String, Text)>;
@@ -36,9 +65,7 @@ struct WriteBatchRequest {
     writes: Vec<Map>,
 }
 
-/// `PUT /data/{collection}/entries/{*key}`
-pub(in crate::http) async fn put(
-    _: ExecuteAccess,
+async fn put(
     State(app): State<App>,
     path: EntryPath,
     params: WriteParams,
@@ -48,9 +75,7 @@ pub(in crate::http) async fn put(
     write_one(&app, path, params, change, None).await
 }
 
-/// `PATCH /data/{collection}/entries/{*key}`
-pub(in crate::http) async fn patch(
-    _: ExecuteAccess,
+async fn patch(
     State(app): State<App>,
     path: EntryPath,
     params: WriteParams,
@@ -61,19 +86,11 @@ pub(in crate::http) async fn patch(
     write_one(&app, path, params, change, headers.get(IDEMPOTENCY_KEY)).await
 }
 
-/// `DELETE /data/{collection}/entries/{*key}`
-pub(in crate::http) async fn delete(
-    _: ExecuteAccess,
-    State(app): State<App>,
-    path: EntryPath,
-    params: WriteParams,
-) -> Result<Response, Problem> {
+async fn delete(State(app): State<App>, path: EntryPath, params: WriteParams) -> Result<Response, Problem> {
     write_one(&app, path, params, Change::Delete, None).await
 }
 
-/// `POST /data/{collection}/conflicts/{*key}`
-pub(in crate::http) async fn resolve(
-    _: ExecuteAccess,
+async fn resolve(
     State(app): State<App>,
     path: EntryPath,
     params: WriteParams,
@@ -83,9 +100,8 @@ pub(in crate::http) async fn resolve(
     write_one(&app, path, params, change, None).await
 }
 
-/// `POST /data/{collection}/entries`. A malformed write rejects the request, and a refused one only itself.
-pub(in crate::http) async fn write_batch(
-    _: ExecuteAccess,
+/// A malformed write rejects the request, and a refused one only itself.
+async fn write_batch(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
     params: WriteParams,

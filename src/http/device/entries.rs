@@ -17,72 +17,81 @@ use serde_json::{Value as Json, json};
 use super::{detached, device_of, problem::DeviceProblem, results::members_of};
 use crate::{
     host::{
-        keys::Scope,
+        keys::Scope::{Execute, Manage, Read},
         uplink::{SETTINGS_PREFIX, STATE_PREFIX},
     },
     http::{
+        access::Visibility::{Entries, WholeHost},
+        audit::Audit,
         body::RequestBody,
-        caller::{ExecuteAccess, ManageAccess, ReadAccess},
+        caller::Caller,
         data::{
             reads::{conflict_value, entry_map},
             writes::parse_resolution,
         },
         path::PathParams,
         problem::Problem,
+        route::Route,
         run_response::json_response,
         state::App,
     },
     json::Lenient,
 };
 
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/settings", list::<SettingEntries>).access(Read, Entries),
+        Route::get("/settings/{key}", get::<SettingEntries>).access(Read, Entries),
+        Route::put("/settings/{key}", put::<SettingEntries>).access(Manage, WholeHost),
+        Route::delete("/settings/{key}", delete::<SettingEntries>).access(Manage, WholeHost),
+        Route::get("/state", list::<StateEntries>).access(Read, Entries),
+        Route::get("/state/{key}", get::<StateEntries>).access(Read, Entries),
+        Route::put("/state/{key}", put::<StateEntries>).access(Execute, WholeHost).audit(Audit::Activity),
+        Route::delete("/state/{key}", delete::<StateEntries>)
+            .access(Execute, WholeHost)
+            .audit(Audit::Activity),
+        Route::get("/conflicts", conflicts).access(Read, Entries),
+        Route::post("/conflicts/{*key}", resolve).access(Manage, WholeHost),
+    ]
+}
+
 /// The entries with one prefix.
-pub(super) trait EntryFamily: 'static {
+trait EntryFamily: 'static {
     const PREFIX: &'static str;
-    /// The extractor that checks the scope of a write.
-    type WriteAccess: Send;
 }
 
 /// The values of `{{env.KEY}}`. They can redirect a pipeline, so a write needs the scope that a change of it needs.
-pub(super) struct SettingEntries;
+struct SettingEntries;
 
 impl EntryFamily for SettingEntries {
     const PREFIX: &'static str = SETTINGS_PREFIX;
-    type WriteAccess = ManageAccess;
 }
 
 /// Values that programs on the device share with operators.
-pub(super) struct StateEntries;
+struct StateEntries;
 
 impl EntryFamily for StateEntries {
     const PREFIX: &'static str = STATE_PREFIX;
-    type WriteAccess = ExecuteAccess;
 }
 
-/// `GET /settings` and `GET /state`
-pub(super) async fn list<F: EntryFamily>(
-    ReadAccess { 0: caller }: ReadAccess,
-    State(app): State<App>,
-) -> Result<Response, DeviceProblem> {
+async fn list<F: EntryFamily>(caller: Caller, State(app): State<App>) -> Result<Response, DeviceProblem> {
     let entries = device_of(&app)?.list_shared(F::PREFIX)?.into_iter();
-    let entries = entries.map(|entry| entry_json::<F>(entry, caller.allows(Scope::Manage)));
+    let entries = entries.map(|entry| entry_json::<F>(entry, caller.allows(Manage)));
     Ok(json_response(StatusCode::OK, &json!({ "entries": entries.collect::<Result<Vec<_>, _>>()? }))?)
 }
 
-/// `GET /settings/{key}` and `GET /state/{key}`
-pub(super) async fn get<F: EntryFamily>(
-    ReadAccess { 0: caller }: ReadAccess,
+async fn get<F: EntryFamily>(
+    caller: Caller,
     State(app): State<App>,
     PathParams(key): PathParams<String>,
 ) -> Result<Response, DeviceProblem> {
     let key = format!("{}{key}", F::PREFIX);
     let entry = device_of(&app)?.shared(&key)?;
     let entry = entry.ok_or_else(|| Error::missing("sync.missing", format!("there is no entry {key:?}")))?;
-    Ok(json_response(StatusCode::OK, &entry_json::<F>(entry, caller.allows(Scope::Manage))?)?)
+    Ok(json_response(StatusCode::OK, &entry_json::<F>(entry, caller.allows(Manage))?)?)
 }
 
-/// `PUT /settings/{key}` and `PUT /state/{key}`
-pub(super) async fn put<F: EntryFamily>(
-    _: F::WriteAccess,
+async fn put<F: EntryFamily>(
     State(app): State<App>,
     PathParams(key): PathParams<String>,
     content: RequestBody,
@@ -91,9 +100,7 @@ pub(super) async fn put<F: EntryFamily>(
     write(&app, format!("{}{key}", F::PREFIX), Some(value)).await
 }
 
-/// `DELETE /settings/{key}` and `DELETE /state/{key}`
-pub(super) async fn delete<F: EntryFamily>(
-    _: F::WriteAccess,
+async fn delete<F: EntryFamily>(
     State(app): State<App>,
     PathParams(key): PathParams<String>,
 ) -> Result<Response, DeviceProblem> {
@@ -106,16 +113,12 @@ async fn write(app: &App, key: String, value: Option<Value>) -> Result<Response,
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// `GET /conflicts`
-pub(super) async fn conflicts(
-    ReadAccess { 0: caller }: ReadAccess,
-    State(app): State<App>,
-) -> Result<Response, DeviceProblem> {
+async fn conflicts(caller: Caller, State(app): State<App>) -> Result<Response, DeviceProblem> {
     let mut conflicts = Vec::new();
     for conflict in device_of(&app)?.conflicts()? {
         let key = conflict.key.clone();
         let mut conflict = lenient_json(&conflict_value(conflict))?;
-        if !caller.allows(Scope::Manage) {
+        if !caller.allows(Manage) {
             let versions = conflict["versions"].as_array_mut().into_iter().flatten();
             versions.for_each(|version| mask_secrets(&key, &mut version["value"]));
         }
@@ -124,9 +127,8 @@ pub(super) async fn conflicts(
     Ok(json_response(StatusCode::OK, &json!({ "conflicts": conflicts }))?)
 }
 
-/// `POST /conflicts/{*key}`. It needs `manage`, because the value may be a pipeline.
-pub(super) async fn resolve(
-    _: ManageAccess,
+/// It needs `manage`, because the value may be a pipeline.
+async fn resolve(
     State(app): State<App>,
     PathParams(key): PathParams<String>,
     content: RequestBody,

@@ -18,20 +18,29 @@ use crate::{
     host::{
         caller_params,
         device::PipelineRun,
-        keys::Scope,
+        keys::Scope::{self, Execute},
         runs::{Request, RunOutcome, SubmittedRun, Submitter},
     },
     http::{
-        audit::RunStarted,
+        access::Visibility::ByWorkflow,
+        audit::{Audit, RunStarted},
         body::RequestBody,
-        caller::{Caller, ExecuteAccess},
-        execute::{ExecuteHeaders, submit_key},
+        caller::Caller,
         path::PathParams,
         problem::Problem,
+        route::Route,
         run_response::{json_response, mark_replayed, with_status_location},
         state::App,
+        submit::{ExecuteHeaders, submit_key},
     },
 };
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::post("/execute/{name}", execute_named).access(Execute, ByWorkflow).audit(Audit::Run),
+        Route::post("/run/{name}", run_named).access(Execute, ByWorkflow).audit(Audit::Run),
+    ]
+}
 
 /// The body of a request that runs a pipeline.
 #[derive(Default, Deserialize)]
@@ -70,9 +79,8 @@ struct PipelineCall<'a> {
     headers: ExecuteHeaders,
 }
 
-/// `POST /execute/{name}`
-pub(super) async fn execute_named(
-    ExecuteAccess { 0: caller }: ExecuteAccess,
+async fn execute_named(
+    caller: Caller,
     State(app): State<App>,
     PathParams(name): PathParams<String>,
     headers: ExecuteHeaders,
@@ -82,9 +90,8 @@ pub(super) async fn execute_named(
     Ok(call.with_name(&name, &content).await?)
 }
 
-/// `POST /run/{name}`
-pub(super) async fn run_named(
-    ExecuteAccess { 0: caller }: ExecuteAccess,
+async fn run_named(
+    caller: Caller,
     State(app): State<App>,
     PathParams(name): PathParams<String>,
     headers: ExecuteHeaders,

@@ -14,52 +14,21 @@ mod problem;
 mod results;
 mod status;
 
-use axum::routing::MethodFilter;
 use kailash_core::{Error, Result};
 use kailash_runtime::task;
 
-use self::entries::{SettingEntries, StateEntries};
 #[cfg(feature = "cli")]
 pub(crate) use self::owner::{ControlSocket, OwnerApi, SocketPath};
 pub(super) use self::{execute::execute_body, results::run_status};
-use super::{
-    app::{ApiRoute, route},
-    problem::Problem,
-    state::App,
-};
+use super::{problem::Problem, route::Topic, state::App};
 use crate::host::device::Device;
 
-/// Returns the routes that only a device has.
-pub(super) fn routes() -> Vec<ApiRoute> {
-    const GET: MethodFilter = MethodFilter::GET;
-    const POST: MethodFilter = MethodFilter::POST;
-    const PUT: MethodFilter = MethodFilter::PUT;
-    const DELETE: MethodFilter = MethodFilter::DELETE;
-    vec![
-        route(GET, "/status", status::status),
-        route(GET, "/models", status::models),
-        route(POST, "/sync", status::sync),
-        route(POST, "/execute/{name}", execute::execute_named),
-        route(POST, "/run/{name}", execute::run_named),
-        route(GET, "/pipelines", pipelines::list),
-        route(POST, "/pipelines", pipelines::cache),
-        route(GET, "/pipelines/{name}", pipelines::get),
-        route(DELETE, "/pipelines/{name}", pipelines::remove),
-        route(GET, "/results", results::list),
-        route(GET, "/dead-letters", results::dead_letters),
-        route(POST, "/dead-letters/retry", results::retry_dead_letters),
-        route(GET, "/settings", entries::list::<SettingEntries>),
-        route(GET, "/settings/{key}", entries::get::<SettingEntries>),
-        route(PUT, "/settings/{key}", entries::put::<SettingEntries>),
-        route(DELETE, "/settings/{key}", entries::delete::<SettingEntries>),
-        route(GET, "/state", entries::list::<StateEntries>),
-        route(GET, "/state/{key}", entries::get::<StateEntries>),
-        route(PUT, "/state/{key}", entries::put::<StateEntries>),
-        route(DELETE, "/state/{key}", entries::delete::<StateEntries>),
-        route(GET, "/conflicts", entries::conflicts),
-        route(POST, "/conflicts/{*key}", entries::resolve),
-    ]
-}
+pub(super) const TOPIC: Topic = Topic {
+    name: "device",
+    description: "The pipelines, results, settings and sync of a device, with the routes of FlowMason Edge. \
+                  Problems repeat `detail` as `error`.",
+    routes: &[status::routes, execute::routes, pipelines::routes, results::routes, entries::routes],
+};
 
 /// Returns the device. The router of any other host does not have these routes.
 fn device_of(app: &App) -> Result<&Device, Problem> {

@@ -11,13 +11,22 @@ use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use super::{detached, device_of, problem::DeviceProblem, results::members_of};
-use crate::http::{
-    body::RequestBody,
-    caller::{ManageAccess, ReadAccess},
-    path::PathParams,
-    run_response::json_response,
-    state::App,
+use crate::{
+    host::keys::Scope::{Manage, Read},
+    http::{
+        access::Visibility::ByWorkflow, body::RequestBody, caller::Caller, path::PathParams, route::Route,
+        run_response::json_response, state::App,
+    },
 };
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/pipelines", list).access(Read, ByWorkflow),
+        Route::post("/pipelines", cache).access(Manage, ByWorkflow),
+        Route::get("/pipelines/{name}", get).access(Read, ByWorkflow),
+        Route::delete("/pipelines/{name}", remove).access(Manage, ByWorkflow),
+    ]
+}
 
 /// The body of `POST /pipelines`.
 #[derive(Deserialize)]
@@ -34,22 +43,13 @@ struct CacheRequest {
     includes: Includes,
 }
 
-/// `GET /pipelines`
-pub(super) async fn list(
-    ReadAccess { 0: caller }: ReadAccess,
-    State(app): State<App>,
-) -> Result<Response, DeviceProblem> {
+async fn list(caller: Caller, State(app): State<App>) -> Result<Response, DeviceProblem> {
     let mut pipelines = device_of(&app)?.pipelines();
     pipelines.retain(|pipeline| caller.can_see_workflow(&pipeline.name));
     Ok(json_response(StatusCode::OK, &json!({ "pipelines": pipelines }))?)
 }
 
-/// `POST /pipelines`
-pub(super) async fn cache(
-    _: ManageAccess,
-    State(app): State<App>,
-    content: RequestBody,
-) -> Result<Response, DeviceProblem> {
+async fn cache(State(app): State<App>, content: RequestBody) -> Result<Response, DeviceProblem> {
     let CacheRequest { name, config, version, includes } = content.json()?;
     let own_name = || config.get("name").and_then(Value::as_str).map(str::to_owned);
     let Some(name) = name.filter(|name| !name.is_empty()).or_else(own_name) else {
@@ -69,9 +69,7 @@ pub(super) async fn cache(
     Ok(response)
 }
 
-/// `GET /pipelines/{name}`
-pub(super) async fn get(
-    _: ReadAccess,
+async fn get(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
 ) -> Result<Response, DeviceProblem> {
@@ -83,9 +81,7 @@ pub(super) async fn get(
     Ok(json_response(StatusCode::OK, &body)?)
 }
 
-/// `DELETE /pipelines/{name}`
-pub(super) async fn remove(
-    _: ManageAccess,
+async fn remove(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
 ) -> Result<Response, DeviceProblem> {

@@ -13,18 +13,29 @@ use serde_json::{Map as JsonMap, Value as Json, json};
 
 use super::{device_of, problem::DeviceProblem};
 use crate::{
-    host::device::{DeliveryState, ResultFilter, StoredResult},
+    host::{
+        device::{DeliveryState, ResultFilter, StoredResult},
+        keys::Scope::{Execute, Read},
+    },
     http::{
-        caller::{Caller, ExecuteAccess, ReadAccess},
-        path::{PathParams, resolve_run},
+        access::Visibility::{ByWorkflow, WholeHost},
+        caller::Caller,
+        path::{PathParams, parse_query, resolve_run},
         problem::Problem,
-        run_response::{REDACTED_MESSAGE, json_response},
-        runs,
+        route::Route,
+        run_response::{REDACTED_MESSAGE, json_response, status_response, with_status},
         state::App,
-        workflows::parse_query,
     },
     json::Lenient,
 };
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/results", list).access(Read, ByWorkflow),
+        Route::get("/dead-letters", dead_letters).access(Read, WholeHost),
+        Route::post("/dead-letters/retry", retry_dead_letters).access(Execute, WholeHost),
+    ]
+}
 
 const MAX_PAGE_RESULTS: usize = 10_000;
 
@@ -96,9 +107,8 @@ struct ResultListResponse<'a> {
     next: Option<u64>,
 }
 
-/// `GET /results`
-pub(super) async fn list(
-    ReadAccess { 0: caller }: ReadAccess,
+async fn list(
+    caller: Caller,
     State(app): State<App>,
     params: Result<Query<ListResultsQuery>, QueryRejection>,
 ) -> Result<Response, DeviceProblem> {
@@ -117,14 +127,14 @@ pub(super) async fn list(
 
 /// `GET /status/{run}`. A device adds the members of the run's result, which outlives the host's memory of the run.
 pub(in crate::http) async fn run_status(
-    ReadAccess { 0: caller }: ReadAccess,
+    caller: Caller,
     State(app): State<App>,
     PathParams(run): PathParams<String>,
 ) -> Result<Response, Problem> {
     let run = resolve_run(&app, &run).await?;
-    let Some(device) = &app.0.host.device else { return runs::status_response(&app, &caller, run).await };
+    let Some(device) = &app.0.host.device else { return status_response(&app, &caller, run).await };
     // In this order, because a run that ends in between already has its result.
-    let known = runs::with_status(&app, &caller, run, |response| members_of(response)).await;
+    let known = with_status(&app, &caller, run, |response| members_of(response)).await;
     let is_open = app.0.host.runs.summary(run).is_ok_and(|summary| !summary.status.is_end());
     let result = if is_open { None } else { device.result(run).await? };
     let body = match result.filter(|result| caller.can_see_workflow(&result.pipeline_name)) {
@@ -150,17 +160,12 @@ pub(super) fn members_of(object: &impl Serialize) -> Result<JsonMap<String, Json
     }
 }
 
-/// `GET /dead-letters`
-pub(super) async fn dead_letters(_: ReadAccess, State(app): State<App>) -> Result<Response, DeviceProblem> {
+async fn dead_letters(State(app): State<App>) -> Result<Response, DeviceProblem> {
     let letters = device_of(&app)?.dead_letters().await?;
     Ok(json_response(StatusCode::OK, &json!({ "dead_letters": letters }))?)
 }
 
-/// `POST /dead-letters/retry`
-pub(super) async fn retry_dead_letters(
-    _: ExecuteAccess,
-    State(app): State<App>,
-) -> Result<Response, DeviceProblem> {
+async fn retry_dead_letters(State(app): State<App>) -> Result<Response, DeviceProblem> {
     let retried = device_of(&app)?.retry_dead_letters().await?;
     Ok(json_response(StatusCode::OK, &json!({ "retried": retried }))?)
 }

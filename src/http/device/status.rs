@@ -7,16 +7,24 @@ use serde_json::{Map as JsonMap, Value as Json, json};
 use super::{device_of, problem::DeviceProblem, results::members_of};
 use crate::{
     RuntimeStatus,
-    host::device::{Device, PipelineOrigin, SyncReport},
+    host::{
+        device::{Device, PipelineOrigin, SyncReport},
+        keys::Scope::{Execute, Read},
+    },
     http::{
-        caller::{ExecuteAccess, ReadAccess},
-        run_response::json_response,
-        state::App,
+        access::Visibility::WholeHost, audit::Audit, route::Route, run_response::json_response, state::App,
     },
 };
 
-/// `GET /status`
-pub(super) async fn status(_: ReadAccess, State(app): State<App>) -> Result<Response, DeviceProblem> {
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/status", status).access(Read, WholeHost),
+        Route::get("/models", models).access(Read, WholeHost),
+        Route::post("/sync", sync).access(Execute, WholeHost).audit(Audit::Activity),
+    ]
+}
+
+async fn status(State(app): State<App>) -> Result<Response, DeviceProblem> {
     let status = RuntimeStatus::of(&app.0.host, device_of(&app)?).await?;
     let mut body = Json::from(members_of(&status.device)?);
     body["running"] = status.running.into();
@@ -30,7 +38,7 @@ pub(super) async fn status(_: ReadAccess, State(app): State<App>) -> Result<Resp
 
 /// `GET /models`
 #[cfg(feature = "http")]
-pub(super) async fn models(_: ReadAccess, State(app): State<App>) -> Result<Response, DeviceProblem> {
+async fn models(State(app): State<App>) -> Result<Response, DeviceProblem> {
     let mut models = Vec::new();
     for model in crate::edge_runtime::cached_models(&app.0.host).await? {
         let mut members = members_of(&model)?;
@@ -42,12 +50,12 @@ pub(super) async fn models(_: ReadAccess, State(app): State<App>) -> Result<Resp
 
 /// `GET /models`: this build has no model cache.
 #[cfg(not(feature = "http"))]
-pub(super) async fn models(_: ReadAccess) -> Result<Response, DeviceProblem> {
+async fn models() -> Result<Response, DeviceProblem> {
     Ok(json_response(StatusCode::OK, &json!({ "models": [] }))?)
 }
 
-/// `POST /sync`. As in FlowMason, a sync that fails is a 200 that has an `error`.
-pub(super) async fn sync(_: ExecuteAccess, State(app): State<App>) -> Result<Response, DeviceProblem> {
+/// As in FlowMason, a sync that fails is a 200 that has an `error`.
+async fn sync(State(app): State<App>) -> Result<Response, DeviceProblem> {
     let device = device_of(&app)?;
     let body = match device.sync().await {
         Ok(report) => completed_sync(device, &report),

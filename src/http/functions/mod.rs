@@ -11,17 +11,40 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::{
-    audit::RunStarted,
+    access::Visibility::WholeHost,
+    audit::{Audit, RunStarted},
     body::RequestBody,
-    caller::{Caller, ExecuteAccess, ManageAccess, ReadAccess},
-    execute::{ExecuteHeaders, accepted_response, submit_key},
-    path::PathParams,
+    caller::Caller,
+    path::{PathParams, parse_query},
     problem::Problem,
+    route::{Route, Topic},
     run_response::{REDACTED_MESSAGE, json_response, mark_replayed},
     state::App,
-    workflows::parse_query,
+    submit::{ExecuteHeaders, accepted_response, submit_key},
 };
-use crate::host::{functions::FunctionDeployment, runs::Submitter};
+use crate::host::{
+    functions::FunctionDeployment,
+    keys::Scope::{Execute, Manage, Read},
+    runs::Submitter,
+};
+
+pub(super) const TOPIC: Topic = Topic {
+    name: "functions",
+    description: "WebAssembly and Python functions that hosts serve by name.",
+    routes: &[routes],
+};
+
+fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/functions", list).access(Read, WholeHost),
+        Route::get("/functions/{name}", get).access(Read, WholeHost),
+        Route::put("/functions/{name}", deploy).access(Manage, WholeHost),
+        Route::delete("/functions/{name}", remove).access(Manage, WholeHost),
+        Route::post("/functions/{name}/invoke", invoke).access(Execute, WholeHost).audit(Audit::Activity),
+        Route::post("/functions/{name}/warm", warm).access(Execute, WholeHost).audit(Audit::Activity),
+        Route::get("/functions/{name}/logs", logs).access(Read, WholeHost),
+    ]
+}
 
 /// The query parameters of `POST /functions/{name}/invoke`.
 #[derive(Debug, Deserialize)]
@@ -41,23 +64,15 @@ enum InvokeMode {
     Async,
 }
 
-/// `GET /functions`
-pub(super) async fn list(_: ReadAccess, State(app): State<App>) -> Result<Response, Problem> {
+async fn list(State(app): State<App>) -> Result<Response, Problem> {
     json_response(StatusCode::OK, &json!({ "functions": app.0.host.functions.list().await? }))
 }
 
-/// `GET /functions/{name}`
-pub(super) async fn get(
-    _: ReadAccess,
-    State(app): State<App>,
-    PathParams(name): PathParams<String>,
-) -> Result<Response, Problem> {
+async fn get(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
     json_response(StatusCode::OK, &app.0.host.functions.get(&name).await?)
 }
 
-/// `PUT /functions/{name}`
-pub(super) async fn deploy(
-    _: ManageAccess,
+async fn deploy(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
     body: RequestBody,
@@ -77,19 +92,13 @@ fn hide_environment(problem: Problem) -> Problem {
     }
 }
 
-/// `DELETE /functions/{name}`
-pub(super) async fn remove(
-    _: ManageAccess,
-    State(app): State<App>,
-    PathParams(name): PathParams<String>,
-) -> Result<StatusCode, Problem> {
+async fn remove(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<StatusCode, Problem> {
     app.0.host.functions.remove(&name).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// `POST /functions/{name}/invoke`
-pub(super) async fn invoke(
-    ExecuteAccess { 0: caller }: ExecuteAccess,
+async fn invoke(
+    caller: Caller,
     State(app): State<App>,
     PathParams(name): PathParams<String>,
     query: Result<Query<InvokeQuery>, QueryRejection>,
@@ -132,18 +141,12 @@ async fn dispatch(
     Ok(response)
 }
 
-/// `POST /functions/{name}/warm`
-pub(super) async fn warm(
-    _: ExecuteAccess,
-    State(app): State<App>,
-    PathParams(name): PathParams<String>,
-) -> Result<Response, Problem> {
+async fn warm(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
     json_response(StatusCode::OK, &json!({ "hosts": app.0.host.functions.warm(&name).await? }))
 }
 
-/// `GET /functions/{name}/logs`
-pub(super) async fn logs(
-    ReadAccess { 0: caller }: ReadAccess,
+async fn logs(
+    caller: Caller,
     State(app): State<App>,
     PathParams(name): PathParams<String>,
 ) -> Result<Response, Problem> {

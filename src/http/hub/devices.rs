@@ -10,18 +10,36 @@ use axum::{
 use kailash_core::{Error, Result, Text};
 use serde::Deserialize;
 
-use super::{HostHub, off_executor, with_location};
+use super::{HostHub, with_location};
 use crate::{
-    host::hub::DeviceQuery,
+    host::{
+        hub::DeviceQuery,
+        keys::Scope::{Manage, Read},
+    },
     http::{
+        access::Visibility::WholeHost,
         body::RequestBody,
-        caller::{ManageAccess, ReadAccess},
-        path::PathParams,
+        device_gate::off_executor,
+        path::{PathParams, parse_query},
         problem::Problem,
+        route::Route,
         run_response::json_response,
-        workflows::parse_query,
     },
 };
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/devices", list).access(Read, WholeHost),
+        Route::post("/devices", add).access(Manage, WholeHost),
+        Route::post("/devices/codes", create_code).access(Manage, WholeHost),
+        Route::get("/devices/{name}", get).access(Read, WholeHost),
+        Route::patch("/devices/{name}", update).access(Manage, WholeHost),
+        Route::delete("/devices/{name}", remove).access(Manage, WholeHost),
+        Route::post("/devices/{name}/revoke", revoke).access(Manage, WholeHost),
+        Route::get("/hub", summary).access(Read, WholeHost),
+        Route::post("/hub/backup", backup).access(Manage, WholeHost),
+    ]
+}
 
 /// The query parameters of `GET /devices`. Unlike a struct, pairs can hold `label` several times.
 #[derive(Deserialize)]
@@ -57,19 +75,15 @@ impl ListDevicesQuery {
     }
 }
 
-/// `GET /hub`
-pub(super) async fn summary(_: ReadAccess, HostHub(hub): HostHub) -> Result<Response, Problem> {
+async fn summary(HostHub(hub): HostHub) -> Result<Response, Problem> {
     json_response(StatusCode::OK, &hub.summary().await?)
 }
 
-/// `POST /hub/backup`
-pub(super) async fn backup(_: ManageAccess, HostHub(hub): HostHub) -> Result<Response, Problem> {
+async fn backup(HostHub(hub): HostHub) -> Result<Response, Problem> {
     json_response(StatusCode::OK, &hub.backup().await?)
 }
 
-/// `GET /devices`
-pub(super) async fn list(
-    _: ReadAccess,
+async fn list(
     HostHub(hub): HostHub,
     params: Result<Query<ListDevicesQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
@@ -78,39 +92,22 @@ pub(super) async fn list(
     off_executor(move || json_response(StatusCode::OK, &page)).await?
 }
 
-/// `POST /devices`
-pub(super) async fn add(
-    _: ManageAccess,
-    HostHub(hub): HostHub,
-    body: RequestBody,
-) -> Result<Response, Problem> {
+async fn add(HostHub(hub): HostHub, body: RequestBody) -> Result<Response, Problem> {
     let credentials = hub.add_device(body.json()?).await?;
     let response = json_response(StatusCode::CREATED, &credentials)?;
     Ok(with_location(response, format!("/devices/{}", credentials.device)))
 }
 
-/// `POST /devices/codes`
-pub(super) async fn create_code(
-    _: ManageAccess,
-    HostHub(hub): HostHub,
-    body: RequestBody,
-) -> Result<Response, Problem> {
+async fn create_code(HostHub(hub): HostHub, body: RequestBody) -> Result<Response, Problem> {
     let code = hub.create_code(body.json()?).await?;
     Ok(with_location(json_response(StatusCode::CREATED, &code)?, format!("/devices/{}", code.device)))
 }
 
-/// `GET /devices/{name}`
-pub(super) async fn get(
-    _: ReadAccess,
-    HostHub(hub): HostHub,
-    PathParams(name): PathParams<String>,
-) -> Result<Response, Problem> {
+async fn get(HostHub(hub): HostHub, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
     json_response(StatusCode::OK, &hub.device(&name).await?)
 }
 
-/// `PATCH /devices/{name}`
-pub(super) async fn update(
-    _: ManageAccess,
+async fn update(
     HostHub(hub): HostHub,
     PathParams(name): PathParams<String>,
     body: RequestBody,
@@ -118,21 +115,11 @@ pub(super) async fn update(
     json_response(StatusCode::OK, &hub.update_device(&name, body.json()?).await?)
 }
 
-/// `POST /devices/{name}/revoke`
-pub(super) async fn revoke(
-    _: ManageAccess,
-    HostHub(hub): HostHub,
-    PathParams(name): PathParams<String>,
-) -> Result<Response, Problem> {
+async fn revoke(HostHub(hub): HostHub, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
     json_response(StatusCode::OK, &hub.revoke(&name).await?)
 }
 
-/// `DELETE /devices/{name}`
-pub(super) async fn remove(
-    _: ManageAccess,
-    HostHub(hub): HostHub,
-    PathParams(name): PathParams<String>,
-) -> Result<StatusCode, Problem> {
+async fn remove(HostHub(hub): HostHub, PathParams(name): PathParams<String>) -> Result<StatusCode, Problem> {
     hub.remove_device(&name).await?;
     Ok(StatusCode::NO_CONTENT)
 }

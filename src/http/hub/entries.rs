@@ -10,26 +10,38 @@ use axum::{
 use kailash_core::{Error, Value, value};
 use kailash_edge::sync::{Change, Conflict, Entry};
 
-use super::{HostHub, masking::mask_entry, size_problem};
-use crate::http::{
-    body::RequestBody,
-    caller::{ManageAccess, ReadAccess},
-    data::{
-        ListConflictsQuery,
-        reads::{conflict_value, entry_map, page_response, values_response},
-        writes::parse_resolution,
+use super::{HostHub, masking::mask_entry};
+use crate::{
+    host::keys::Scope::{Manage, Read},
+    http::{
+        access::Visibility::{Entries, WholeHost},
+        body::RequestBody,
+        data::{
+            ListConflictsQuery,
+            reads::{conflict_value, entry_map, page_response, values_response},
+            writes::parse_resolution,
+        },
+        device_gate::size_problem,
+        path::{PathParams, parse_query},
+        problem::Problem,
+        route::Route,
     },
-    path::PathParams,
-    problem::Problem,
-    workflows::parse_query,
 };
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/devices/{name}/entries", list).access(Read, Entries),
+        Route::put("/devices/{name}/entries/{*key}", put).access(Manage, WholeHost),
+        Route::delete("/devices/{name}/entries/{*key}", delete).access(Manage, WholeHost),
+        Route::get("/devices/{name}/conflicts", conflicts).access(Read, Entries),
+        Route::post("/devices/{name}/conflicts/{*key}", resolve).access(Manage, WholeHost),
+    ]
+}
 
 /// The device and the key in a path.
 type DeviceEntryPath = PathParams<(String, String)>;
 
-/// `GET /devices/{name}/entries`
-pub(super) async fn list(
-    _: ReadAccess,
+async fn list(
     HostHub(hub): HostHub,
     PathParams(name): PathParams<String>,
     params: Result<Query<ListConflictsQuery>, QueryRejection>,
@@ -38,9 +50,7 @@ pub(super) async fn list(
     page_response("entries", hub.entry_page(&name, &range).await?, masked_entry)
 }
 
-/// `PUT /devices/{name}/entries/{*key}`
-pub(super) async fn put(
-    _: ManageAccess,
+async fn put(
     HostHub(hub): HostHub,
     PathParams((name, key)): DeviceEntryPath,
     body: RequestBody,
@@ -49,9 +59,7 @@ pub(super) async fn put(
     values_response(&masked_entry(entry))
 }
 
-/// `DELETE /devices/{name}/entries/{*key}`
-pub(super) async fn delete(
-    _: ManageAccess,
+async fn delete(
     HostHub(hub): HostHub,
     PathParams((name, key)): DeviceEntryPath,
 ) -> Result<StatusCode, Problem> {
@@ -59,9 +67,7 @@ pub(super) async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// `GET /devices/{name}/conflicts`
-pub(super) async fn conflicts(
-    _: ReadAccess,
+async fn conflicts(
     HostHub(hub): HostHub,
     PathParams(name): PathParams<String>,
     params: Result<Query<ListConflictsQuery>, QueryRejection>,
@@ -70,9 +76,7 @@ pub(super) async fn conflicts(
     page_response("conflicts", hub.conflict_page(&name, &range).await?, masked_conflict)
 }
 
-/// `POST /devices/{name}/conflicts/{*key}`
-pub(super) async fn resolve(
-    _: ManageAccess,
+async fn resolve(
     HostHub(hub): HostHub,
     PathParams((name, key)): DeviceEntryPath,
     body: RequestBody,

@@ -8,11 +8,22 @@ use serde_json::json;
 use super::{HostHub, gate::device_problem};
 use crate::{
     host::hub::{DeviceIdentity, FlowmasonResult},
-    http::{body::RequestBody, path::PathParams, problem::Problem, run_response::json_response, state::App},
+    http::{
+        access::DeviceCredential, body::RequestBody, path::PathParams, problem::Problem, route::Route,
+        run_response::json_response, state::App,
+    },
 };
 
-/// `POST /api/v1/edge/results`. The device repeats a result whose response it has missed, and accepts 200 and 201.
-pub(super) async fn store_result(
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::post("/api/v1/edge/results", store_result).for_devices(DeviceCredential::Key),
+        Route::get("/api/v1/edge/pipelines", list_pipelines).for_devices(DeviceCredential::Key),
+        Route::get("/api/v1/edge/pipelines/{name}", get_pipeline).for_devices(DeviceCredential::Key),
+    ]
+}
+
+/// The device repeats a result whose response it has missed, and accepts 200 and 201.
+async fn store_result(
     HostHub(hub): HostHub,
     State(app): State<App>,
     Extension(device): Extension<DeviceIdentity>,
@@ -25,8 +36,7 @@ pub(super) async fn store_result(
     json_response(status, &json!({ "id": id, "duplicate": !is_new }))
 }
 
-/// `GET /api/v1/edge/pipelines`
-pub(super) async fn list_pipelines(
+async fn list_pipelines(
     HostHub(hub): HostHub,
     Extension(device): Extension<DeviceIdentity>,
 ) -> Result<Response, Problem> {
@@ -34,8 +44,7 @@ pub(super) async fn list_pipelines(
     json_response(StatusCode::OK, &json!({ "pipelines": names }))
 }
 
-/// `GET /api/v1/edge/pipelines/{name}`
-pub(super) async fn get_pipeline(
+async fn get_pipeline(
     HostHub(hub): HostHub,
     Extension(device): Extension<DeviceIdentity>,
     PathParams(name): PathParams<String>,

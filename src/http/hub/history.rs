@@ -10,21 +10,32 @@ use axum::{
 use kailash_core::{MAX_DEPTH, RunStatus, Text, Value};
 use serde::Deserialize;
 
-use super::{HostHub, off_executor};
+use super::HostHub;
 use crate::{
     host::{
         hub::{EventQuery, Hub, ResultQuery},
+        keys::Scope::Read,
         uplink::{RecordKind, ResultError},
     },
     http::{
-        caller::{Authorized, Caller, ReadAccess},
-        path::PathParams,
+        access::Visibility::WholeHost,
+        caller::Caller,
+        device_gate::off_executor,
+        path::{PathParams, parse_query},
         problem::Problem,
+        route::Route,
         run_response::json_response,
-        workflows::parse_query,
     },
     json::Lenient,
 };
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/devices/{name}/results", device_results).access(Read, WholeHost),
+        Route::get("/devices/{name}/events", events).access(Read, WholeHost),
+        Route::get("/hub/results", all_results).access(Read, WholeHost),
+    ]
+}
 
 /// The levels of JSON around a value in a page, and one to spare.
 const PAGE_DEPTH: usize = 4;
@@ -48,18 +59,16 @@ pub(super) struct DeviceEventsQuery {
     limit: Option<usize>,
 }
 
-/// `GET /hub/results`
-pub(super) async fn all_results(
-    Authorized(caller): ReadAccess,
+async fn all_results(
+    caller: Caller,
     HostHub(hub): HostHub,
     params: Result<Query<DeviceResultsQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     results(&caller, &hub, None, parse_query(params)?).await
 }
 
-/// `GET /devices/{name}/results`
-pub(super) async fn device_results(
-    Authorized(caller): ReadAccess,
+async fn device_results(
+    caller: Caller,
     HostHub(hub): HostHub,
     PathParams(name): PathParams<Text>,
     params: Result<Query<DeviceResultsQuery>, QueryRejection>,
@@ -88,9 +97,8 @@ async fn results(
     off_executor(respond).await?
 }
 
-/// `GET /devices/{name}/events`
-pub(super) async fn events(
-    Authorized(caller): ReadAccess,
+async fn events(
+    caller: Caller,
     HostHub(hub): HostHub,
     PathParams(name): PathParams<String>,
     params: Result<Query<DeviceEventsQuery>, QueryRejection>,

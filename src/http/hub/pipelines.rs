@@ -12,22 +12,38 @@ use super::{
     HostHub,
     history::{fit_json, hide_message},
     masking::mask_document,
-    size_problem, with_location,
+    with_location,
 };
 use crate::{
     host::{
         hub::{DraftError, PipelineSummary},
+        keys::Scope::{Manage, Read},
         runs::Submitter,
     },
     http::{
+        access::Visibility::WholeHost,
         body::RequestBody,
-        caller::{Authorized, ManageAccess, ReadAccess},
-        path::PathParams,
+        caller::Caller,
+        device_gate::size_problem,
+        path::{PathParams, parse_query},
         problem::Problem,
+        route::Route,
         run_response::json_response,
-        workflows::parse_query,
     },
 };
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/hub/pipelines", list).access(Read, WholeHost),
+        Route::get("/hub/pipelines/{name}", get).access(Read, WholeHost),
+        Route::put("/hub/pipelines/{name}", put).access(Manage, WholeHost),
+        Route::delete("/hub/pipelines/{name}", remove).access(Manage, WholeHost),
+        Route::post("/hub/pipelines/{name}/test", test).access(Manage, WholeHost),
+        Route::post("/hub/pipelines/{name}/publish", publish).access(Manage, WholeHost),
+        Route::post("/hub/pipelines/{name}/rollback", rollback).access(Manage, WholeHost),
+        Route::put("/hub/pipelines/{name}/assignment", assign).access(Manage, WholeHost),
+    ]
+}
 
 /// Selects a version of a pipeline; the latest by default.
 #[derive(Default, Deserialize)]
@@ -36,14 +52,12 @@ pub(super) struct VersionSelection {
     version: Option<u32>,
 }
 
-/// `GET /hub/pipelines`
-pub(super) async fn list(_: ReadAccess, HostHub(hub): HostHub) -> Result<Response, Problem> {
+async fn list(HostHub(hub): HostHub) -> Result<Response, Problem> {
     json_response(StatusCode::OK, &json!({ "pipelines": hub.pipelines().await? }))
 }
 
-/// `GET /hub/pipelines/{name}`
-pub(super) async fn get(
-    Authorized(caller): ReadAccess,
+async fn get(
+    caller: Caller,
     HostHub(hub): HostHub,
     PathParams(name): PathParams<String>,
     params: Result<Query<VersionSelection>, QueryRejection>,
@@ -57,9 +71,7 @@ pub(super) async fn get(
     json_response(StatusCode::OK, &details)
 }
 
-/// `PUT /hub/pipelines/{name}`
-pub(super) async fn put(
-    _: ManageAccess,
+async fn put(
     HostHub(hub): HostHub,
     PathParams(name): PathParams<String>,
     body: RequestBody,
@@ -72,19 +84,13 @@ pub(super) async fn put(
     Ok(with_location(json_response(StatusCode::OK, &version)?, location))
 }
 
-/// `DELETE /hub/pipelines/{name}`
-pub(super) async fn remove(
-    _: ManageAccess,
-    HostHub(hub): HostHub,
-    PathParams(name): PathParams<String>,
-) -> Result<StatusCode, Problem> {
+async fn remove(HostHub(hub): HostHub, PathParams(name): PathParams<String>) -> Result<StatusCode, Problem> {
     hub.remove_pipeline(&name).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// `POST /hub/pipelines/{name}/test`
-pub(super) async fn test(
-    Authorized(caller): ManageAccess,
+async fn test(
+    caller: Caller,
     HostHub(hub): HostHub,
     PathParams(name): PathParams<String>,
     body: RequestBody,
@@ -97,9 +103,7 @@ pub(super) async fn test(
     json_response(StatusCode::OK, &report)
 }
 
-/// `POST /hub/pipelines/{name}/publish`
-pub(super) async fn publish(
-    _: ManageAccess,
+async fn publish(
     HostHub(hub): HostHub,
     PathParams(name): PathParams<String>,
     body: RequestBody,
@@ -108,18 +112,11 @@ pub(super) async fn publish(
     published(&hub.publish(&name, version).await?)
 }
 
-/// `POST /hub/pipelines/{name}/rollback`
-pub(super) async fn rollback(
-    _: ManageAccess,
-    HostHub(hub): HostHub,
-    PathParams(name): PathParams<String>,
-) -> Result<Response, Problem> {
+async fn rollback(HostHub(hub): HostHub, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
     published(&hub.rollback(&name).await?)
 }
 
-/// `PUT /hub/pipelines/{name}/assignment`
-pub(super) async fn assign(
-    _: ManageAccess,
+async fn assign(
     HostHub(hub): HostHub,
     PathParams(name): PathParams<String>,
     body: RequestBody,

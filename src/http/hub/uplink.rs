@@ -12,25 +12,37 @@ use kailash_runtime::task;
 use super::{
     HostHub,
     gate::{audit_entry, device_problem},
-    off_executor,
 };
 use crate::{
     host::{
         audit::Series,
         hub::DeviceIdentity,
-        uplink::{ENROL_PATH, Enrolment, MAX_MESSAGE_BYTES, MEDIA_TYPE, SyncRequest, Upload, decode, encode},
+        uplink::{
+            ENROL_PATH, Enrolment, HEALTH_PATH, MAX_MESSAGE_BYTES, MEDIA_TYPE, SYNC_PATH, SyncRequest,
+            UPLOAD_PATH, Upload, decode, encode,
+        },
     },
     http::{
-        body::RequestBody, connections::ClientConnection, problem::Problem, run_response::json_response,
-        state::App, system,
+        access::DeviceCredential, body::RequestBody, connections::ClientConnection,
+        device_gate::off_executor, problem::Problem, route::Route, run_response::json_response, state::App,
+        system,
     },
 };
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get(HEALTH_PATH, health).for_devices(DeviceCredential::OptionalKey),
+        Route::post(ENROL_PATH, enrol).for_devices(DeviceCredential::EnrolmentCode),
+        Route::post(UPLOAD_PATH, upload).for_devices(DeviceCredential::Key),
+        Route::post(SYNC_PATH, sync).for_devices(DeviceCredential::Key),
+    ]
+}
 
 /// The body of an enrolment is read before any secret is checked.
 const MAX_ENROLMENT_BYTES: usize = 1024;
 
-/// `GET /api/v1/health`: needs no key, but one that is sent must be valid.
-pub(super) async fn health(
+/// Needs no key, but one that is sent must be valid.
+async fn health(
     HostHub(hub): HostHub,
     device: Option<Extension<DeviceIdentity>>,
 ) -> Result<Response, Problem> {
@@ -40,8 +52,7 @@ pub(super) async fn health(
     system::health().await
 }
 
-/// `POST /api/v1/edge/enrol`
-pub(super) async fn enrol(
+async fn enrol(
     HostHub(hub): HostHub,
     State(app): State<App>,
     Extension(connection): Extension<ClientConnection>,
@@ -62,8 +73,7 @@ pub(super) async fn enrol(
     json_response(StatusCode::OK, &enrolled.map_err(device_problem)?)
 }
 
-/// `POST /api/v1/edge/upload`
-pub(super) async fn upload(
+async fn upload(
     HostHub(hub): HostHub,
     State(app): State<App>,
     Extension(device): Extension<DeviceIdentity>,
@@ -80,8 +90,7 @@ pub(super) async fn upload(
     }))
 }
 
-/// `POST /api/v1/edge/sync`
-pub(super) async fn sync(
+async fn sync(
     HostHub(hub): HostHub,
     State(app): State<App>,
     Extension(device): Extension<DeviceIdentity>,

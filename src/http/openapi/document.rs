@@ -10,7 +10,16 @@ use super::{
 };
 #[cfg(feature = "sql")]
 use super::{hub, hub_schemas};
-use crate::host::{config::FailedRunStatus, keys::Scope};
+use crate::{
+    host::{config::FailedRunStatus, keys::Scope},
+    http::route::{Route, Topic},
+};
+
+pub(in crate::http) const TOPIC: Topic = Topic { routes: &[routes], ..crate::http::system::TOPIC };
+
+fn routes() -> Vec<Route> {
+    vec![Route::get("/openapi.json", serve).open()]
+}
 
 const API_DESCRIPTION: &str = "\
 Register, execute and monitor workflows.

@@ -5,7 +5,9 @@
 //! ```
 
 mod artifacts;
+mod builder;
 mod cluster;
+mod components;
 mod data;
 mod data_schemas;
 mod device;
@@ -34,4 +36,12 @@ mod tests;
 mod workflow_operations;
 mod workflows;
 
-pub(super) use document::serve;
+pub(super) use self::{
+    builder::Operation,
+    components::{reference, remove},
+    document::TOPIC,
+    schemas::{
+        ROLLED_OUT, any_document, example_document, place_section, problem_schema, workflow_in_path,
+        workflow_name,
+    },
+};

@@ -1,9 +1,13 @@
 //! Shared OpenAPI components: problems, workflow documents, names and ids.
 
 use kailash_core::format;
+use schemars::{Schema, SchemaGenerator, json_schema};
 use serde_json::{Map as JsonMap, Value as Json, json};
 
-use super::operation::{object, reference, retry_after};
+use super::{
+    Operation,
+    operation::{object, reference, retry_after},
+};
 
 /// Returns the error responses that all operations share.
 pub(super) fn responses() -> Json {
@@ -124,7 +128,7 @@ fn rewrite_references(schema: &mut Json) {
 }
 
 /// Returns an example workflow document.
-pub(super) fn example_document() -> Json {
+pub(in crate::http) fn example_document() -> Json {
     json!({
         "format": "1.0", "name": "add",
         "nodes": { "sum": { "type": "Expression", "config": { "expression": "a + b" } } },
@@ -140,4 +144,32 @@ pub(super) fn time(description: &str) -> Json {
 /// Returns the schema of a non-negative integer.
 pub(super) fn count(description: &str) -> Json {
     json!({ "type": "integer", "minimum": 0, "description": description })
+}
+
+/// Describes the status 409 of a route that changes a workflow.
+pub(in crate::http) const ROLLED_OUT: &str = "A rollout owns the name (`workflow.rolled_out`).";
+
+/// Describes the path parameter `name`.
+pub(in crate::http) fn workflow_in_path(operation: Operation) -> Operation {
+    operation.parameter("path", "name", "The workflow's name.", reference("Name"))
+}
+
+/// Returns the schema of a field with the name of a workflow.
+pub(in crate::http) fn workflow_name(_: &mut SchemaGenerator) -> Schema {
+    Schema::try_from(reference("Name")).unwrap_or_default()
+}
+
+/// Returns the schema of a field with a workflow document in any dialect.
+pub(in crate::http) fn any_document(_: &mut SchemaGenerator) -> Schema {
+    Schema::try_from(reference("AnyDocument")).unwrap_or_default()
+}
+
+/// Returns the schema of a field with optional placement rules by node.
+pub(in crate::http) fn place_section(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({ "type": ["object", "null"], "additionalProperties": reference("DocumentPlaceRules") })
+}
+
+/// Returns the schema of a problem, to which a route may add members.
+pub(in crate::http) fn problem_schema() -> Json {
+    schemas()["Problem"].take()
 }

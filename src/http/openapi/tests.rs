@@ -2,14 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use axum::routing::MethodFilter;
 use serde_json::Value as Json;
 
-use super::{
-    super::{app::routes, caller::is_filtered_by_workflow},
-    document::document,
+use super::document::document;
+use crate::{
+    host::config::FailedRunStatus,
+    http::{
+        access::{Access, Visibility},
+        app::topics,
+        route::Topic,
+    },
 };
-use crate::host::config::FailedRunStatus;
 
 /// Returns every operation of the document, with its path and method.
 fn operations(document: &Json) -> impl Iterator<Item = (&str, &str, &Json)> {
@@ -34,19 +37,10 @@ fn document_has_exactly_the_routes_of_the_router() {
     let document = document(true, FailedRunStatus::ByKind);
     let documented: BTreeSet<String> =
         operations(&document).map(|(path, method, _)| format!("{path} {}", method.to_uppercase())).collect();
-    let method = |filter| match filter {
-        MethodFilter::GET => "GET",
-        MethodFilter::POST => "POST",
-        MethodFilter::PUT => "PUT",
-        MethodFilter::DELETE => "DELETE",
-        MethodFilter::PATCH => "PATCH",
-        other => panic!("{other:?} needs its name here"),
-    };
     // OpenAPI has no notation for a parameter that may contain slashes.
-    let served: BTreeSet<String> = routes()
-        .iter()
-        .chain(&crate::http::device::routes())
-        .map(|route| format!("{} {}", route.path.replace("{*", "{"), method(route.method)))
+    let served: BTreeSet<String> = topics(true)
+        .flat_map(Topic::all_routes)
+        .map(|route| format!("{} {}", route.path.replace("{*", "{"), route.method))
         .collect();
     assert_eq!(documented, served);
 }
@@ -125,7 +119,12 @@ fn security_guide_lists_every_route_with_its_scope() {
     for ((path, scope), methods) in rows {
         let listed = match scope {
             "none" | "manage" | "device key" => "",
-            _ if is_filtered_by_workflow(path) => "filtered",
+            _ if topics(true).flat_map(Topic::all_routes).any(|route| {
+                route.path == path && matches!(route.access, Access::Key(_, Visibility::ByWorkflow))
+            }) =>
+            {
+                "filtered"
+            }
             _ => "denied",
         };
         table += &format!("| `{path}` | {} | {scope} | {listed} |\n", methods.join(", "));

@@ -8,4 +8,4 @@
 mod files;
 mod serve;
 
-pub(super) use serve::{file, index};
+pub(super) use serve::routes;

@@ -8,7 +8,7 @@ use axum::{
 use kailash_core::Error;
 
 use super::files::{FILES, ON_DEMAND_FILES, StaticFile};
-use crate::http::problem::Problem;
+use crate::http::{problem::Problem, route::Route};
 
 /// Allows scripts, styles and connections only from this host, and images also from blobs. Scripts cannot turn text
 /// into markup (Trusted Types), and no other page may frame this one.
@@ -25,13 +25,15 @@ const SECURITY_HEADERS: [(HeaderName, HeaderValue); 6] = [
     (HeaderName::from_static("cross-origin-resource-policy"), HeaderValue::from_static("same-origin")),
 ];
 
-/// `GET /`: needs no key.
-pub(in crate::http) async fn index(headers: HeaderMap) -> Response {
+pub(in crate::http) fn routes() -> Vec<Route> {
+    vec![Route::get("/", index).open(), Route::get("/page/{file}", file).open()]
+}
+
+async fn index(headers: HeaderMap) -> Response {
     file_response(&FILES[0], &headers)
 }
 
-/// `GET /page/{file}`: needs no key.
-pub(in crate::http) async fn file(Path(name): Path<String>, headers: HeaderMap) -> Result<Response, Problem> {
+async fn file(Path(name): Path<String>, headers: HeaderMap) -> Result<Response, Problem> {
     let found = FILES[1..].iter().chain(&ON_DEMAND_FILES).find(|file| file.name == name);
     let file = found.ok_or_else(|| Error::missing("http.path", "the page has no such file"))?;
     Ok(file_response(file, &headers))

@@ -7,46 +7,47 @@ use axum::{
     extract::State,
     http::StatusCode,
     response::{IntoResponse, Response},
-    routing::MethodFilter,
 };
 use kailash_core::{Error, ErrorKind};
 use serde_json::{Value as Json, json};
 
 use super::{
-    app::{ApiRoute, route},
-    caller::{Caller, ManageAccess, ReadAccess},
+    access::Visibility::ByWorkflow,
+    caller::Caller,
     listing::listing_response,
     path::PathParams,
     problem::Problem,
+    route::{Route, Topic},
     run_response::json_response,
     state::App,
 };
 use crate::host::{
+    keys::Scope::{Manage, Read},
     placement::PlacedFlow,
     rollouts::{DocumentKind, RolloutStatus},
 };
 
-/// The kind and the name in a path.
-type RolloutPath = PathParams<(String, String)>;
+pub(super) const TOPIC: Topic = Topic {
+    name: "rollouts",
+    description: "Bringing versions to many hosts, and the hosts that get them.",
+    routes: &[routes, start::routes, fleet::routes],
+};
 
-pub(super) fn routes() -> [ApiRoute; 11] {
-    [
-        route(MethodFilter::GET, "/rollouts", list),
-        route(MethodFilter::POST, "/rollouts", start::start),
-        route(MethodFilter::GET, "/rollouts/{kind}/{name}", get),
-        route(MethodFilter::DELETE, "/rollouts/{kind}/{name}", remove),
-        route(MethodFilter::POST, "/rollouts/{kind}/{name}/pause", pause),
-        route(MethodFilter::POST, "/rollouts/{kind}/{name}/resume", resume),
-        route(MethodFilter::POST, "/rollouts/{kind}/{name}/undo", undo),
-        route(MethodFilter::GET, "/fleet", fleet::list),
-        route(MethodFilter::PUT, "/fleet/{host}/drain", fleet::drain),
-        route(MethodFilter::DELETE, "/fleet/{host}/drain", fleet::undrain),
-        route(MethodFilter::POST, "/fleet/rebalance", fleet::rebalance),
+fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/rollouts", list).access(Read, ByWorkflow),
+        Route::get("/rollouts/{kind}/{name}", get).access(Read, ByWorkflow),
+        Route::delete("/rollouts/{kind}/{name}", remove).access(Manage, ByWorkflow),
+        Route::post("/rollouts/{kind}/{name}/pause", pause).access(Manage, ByWorkflow),
+        Route::post("/rollouts/{kind}/{name}/resume", resume).access(Manage, ByWorkflow),
+        Route::post("/rollouts/{kind}/{name}/undo", undo).access(Manage, ByWorkflow),
     ]
 }
 
-/// `GET /rollouts`
-async fn list(ReadAccess { 0: caller }: ReadAccess, State(app): State<App>) -> Result<Response, Problem> {
+/// The kind and the name in a path.
+type RolloutPath = PathParams<(String, String)>;
+
+async fn list(caller: Caller, State(app): State<App>) -> Result<Response, Problem> {
     let host = &app.0.host;
     let (rollouts, placed) = tokio::join!(host.rollouts.list(), host.placement.flows());
     let visible = rollouts?.into_iter().filter(|status| can_see(&caller, &status.kind, &status.name));
@@ -57,9 +58,8 @@ async fn list(ReadAccess { 0: caller }: ReadAccess, State(app): State<App>) -> R
     listing_response(json!({ "rollouts": rollouts, "placed_flows": placed }), &unreadable)
 }
 
-/// `GET /rollouts/{kind}/{name}`
 async fn get(
-    ReadAccess { 0: caller }: ReadAccess,
+    caller: Caller,
     State(app): State<App>,
     PathParams((kind, name)): RolloutPath,
 ) -> Result<Response, Problem> {
@@ -71,37 +71,29 @@ async fn get(
     respond(app.0.host.rollouts.status(&kind, &name).await?, &caller)
 }
 
-/// `DELETE /rollouts/{kind}/{name}`
-async fn remove(
-    _: ManageAccess,
-    State(app): State<App>,
-    PathParams((kind, name)): RolloutPath,
-) -> Result<Response, Problem> {
+async fn remove(State(app): State<App>, PathParams((kind, name)): RolloutPath) -> Result<Response, Problem> {
     app.0.host.rollouts.remove(&kind, &name).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// `POST /rollouts/{kind}/{name}/pause`
 async fn pause(
-    ManageAccess { 0: caller }: ManageAccess,
+    caller: Caller,
     State(app): State<App>,
     PathParams((kind, name)): RolloutPath,
 ) -> Result<Response, Problem> {
     respond(app.0.host.rollouts.pause(&kind, &name).await?, &caller)
 }
 
-/// `POST /rollouts/{kind}/{name}/resume`
 async fn resume(
-    ManageAccess { 0: caller }: ManageAccess,
+    caller: Caller,
     State(app): State<App>,
     PathParams((kind, name)): RolloutPath,
 ) -> Result<Response, Problem> {
     respond(app.0.host.rollouts.resume(&kind, &name).await?, &caller)
 }
 
-/// `POST /rollouts/{kind}/{name}/undo`
 async fn undo(
-    ManageAccess { 0: caller }: ManageAccess,
+    caller: Caller,
     State(app): State<App>,
     PathParams((kind, name)): RolloutPath,
 ) -> Result<Response, Problem> {

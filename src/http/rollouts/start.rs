@@ -11,16 +11,21 @@ use serde::Deserialize;
 use super::redact;
 use crate::{
     host::{
+        keys::Scope::Manage,
         object_only,
         rollouts::{
             DocumentKind, DocumentVersions, HostSelector, RolloutOptions, RolloutRequest, SubjectVersion,
         },
     },
     http::{
-        body::RequestBody, caller::ManageAccess, flows::placement_conflict, problem::Problem,
-        run_response::json_response, state::App,
+        access::Visibility::ByWorkflow, body::RequestBody, caller::Caller, flows::placement_conflict,
+        problem::Problem, route::Route, run_response::json_response, state::App,
     },
 };
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![Route::post("/rollouts", start).access(Manage, ByWorkflow)]
+}
 
 /// The number of digits of its hash that name a version by default.
 const DEFAULT_VERSION_DIGITS: usize = 12;
@@ -39,11 +44,7 @@ struct StartRolloutRequest {
     options: RolloutOptions,
 }
 
-pub(super) async fn start(
-    ManageAccess { 0: caller }: ManageAccess,
-    State(app): State<App>,
-    content: RequestBody,
-) -> Result<Response, Problem> {
+async fn start(caller: Caller, State(app): State<App>, content: RequestBody) -> Result<Response, Problem> {
     let StartRolloutRequest { kind, name, version, document, parameters, selector, options } =
         content.json()?;
     let host = &app.0.host;
