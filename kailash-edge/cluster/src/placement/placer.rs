@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Explanation, HostVerdict, Rejection, ScorePart,
     pool::{DEFAULT_PRIORITY, Demand, GpuOutlook, PoolHost, ResourceCatalog, ResourcePool, Vacancy},
-    rules::{self, CAPACITY, HostView, LOAD},
+    rules::{self, CAPACITY, CandidateView, LOAD},
     scores::{CostRange, Scorer},
 };
 use crate::directory::{HostLoad, HostProfile};
@@ -194,7 +194,7 @@ impl<'a> Placer<'a> {
 
     fn passes(
         &self,
-        host: &HostView<'_>,
+        host: &CandidateView<'_>,
         request: &PlacementRequest,
         demand: &Demand,
         waived: &[&str],
@@ -213,18 +213,18 @@ impl<'a> Placer<'a> {
         self.pool.hosts_of(&request.workload).iter().map(vacate).collect()
     }
 
-    fn views<'v>(&'v self, vacated: &'v [VacatedHost]) -> impl Iterator<Item = HostView<'v>> {
+    fn views<'v>(&'v self, vacated: &'v [VacatedHost]) -> impl Iterator<Item = CandidateView<'v>> {
         (0..self.candidates.len()).map(move |index| self.view(index, vacated))
     }
 
     #[inline]
-    fn view<'v>(&'v self, index: usize, vacated: &'v [VacatedHost]) -> HostView<'v> {
+    fn view<'v>(&'v self, index: usize, vacated: &'v [VacatedHost]) -> CandidateView<'v> {
         let candidate = &self.candidates[index];
         let host = self.pool.host(index);
         let own = vacated.iter().find(|own| own.index == index);
         let (free, outlook) = own.map_or((&host.free, &host.outlook), |own| (&own.free, &own.outlook));
         let workloads = host.reservations.len() - usize::from(own.is_some());
-        HostView { index, candidate, free, outlook, workloads, runs_workload: own.is_some() }
+        CandidateView { index, candidate, free, outlook, workloads, runs_workload: own.is_some() }
     }
 }
 
@@ -239,7 +239,7 @@ fn best_first(left: (f64, &Text), right: (f64, &Text)) -> Ordering {
     right.0.total_cmp(&left.0).then_with(|| left.1.cmp(right.1))
 }
 
-fn verdict(scorer: &Scorer<'_>, host: &HostView<'_>) -> HostVerdict {
+fn verdict(scorer: &Scorer<'_>, host: &CandidateView<'_>) -> HostVerdict {
     let parts = scorer.criteria.iter().map(|(criterion, weight)| {
         let mut facts = Vec::new();
         let score =

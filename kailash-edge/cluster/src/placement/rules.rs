@@ -26,7 +26,7 @@ const BUSY_CPU: f64 = 0.8;
 pub(super) type RejectionSink<'a> = &'a mut dyn FnMut(&'static str, fmt::Arguments<'_>) -> ControlFlow<()>;
 
 /// A candidate as a request sees it: without the workload itself.
-pub(super) struct HostView<'a> {
+pub(super) struct CandidateView<'a> {
     /// Its position among the candidates.
     pub(super) index: usize,
     pub(super) candidate: &'a Candidate,
@@ -39,7 +39,7 @@ pub(super) struct HostView<'a> {
 
 /// Reports every hard rule that `host` breaks.
 pub(super) fn check(
-    host: &HostView<'_>,
+    host: &CandidateView<'_>,
     request: &PlacementRequest,
     demand: &Demand,
     pool: &ResourcePool,

@@ -13,7 +13,7 @@ use kailash_core::{
 use super::{
     Candidate, PlacementRequest,
     pool::{Demand, ResourcePool, UNIT},
-    rules::HostView,
+    rules::CandidateView,
 };
 
 const EARTH_RADIUS_KM: f64 = 6371.0;
@@ -118,7 +118,10 @@ impl Criterion {
         }
     }
 
-    fn fit<'v>(request: &PlacementRequest, mut eligible: impl Iterator<Item = HostView<'v>>) -> Option<Self> {
+    fn fit<'v>(
+        request: &PlacementRequest,
+        mut eligible: impl Iterator<Item = CandidateView<'v>>,
+    ) -> Option<Self> {
         match request.rules.policy.unwrap_or_default() {
             AllocationPolicy::FirstFit => Some(Self::FirstFit { first: eligible.next()?.index }),
             AllocationPolicy::RoundRobin => {
@@ -139,7 +142,7 @@ impl<'a> Scorer<'a> {
         pool: &'a ResourcePool,
         candidates: &[Candidate],
         costs: Option<CostRange>,
-        eligible: impl Iterator<Item = HostView<'a>>,
+        eligible: impl Iterator<Item = CandidateView<'a>>,
     ) -> Self {
         let rules = &request.rules;
         let slowest = |peer| candidates.iter().filter_map(|host| round_trip(host, peer)).fold(0.0, f64::max);
@@ -174,7 +177,7 @@ impl<'a> Scorer<'a> {
     }
 
     /// Returns the total score of `host`, from 0 to 1.
-    pub(super) fn total(&self, host: &HostView<'_>) -> f64 {
+    pub(super) fn total(&self, host: &CandidateView<'_>) -> f64 {
         let mut total = 0.0_f64;
         for (criterion, weight) in &self.criteria {
             total += weight * self.rate(criterion, host, &mut |_: fmt::Arguments<'_>| {});
@@ -186,7 +189,7 @@ impl<'a> Scorer<'a> {
     pub(super) fn rate(
         &self,
         criterion: &Criterion,
-        host: &HostView<'_>,
+        host: &CandidateView<'_>,
         reason: &mut impl ReasonSink,
     ) -> f64 {
         let profile = &host.candidate.profile;
@@ -246,7 +249,7 @@ impl<'a> Scorer<'a> {
         if rank == 0 { 1.0 } else { FALLBACK_SCORES.0 - (rank - 1) as f64 * preference_step(prefer) }
     }
 
-    fn latency(&self, host: &HostView<'_>, slowest: &[f64], reason: &mut impl ReasonSink) -> f64 {
+    fn latency(&self, host: &CandidateView<'_>, slowest: &[f64], reason: &mut impl ReasonSink) -> f64 {
         let mut sum = 0.0;
         for (peer, slowest) in self.request.peers.iter().zip(slowest) {
             let measured = round_trip(host.candidate, peer);
@@ -259,7 +262,7 @@ impl<'a> Scorer<'a> {
         falling(sum / slowest.len() as f64, HALF_ROUND_TRIP_MS)
     }
 
-    fn fragmentation(&self, host: &HostView<'_>, reason: &mut impl ReasonSink) -> f64 {
+    fn fragmentation(&self, host: &CandidateView<'_>, reason: &mut impl ReasonSink) -> f64 {
         /// As in the pool, the fuller host wins only if both strand about the same.
         const TIE_BREAK: f64 = 0.001;
         let stranded = self.pool.stranding(host.free, host.outlook, self.demand) / f64::from(UNIT);
@@ -273,7 +276,7 @@ impl<'a> Scorer<'a> {
 }
 
 /// Half of the score is the number of workloads, so that idle hosts fill evenly before measurements follow.
-fn load(host: &HostView<'_>, reason: &mut impl ReasonSink) -> f64 {
+fn load(host: &CandidateView<'_>, reason: &mut impl ReasonSink) -> f64 {
     let load = &host.candidate.load;
     let others = host.workloads as f64;
     reason(format_args!("other workloads: {}", host.workloads));
