@@ -19,7 +19,7 @@ use super::{
 use crate::http_client;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-const RUN_STARTED_LOG: &str = "a run began by the clock";
+pub(super) const RUN_STARTED_LOG: &str = "a run began by the clock";
 const RUN_SKIPPED_LOG: &str = "skipped a scheduled run";
 const QUICK_NODE: &str = r#"{ type: Expression, config: { expression: "1" } }"#;
 const WAITING_NODE: &str = "{ type: SignalWait, config: { signal_name: go } }";
@@ -43,7 +43,7 @@ pub(super) fn set_clock(clock: &Path, time: &str) {
 }
 
 /// The times of the log lines with `message`.
-fn logged_times(hosts: &[HostProcess], message: &str) -> Vec<Timestamp> {
+pub(super) fn logged_times(hosts: &[HostProcess], message: &str) -> Vec<Timestamp> {
     let logs: String = hosts.iter().map(HostProcess::log).collect();
     let lines = logs.lines().filter(|line| line.contains(message));
     lines.filter_map(|line| line.split_once(" at=")?.1.split(' ').next()?.parse().ok()).collect()

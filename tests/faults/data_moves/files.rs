@@ -16,7 +16,7 @@ type FolderContent = BTreeMap<PathBuf, Option<Vec<u8>>>;
 
 impl MoveScenario {
     /// Creates the data set `noise` on the first host.
-    fn write_noise(&self) -> FolderContent {
+    pub(super) fn write_noise(&self) -> FolderContent {
         let root = self.cluster.hosts[0].data.join("datasets/noise");
         let mut noise = vec![0; NOISE_BYTES as usize];
         blake3::Hasher::new().finalize_xof().fill(&mut noise);
@@ -36,7 +36,7 @@ impl MoveScenario {
             .collect()
     }
 
-    fn assert_only_on(&self, owner: usize, path: &str, expected: &FolderContent) {
+    pub(super) fn assert_only_on(&self, owner: usize, path: &str, expected: &FolderContent) {
         assert!(self.content(owner, path) == *expected, "host {owner} has the files");
         assert!(self.content(1 - owner, path).is_empty(), "the other host has none");
     }

@@ -1,6 +1,7 @@
 //! Migrations of data sets, models and runs between host processes, through the HTTP API.
 
 mod files;
+mod mixed_releases;
 mod runs;
 
 use std::time::Duration;
@@ -13,7 +14,7 @@ use crate::http_client;
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Three hosts. Requests go to the first one, unless they name another.
+/// A cluster. Requests go to its first host, unless they name another.
 struct MoveScenario {
     cluster: TestCluster,
     http: reqwest::Client,
@@ -21,7 +22,10 @@ struct MoveScenario {
 
 impl MoveScenario {
     async fn new(settings: &[&str]) -> Self {
-        let cluster = TestCluster::with(3, |_| Launcher::default(), settings).await;
+        Self::on(TestCluster::with(3, |_| Launcher::default(), settings).await).await
+    }
+
+    async fn on(cluster: TestCluster) -> Self {
         let scenario = Self { cluster, http: http_client::new() };
         scenario
             .wait_for("the directory", async || {
