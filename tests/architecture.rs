@@ -20,7 +20,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 12] = [
     ("kailash-sync", &["kailash-core"]),
     ("kailash-cluster", &["base2histogram", "kailash-core", "kailash-sync"]),
     ("kailash-insights", &["kailash-core"]),
-    ("kailash-edge", &["kailash-cluster", "kailash-insights"]),
+    ("kailash-edge", &["kailash-cluster", "kailash-functions", "kailash-insights"]),
     ("kailash-nodes", &["kailash-core", "kailash-edge", "kailash-functions"]),
     (
         "kailash",

@@ -21,6 +21,8 @@ pub mod format;
 pub mod id;
 pub mod import;
 #[doc(hidden)]
+pub mod json;
+#[doc(hidden)]
 pub mod locks;
 pub mod log;
 #[doc(hidden)]

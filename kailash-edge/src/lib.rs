@@ -22,3 +22,6 @@ pub mod monitor {
     pub use kailash_cluster::failure_detector;
     pub use kailash_insights::monitor::*;
 }
+
+#[doc(hidden)]
+pub mod call_samples;

@@ -52,7 +52,7 @@ pub mod wasm;
 pub use data::{AtomicFile, TemporaryFolder};
 pub use secret::SecretRef;
 
-use std::path::PathBuf;
+use std::{path::PathBuf, sync::LazyLock};
 
 use kailash_core::{Registry, Result, Services};
 #[cfg(feature = "edge")]
@@ -65,6 +65,18 @@ use kailash_edge::{
 
 #[doc(hidden)]
 pub use crate::deprecated::root::*;
+
+/// Returns a registry of all built-in node types.
+#[doc(hidden)]
+#[must_use]
+pub fn catalog() -> Registry {
+    static CATALOG: LazyLock<Registry> = LazyLock::new(|| {
+        let mut registry = Registry::new();
+        register_all(&mut registry).unwrap_or_else(|_| unreachable!("built-in names are distinct"));
+        registry
+    });
+    CATALOG.clone()
+}
 
 /// Registers every node type of the catalog, and declares the types that this build lacks.
 ///

@@ -1,20 +1,12 @@
 //! The catalog and the runtime that a program gets without any setup.
 
-use std::sync::LazyLock;
-
 use kailash_core::{Registry, Result};
 use kailash_runtime::LocalRuntime;
 
 /// Returns a registry of all built-in node types, to which a program can add its own.
 #[must_use]
 pub fn catalog() -> Registry {
-    static CATALOG: LazyLock<Registry> = LazyLock::new(|| {
-        let mut registry = Registry::new();
-        kailash_nodes::register_all(&mut registry)
-            .unwrap_or_else(|_| unreachable!("built-in names are distinct"));
-        registry
-    });
-    CATALOG.clone()
+    kailash_nodes::catalog()
 }
 
 /// Returns a local runtime with the services of the built-in node types. File paths are relative to the working

@@ -59,7 +59,7 @@ impl EdgeRuntime {
     /// # Errors
     /// An invalid config; an unusable data folder; code `log.locked` while another process uses it.
     pub async fn start(config: &EdgeConfig) -> Result<Self> {
-        Self::start_with(config.host_config()?, crate::catalog()).await
+        Self::start_with(config.host_config()?, kailash_nodes::catalog()).await
     }
 
     /// Like [`EdgeRuntime::start`], with any config of a host and the node types of `registry`. A missing section

@@ -7,6 +7,7 @@ use kailash_core::{
     exec::{Monotonic, Timestamp},
 };
 use kailash_edge::{
+    call_samples::function_sample,
     desired::{FleetRollout, HostReport, VersionRole},
     fleet,
 };
@@ -15,7 +16,6 @@ use serde::Serialize;
 use super::{
     EdgeCluster, EdgeFunction, RolloutOptions, RolloutState,
     member::{ClusterMember, selector_of, unknown_node},
-    sample::function_sample,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -15,8 +15,6 @@ mod member;
 mod mesh;
 #[cfg(feature = "edge")]
 mod node;
-#[cfg(feature = "edge")]
-pub(crate) mod sample;
 #[cfg(feature = "serve")]
 mod scheduler;
 #[cfg(feature = "edge")]

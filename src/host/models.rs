@@ -1,17 +1,13 @@
 //! Gives edge models the host's database, and runs the task that maintains their tables.
 
-use std::sync::Arc;
-
-use kailash_core::{Result, Services};
+use kailash_core::Services;
 use kailash_edge::data::DataService;
-use kailash_nodes::sql::Address;
+use kailash_nodes::{model::ModelService, sql::Address};
 
 use super::{
-    Host,
     config::Config,
     supervisor::{FailurePolicy, Supervisor},
 };
-use crate::model::{ModelService, ModelSource};
 
 /// The default database, in the data folder.
 const FILE: &str = "models.sqlite";
@@ -37,18 +33,6 @@ pub(super) fn spawn(models: &ModelService, config: &Config, supervisor: &mut Sup
             }
         }
     });
-}
-
-impl ModelSource for Host {
-    fn model_service(&self) -> Result<ModelService> {
-        Ok(self.models.clone())
-    }
-}
-
-impl ModelSource for Arc<Host> {
-    fn model_service(&self) -> Result<ModelService> {
-        Ok(self.models.clone())
-    }
 }
 
 #[cfg(test)]

@@ -20,6 +20,8 @@
 mod codec;
 mod filter;
 mod handle;
+#[cfg(feature = "serve")]
+mod host;
 
 pub use codec::{Comparable, FieldCodec, JsonField, ModelKey};
 pub use filter::{Field, Filter, Order};

@@ -11,6 +11,7 @@ mod audit;
 mod cluster;
 mod cron;
 mod data;
+mod deprecated;
 mod devices;
 mod discovery;
 mod distributed;
@@ -60,4 +61,4 @@ pub use sections::{
 pub use telemetry::{LogFormat, TelemetrySection};
 
 #[doc(hidden)]
-pub use crate::deprecated::host_config::*;
+pub use self::deprecated::*;

@@ -7,6 +7,7 @@
 //! ```
 
 mod changes;
+mod deprecated;
 mod launcher;
 mod peers;
 mod prepare;
@@ -53,7 +54,7 @@ use super::{
 };
 
 #[doc(hidden)]
-pub use crate::deprecated::host_flows::*;
+pub use self::deprecated::*;
 
 /// How long a flow may take to stop before its work in flight is cancelled.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);

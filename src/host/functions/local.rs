@@ -7,15 +7,12 @@ use std::{
 
 use async_trait::async_trait;
 use kailash_core::{Error, ErrorKind, Result, Retry, Text, Value, locks::MutexExt};
-use kailash_edge::desired::CallSample;
+use kailash_edge::{call_samples::function_sample, desired::CallSample};
 use kailash_functions::{CallStats, DeployedFunction, EdgeFunction, FunctionRuntime, errors};
 use serde::{Deserialize, Serialize};
 
 use super::{FunctionCall, deploy::FunctionPayload, loader::FunctionLoader};
-use crate::{
-    functions::sample::function_sample,
-    host::rollouts::{RolloutSubject, SubjectVersion},
-};
+use crate::host::rollouts::{RolloutSubject, SubjectVersion};
 
 /// What one host reports about a function that it serves.
 #[derive(Serialize, Deserialize)]

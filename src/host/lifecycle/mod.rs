@@ -1,6 +1,7 @@
 //! The [`Host`] type: its parts, and how it becomes ready and shuts down.
 
 mod assemble;
+mod deprecated;
 mod start;
 mod tasks;
 
@@ -66,7 +67,7 @@ pub struct Host {
     pub data: DataService,
     /// The edge models.
     #[cfg(feature = "sql")]
-    pub models: crate::model::ModelService,
+    pub models: kailash_nodes::model::ModelService,
     /// The artifacts.
     pub artifacts: Artifacts,
     /// The files of language and embedding models.

@@ -16,7 +16,7 @@ impl Host {
     /// # Errors
     /// As [`Host::with`].
     pub async fn start(config: Config) -> Result<Self> {
-        Self::start_with(config, crate::catalog()).await
+        Self::start_with(config, kailash_nodes::catalog()).await
     }
 
     /// Builds a host with the node types of `registry`, and the services that `config` describes.

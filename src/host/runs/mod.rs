@@ -53,6 +53,7 @@ mod cancel;
 mod cluster;
 mod commands;
 mod completion;
+mod deprecated;
 mod detached;
 mod drain;
 mod label;
@@ -119,7 +120,7 @@ use super::{
 };
 
 #[doc(hidden)]
-pub use crate::deprecated::host_runs::*;
+pub use self::deprecated::*;
 
 /// A handle to the runs of a host.
 #[derive(Clone)]

@@ -1,5 +1,6 @@
 //! The TLS certificate of a host, which is reloaded when its files change.
 
+mod deprecated;
 mod expiry;
 mod files;
 mod peers;

@@ -2,15 +2,12 @@
 
 use async_trait::async_trait;
 use kailash_core::{Error, ErrorKind, Result};
-use kailash_edge::desired::CallSample;
+use kailash_edge::{call_samples::call_sample, desired::CallSample};
 
 use super::document::DocumentVersions;
-use crate::{
-    functions::sample::call_sample,
-    host::{
-        rollouts::{RolloutSubject, SubjectVersion},
-        runs::{Runs, WeakRuns},
-    },
+use crate::host::{
+    rollouts::{RolloutSubject, SubjectVersion},
+    runs::{Runs, WeakRuns},
 };
 
 pub(super) struct WorkflowSubject {

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use kailash_edge::desired::CallSample;
+use kailash_cluster::desired::CallSample;
 use kailash_functions::{CallStats, FunctionRuntime};
 
 /// Returns the sample of the calls that have ended, and of those that have been `running` for these times.
-pub(crate) fn call_sample(mut stats: CallStats, running: &[Duration]) -> CallSample {
+#[must_use]
+pub fn call_sample(mut stats: CallStats, running: &[Duration]) -> CallSample {
     let calls = stats.calls;
     let errors = stats.errors;
     // A running call takes at least as long as it has taken so far.
@@ -16,7 +17,8 @@ pub(crate) fn call_sample(mut stats: CallStats, running: &[Duration]) -> CallSam
 }
 
 /// Returns the sample of the version of a function that `runtime` has now.
-pub(crate) fn function_sample(runtime: &FunctionRuntime, id: &str) -> CallSample {
+#[must_use]
+pub fn function_sample(runtime: &FunctionRuntime, id: &str) -> CallSample {
     let Some(deployed) = runtime.get(id) else { return CallSample::default() };
     // In this order, a call that ends meanwhile is counted twice instead of never.
     let running = deployed.running_times();
