@@ -1,4 +1,4 @@
-//! Builds the node policy from the `[nodes]` config section, and reports the access that it still allows.
+//! Reports the access that the node policy and the registered workflows still allow.
 
 use std::{fmt::Display, path::PathBuf};
 
@@ -14,18 +14,6 @@ use super::{
 /// The optional inputs, by node type, with which a caller reaches data or servers that the document does not name.
 const SELECTING_INPUTS: [(&str, &str); 4] =
     [("EdgeData", "action"), ("EdgeData", "collection"), ("Embedding", "model"), ("Embedding", "provider")];
-
-impl Config {
-    /// Returns the policy of the `[nodes]` section, for `ServiceOptions::policy`. Without the section, the policy
-    /// allows everything. Blocks.
-    ///
-    /// # Errors
-    /// As [`NodePolicy::new`].
-    pub fn node_policy(&self) -> Result<NodePolicy> {
-        let confined = |settings| NodePolicy::new(settings, Some(&self.host.data));
-        self.nodes.as_ref().map_or_else(|| Ok(NodePolicy::default()), confined)
-    }
-}
 
 /// Rejects services that would ignore the `[nodes]` section.
 pub(super) fn check_services(config: &Config, services: &Services) -> Result<()> {

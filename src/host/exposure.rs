@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use kailash_core::Result;
 
 pub use super::finding::Finding;
-use super::{Host, Tls, cluster_token, config::Config, confinement, keys::Keys, workflows::Workflows};
+use super::{Tls, cluster_token, config::Config, confinement, keys::Keys, workflows::Workflows};
 
 /// Returns the findings for a host with this config, warnings first. Blocks.
 ///
@@ -26,28 +26,6 @@ pub fn findings(config: &Config, keys: &Keys, tls: Option<&Tls>) -> Result<Vec<F
     }
     findings.sort_by_key(|finding| !finding.warning);
     Ok(findings)
-}
-
-impl Host {
-    /// Returns the current findings: quarantined runs, unusable files and workflow risks first, then the exposures of
-    /// the config. Blocks.
-    ///
-    /// # Errors
-    /// As [`findings`].
-    pub fn findings(&self) -> Result<Vec<Finding>> {
-        let quarantined = self.runs.quarantined().into_iter().map(|run| {
-            let message =
-                format!("run {run} is quarantined: it was running during several consecutive host crashes");
-            let hint = format!("`kailash runs resume {run}` or `kailash runs cancel {run}`");
-            Finding::warning("run.quarantined", message, hint)
-        });
-        Ok(quarantined
-            .chain(self.unusable.findings())
-            .chain(schedule_findings(&self.config, &self.workflows))
-            .chain(confinement::workflow_findings(&self.workflows))
-            .chain(findings(&self.config, &self.keys, self.identity.tls.as_ref())?)
-            .collect())
-    }
 }
 
 /// Returns a finding for each schedule whose workflow is not registered, for example because its document was skipped.

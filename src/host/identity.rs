@@ -9,7 +9,7 @@ use kailash_core::{Error, Result};
 
 use super::{
     Tls, check_cluster_token,
-    config::Config,
+    config::{Config, validate_id},
     keys::prepare_folder,
     unusable_files::{UnusableFiles, open_regular},
 };
@@ -60,18 +60,6 @@ pub(super) fn check(config: &Config) -> Result<()> {
         Some(id) => validate_id(id).map(drop).map_err(|error| error.at("identity.id")),
         None => load_id(&config.host.data.join(FILE)).map(drop),
     }
-}
-
-pub(super) fn validate_id(id: &str) -> Result<String> {
-    let is_allowed =
-        |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '_' | '.');
-    if id.is_empty() || id.len() > 64 || !id.chars().all(is_allowed) {
-        return Err(Error::invalid(
-            "host.id",
-            "a host id must consist of 1 to 64 letters, digits, `-`, `_` and `.`",
-        ));
-    }
-    Ok(id.to_owned())
 }
 
 /// Reads the id from the file. Returns `None` if the file does not exist.

@@ -6,7 +6,7 @@ use kailash_core::{Result, Services};
 use kailash_nodes::llm::LanguageModels;
 
 use super::{
-    Host, Metrics,
+    Metrics,
     config::{Config, LlmSection},
 };
 
@@ -24,13 +24,11 @@ pub(super) fn open(config: &Config, services: &Services, metrics: &Metrics) -> R
     Ok(models)
 }
 
-impl Host {
-    /// Frees the memory of the models that runs have used, when a device stops.
-    pub(crate) async fn unload_language_models(&self) {
-        match tokio::time::timeout(UNLOAD_TIMEOUT, self.language_models.unload()).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "cannot unload the language models"),
-            Err(_) => tracing::warn!("unloading the language models timed out"),
-        }
+/// Frees the memory of the models that runs have used.
+pub(super) async fn unload(models: &LanguageModels) {
+    match tokio::time::timeout(UNLOAD_TIMEOUT, models.unload()).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::warn!(%error, "cannot unload the language models"),
+        Err(_) => tracing::warn!("unloading the language models timed out"),
     }
 }

@@ -15,8 +15,6 @@ use kailash_edge::{
 use kailash_runtime::task;
 use tokio::sync::mpsc;
 
-use super::runs::RunOutcome;
-
 /// The capacity of the queue of uses. Further uses are dropped.
 const MAX_QUEUED_USES: usize = 4096;
 
@@ -64,25 +62,22 @@ impl RunUsageRecorder {
         }
     }
 
-    /// Records the duration of a run, if it has ended.
-    pub(super) fn record_end(&self, outcome: &RunOutcome) {
-        if !outcome.status.is_end() {
-            return;
-        }
-        let seconds = outcome.at.saturating_since(outcome.began).as_secs_f64();
+    /// Records the duration of a run that has ended.
+    pub(super) fn record_end(&self, workflow: &Text, version: u32, began: Timestamp, at: Timestamp) {
+        let seconds = at.saturating_since(began).as_secs_f64();
         // Inline documents can have any name, so only registered workflows get a tag.
-        let workflow = [("workflow", outcome.workflow.as_str())];
+        let tags = [("workflow", workflow.as_str())];
         let measurement = Measurement {
             edge_node: LOCAL,
             metric: "run_duration",
-            tags: if outcome.version > 0 { &workflow } else { &[] },
+            tags: if version > 0 { &tags } else { &[] },
             value: seconds,
             at: None,
         };
         if let Err(error) = self.monitoring.with(|monitor, now| monitor.record_metric(now, &measurement)) {
             tracing::debug!(%error, "cannot record the duration of a run");
         }
-        self.send_use(&outcome.workflow, outcome.version, outcome.began, Some(seconds));
+        self.send_use(workflow, version, began, Some(seconds));
     }
 }
 

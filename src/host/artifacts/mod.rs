@@ -1,7 +1,5 @@
 //! The artifacts of a host: the store in `artifacts/` of the data folder, and the signatures that uploads need.
 
-mod signature;
-
 use std::{sync::Arc, time::Duration};
 
 use kailash_core::{
@@ -12,9 +10,9 @@ use kailash_core::{
     },
 };
 use kailash_runtime::task;
-pub use signature::{SignaturePolicy, SignerKey, SigningKey};
 use tokio_util::sync::CancellationToken;
 
+pub use super::signatures::{SignaturePolicy, SignerKey, SigningKey};
 use super::{
     config::Config,
     supervisor::{FailurePolicy, Supervisor},

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kailash_core::{Error, Result, artifact::ArtifactLimits};
 use serde::{Deserialize, Serialize};
 
-use crate::host::artifacts::SignaturePolicy;
+use crate::host::signatures::SignaturePolicy;
 
 /// The limits and the signers of the files in `artifacts/` of the data folder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -25,6 +25,7 @@ mod llm;
 mod model_cache;
 mod models;
 mod monitor;
+mod nodes;
 mod placement;
 mod profile;
 mod renamed;
@@ -52,7 +53,7 @@ pub use model_cache::ModelCacheSection;
 pub use models::ModelsSection;
 pub use monitor::MonitorSection;
 pub use placement::PlacementSection;
-pub(in crate::host) use profile::check_foreign_profile;
+pub(in crate::host) use profile::{check_foreign_profile, validate_id};
 pub use schedules::ScheduleSection;
 pub use sections::{
     Config, FlowsSection, HostSection, HttpSection, IdentitySection, JournalSection, JournalStorage,

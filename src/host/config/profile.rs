@@ -7,7 +7,6 @@ use kailash_edge::directory::HostProfile;
 use serde::{Deserialize, Deserializer, de::Error as _};
 
 use super::{Endpoint, IdentitySection, StaticHostSection};
-use crate::host::identity::validate_id;
 
 /// Limits that keep a profile small, because every member of a cluster stores it.
 const MAX_ENTRIES: usize = 64;
@@ -82,6 +81,18 @@ pub(super) fn labels<'de, D: Deserializer<'de>>(
         other => Err(D::Error::custom(format!("label `{name}` must be a string, not {}", other.type_str()))),
     };
     BTreeMap::<String, toml::Value>::deserialize(deserializer)?.into_iter().map(read).collect()
+}
+
+pub(in crate::host) fn validate_id(id: &str) -> Result<String> {
+    let is_allowed =
+        |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '_' | '.');
+    if id.is_empty() || id.len() > 64 || !id.chars().all(is_allowed) {
+        return Err(Error::invalid(
+            "host.id",
+            "a host id must consist of 1 to 64 letters, digits, `-`, `_` and `.`",
+        ));
+    }
+    Ok(id.to_owned())
 }
 
 /// Checks the profile of another host, from the config or from an announcement.

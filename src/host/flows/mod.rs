@@ -50,7 +50,7 @@ pub(super) use self::{
 use super::{
     config::{Config, DistributedSection},
     unusable_files::UnusableFiles,
-    workflows::{Version, Workflows},
+    workflows::{DeployedVersion, Version, Workflows},
 };
 
 #[doc(hidden)]
@@ -193,9 +193,10 @@ impl Flows {
     }
 }
 
-/// Returns the version of workflow `name` that is deployed as a flow in the data folder, running or not. Blocks.
-pub(super) fn deployed_version(data: &Path, name: &str) -> Option<u32> {
-    FlowStore::new(data).load(name).ok().map(|deployment| deployment.version)
+/// Returns the lookup of the versions that are deployed in the data folder, running or not.
+pub(super) fn deployed_version(data: &Path) -> DeployedVersion {
+    let store = FlowStore::new(data);
+    Box::new(move |name| store.load(name).ok().map(|deployment| deployment.version))
 }
 
 /// Reports the flows in the data folder that cannot be read. Blocks.

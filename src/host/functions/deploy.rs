@@ -143,3 +143,22 @@ impl Functions {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::FunctionDeployment;
+
+    #[test]
+    fn array_is_refused_at_its_place_and_errors_inside_an_object_keep_theirs() {
+        let place_of = |member: &str, value| {
+            let body = json!({ "hash": "0".repeat(64), member: value });
+            serde_path_to_error::deserialize::<_, FunctionDeployment>(body).unwrap_err().path().to_string()
+        };
+        for member in ["spec", "selector", "rollout"] {
+            assert_eq!(place_of(member, json!([])), member);
+        }
+        assert_eq!(place_of("spec", json!({ "memory_mb": "much" })), "spec.memory_mb");
+    }
+}

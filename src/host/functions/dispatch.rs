@@ -6,10 +6,11 @@ use kailash_core::{
 };
 
 use super::{Functions, node};
-use crate::host::runs::{Request, SubmitError, Submitter, flatten_error};
+use crate::host::{
+    keys::FUNCTION_PREFIX,
+    runs::{Request, SubmitError, Submitter, flatten_error},
+};
 
-/// Precedes the function's name in the name of the workflow. No registered workflow can have such a name.
-pub(in crate::host) const WORKFLOW_PREFIX: &str = "function:";
 const NODE: &str = "call";
 
 impl Functions {
@@ -32,7 +33,7 @@ impl Functions {
     pub(crate) async fn run_request(&self, name: &str, input: Value) -> Result<Request> {
         self.record(name).await?;
         self.0.node_type.clone()?;
-        let mut builder = WorkflowBuilder::new(format!("{WORKFLOW_PREFIX}{name}"));
+        let mut builder = WorkflowBuilder::new(format!("{FUNCTION_PREFIX}{name}"));
         let mut config = Map::new();
         config.insert("function", name);
         builder.add_node(node::TYPE_NAME, NODE, config).output("output", format!("{NODE}.output"));
@@ -50,7 +51,7 @@ impl Functions {
     pub async fn retrieve_result(&self, run: RunId) -> Result<Value> {
         let runs = &self.0.runs;
         runs.discover(run).await?;
-        if !runs.summary(run)?.workflow.starts_with(WORKFLOW_PREFIX) {
+        if !runs.summary(run)?.workflow.starts_with(FUNCTION_PREFIX) {
             return Err(Error::missing(
                 "run.unknown",
                 format!("the run {run} is not the call of a function"),

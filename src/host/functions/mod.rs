@@ -24,7 +24,6 @@ use tokio::sync::SetOnce;
 
 #[cfg(feature = "cli")]
 pub(crate) use self::deploy::check_name;
-pub(super) use self::dispatch::WORKFLOW_PREFIX;
 use self::{artifact_repair::ArtifactChecks, loader::FunctionLoader, local::LocalFunctions};
 pub use self::{
     deploy::{FunctionDeployment, FunctionLanguage},

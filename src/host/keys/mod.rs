@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 
 pub(super) use self::loopback::prepare_folder;
 pub(crate) use self::rate::KeyRates;
+pub(super) use self::restrictions::FUNCTION_PREFIX;
 pub use self::{
     restrictions::Restrictions,
     scope::{Scope, Scopes},

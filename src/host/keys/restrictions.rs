@@ -6,7 +6,9 @@ use kailash_core::{Error, Result, exec::Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{Scope, Scopes};
-use crate::host::functions::WORKFLOW_PREFIX;
+
+/// Precedes a function's name in the name of the workflow that calls it. No registered workflow can have such a name.
+pub(in crate::host) const FUNCTION_PREFIX: &str = "function:";
 
 /// The restrictions of a key; none by default.
 // A restriction of a later release must not be ignored.
@@ -36,7 +38,7 @@ impl Restrictions {
     pub fn allow_workflow(&self, name: &str) -> bool {
         let matches = |pattern: &String| match pattern.strip_suffix('*') {
             // The call of a function belongs to no workflow, although `f*` is a prefix of the name of its run.
-            Some(prefix) => name.starts_with(prefix) && !name.starts_with(WORKFLOW_PREFIX),
+            Some(prefix) => name.starts_with(prefix) && !name.starts_with(FUNCTION_PREFIX),
             None => name == pattern,
         };
         self.workflows.as_ref().is_none_or(|patterns| patterns.iter().any(matches))

@@ -21,7 +21,7 @@ use crate::host::{
     confinement, data,
     device::{AlertForwarder, Device, DeviceParts, ResultRecorder},
     directory, exposure, files,
-    flows::Flows,
+    flows::{self, Flows},
     functions::FunctionsSetup,
     keys::KeyRates,
     metrics::MachineMetrics,
@@ -73,7 +73,8 @@ impl Host {
         let profile = directory::profile(&config, &identity.id, &registry);
         let data_links = DataLinks::of(&cluster);
         let data = data::open(&config, profile.clone(), &services, &cluster, data_links.clone()).await?;
-        let workflows = Workflows::open(registry, &config, &unusable);
+        let workflows =
+            Workflows::open(registry, &config, flows::deployed_version(&config.host.data), &unusable);
         exposure::schedule_findings(&config, &workflows).iter().for_each(exposure::Finding::log);
         confinement::workflow_findings(&workflows).iter().for_each(exposure::Finding::log);
         let bus = Bus::default();

@@ -2,6 +2,7 @@
 
 mod assemble;
 mod deprecated;
+mod findings;
 mod start;
 mod tasks;
 
@@ -133,6 +134,12 @@ impl Host {
             self.flows.shutdown(drain_timeout),
             self.placement.drain(drain_timeout)
         );
+    }
+
+    /// Frees the memory of the models that runs have used, when a device stops.
+    #[cfg(feature = "http")]
+    pub(crate) async fn unload_language_models(&self) {
+        super::language_models::unload(&self.language_models).await;
     }
 
     /// Waits until an essential task of the host has failed.

@@ -5,7 +5,7 @@ use kailash_edge::orchestration::{Failure, PartId, Workload};
 use serde::{Deserialize, Serialize};
 
 use super::{files::FilesRequest, runs::RunMoveRequest};
-use crate::host::rollouts::ReportRequest;
+use crate::host::rollout_reports::ReportRequest;
 
 /// The first message on a stream. The reply is a `Result<T, Failure>`, after which some streams stay open.
 #[derive(Debug, Serialize, Deserialize)]

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::host::{
     directory::LoadProbe,
-    rollouts::{ReportReply, ReportRequest},
+    rollout_reports::{ReportReply, ReportRequest},
 };
 
 /// For how long a stream is reused after a reply. The other host keeps it open for twice as long.

@@ -10,9 +10,9 @@ use kailash_edge::desired::{RolloutState, is_stale_write};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    FleetMember, RolloutService,
+    FleetMember, RolloutService, SubjectKey,
     fleet::{hosts_at_completion, hosts_to_follow},
-    records::{RolloutRecord, RolloutView, SubjectKey},
+    records::{RolloutRecord, RolloutView},
     status::return_failure,
 };
 

@@ -22,8 +22,8 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::{
-    ReportReply, ReportRequest, RolloutService, Rollouts,
-    records::{DRAIN, RolloutRecord, RolloutView, SelectedVersion, SubjectKey},
+    ReportReply, ReportRequest, RolloutService, Rollouts, SubjectKey,
+    records::{DRAIN, RolloutRecord, RolloutView, SelectedVersion},
 };
 
 use crate::host::placement::RolloutLinks;

@@ -16,9 +16,8 @@ use tokio::{
 };
 
 use super::{
-    RolloutService, SubjectVersion,
-    records::{RolloutView, SelectedVersion, SubjectKey},
-    status::MemberReport,
+    MemberReport, RolloutService, SubjectKey, SubjectVersion,
+    records::{RolloutView, SelectedVersion},
     store::unavailable,
     task_failed,
 };

@@ -38,7 +38,6 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 pub(super) use self::overview::SubjectOverview;
-pub(super) use self::status::{ReportReply, ReportRequest};
 pub(crate) use self::subject::RolloutSubject;
 pub(crate) use self::subjects::{DocumentKind, DocumentVersions};
 pub use self::{
@@ -47,12 +46,13 @@ pub use self::{
     status::{RolloutHostStatus, RolloutStatus},
     subject::SubjectVersion,
 };
-use self::{fleet::StatusChanges, member::MemberState, records::SubjectKey, store::RolloutStore};
+use self::{fleet::StatusChanges, member::MemberState, store::RolloutStore};
 use super::{
     clock::HostClock,
     config::Config,
     directory::LoadProbe,
     placement::{Placement, RolloutLinks, RolloutReporter},
+    rollout_reports::{MemberReport, ReportReply, ReportRequest, SubjectKey},
     supervisor::{FailurePolicy, Supervisor},
     unusable_files::UnusableFiles,
 };

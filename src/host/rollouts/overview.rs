@@ -3,10 +3,7 @@
 use kailash_core::{Result, Text};
 use kailash_edge::desired::{RolloutState, VersionRole};
 
-use super::{
-    Rollouts, SubjectVersion,
-    records::{RolloutRecord, SubjectKey},
-};
+use super::{Rollouts, SubjectKey, SubjectVersion, records::RolloutRecord};
 
 /// The versions of a subject, with their payloads.
 pub(in crate::host) struct SubjectOverview {

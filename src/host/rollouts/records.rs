@@ -4,18 +4,17 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt,
     sync::Arc,
 };
 
 use kailash_core::{Result, Text, exec::Timestamp, from_value, to_ordered_value};
 use kailash_edge::{
-    desired::{DesiredRecord, DesiredState, FleetRollout, RecordKey, Revised},
+    desired::{DesiredRecord, DesiredState, FleetRollout, Revised},
     fleet::{FunctionMove, HostSelector},
 };
 use serde::{Deserialize, Serialize};
 
-use super::SubjectVersion;
+use super::{SubjectKey, SubjectVersion};
 
 /// A [`RolloutRecord`], named `KIND/NAME`.
 pub(super) const ROLLOUT: &str = "rollout";
@@ -30,33 +29,6 @@ pub(super) const REMOVED: &str = "rollout-removed";
 pub(super) const INSTALLED: &str = "rollout-installed";
 /// Marks that a cluster has received the records of this host. Only the local store has it.
 pub(super) const ADOPTED: &str = "rollout-adopted";
-
-/// Identifies what is rolled out.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct SubjectKey {
-    pub(super) kind: Text,
-    pub(super) name: Text,
-}
-
-impl SubjectKey {
-    pub(super) fn new(kind: &str, name: &str) -> Self {
-        Self { kind: kind.into(), name: name.into() }
-    }
-
-    pub(super) fn of(record: &RecordKey) -> Option<Self> {
-        record.name.split_once('/').map(|(kind, name)| Self::new(kind, name))
-    }
-
-    pub(super) fn record_key(&self, record_kind: &str) -> RecordKey {
-        RecordKey::new(record_kind, self.to_string())
-    }
-}
-
-impl fmt::Display for SubjectKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.kind, self.name)
-    }
-}
 
 /// A version with its selector, so that a rollback restores both.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -145,7 +117,10 @@ impl RolloutView {
 #[cfg(test)]
 mod tests {
     use kailash_core::{Value, value};
-    use kailash_edge::{desired::RolloutOptions, orchestration::ClusterView};
+    use kailash_edge::{
+        desired::{RecordKey, RolloutOptions},
+        orchestration::ClusterView,
+    };
 
     use super::*;
 

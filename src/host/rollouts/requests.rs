@@ -8,9 +8,9 @@ use kailash_edge::{
 };
 
 use super::{
-    FleetMember, RolloutStatus, Rollouts, SubjectVersion,
+    FleetMember, RolloutStatus, Rollouts, SubjectKey, SubjectVersion,
     fleet::unknown_host,
-    records::{RolloutRecord, RolloutView, SelectedVersion, SubjectKey},
+    records::{RolloutRecord, RolloutView, SelectedVersion},
 };
 
 /// A record has at most 1 MiB, and holds two versions.

@@ -1,4 +1,4 @@
-//! The reports that hosts send each other, and the status of a rollout that is built from them.
+//! Collects the reports of the hosts, and builds the status of a rollout from them.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -6,7 +6,6 @@ use futures_util::future::join_all;
 use kailash_core::{ErrorKind, Result, Text};
 use kailash_edge::{
     desired::{DeploymentStrategy, FleetRollout, HostReport, RolloutOptions, RolloutState, VersionRole},
-    directory::HostLoad,
     fleet::HostSelector,
     monitor::LOCAL,
 };
@@ -15,8 +14,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::{
-    RolloutService,
-    records::{RolloutView, SelectedVersion, SubjectKey},
+    MemberReport, ReportReply, ReportRequest, RolloutService, SubjectKey,
+    records::{RolloutView, SelectedVersion},
     store::unavailable,
 };
 
@@ -80,40 +79,6 @@ pub struct RolloutHostStatus {
     pub p95_ms: Option<f64>,
     /// Why it is not ready, if that is known.
     pub error: Option<Text>,
-}
-
-/// Asks a host for its reports. Field names are on the wire.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(in crate::host) struct ReportRequest {
-    pub(super) keys: Vec<SubjectKey>,
-    pub(super) with_load: bool,
-}
-
-/// The answer to a [`ReportRequest`].
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(in crate::host) struct ReportReply {
-    /// A report for each key of the request, or `None` for a rollout that the host does not know yet.
-    pub(super) reports: Vec<Option<MemberReport>>,
-    pub(super) load: HostLoad,
-    pub(super) max_functions: Option<usize>,
-    /// The health of the machine according to its monitor.
-    pub(super) monitor: Option<Text>,
-}
-
-/// What a host has done for one rollout, with the names of its versions.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(super) struct MemberReport {
-    pub(super) progress: HostReport,
-    pub(super) serving: Option<Text>,
-    pub(super) staged: Option<Text>,
-    pub(super) error: Option<Text>,
-    /// Why it cannot return to what it served before the rollout, if a retry will not help.
-    pub(super) return_failure: Option<Text>,
-    /// Whether it serves something under the name that no rollout has brought.
-    pub(super) serves_own_version: bool,
 }
 
 /// The reports for one rollout, by host.

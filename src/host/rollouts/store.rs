@@ -24,8 +24,8 @@ use tokio::{
 };
 
 use super::{
-    DocumentKind, SubjectVersion,
-    records::{ADOPTED, DRAIN, INSTALLED, REMOVED, ROLLOUT, RolloutRecord, RolloutView, SubjectKey},
+    DocumentKind, SubjectKey, SubjectVersion,
+    records::{ADOPTED, DRAIN, INSTALLED, REMOVED, ROLLOUT, RolloutRecord, RolloutView},
     task_failed,
 };
 use crate::host::{clock::HostClock, folder_lock::when_unlocked};

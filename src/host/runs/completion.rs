@@ -120,9 +120,9 @@ impl RunExecutor {
             }
             let stop = executor.record_outcome(run, version, parts, control.ended(), keeps_journal);
             let outcome = Arc::clone(&stop.outcome);
-            executor.workflows.record_run(&outcome);
-            if !resumed {
-                executor.usage.record_end(&outcome);
+            outcome.count_for_rollout(&executor.workflows);
+            if !resumed && outcome.status.is_end() {
+                executor.usage.record_end(&outcome.workflow, outcome.version, outcome.began, outcome.at);
             }
             // There may be no receiver.
             sender.send_replace(Some(stop));

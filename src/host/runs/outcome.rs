@@ -3,6 +3,8 @@
 use kailash_core::{Error, RunId, RunStatus, Text, exec::Timestamp};
 use kailash_runtime::{NodeError, Results, ResumeCondition, RunError};
 
+use crate::host::workflows::Workflows;
+
 /// The outcome of a run that ended or was suspended.
 #[derive(Clone, Debug)]
 pub struct RunOutcome {
@@ -26,6 +28,25 @@ pub struct RunOutcome {
     pub errors: Vec<NodeError>,
     /// The resume condition, if the run was suspended.
     pub wait: Option<ResumeCondition>,
+}
+
+impl RunOutcome {
+    /// Counts a run that completed or failed for the gates of a rollout. Its duration includes suspensions, because
+    /// callers wait for those too. A rejected input says nothing about the version.
+    pub(super) fn count_for_rollout(&self, workflows: &Workflows) {
+        if matches!(self.status, RunStatus::Completed | RunStatus::Failed)
+            && !self.error.as_ref().is_some_and(is_rejected_input)
+        {
+            let duration = self.at.saturating_since(self.began);
+            workflows.record_run(&self.workflow, self.version, duration, self.status == RunStatus::Completed);
+        }
+    }
+}
+
+/// A pipeline has one code for both of its schemas, and only a mismatch of the input is the caller's fault.
+fn is_rejected_input(error: &Error) -> bool {
+    error.code() == "input.rejected"
+        || error.code() == "pipeline.mismatch" && error.message().contains("`input_schema`")
 }
 
 /// The parts of an outcome.

@@ -7,7 +7,6 @@ mod store;
 
 use std::{
     collections::{BTreeMap, HashMap},
-    path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard},
 };
 
@@ -25,7 +24,7 @@ use self::{
     rollout::{ObservedRuns, rollout_kind},
     store::WorkflowStore,
 };
-use super::{config::Config, flows, unusable_files::UnusableFiles};
+use super::{config::Config, unusable_files::UnusableFiles};
 
 /// The maximum numbers of workflows and of versions per workflow. A new version evicts the oldest.
 const MAX_WORKFLOWS: usize = 10_000;
@@ -42,6 +41,9 @@ pub struct Version {
     pub registered: Timestamp,
 }
 
+/// Returns the version of a workflow that is deployed as a flow, and so must not be evicted. Blocks.
+pub(super) type DeployedVersion = Box<dyn Fn(&str) -> Option<u32> + Send + Sync>;
+
 /// A handle to the workflows of a host.
 #[derive(Clone)]
 pub struct Workflows(Arc<SyncBox<Inner>>);
@@ -49,8 +51,7 @@ pub struct Workflows(Arc<SyncBox<Inner>>);
 struct Inner {
     registry: Registry,
     store: WorkflowStore,
-    /// The data folder of the host.
-    data: PathBuf,
+    deployed_version: DeployedVersion,
     /// Versions by name, the oldest first; never empty.
     names: RwLock<BTreeMap<Text, Vec<Version>>>,
     /// The highest version of each name since startup, so that no number is reused.
@@ -62,18 +63,22 @@ struct Inner {
 
 impl Workflows {
     /// Loads the stored workflows, then registers those in `workflows.folder`. Skips unusable files. Blocks.
-    pub(super) fn open(registry: Registry, config: &Config, unusable: &UnusableFiles) -> Self {
+    pub(super) fn open(
+        registry: Registry,
+        config: &Config,
+        deployed_version: DeployedVersion,
+        unusable: &UnusableFiles,
+    ) -> Self {
         let store = store_of(config);
         store.create(unusable);
         let names = RwLock::new(stored_versions(&store, &registry, unusable));
-        let data = config.host.data.clone();
         let highest = Mutex::default();
         let registering = Arc::default();
         let observed = ObservedRuns::default();
         let this = Self(Arc::new(SyncBox::new(Inner {
             registry,
             store,
-            data,
+            deployed_version,
             names,
             highest,
             registering,
@@ -188,7 +193,7 @@ impl Workflows {
         if versions.len() <= MAX_VERSIONS {
             return;
         }
-        let deployed = flows::deployed_version(&self.0.data, name);
+        let deployed = (self.0.deployed_version)(name);
         // A rollout deletes only its own versions, because it may return to the others.
         let is_owned = self.owner(name).is_some();
         let older = versions[..versions.len() - 1].iter();

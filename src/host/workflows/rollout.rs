@@ -3,16 +3,14 @@
 //! Such a version has a mark in its `metadata`, so the one write that switches the version also stores its owner. While
 //! the newest version has a mark, the rollout owns the name. Deleting the marked versions uncovers the earlier ones.
 
-use std::{collections::HashMap, sync::Mutex};
+use std::{collections::HashMap, sync::Mutex, time::Duration};
 
 use kailash_core::{
-    Error, ErrorKind, Result, Retry, RunStatus, Text, Value, Workflow, locks::MutexExt, value,
-    workflow::Document,
+    Error, ErrorKind, Result, Retry, Text, Value, Workflow, locks::MutexExt, value, workflow::Document,
 };
 use kailash_functions::CallStats;
 
 use super::{Version, Workflows};
-use crate::host::runs::RunOutcome;
 
 const MARK: &str = "kailash_rollout";
 
@@ -37,12 +35,6 @@ fn mark_of(document: &Document) -> Option<&Value> {
 /// Returns the kind of the rollout that registered `workflow`, if one did.
 pub(super) fn rollout_kind(workflow: &Workflow) -> Option<&str> {
     mark_of(workflow.document())?.get("kind")?.as_str()
-}
-
-/// A pipeline has one code for both of its schemas, and only a mismatch of the input is the caller's fault.
-fn is_rejected_input(error: &Error) -> bool {
-    error.code() == "input.rejected"
-        || error.code() == "pipeline.mismatch" && error.message().contains("`input_schema`")
 }
 
 impl Workflows {
@@ -122,15 +114,18 @@ impl Workflows {
         self.0.observed.0.locked().get(name).cloned()
     }
 
-    /// Counts a run that completed or failed, if its version is observed. Its duration includes suspensions, because
-    /// callers wait for those too. A rejected input says nothing about the version.
-    pub(in crate::host) fn record_run(&self, outcome: &RunOutcome) {
-        if let Some((number, stats)) = self.0.observed.0.locked().get_mut(&outcome.workflow)
-            && *number == outcome.version
-            && matches!(outcome.status, RunStatus::Completed | RunStatus::Failed)
-            && !outcome.error.as_ref().is_some_and(is_rejected_input)
+    /// Counts a run of `version` of `name`, if that version is observed.
+    pub(in crate::host) fn record_run(
+        &self,
+        name: &str,
+        version: u32,
+        duration: Duration,
+        has_completed: bool,
+    ) {
+        if let Some((observed, stats)) = self.0.observed.0.locked().get_mut(name)
+            && *observed == version
         {
-            stats.record(outcome.at.saturating_since(outcome.began), outcome.status == RunStatus::Completed);
+            stats.record(duration, has_completed);
         }
     }
 }
