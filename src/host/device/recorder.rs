@@ -1,6 +1,6 @@
 //! Ends the run of a pipeline with one record in the result log.
 
-use std::{collections::HashSet, path::Path, sync::Arc};
+use std::{collections::HashSet, sync::Arc};
 
 use async_trait::async_trait;
 use kailash_core::{
@@ -14,9 +14,9 @@ use kailash_runtime::{EndRecorder, Results, RunEnd, RunEnding, task};
 
 use super::{DeliveryState, FOLDER, StoredResult, result_key::ResultKey, result_log::ResultLog};
 use crate::host::{
-    config::EdgeSection,
+    config::{Config, JournalStorage},
     private_folder,
-    runs::RunSummary,
+    runs::{ResultStore, RunStorage, RunSummary},
     unusable_files::UnusableFiles,
     uplink::{DeviceRecord, MAX_RECORD_BYTES, RecordContent, ResultError, RunResult},
 };
@@ -51,97 +51,25 @@ pub(in crate::host) struct ResultRecorder {
 }
 
 impl ResultRecorder {
-    /// Opens the result log of the device whose data folder is `data`. Blocks.
-    pub(in crate::host) fn open(
-        data: &Path,
-        section: &EdgeSection,
+    /// Opens the result log of a host with `[edge]`, and makes the runs in `storage` end there. Blocks.
+    pub(in crate::host) fn attach(
+        storage: Option<&mut RunStorage>,
+        config: &Config,
         unusable: &UnusableFiles,
-    ) -> Result<Self> {
+    ) -> Result<Option<Arc<Self>>> {
+        let storage = storage.filter(|_| config.journal.place != JournalStorage::Cluster);
+        let Some((storage, section)) = storage.zip(config.edge.as_ref()) else { return Ok(None) };
+        let data = &config.host.data;
         let results = section.result_store_dir.clone().unwrap_or_else(|| data.join("results"));
         [&data.join(FOLDER), &results].into_iter().try_for_each(|folder| private_folder(folder))?;
-        Ok(Self {
-            log: Arc::new(ResultLog::open(&results, section, data.join(FOLDER), unusable)?),
-            key: None,
-        })
-    }
-
-    /// Returns a recorder that stores the idempotency key of a run with its result.
-    pub(in crate::host) fn for_run(&self, summary: Option<&RunSummary>) -> Self {
-        Self { log: Arc::clone(&self.log), key: summary.and_then(ResultKey::of) }
+        let log = Arc::new(ResultLog::open(&results, section, data.join(FOLDER), unusable)?);
+        let recorder = Arc::new(Self { log, key: None });
+        storage.recorder = Some(Arc::clone(&recorder) as _);
+        Ok(Some(recorder))
     }
 
     pub(super) fn log(&self) -> &Arc<ResultLog> {
         &self.log
-    }
-
-    /// Returns whether the runs of `document` end in the result log.
-    pub(in crate::host) fn records(document: &Document) -> bool {
-        marked_version(document).is_some()
-    }
-
-    /// Fails if the outbox is full and its policy rejects new runs.
-    pub(in crate::host) fn check_room(&self) -> Result<()> {
-        self.log.check_room()
-    }
-
-    /// Returns whether results wait for free disk space.
-    pub(in crate::host) fn is_blocked(&self) -> bool {
-        self.log.is_disk_full()
-    }
-
-    /// Returns those of `runs` whose results the log has. Blocks while it reads the whole log.
-    pub(in crate::host) fn ended_among(&self, runs: &HashSet<RunId>) -> Result<HashSet<RunId>> {
-        let mut ended = HashSet::new();
-        if !runs.is_empty() {
-            self.log.scan_ids(0, u64::MAX, |_, id| ended.extend(runs.get(&id).copied()))?;
-        }
-        Ok(ended)
-    }
-
-    /// Calls `visit` with each run that has an idempotency key, among the last `records` of the log. Blocks.
-    pub(in crate::host) fn scan_keyed_runs(
-        &self,
-        records: usize,
-        mut visit: impl FnMut(RunId, RunSummary),
-    ) -> Result<()> {
-        self.log.scan(self.log.next().saturating_sub(records as u64), u64::MAX, |_, encoded| {
-            if let Some(ResultKey { key, version }) = ResultKey::read(encoded)
-                && let Some(result) = decode_result(encoded)
-            {
-                let summary = RunSummary {
-                    workflow: result.pipeline_name,
-                    version,
-                    priority: Priority::default(),
-                    status: result.status,
-                    began: result.started_at,
-                    ended: Some(result.completed_at),
-                    until: None,
-                    key: Some(key),
-                };
-                visit(result.run_id, summary);
-            }
-            Ok(())
-        })
-    }
-
-    /// Returns the error in the result of `run`, if the log still has it. A result does not keep the error's kind.
-    pub(in crate::host) async fn error_of(&self, run: RunId) -> Option<Error> {
-        let log = Arc::clone(&self.log);
-        let read = move || decode_result(&log.read(log.find(run).ok()??).ok()??.encoded)?.error;
-        let ResultError { code, message, .. } = task::spawn_blocking(read).await.ok()??;
-        Some(Error::new(ErrorKind::Internal, code.to_string(), message))
-    }
-
-    /// Stores the result of a run that has ended without being resumed.
-    pub(in crate::host) async fn record_without_outputs(
-        &self,
-        run: RunId,
-        document: &Document,
-        began: Timestamp,
-        end: &RunEnd,
-    ) -> Result<()> {
-        let result = result_without_output(document, end.status, (began, end.at), end.error.as_ref());
-        self.append(run, end.at, result).await
     }
 
     async fn append(&self, id: RunId, at: Timestamp, mut result: RunResult) -> Result<()> {
@@ -169,6 +97,72 @@ impl ResultRecorder {
         result.output = Value::Null;
         result.error = Some(ResultError { code: "result.size".into(), message, stage: None });
         self.log.append(&encode(result)?, false).await
+    }
+}
+
+#[async_trait]
+impl ResultStore for ResultRecorder {
+    fn for_run(&self, summary: Option<&RunSummary>) -> Arc<dyn EndRecorder> {
+        Arc::new(Self { log: Arc::clone(&self.log), key: summary.and_then(ResultKey::of) })
+    }
+
+    fn records(&self, document: &Document) -> bool {
+        marked_version(document).is_some()
+    }
+
+    fn check_room(&self) -> Result<()> {
+        self.log.check_room()
+    }
+
+    fn is_blocked(&self) -> bool {
+        self.log.is_disk_full()
+    }
+
+    fn ended_among(&self, runs: &HashSet<RunId>) -> Result<HashSet<RunId>> {
+        let mut ended = HashSet::new();
+        if !runs.is_empty() {
+            self.log.scan_ids(0, u64::MAX, |_, id| ended.extend(runs.get(&id).copied()))?;
+        }
+        Ok(ended)
+    }
+
+    fn scan_keyed_runs(&self, records: usize, visit: &mut dyn FnMut(RunId, RunSummary)) -> Result<()> {
+        self.log.scan(self.log.next().saturating_sub(records as u64), u64::MAX, |_, encoded| {
+            if let Some(ResultKey { key, version }) = ResultKey::read(encoded)
+                && let Some(result) = decode_result(encoded)
+            {
+                let summary = RunSummary {
+                    workflow: result.pipeline_name,
+                    version,
+                    priority: Priority::default(),
+                    status: result.status,
+                    began: result.started_at,
+                    ended: Some(result.completed_at),
+                    until: None,
+                    key: Some(key),
+                };
+                visit(result.run_id, summary);
+            }
+            Ok(())
+        })
+    }
+
+    async fn error_of(&self, run: RunId) -> Option<Error> {
+        let log = Arc::clone(&self.log);
+        let read = move || decode_result(&log.read(log.find(run).ok()??).ok()??.encoded)?.error;
+        let ResultError { code, message, .. } = task::spawn_blocking(read).await.ok()??;
+        Some(Error::new(ErrorKind::Internal, code.to_string(), message))
+    }
+
+    async fn record_without_outputs(
+        &self,
+        run: RunId,
+        document: &Document,
+        began: Timestamp,
+        end: &RunEnd,
+    ) -> Result<()> {
+        let result = result_without_output(document, end.status, (began, end.at), end.error.as_ref());
+        self.append(run, end.at, result).await
     }
 }
 

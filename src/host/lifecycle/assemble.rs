@@ -68,7 +68,8 @@ impl Host {
         let warming = services.get::<Warming>().cloned();
         let mut webhook = Webhook::from_config(&config.monitor, &monitoring, &identity.id, &unusable)?;
         let clock = HostClock::open(&config);
-        let storage = join_cluster(&config, &cluster, &clock, &unusable).await?;
+        let mut storage = join_cluster(&config, &cluster, &clock, &unusable).await?;
+        let result_recorder = ResultRecorder::attach(storage.as_mut(), &config, &unusable)?;
 
         let profile = directory::profile(&config, &identity.id, &registry);
         let data_links = DataLinks::of(&cluster);
@@ -106,7 +107,6 @@ impl Host {
         }
         let usage = RunUsageRecorder::new(monitoring.clone(), warming.clone());
         let recorders = (metrics.clone(), spans, usage, audit.clone());
-        let result_recorder = storage.as_ref().and_then(|storage| storage.recorder.clone());
         let hosts = data_links.clone().map(|links| RunHosts::new(&profile, config.runs.runtime, links));
         let runs =
             Runs::new(runtime, storage, workflows.clone(), recorders, &config.runs, clock.clone(), hosts);

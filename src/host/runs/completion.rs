@@ -91,7 +91,7 @@ impl RunExecutor {
         let recorder = storage.and_then(|storage| storage.recorder_for(workflow.document()));
         if let Some(recorder) = recorder {
             let recorder = recorder.for_run(self.store.state.locked().table.get(prepared.id()));
-            prepared.end_with(Arc::new(recorder));
+            prepared.end_with(recorder);
         }
         let keeps_journal = storage.is_some() && recorder.is_none();
         let (sender, outcome) = watch::channel(None);

@@ -65,6 +65,7 @@ mod quarantine;
 mod queries;
 mod recovery;
 mod replay;
+mod result_store;
 mod resume;
 mod retention;
 mod run_limiter;
@@ -105,8 +106,8 @@ use self::{
     table::RunTable,
 };
 pub(super) use self::{
-    backlog::BacklogRamp, cluster::RunHandOver, place::RunHosts, resume::flatten_error,
-    run_storage::RunStorage,
+    backlog::BacklogRamp, cluster::RunHandOver, place::RunHosts, result_store::ResultStore,
+    resume::flatten_error, run_storage::RunStorage,
 };
 pub use self::{
     origin::RunOrigin,

@@ -52,7 +52,7 @@ pub(super) async fn recover(store: &RunStore, folder: &Path, unusable: &Unusable
     settle_pipeline_runs(store, storage, unsettled).await?;
     if let Some(recorder) = &storage.recorder {
         let mut state = store.state.locked();
-        recorder.scan_keyed_runs(storage.section.keep_runs, |run, summary| {
+        recorder.scan_keyed_runs(storage.section.keep_runs, &mut |run, summary| {
             state.table.insert(run, summary);
             state.keyed_results.insert(run);
         })?;

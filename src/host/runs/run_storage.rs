@@ -6,10 +6,9 @@ use kailash_core::{Error, ErrorKind, Result, RunId, RunStatus, exec::Timestamp, 
 use kailash_edge::coordination::Coordination;
 use kailash_runtime::{Journal, RunEnd};
 
-use super::{cluster::ClusterStorage, local_journal::LocalJournal, quarantine::CrashCounts};
+use super::{ResultStore, cluster::ClusterStorage, local_journal::LocalJournal, quarantine::CrashCounts};
 use crate::host::{
     config::{Config, JournalSection, JournalStorage},
-    device::ResultRecorder,
     unusable_files::UnusableFiles,
 };
 
@@ -18,7 +17,7 @@ pub(in crate::host) struct RunStorage {
     pub(in crate::host) journal: Journal,
     pub(in crate::host) section: JournalSection,
     /// On a device, stores the ends of the runs of its pipelines.
-    pub(in crate::host) recorder: Option<Arc<ResultRecorder>>,
+    pub(in crate::host) recorder: Option<Arc<dyn ResultStore>>,
     /// Whether the audit log omits those runs.
     pub(super) spares_flash: bool,
     pub(super) crashes: CrashCounts,
@@ -55,12 +54,10 @@ impl RunStorage {
             });
         }
         let local = LocalJournal::open(&config.host.data.join("journal"), &section, unusable).await?;
-        let recorder =
-            config.edge.as_ref().map(|edge| ResultRecorder::open(&config.host.data, edge, unusable));
         Ok(Self {
             journal: local.journal(),
             section,
-            recorder: recorder.transpose()?.map(Arc::new),
+            recorder: None,
             spares_flash: config.spares_flash(),
             crashes,
             backend: StorageBackend::Host(local),
@@ -68,8 +65,8 @@ impl RunStorage {
     }
 
     /// Returns the recorder of the runs of `document`, if it is a pipeline of this device.
-    pub(super) fn recorder_for(&self, document: &Document) -> Option<&Arc<ResultRecorder>> {
-        self.recorder.as_ref().filter(|_| ResultRecorder::records(document))
+    pub(super) fn recorder_for(&self, document: &Document) -> Option<&Arc<dyn ResultStore>> {
+        self.recorder.as_ref().filter(|recorder| recorder.records(document))
     }
 
     /// Ends a run that has no driver as cancelled.
