@@ -47,11 +47,13 @@ mod preflight;
 pub mod prices;
 pub mod recovery;
 mod rollout_reports;
+pub(crate) mod rollout_subjects;
 pub mod rollouts;
 mod run_usage;
 pub mod runs;
 mod runtime;
 pub(crate) mod schedules;
+mod service;
 mod signatures;
 mod supervisor;
 mod tls;
@@ -70,12 +72,12 @@ pub use files::{private_folder, random_hex};
 pub use http_client::client_builder;
 pub use identity::Identity;
 pub use lifecycle::Host;
-#[cfg(feature = "cli")]
-pub(crate) use lifecycle::HostPurpose;
 pub use metrics::Metrics;
 #[cfg(feature = "redis")]
 pub(crate) use metrics::WorkerMetrics;
 pub(crate) use monitor_json::to_monitor_json;
 pub(crate) use object_only::object_only;
 pub use preflight::check_files;
+#[cfg(feature = "cli")]
+pub(crate) use service::HostPurpose;
 pub use tls::{PeerTls, Tls};

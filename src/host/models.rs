@@ -1,12 +1,14 @@
 //! Gives edge models the host's database, and runs the task that maintains their tables.
 
+use async_trait::async_trait;
 use kailash_core::Services;
 use kailash_edge::data::DataService;
 use kailash_nodes::{model::ModelService, sql::Address};
 
 use super::{
     config::Config,
-    supervisor::{FailurePolicy, Supervisor},
+    service::{HostService, Startup},
+    supervisor::FailurePolicy,
 };
 
 /// The default database, in the data folder.
@@ -19,20 +21,25 @@ pub(super) fn open(config: &Config, data: &DataService, services: &Services) -> 
     ModelService::for_host(data.clone(), services, address, &config.host.data.join(FILE))
 }
 
-/// Starts the task. The collections must be loaded, or it would erase the tables of all models.
-pub(super) fn spawn(models: &ModelService, config: &Config, supervisor: &mut Supervisor) {
-    let service = models.clone();
-    let follows = config.models.follow;
-    supervisor.start("models", FailurePolicy::Restart, move |stop| {
-        let service = service.clone();
-        async move {
-            tokio::select! {
-                () = stop.cancelled() => Ok(()),
-                never = service.erase_withdrawn() => match never {},
-                never = service.follow_all(), if follows => match never {},
+/// Maintains the tables. The collections must be loaded first, or it would erase the tables of all models.
+pub(super) struct ModelTables(pub(super) ModelService);
+
+#[async_trait]
+impl HostService for ModelTables {
+    async fn start(&self, startup: &mut Startup<'_>) {
+        let service = self.0.clone();
+        let follows = startup.config.models.follow;
+        startup.tasks.start("models", FailurePolicy::Restart, move |stop| {
+            let service = service.clone();
+            async move {
+                tokio::select! {
+                    () = stop.cancelled() => Ok(()),
+                    never = service.erase_withdrawn() => match never {},
+                    never = service.follow_all(), if follows => match never {},
+                }
             }
-        }
-    });
+        });
+    }
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use async_trait::async_trait;
 use kailash_core::Result;
 use kailash_edge::monitor::{Detectors, LOCAL, Monitoring, alerts::AlertSettings};
 use kailash_runtime::task;
@@ -16,10 +17,13 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    config::{Config, MonitorSection},
+    Metrics,
+    config::Config,
     flows::{FlowSampler, Flows},
     folder_lock::when_unlocked,
-    supervisor::{FailurePolicy, Supervisor},
+    metrics::MachineMetrics,
+    service::{HostService, STOP_TIMEOUT, Startup},
+    supervisor::FailurePolicy,
     unusable_files::UnusableFiles,
     webhook::Webhook,
 };
@@ -60,26 +64,48 @@ pub(super) async fn open(config: &Config, unusable: &UnusableFiles) -> Result<Mo
     }
 }
 
-/// Starts sampling the machine and the flows, and delivers alerts to the webhook, until the supervisor stops.
-pub(super) fn spawn(
-    monitoring: &Monitoring,
-    flows: &Flows,
-    section: &MonitorSection,
+/// Samples the machine and the flows, and delivers alerts to the webhook.
+pub(super) struct MonitorSampler {
+    monitoring: Monitoring,
+    flows: Flows,
     webhook: Option<Webhook>,
-    supervisor: &mut Supervisor,
-) {
-    let handle = monitoring.clone();
-    let flows = flows.clone();
-    supervisor.start("monitor", FailurePolicy::Restart, move |stop| {
-        tick_until(handle.clone(), flows.clone(), stop)
-    });
-    if let Some(webhook) = webhook {
-        supervisor.start("webhook", FailurePolicy::Restart, move |stop| webhook.clone().deliver(stop));
+    /// Older readings of the machine are not exported.
+    max_age_micros: i64,
+}
+
+impl MonitorSampler {
+    pub(super) fn new(
+        config: &Config,
+        monitoring: &Monitoring,
+        flows: &Flows,
+        webhook: Option<Webhook>,
+    ) -> Self {
+        let max_age_micros = config.monitor.settings().health.silence;
+        Self { monitoring: monitoring.clone(), flows: flows.clone(), webhook, max_age_micros }
     }
-    if section.every_s > 0
-        && let Err(error) = monitoring.watch_always(LOCAL, Duration::from_secs(section.every_s))
-    {
-        tracing::warn!(%error, "cannot monitor this machine");
+}
+
+#[async_trait]
+impl HostService for MonitorSampler {
+    fn register_metrics(&self, metrics: &Metrics) {
+        metrics.register(MachineMetrics::new(self.monitoring.clone(), self.max_age_micros));
+    }
+
+    async fn start(&self, startup: &mut Startup<'_>) {
+        let handle = self.monitoring.clone();
+        let flows = self.flows.clone();
+        startup.tasks.start("monitor", FailurePolicy::Restart, move |stop| {
+            tick_until(handle.clone(), flows.clone(), stop)
+        });
+        if let Some(webhook) = self.webhook.clone() {
+            startup.tasks.start("webhook", FailurePolicy::Restart, move |stop| webhook.clone().deliver(stop));
+        }
+        let section = &startup.config.monitor;
+        if section.every_s > 0
+            && let Err(error) = self.monitoring.watch_always(LOCAL, Duration::from_secs(section.every_s))
+        {
+            tracing::warn!(%error, "cannot monitor this machine");
+        }
     }
 }
 
@@ -96,14 +122,19 @@ async fn tick_until(monitoring: Monitoring, flows: Flows, stop: CancellationToke
     Ok(())
 }
 
-/// Stops sampling the machine, and saves new samples within `save_timeout`.
-pub(super) async fn shutdown(monitoring: &Monitoring, save_timeout: Duration) {
-    let handle = monitoring.clone();
-    // An unresponsive disk can block this for a second.
-    task::spawn_blocking(move || handle.end()).await.ok();
-    match timeout(save_timeout, monitoring.write()).await {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::warn!(%error, "cannot save the monitor's history at shutdown"),
-        Err(_) => tracing::warn!("saving the monitor's history timed out at shutdown"),
+/// Ends the monitor and saves its new samples, once the services that feed it have closed.
+pub(super) struct MonitorSaver(pub(super) Monitoring);
+
+#[async_trait]
+impl HostService for MonitorSaver {
+    async fn close(&self) {
+        let handle = self.0.clone();
+        // An unresponsive disk can block this for a second.
+        task::spawn_blocking(move || handle.end()).await.ok();
+        match timeout(STOP_TIMEOUT, self.0.write()).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::warn!(%error, "cannot save the monitor's history at shutdown"),
+            Err(_) => tracing::warn!("saving the monitor's history timed out at shutdown"),
+        }
     }
 }

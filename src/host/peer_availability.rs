@@ -7,6 +7,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use async_trait::async_trait;
 use kailash_core::{Result, Text};
 use kailash_edge::monitor::{Measurement, MetricType, Monitoring};
 use tokio::{sync::watch, time::sleep};
@@ -14,19 +15,35 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Cluster,
-    supervisor::{FailurePolicy, Supervisor},
+    service::{HostService, Startup},
+    supervisor::FailurePolicy,
 };
 
 /// How often unchanged values are recorded again, so that the monitor never considers a host silent.
 const REPORT_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Reports the other hosts to `monitoring` until the supervisor stops. Does nothing if `cluster` has not started.
-pub(super) fn spawn(monitoring: &Monitoring, cluster: &Cluster, supervisor: &mut Supervisor) {
-    let Some(coordinator) = cluster.coordination().if_started() else { return };
-    let monitoring = monitoring.clone();
-    let reachability = coordinator.peer_reachability();
-    let task = move |stop| report_until(monitoring.clone(), reachability.clone(), stop);
-    supervisor.start("availability", FailurePolicy::Restart, task);
+/// Reports the other hosts to the monitor.
+pub(super) struct PeerAvailability {
+    monitoring: Monitoring,
+    reachability: watch::Receiver<BTreeMap<Text, bool>>,
+}
+
+impl PeerAvailability {
+    /// Returns `None` if `cluster` has not started.
+    pub(super) fn of(cluster: &Cluster, monitoring: &Monitoring) -> Option<Self> {
+        let reachability = cluster.coordination().if_started()?.peer_reachability();
+        Some(Self { monitoring: monitoring.clone(), reachability })
+    }
+}
+
+#[async_trait]
+impl HostService for PeerAvailability {
+    async fn start(&self, startup: &mut Startup<'_>) {
+        let monitoring = self.monitoring.clone();
+        let reachability = self.reachability.clone();
+        let task = move |stop| report_until(monitoring.clone(), reachability.clone(), stop);
+        startup.tasks.start("availability", FailurePolicy::Restart, task);
+    }
 }
 
 async fn report_until(

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use async_trait::async_trait;
 use kailash_core::{Error, Result};
 use kailash_edge::{resources::Allocation, warming::Warming};
 use kailash_runtime::task;
@@ -13,7 +14,8 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    supervisor::{FailurePolicy, Supervisor},
+    service::{HostService, STOP_TIMEOUT, Startup},
+    supervisor::FailurePolicy,
     unusable_files::UnusableFiles,
 };
 
@@ -30,6 +32,9 @@ pub(super) trait Persist: Clone + Send + Sync + 'static {
     /// # Errors
     /// A storage failure. The previously saved state remains intact.
     fn save(&self) -> Result<()>;
+
+    /// Ends the work that it does by itself, before the last save.
+    fn pause(&self) {}
 }
 
 impl Persist for Allocation {
@@ -42,6 +47,10 @@ impl Persist for Allocation {
 
 impl Persist for Warming {
     const NAME: &'static str = "warming";
+
+    fn pause(&self) {
+        self.pause_auto();
+    }
 
     fn save(&self) -> Result<()> {
         self.save()
@@ -74,10 +83,22 @@ pub(super) fn open<L: Persist>(
     })
 }
 
-/// Saves `state` every few minutes, until the supervisor stops.
-pub(super) fn spawn<L: Persist>(state: &L, supervisor: &mut Supervisor) {
-    let handle = state.clone();
-    supervisor.start(L::NAME, FailurePolicy::Restart, move |stop| save_until(handle.clone(), stop));
+/// Saves a state every few minutes, and when the host stops.
+pub(super) struct StateSaver<L>(pub(super) L);
+
+#[async_trait]
+impl<L: Persist> HostService for StateSaver<L> {
+    async fn start(&self, startup: &mut Startup<'_>) {
+        let handle = self.0.clone();
+        startup.tasks.start(L::NAME, FailurePolicy::Restart, move |stop| save_until(handle.clone(), stop));
+    }
+
+    async fn close(&self) {
+        self.0.pause();
+        if timeout(STOP_TIMEOUT, save(&self.0)).await.is_err() {
+            tracing::warn!(state = L::NAME, "saving the learned state timed out at shutdown");
+        }
+    }
 }
 
 async fn save_until<L: Persist>(state: L, stop: CancellationToken) -> Result<()> {
@@ -85,13 +106,6 @@ async fn save_until<L: Persist>(state: L, stop: CancellationToken) -> Result<()>
         save(&state).await;
     }
     Ok(())
-}
-
-/// Saves `state` a last time, within `save_timeout`.
-pub(super) async fn shutdown<L: Persist>(state: &L, save_timeout: Duration) {
-    if timeout(save_timeout, save(state)).await.is_err() {
-        tracing::warn!(state = L::NAME, "saving the learned state timed out at shutdown");
-    }
 }
 
 async fn save<L: Persist>(state: &L) {

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use async_trait::async_trait;
 use kailash_core::{
     Error, ErrorKind, Result, Retry,
     artifact::{
@@ -15,7 +16,8 @@ use tokio_util::sync::CancellationToken;
 pub use super::signatures::{SignaturePolicy, SignerKey, SigningKey};
 use super::{
     config::Config,
-    supervisor::{FailurePolicy, Supervisor},
+    service::{HostService, Startup},
+    supervisor::FailurePolicy,
     unusable_files::UnusableFiles,
 };
 
@@ -39,22 +41,13 @@ pub enum UploadStart {
 }
 
 impl Artifacts {
-    /// Opens the store, and starts the task that removes expired parts.
-    pub(super) fn start(
-        config: &Config,
-        unusable: &UnusableFiles,
-        supervisor: &mut Supervisor,
-    ) -> Result<Self> {
+    /// Opens the store. Blocks.
+    pub(super) fn open(config: &Config, unusable: &UnusableFiles) -> Result<Self> {
         let policy = Arc::new(config.artifacts.signature_policy()?);
         let folder = config.host.data.join("artifacts");
         let store = FolderArtifactStore::open(&folder, config.artifacts.limits());
-        match store.clone() {
-            Ok(store) => {
-                supervisor.start("artifacts", FailurePolicy::Restart, move |stop| {
-                    expire_parts(store.clone(), stop)
-                });
-            }
-            Err(error) => unusable.report(&folder, "artifacts are unavailable", error),
+        if let Err(error) = &store {
+            unusable.report(&folder, "artifacts are unavailable", error.clone());
         }
         Ok(Self { store, policy })
     }
@@ -118,6 +111,16 @@ impl Artifacts {
         )
         .with_retry(Retry::After(Duration::ZERO))
         .with_hint("retry when the upload has ended"))
+    }
+}
+
+#[async_trait]
+impl HostService for Artifacts {
+    async fn start(&self, startup: &mut Startup<'_>) {
+        let Ok(store) = self.store.clone() else { return };
+        startup
+            .tasks
+            .start("artifacts", FailurePolicy::Restart, move |stop| expire_parts(store.clone(), stop));
     }
 }
 

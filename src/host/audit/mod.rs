@@ -15,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use async_trait::async_trait;
 use kailash_core::{Error, Result, locks::MutexExt};
 use kailash_runtime::task;
 use prometheus_client::metrics::counter::Counter;
@@ -25,7 +26,12 @@ pub use self::{
     entry::{AuditEntry, Series},
     files::read,
 };
-use super::config::{AuditSection, Config};
+use super::{
+    Metrics,
+    config::{AuditSection, Config},
+    service::{HostService, Startup},
+    supervisor::FailurePolicy,
+};
 
 /// How long entries are collected for one write.
 const FLUSH_DELAY: Duration = Duration::from_millis(100);
@@ -54,6 +60,23 @@ struct SeriesWriter {
     buffer: Mutex<Vec<u8>>,
     /// Whether the last write failed. Locked while the file is written, which keeps the entries in order.
     is_failing: Mutex<bool>,
+}
+
+#[async_trait]
+impl HostService for AuditLog {
+    fn register_metrics(&self, metrics: &Metrics) {
+        let mut registry = metrics.registry();
+        registry.register(
+            "audit_lost",
+            "Audit entries that could not be written",
+            self.0.lost_entries.clone(),
+        );
+    }
+
+    async fn start(&self, startup: &mut Startup<'_>) {
+        let audit = self.clone();
+        startup.tasks.start("audit", FailurePolicy::Restart, move |stop| audit.clone().write_until(stop));
+    }
 }
 
 impl AuditLog {
@@ -126,11 +149,6 @@ impl AuditLog {
                 return Ok(());
             }
         }
-    }
-
-    /// Returns the counter of entries that could not be written.
-    pub(super) fn lost_entries(&self) -> Counter {
-        self.0.lost_entries.clone()
     }
 
     fn writer(&self, series: Series) -> &SeriesWriter {

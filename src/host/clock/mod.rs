@@ -4,6 +4,7 @@
 //! implements the rules, and `clock.json` in the data folder carries the time across restarts.
 
 mod local;
+mod service;
 
 use std::{
     fs,
@@ -23,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::local::{ClockCheckpoint, LocalTime, uptime};
 pub(super) use self::local::{RetentionCutoff, is_set};
+pub(super) use self::service::ClockSaver;
 use super::{
     config::{Config, JournalStorage},
     write_atomically,

@@ -4,7 +4,9 @@
 //! when the first node needs it.
 
 mod listener;
+mod metrics;
 mod observer;
+mod service;
 mod streams;
 
 use std::{sync::Arc, time::Duration};
@@ -26,16 +28,16 @@ use tokio::sync::{broadcast, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub use self::observer::ClusterEvent;
+pub(super) use self::service::ClusterService;
 pub(super) use self::streams::{ClusterStreams, IncomingStream, StreamReceiver, StreamSender};
 use self::{
     listener::{bind, listen},
     observer::ClusterObserver,
 };
 use super::{
-    Identity, Metrics, PeerTls, Tls,
+    Identity, PeerTls, Tls,
     config::{ClusterSection, Config},
     folder_lock::when_unlocked,
-    metrics::ClusterGauges,
     recovery::mark_if_copied,
     trace::Spans,
 };
@@ -56,12 +58,11 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Prepares the cluster of `config` for the host `identity`, without starting it. Traced requests of peers are
-    /// recorded in `spans`.
-    pub(super) fn prepare(config: &Config, identity: &Identity, spans: Spans) -> Self {
+    /// Prepares the cluster of `config` for the host `identity`, without starting it.
+    pub(super) fn prepare(config: &Config, identity: &Identity) -> Self {
         let stop = CancellationToken::new();
         let tasks = TaskTracker::new();
-        let observer = Arc::new(ClusterObserver::new(spans));
+        let observer = Arc::new(ClusterObserver::new(Spans::default()));
         let observing = SharedObserver(observer.clone());
         let lifecycle = watch::Sender::default();
         let is_configured = config.cluster != ClusterSection::default();
@@ -111,8 +112,7 @@ impl Cluster {
 
     /// Advances the lifecycle state of this host. Peers are notified as soon as possible.
     pub(super) fn signal(&self, signal: Signal) {
-        // Duplicate and late signals are ignored.
-        self.lifecycle.send_if_modified(|lifecycle| lifecycle.signal(signal).is_ok());
+        advance(&self.lifecycle, signal);
     }
 
     /// Returns the lifecycle state of this host.
@@ -132,9 +132,9 @@ impl Cluster {
         self.observer.subscribe()
     }
 
-    /// Adds the cluster metrics to `metrics`.
-    pub(super) fn register_metrics(&self, metrics: &Metrics) {
-        metrics.add_cluster(&self.observer.counters, ClusterGauges(self.coordination.clone()));
+    /// Returns the spans in which requests of peers are traced. The runs of the host must share them.
+    pub(super) fn spans(&self) -> &Spans {
+        &self.observer.spans
     }
 
     /// Returns the handle for nodes and services.
@@ -159,19 +159,17 @@ impl Cluster {
         }
         Ok(())
     }
-
-    /// Stops this member and waits for its tasks.
-    pub(super) async fn stop(&self) {
-        self.stop.cancel();
-        self.tasks.close();
-        self.tasks.wait().await;
-    }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
         self.stop.cancel();
     }
+}
+
+fn advance(lifecycle: &watch::Sender<Lifecycle>, signal: Signal) {
+    // Duplicate and late signals are ignored.
+    lifecycle.send_if_modified(|lifecycle| lifecycle.signal(signal).is_ok());
 }
 
 struct ClusterStarter {

@@ -11,7 +11,8 @@ use kailash_edge::coordination::{GroupEvent, Observer};
 use serde::Serialize;
 use tokio::sync::broadcast;
 
-use crate::host::{metrics::ClusterCounters, trace::Spans};
+use super::metrics::ClusterCounters;
+use crate::host::trace::Spans;
 
 /// How many events a subscriber may lag behind. Beyond that, it receives the number of events that it missed.
 const CHANNEL_CAPACITY: usize = 256;
@@ -30,7 +31,7 @@ pub struct ClusterEvent {
 pub(super) struct ClusterObserver {
     pub(super) counters: ClusterCounters,
     events: broadcast::Sender<Arc<ClusterEvent>>,
-    spans: Spans,
+    pub(super) spans: Spans,
 }
 
 impl ClusterObserver {

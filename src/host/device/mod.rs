@@ -17,6 +17,7 @@ mod dead_letters;
 mod entries;
 mod events;
 mod execute;
+mod metrics;
 mod paged_disk;
 mod pipeline_api;
 mod pipelines;
@@ -26,6 +27,7 @@ mod result_log;
 mod results;
 mod retention;
 mod salvage;
+mod service;
 mod status;
 mod sync;
 mod transit;
@@ -41,13 +43,13 @@ use std::{
 };
 
 use kailash_core::{Result, Services, SyncBox};
-use kailash_edge::{monitor::Monitoring, sync::Store};
+use kailash_edge::sync::Store;
 use kailash_runtime::task;
 
 use self::{
     credentials::HubCredentials,
     dead_letters::DeadLetters,
-    events::{EventBuffer, EventCollector},
+    events::EventBuffer,
     execute::PipelineRunner,
     pipelines::PipelineTable,
     result_log::ResultLog,
@@ -65,14 +67,9 @@ pub use self::{
     status::{DeviceStatus, HubConnection, SyncPhase, SyncState},
     sync::SyncReport,
 };
-pub(super) use self::{events::AlertForwarder, recorder::ResultRecorder};
+pub(super) use self::{events::AlertForwarder, recorder::ResultRecorder, service::DeviceService};
 use super::{
-    clock::HostClock,
-    config::Config,
-    private_folder,
-    runs::Runs,
-    supervisor::{FailurePolicy, Supervisor},
-    unusable_files::UnusableFiles,
+    clock::HostClock, config::Config, private_folder, runs::Runs, unusable_files::UnusableFiles,
     workflows::Workflows,
 };
 
@@ -200,38 +197,8 @@ impl Device {
         }))))
     }
 
-    /// Starts the background tasks.
-    pub(super) fn spawn(
-        &self,
-        monitoring: &Monitoring,
-        alerts: &AlertForwarder,
-        supervisor: &mut Supervisor,
-    ) {
-        let retention = Arc::clone(&self.0.retention);
-        // No run can end once the log is broken.
-        supervisor
-            .start("results", FailurePolicy::StopHost, move |stop| Arc::clone(&retention).maintain_log(stop));
-        let collector = EventCollector { log: Arc::clone(&self.0.log), events: Arc::clone(&self.0.events) };
-        let monitoring = monitoring.clone();
-        let alerts = alerts.clone();
-        supervisor.start("events", FailurePolicy::Restart, move |stop| {
-            collector.clone().collect_events(monitoring.clone(), alerts.clone(), stop)
-        });
-        if self.0.auto_sync {
-            let sync = Arc::clone(&self.0.sync);
-            supervisor
-                .start("uplink", FailurePolicy::Restart, move |stop| Arc::clone(&sync).sync_until(stop));
-        }
-    }
-
     pub(super) fn downgrade(&self) -> WeakDevice {
         WeakDevice(Arc::downgrade(&self.0))
-    }
-
-    /// Saves the cursor and closes the replica, after the tasks have stopped.
-    pub(super) async fn close(&self) {
-        self.0.log.save_cursor().await;
-        self.0.entries.close().await;
     }
 }
 

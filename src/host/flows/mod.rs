@@ -9,12 +9,14 @@
 mod changes;
 mod deprecated;
 mod launcher;
+mod metrics;
 mod peers;
 mod prepare;
 #[cfg(feature = "redis")]
 mod redis_links;
 mod rollout;
 mod sampler;
+mod service;
 mod state;
 mod stats;
 mod store;

@@ -13,6 +13,7 @@ mod invoke;
 mod listing;
 mod loader;
 mod local;
+mod metrics;
 mod node;
 mod peers;
 mod python;
@@ -24,7 +25,9 @@ use tokio::sync::SetOnce;
 
 #[cfg(feature = "cli")]
 pub(crate) use self::deploy::check_name;
-use self::{artifact_repair::ArtifactChecks, loader::FunctionLoader, local::LocalFunctions};
+use self::{
+    artifact_repair::ArtifactChecks, loader::FunctionLoader, local::LocalFunctions, metrics::FunctionMetrics,
+};
 pub use self::{
     deploy::{FunctionDeployment, FunctionLanguage},
     invoke::FunctionCall,
@@ -36,6 +39,7 @@ use super::{
     placement::{HostParts, Placement},
     rollouts::Rollouts,
     runs::Runs,
+    service::HostService,
     workflows::Workflows,
 };
 
@@ -89,13 +93,12 @@ impl FunctionsSetup {
     }
 
     /// Makes the host follow the rollouts of functions. Starts no task and creates no file.
-    pub(super) fn start(
+    pub(super) fn open(
         self,
         host: &HostParts<'_>,
         placement: &Placement,
         rollouts: &Rollouts,
         artifacts: &Artifacts,
-        metrics: &Metrics,
     ) -> Functions {
         let loader = FunctionLoader {
             limits: host.config.functions.clone(),
@@ -107,7 +110,6 @@ impl FunctionsSetup {
             sandbox: host.services.get().cloned().unwrap_or_else(|| host.config.sandbox()),
         };
         let local = Arc::new(LocalFunctions::new(&host.profile.id, loader));
-        metrics.add_functions(local.runtime.metrics());
         rollouts.register(KIND, Arc::clone(&local) as _);
         let functions = Functions(Arc::new(FunctionService {
             local,
@@ -139,5 +141,11 @@ impl Functions {
 
     fn placement(&self) -> &Placement {
         &self.0.local.loader.placement
+    }
+}
+
+impl HostService for Functions {
+    fn register_metrics(&self, metrics: &Metrics) {
+        metrics.register(FunctionMetrics(self.0.local.runtime.metrics().clone()));
     }
 }

@@ -4,8 +4,11 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use kailash_core::{Error, ErrorKind, Result, RunId, Text};
 
-use super::database::{HubDatabase, SqlParam, SqlRow, params};
-use crate::host::{clock::HostClock, metrics::HubMetrics, uplink::LogPosition};
+use super::{
+    HubMetrics,
+    database::{HubDatabase, SqlParam, SqlRow, params},
+};
+use crate::host::{clock::HostClock, uplink::LogPosition};
 
 /// A device that has shown a valid key. Each use checks the key again.
 #[derive(Clone)]

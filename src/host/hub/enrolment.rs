@@ -5,14 +5,12 @@ use std::{sync::Arc, time::Duration};
 use kailash_core::{Error, ErrorKind, Result, exec::Timestamp};
 
 use super::{
-    CodeRequest, EnrolmentCode, NewDevice,
+    CodeRequest, EnrolmentCode, HubMetrics, NewDevice,
     access::{deny, hash_param},
     database::{HubDatabase, params, to_json},
     names,
 };
-use crate::host::{
-    clock::HostClock, config::MAX_DAYS, metrics::HubMetrics, random_hex, uplink::DeviceCredentials,
-};
+use crate::host::{clock::HostClock, config::MAX_DAYS, random_hex, uplink::DeviceCredentials};
 
 /// Tells a device key from an operator's API key, for people and for scanners of secrets.
 const KEY_PREFIX: &str = "kdev_";

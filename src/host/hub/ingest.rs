@@ -12,14 +12,12 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    HubMetrics,
     access::{deny, revoked, stored_position},
     database::{HubConnection, HubDatabase, SqlParam, params, stopped},
     events::{self, EventRow},
 };
-use crate::host::{
-    metrics::HubMetrics,
-    uplink::{LogPosition, Upload},
-};
+use crate::host::uplink::{LogPosition, Upload};
 
 /// The most batches in the queue, and in one transaction.
 const MAX_BATCHES: usize = 1024;

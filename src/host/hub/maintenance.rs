@@ -7,14 +7,14 @@ use kailash_runtime::task;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    HubBackup, HubSummary,
+    HubBackup, HubMetrics, HubSummary,
     contacts::ContactBuffer,
     database::{HubDatabase, params},
     replicas::ReplicaStore,
     retention::HistoryRetention,
     task_failed,
 };
-use crate::host::{clock::HostClock, metrics::HubMetrics};
+use crate::host::clock::HostClock;
 
 const INTERVAL: Duration = Duration::from_secs(60);
 

@@ -27,11 +27,13 @@ mod flowmason;
 mod history;
 mod ingest;
 mod maintenance;
+mod metrics;
 mod names;
 mod operator_api;
 mod pipelines;
 mod replicas;
 mod retention;
+mod service;
 mod types;
 mod upload;
 
@@ -49,6 +51,7 @@ use self::{
     history::HistoryReader,
     ingest::IngestQueue,
     maintenance::DatabaseMaintenance,
+    metrics::HubMetrics,
     pipelines::{CatalogCache, PipelinePublisher, PipelineTester, VersionStore},
     replicas::{ReplicaCache, ReplicaStore, ReplicaSync},
     retention::HistoryRetention,
@@ -63,14 +66,7 @@ pub use self::{
         ResultPage, ResultQuery, StoredEvent, StoredResult, TestReport, TestRequest,
     },
 };
-use super::{
-    Metrics,
-    clock::HostClock,
-    config::Config,
-    runs::Runs,
-    supervisor::{FailurePolicy, Supervisor},
-    workflows::Workflows,
-};
+use super::{clock::HostClock, config::Config, runs::Runs, workflows::Workflows};
 
 const DEFAULT_PAGE_SIZE: usize = 100;
 const MAX_PAGE_SIZE: usize = 10_000;
@@ -113,10 +109,9 @@ impl Hub {
         workflows: &Workflows,
         runs: &Runs,
         clock: HostClock,
-        metrics: &Metrics,
     ) -> Result<Option<Self>> {
         let Some(settings) = config.devices.clone() else { return Ok(None) };
-        let metrics = Arc::new(metrics.add_hub());
+        let metrics = Arc::new(HubMetrics::default());
         let folder = config.host.data.join("hub");
         let database = Arc::new(HubDatabase::open(&settings, folder, Arc::clone(&metrics)).await?);
         let catalog = Arc::new(CatalogCache::new(Arc::clone(&database)));
@@ -197,22 +192,6 @@ impl Hub {
             database,
         };
         Ok(Some(Self(Arc::new(SyncBox::new(parts)))))
-    }
-
-    /// Starts the background tasks.
-    pub(super) fn spawn(&self, supervisor: &mut Supervisor) {
-        // Started first, so that it stops last and closes the database.
-        let contacts = Arc::clone(&self.0.contacts);
-        supervisor.start("hub-contacts", FailurePolicy::Restart, move |stop| {
-            Arc::clone(&contacts).save_contacts_until(stop)
-        });
-        let ingest = Arc::clone(&self.0.ingest);
-        supervisor
-            .start("hub-ingest", FailurePolicy::Restart, move |stop| Arc::clone(&ingest).ingest_until(stop));
-        let maintenance = Arc::clone(&self.0.maintenance);
-        supervisor.start("hub-maintenance", FailurePolicy::Restart, move |stop| {
-            Arc::clone(&maintenance).maintain_until(stop)
-        });
     }
 }
 

@@ -6,7 +6,7 @@ use kailash_core::{Error, Result, Value, exec::Timestamp};
 use kailash_runtime::task;
 
 use super::{
-    DeviceIdentity,
+    DeviceIdentity, HubMetrics,
     access::DeviceAuthenticator,
     contacts::ContactBuffer,
     events::{EventRow, KEPT_EVENTS},
@@ -15,7 +15,6 @@ use super::{
 };
 use crate::host::{
     clock::HostClock,
-    metrics::HubMetrics,
     uplink::{
         DeviceRecord, RecordBatch, RecordContent, RecordKind, RejectedRecord, Upload, UploadReply,
         record_footprint,

@@ -1,8 +1,8 @@
-//! Assembles a [`Host`] from its parts. The order matters: background tasks stop in reverse start order.
+//! The list of the services of a [`Host`]. They start in this order, and stop in reverse.
 
 use std::{sync::Arc, time::Duration};
 
-use kailash_core::{DEFAULT_MAX_VALUE_BYTES, Registry, Result, Services};
+use kailash_core::{DEFAULT_MAX_VALUE_BYTES, Registry, Result, RunStatus, Services};
 use kailash_edge::{
     lifecycle::Signal,
     monitor::{Monitoring, collect::usable_memory},
@@ -12,44 +12,58 @@ use kailash_edge::{
 use kailash_nodes::{ops::NodeMetrics, policy::NodePolicy};
 use kailash_runtime::Settings;
 
-use super::{Host, HostPurpose, tasks};
+use super::Host;
+#[cfg(feature = "http")]
+use crate::host::language_models;
+#[cfg(feature = "otlp")]
+use crate::host::metrics::otlp::MetricsExporter;
 use crate::host::{
     Bus, Cluster, Identity, Metrics,
     artifacts::Artifacts,
-    clock::HostClock,
+    audit::AuditLog,
+    clock::{ClockSaver, HostClock},
+    cluster::ClusterService,
     config::Config,
-    confinement, data,
-    device::{AlertForwarder, Device, DeviceParts, ResultRecorder},
+    confinement,
+    data::{self, DataReplicator},
+    device::{Device, DeviceParts, DeviceService, ResultRecorder},
     directory, exposure, files,
     flows::{self, Flows},
     functions::FunctionsSetup,
     keys::KeyRates,
-    metrics::MachineMetrics,
-    monitor, peer_availability, persistence,
+    monitor::{self, MonitorSampler, MonitorSaver},
+    peer_availability::PeerAvailability,
+    persistence::StateSaver,
     placement::{DataLinks, HostParts, Placement},
+    rollout_subjects,
     rollouts::Rollouts,
     run_usage::RunUsageRecorder,
-    runs::{RunHosts, RunStorage, Runs},
+    runs::{RunHosts, RunMetrics, RunObservers, RunService, RunStorage, Runs},
     runtime,
     schedules::{CronScheduler, Schedules},
-    supervisor::Supervisor,
+    service::{HostPurpose, Startup},
     trace::{Spans, log_hook},
     unusable_files::UnusableFiles,
     warming::WorkflowWarmer,
     webhook::Webhook,
     workflows::Workflows,
 };
+#[cfg(feature = "sql")]
+use crate::host::{
+    hub::Hub,
+    models::{self, ModelTables},
+};
 
 impl Host {
-    /// Opens and starts each part after those that it depends on.
+    /// Opens and starts each service after those that it depends on.
     pub(super) async fn assemble(
         purpose: HostPurpose,
         config: Config,
-        (identity, unusable): (Identity, UnusableFiles),
+        identity: Identity,
+        unusable: UnusableFiles,
         mut registry: Registry,
         services: Services,
         cluster: Cluster,
-        spans: Spans,
     ) -> Result<Self> {
         let functions = FunctionsSetup::register(&mut registry);
         #[cfg(feature = "wasm")]
@@ -64,8 +78,6 @@ impl Host {
             Some(provided) => provided.clone(),
             None => monitor::open(&config, &unusable).await?,
         };
-        let allocation = services.get::<Allocation>().cloned();
-        let warming = services.get::<Warming>().cloned();
         let mut webhook = Webhook::from_config(&config.monitor, &monitoring, &identity.id, &unusable)?;
         let clock = HostClock::open(&config);
         let mut storage = join_cluster(&config, &cluster, &clock, &unusable).await?;
@@ -78,88 +90,117 @@ impl Host {
             Workflows::open(registry, &config, flows::deployed_version(&config.host.data), &unusable);
         exposure::schedule_findings(&config, &workflows).iter().for_each(exposure::Finding::log);
         confinement::workflow_findings(&workflows).iter().for_each(exposure::Finding::log);
-        let bus = Bus::default();
-        let metrics = Metrics::default();
-        let settings = runtime_settings(&config, storage.as_ref(), &clock, &metrics, &spans, &bus);
+
+        let mut startup = Startup::new(&config, purpose, &unusable);
+        let metrics = startup.metrics.clone();
+        metrics.register(unusable.clone());
         if let Some(node_metrics) = services.get::<NodeMetrics>() {
             metrics.add_nodes(node_metrics.clone());
         }
-        let mut supervisor = Supervisor::default();
-        // Started first, so that it stops last and writes the entries of all other tasks.
-        let audit = tasks::start_audit_log(&config, &mut supervisor);
+        startup.add(ClusterService::new(&cluster)).await;
+        // Its task is the first, so that it stops last and writes the entries of all others.
+        let audit = AuditLog::new(&config);
+        startup.add(audit.clone()).await;
         if purpose == HostPurpose::Access {
-            supervisor.ignore_further_tasks();
+            startup.tasks.ignore_further_tasks();
         }
-        metrics.add_security(&audit, identity.tls.clone());
-        metrics.add_unusable_files(&unusable);
+        startup.add_optional(identity.tls.clone()).await;
+
+        // What nodes use, before any run resumes.
         #[cfg(feature = "sql")]
-        let models = crate::host::models::open(&config, &data, &services);
+        let models = models::open(&config, &data, &services);
         #[cfg(feature = "http")]
         let model_cache = services.get().cloned().map_or_else(|| config.open_model_cache(), Ok)?;
         #[cfg(feature = "http")]
-        let language_models = crate::host::language_models::open(&config, &services, &metrics)?;
-
-        let flow_services = services.clone();
-        let runtime = runtime::build(&config, services, settings, &metrics, &mut supervisor).await?;
+        let language_models = language_models::open(&config, &services, &metrics)?;
+        let bus = Bus::default();
+        let spans = cluster.spans().clone();
+        let settings = runtime_settings(&config, storage.as_ref(), &clock, &metrics, &spans, &bus);
+        let runtime = runtime::build(services.clone(), settings, &mut startup).await?;
+        let warming = services.get::<Warming>().cloned();
         if let Some(warming) = &warming {
             warming.serve(Arc::new(WorkflowWarmer::new(workflows.clone(), &runtime)));
-            persistence::spawn(warming, &mut supervisor);
         }
-        let usage = RunUsageRecorder::new(monitoring.clone(), warming.clone());
-        let recorders = (metrics.clone(), spans, usage, audit.clone());
+        startup.add_optional(warming.clone().map(StateSaver)).await;
+        startup.add_optional(services.get::<Allocation>().cloned().map(StateSaver)).await;
+        startup.add(MonitorSaver(monitoring.clone())).await;
+
+        // Runs. They resume only once a device has registered its pipelines.
+        let usage = RunUsageRecorder::new(monitoring.clone(), warming);
+        let observers =
+            RunObservers { metrics: RunMetrics::new(&metrics), spans, usage, audit: audit.clone() };
         let hosts = data_links.clone().map(|links| RunHosts::new(&profile, config.runs.runtime, links));
         let runs =
-            Runs::new(runtime, storage, workflows.clone(), recorders, &config.runs, clock.clone(), hosts);
+            Runs::new(runtime, storage, workflows.clone(), observers, &config.runs, clock.clone(), hosts);
         runs.recover(&config.host.data.join("journal"), &unusable).await?;
         #[cfg(feature = "sql")]
-        let hub =
-            crate::host::hub::Hub::open(&config, &flow_services, &workflows, &runs, clock.clone(), &metrics)
-                .await?
-                .inspect(|hub| hub.spawn(&mut supervisor));
+        let hub = Hub::open(&config, &services, &workflows, &runs, clock.clone()).await?;
+        #[cfg(feature = "sql")]
+        startup.add_optional(hub.clone()).await;
         let mut device = None;
         if let Some(recorder) = result_recorder {
-            let config = &config;
-            let services = &flow_services;
-            let workflows = &workflows;
-            let parts =
-                DeviceParts { config, services, workflows, runs: &runs, clock: &clock, unusable: &unusable };
-            let webhook = webhook.as_mut();
-            let supervisor = &mut supervisor;
-            device = Some(start_device(&recorder, &parts, &monitoring, webhook, &metrics, supervisor).await?);
+            let parts = DeviceParts {
+                config: &config,
+                services: &services,
+                workflows: &workflows,
+                runs: &runs,
+                clock: &clock,
+                unusable: &unusable,
+            };
+            let device = device.insert(Device::open(&recorder, &parts).await?);
+            let service = DeviceService::new(device, &monitoring, webhook.is_some());
+            if let Some(webhook) = &mut webhook {
+                webhook.uplink = Some(service.alerts.clone());
+            }
+            startup.add(service).await;
         }
-        tasks::spawn_clock(&config, clock.clone(), runs.clone(), &mut supervisor);
-        metrics.add_runs(runs.downgrade());
-        cluster.register_metrics(&metrics);
-        tasks::spawn_certificate_watch(&identity, &mut supervisor);
-        tasks::spawn_run_tasks(&config, &runs, &cluster, &mut supervisor);
+        let clock_runs = runs.clone();
+        startup.add(ClockSaver::new(&clock, move || clock_runs.count(RunStatus::Suspended) > 0)).await;
+        startup.add(RunService::new(&runs, cluster.coordination())).await;
 
+        // Flows, and what the hosts of a cluster share.
         let schedules = CronScheduler::new(&config, &cluster, &runs, &workflows, &metrics)?;
-        let flows = Flows::new(workflows.clone(), flow_services.clone(), &config);
-        if purpose == HostPurpose::Serve {
-            flows.start_stored(&unusable);
-        }
+        let flows = Flows::new(workflows.clone(), services.clone(), &config);
+        startup.add(flows.clone()).await;
         let parts = HostParts {
             config: &config,
             profile,
             cluster: &cluster,
             workflows: &workflows,
-            services: &flow_services,
+            services: &services,
             runs: &runs,
             flows: &flows,
             data: &data,
             data_links: data_links.as_deref(),
         };
-        let placement = Placement::start(&parts, &mut supervisor)?;
+        let placement = Placement::open(&parts)?;
+        startup.add(placement.clone()).await;
         let rollouts = Rollouts::new(&config, &placement, &monitoring, clock);
-        data::spawn(&data, &mut supervisor);
+        startup.add(DataReplicator(data.clone())).await;
         #[cfg(feature = "sql")]
-        crate::host::models::spawn(&models, &config, &mut supervisor);
-        let artifacts = Artifacts::start(&config, &unusable, &mut supervisor)?;
-        let functions = functions.start(&parts, &placement, &rollouts, &artifacts, &metrics);
+        startup.add(ModelTables(models.clone())).await;
+        let artifacts = Artifacts::open(&config, &unusable)?;
+        startup.add(artifacts.clone()).await;
+        let functions = functions.open(&parts, &placement, &rollouts, &artifacts);
+        startup.add(functions.clone()).await;
         let key_rates = KeyRates::new(config.http.rate_per_s);
         let schedules = Schedules::new(schedules, &config, &identity.id, &keys, &key_rates, &functions);
 
-        let mut host = Self {
+        // Measurements.
+        startup.add(MonitorSampler::new(&config, &monitoring, &flows, webhook)).await;
+        startup.add_optional(PeerAvailability::of(&cluster, &monitoring)).await;
+        #[cfg(feature = "otlp")]
+        startup
+            .add_optional(MetricsExporter::from_config(&config.telemetry, &identity.id, &metrics, &unusable)?)
+            .await;
+
+        // Last, because these give work to all others.
+        rollout_subjects::register(&rollouts, &workflows, &runs, &flows, device.as_ref());
+        startup.add(rollouts.clone()).await;
+        startup.add(schedules.clone()).await;
+
+        let host = Self {
+            services: startup.finish(),
             config,
             identity,
             workflows,
@@ -186,38 +227,11 @@ impl Host {
             audit,
             cluster,
             monitoring,
-            allocation,
-            warming,
             schedules,
             unusable,
-            supervisor,
         };
-        host.start_monitoring(webhook)?;
-        host.become_ready(purpose).await;
+        host.report_ready();
         Ok(host)
-    }
-
-    /// Registers the remaining metrics, and starts the tasks that sample, save and export measurements.
-    fn start_monitoring(&mut self, webhook: Option<Webhook>) -> Result<()> {
-        let Self { config, metrics, monitoring, supervisor, .. } = self;
-        metrics.add_flows(&self.flows);
-        metrics.add_data(&self.data);
-        let max_age_micros = config.monitor.settings().health.silence;
-        metrics.add_machine(MachineMetrics::new(monitoring.clone(), max_age_micros));
-        monitor::spawn(monitoring, &self.flows, &config.monitor, webhook, supervisor);
-        peer_availability::spawn(monitoring, &self.cluster, supervisor);
-        if let Some(allocation) = &self.allocation {
-            persistence::spawn(allocation, supervisor);
-        }
-        #[cfg(feature = "otlp")]
-        crate::host::metrics::otlp::spawn(
-            &config.telemetry,
-            &self.identity.id,
-            metrics,
-            supervisor,
-            &self.unusable,
-        )?;
-        Ok(())
     }
 }
 
@@ -260,23 +274,4 @@ fn runtime_settings(
         timer_clock: Some(Arc::new(clock.clone())),
         ..Settings::default()
     }
-}
-
-/// Opens the device and starts its tasks. The alerts of `webhook` then also go to the hub.
-async fn start_device(
-    recorder: &ResultRecorder,
-    parts: &DeviceParts<'_>,
-    monitoring: &Monitoring,
-    webhook: Option<&mut Webhook>,
-    metrics: &Metrics,
-    supervisor: &mut Supervisor,
-) -> Result<Device> {
-    let device = Device::open(recorder, parts).await?;
-    let alerts = AlertForwarder::new(&device, monitoring, webhook.is_some());
-    device.spawn(monitoring, &alerts, supervisor);
-    if let Some(webhook) = webhook {
-        webhook.uplink = Some(alerts);
-    }
-    metrics.add_device(&device);
-    Ok(device)
 }

@@ -1,16 +1,13 @@
-//! The [`Host`] type: its parts, and how it becomes ready and shuts down.
+//! The [`Host`] type: its parts, and how it shuts down.
 
 mod assemble;
 mod deprecated;
 mod findings;
 mod start;
-mod tasks;
+#[cfg(test)]
+mod tests;
 
-use std::time::Duration;
-
-use kailash_edge::{
-    data::DataService, lifecycle::Signal, monitor::Monitoring, resources::Allocation, warming::Warming,
-};
+use kailash_edge::{data::DataService, lifecycle::Signal, monitor::Monitoring};
 
 use super::{
     Bus, Cluster, Identity, Metrics,
@@ -21,30 +18,14 @@ use super::{
     flows::Flows,
     functions::Functions,
     keys::{KeyRates, Keys},
-    monitor, persistence,
     placement::Placement,
-    rollouts::{self, Rollouts},
+    rollouts::Rollouts,
     runs::Runs,
     schedules::Schedules,
-    supervisor::Supervisor,
+    service::{HostService, HostServices},
     unusable_files::UnusableFiles,
     workflows::Workflows,
 };
-
-/// How long each background task may take to stop.
-const TASK_STOP_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// What a host is started for, which decides what it does by itself.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum HostPurpose {
-    /// All that its config and its data folder ask for.
-    Serve,
-    /// The run of one command. Interrupted runs resume, but no schedule or flow starts.
-    #[cfg(feature = "cli")]
-    Run,
-    /// Access to the data folder. Nothing starts, resumes or expires.
-    Access,
-}
 
 /// A running host.
 pub struct Host {
@@ -94,28 +75,21 @@ pub struct Host {
     pub cluster: Cluster,
     /// The monitor, with samples of the machine, the runs and the nodes.
     pub monitoring: Monitoring,
-    /// The resource allocation service, if the nodes have one.
-    allocation: Option<Allocation>,
-    /// The predictive warming service, if the nodes have one.
-    warming: Option<Warming>,
     pub(crate) schedules: Schedules,
     pub(crate) key_rates: KeyRates,
     pub(super) unusable: UnusableFiles,
-    supervisor: Supervisor,
+    services: HostServices,
 }
 
 impl Host {
-    /// Starts the rollouts and the schedules, which need all other parts, and reports the host as ready.
-    async fn become_ready(&mut self, purpose: HostPurpose) {
-        rollouts::subjects::register(self);
-        if purpose != HostPurpose::Access {
-            self.rollouts.spawn(&self.unusable, &mut self.supervisor).await;
-        }
-        if purpose == HostPurpose::Serve {
-            self.schedules.spawn(&mut self.supervisor);
-        }
+    fn report_ready(&self) {
         self.cluster.signal(Signal::Ready);
         tracing::info!(host = %self.identity.id, data = %self.config.host.data.display(), "the host is up");
+    }
+
+    /// Returns the service of type `S`, if this host has one.
+    pub(crate) fn service<S: HostService>(&self) -> Option<&S> {
+        self.services.get()
     }
 
     /// Returns how many files the host could not use and skipped. [`Host::findings`] names them.
@@ -128,12 +102,7 @@ impl Host {
     /// standbys. Call [`Host::stop`] afterwards.
     pub async fn shutdown(&self) {
         self.cluster.signal(Signal::Drain);
-        let drain_timeout = self.config.drain();
-        tokio::join!(
-            self.runs.drain(drain_timeout),
-            self.flows.shutdown(drain_timeout),
-            self.placement.drain(drain_timeout)
-        );
+        self.services.drain(self.config.drain()).await;
     }
 
     /// Frees the memory of the models that runs have used, when a device stops.
@@ -144,29 +113,13 @@ impl Host {
 
     /// Waits until an essential task of the host has failed.
     pub async fn failed(&self) {
-        self.supervisor.failed().await;
+        self.services.failed().await;
     }
 
     /// Stops the background tasks in reverse start order, and saves their state. Other handles to the host may still
     /// exist.
     pub async fn stop(&self) {
-        self.supervisor.stop(TASK_STOP_TIMEOUT).await;
-        self.data.close().await;
-        if let Some(device) = &self.device {
-            device.close().await;
-        }
-        monitor::shutdown(&self.monitoring, TASK_STOP_TIMEOUT).await;
-        if let Some(allocation) = &self.allocation {
-            persistence::shutdown(allocation, TASK_STOP_TIMEOUT).await;
-        }
-        if let Some(warming) = &self.warming {
-            warming.pause_auto();
-            persistence::shutdown(warming, TASK_STOP_TIMEOUT).await;
-        }
-        for signal in [Signal::Drain, Signal::Drained] {
-            self.cluster.signal(signal);
-        }
-        self.cluster.stop().await;
+        self.services.stop().await;
         tracing::info!(host = %self.identity.id, "host stopped");
     }
 }

@@ -4,10 +4,10 @@ use kailash_core::{Registry, Result, Services};
 use kailash_edge::{coordination::Coordination, resources::Allocation, warming::Warming};
 use kailash_nodes::{ServiceOptions, policy::NodePolicy};
 
-use super::{Host, HostPurpose};
+use super::Host;
 use crate::host::{
     Cluster, Identity, config::Config, confinement, formats, keys::Keys, monitor, persistence, prices,
-    recovery, trace::Spans, unusable_files::UnusableFiles,
+    recovery, service::HostPurpose, unusable_files::UnusableFiles,
 };
 
 impl Host {
@@ -33,12 +33,10 @@ impl Host {
         config.validate()?;
         let policy = config.node_policy()?;
         let (identity, unusable) = open_data_folder(&config)?;
-        let spans = Spans::default();
-        let cluster = Cluster::prepare(&config, &identity, spans.clone());
+        let cluster = Cluster::prepare(&config, &identity);
         let services = open_services(&config, policy, &cluster, &unusable).await?;
         // Without the box, the nested futures bring a caller's crate to the compiler's recursion limit.
-        Box::pin(Self::assemble(purpose, config, (identity, unusable), registry, services, cluster, spans))
-            .await
+        Box::pin(Self::assemble(purpose, config, identity, unusable, registry, services, cluster)).await
     }
 
     /// Builds a host with the node types of `registry` and their `services`, and resumes interrupted and due runs.
@@ -54,14 +52,12 @@ impl Host {
         config.validate()?;
         confinement::check_services(&config, &services)?;
         let (identity, unusable) = open_data_folder(&config)?;
-        let spans = Spans::default();
         let cluster = match services.get::<Coordination>() {
             Some(provided) => Cluster::with_coordination(provided.clone(), &config)?,
-            None => Cluster::prepare(&config, &identity, spans.clone()),
+            None => Cluster::prepare(&config, &identity),
         };
         let purpose = HostPurpose::Serve;
-        Box::pin(Self::assemble(purpose, config, (identity, unusable), registry, services, cluster, spans))
-            .await
+        Box::pin(Self::assemble(purpose, config, identity, unusable, registry, services, cluster)).await
     }
 }
 

@@ -1,14 +1,7 @@
 //! The Prometheus metrics of a host. Their names are stable: a renamed metric is also exported under its former name.
+//!
+//! Each service registers its own. This module has those that belong to no single service.
 
-mod cluster;
-mod data;
-mod device;
-mod flows;
-mod functions;
-#[cfg(feature = "sql")]
-mod hub;
-#[cfg(feature = "http")]
-mod llm;
 mod machine;
 mod nodes;
 #[cfg(feature = "otlp")]
@@ -18,38 +11,28 @@ mod queues;
 #[cfg(feature = "redis")]
 mod worker;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard};
 
-use kailash_core::{Error, Event, Result, RunStatus, SyncBox, Text, event::EventKind, locks::MutexExt};
-use kailash_edge::data::DataService;
+use kailash_core::{Error, Event, Result, SyncBox, Text, event::EventKind, locks::MutexExt};
 use kailash_nodes::ops::NodeMetrics;
 use kailash_runtime::Hook;
 use prometheus_client::{
     collector::Collector,
     encoding::{
-        DescriptorEncoder, EncodeLabelSet, EncodeLabelValue, EncodeMetric, LabelValueEncoder,
+        EncodeLabelSet, EncodeLabelValue, LabelValueEncoder,
         text::{encode_eof, encode_registry},
     },
-    metrics::{counter::Counter, family::Family, gauge::ConstGauge, histogram::Histogram},
+    metrics::{counter::Counter, family::Family, histogram::Histogram},
     registry::{Registry, Unit},
 };
 
-#[cfg(feature = "sql")]
-pub(super) use self::hub::HubMetrics;
+pub(super) use self::machine::MachineMetrics;
+use self::nodes::NodeMetricsCollector;
 #[cfg(feature = "redis")]
 pub(crate) use self::worker::WorkerMetrics;
-pub(super) use self::{
-    cluster::{ClusterCounters, ClusterGauges},
-    machine::MachineMetrics,
-};
-use self::{data::DataMetrics, flows::FlowMetrics, nodes::NodeMetricsCollector};
-use super::{
-    flows::Flows,
-    runs::{RunOutcome, WeakRuns},
-};
 
 /// The bucket bounds of duration histograms, in seconds.
-const DURATION_BUCKETS: [f64; 12] =
+pub(super) const DURATION_BUCKETS: [f64; 12] =
     [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 0.25, 1.0, 5.0, 30.0, 300.0];
 
 /// The metrics of a host. Clones share them.
@@ -57,30 +40,17 @@ const DURATION_BUCKETS: [f64; 12] =
 pub struct Metrics(Arc<SyncBox<Inner>>);
 
 struct Inner {
-    registry: std::sync::Mutex<Registry>,
+    registry: Mutex<Registry>,
     /// The queue metrics from Redis, if workers run the nodes.
     #[cfg(feature = "redis")]
     queues: std::sync::OnceLock<queues::QueueMetrics>,
     /// The metrics that nodes define, without the prefix `kailash`.
-    node_registry: std::sync::Mutex<Registry>,
-    runs: Family<RunLabels, Counter>,
-    run_seconds: Family<WorkflowLabel, Histogram>,
+    node_registry: Mutex<Registry>,
     nodes: Family<NodeLabels, Counter>,
     node_seconds: Histogram,
     requests: Family<RequestLabels, Counter>,
     request_seconds: Histogram,
     schedule_skips: Family<ScheduleLabel, Counter>,
-}
-
-#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct RunLabels {
-    workflow: LabelText,
-    status: &'static str,
-}
-
-#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct WorkflowLabel {
-    workflow: LabelText,
 }
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -90,7 +60,7 @@ struct ScheduleLabel {
 
 /// A label value that is cheap to clone.
 #[derive(Clone, Debug, Default, Hash, PartialEq, Eq)]
-struct LabelText(Text);
+pub(super) struct LabelText(pub(super) Text);
 
 impl EncodeLabelValue for LabelText {
     fn encode(&self, encoder: &mut LabelValueEncoder<'_>) -> std::fmt::Result {
@@ -114,12 +84,10 @@ impl Default for Metrics {
     fn default() -> Self {
         let seconds = || Histogram::new(DURATION_BUCKETS);
         let inner = Inner {
-            registry: std::sync::Mutex::default(),
+            registry: Mutex::default(),
             #[cfg(feature = "redis")]
             queues: std::sync::OnceLock::new(),
-            node_registry: std::sync::Mutex::default(),
-            runs: Family::default(),
-            run_seconds: Family::new_with_constructor(seconds),
+            node_registry: Mutex::default(),
             nodes: Family::default(),
             node_seconds: seconds(),
             requests: Family::default(),
@@ -127,14 +95,6 @@ impl Default for Metrics {
             schedule_skips: Family::default(),
         };
         let mut registry = Registry::with_prefix("kailash");
-        registry.register("runs", "Runs that ended or were suspended", inner.runs.clone());
-        let family = inner.run_seconds.clone();
-        registry.register_with_unit(
-            "run_duration",
-            "Time from the start to the end of a run",
-            Unit::Seconds,
-            family,
-        );
         registry.register("nodes", "Node attempts, by outcome", inner.nodes.clone());
         let histogram = inner.node_seconds.clone();
         registry.register_with_unit("node_duration", "Duration of a node attempt", Unit::Seconds, histogram);
@@ -175,19 +135,6 @@ impl Metrics {
         })
     }
 
-    /// Counts a run that ended or was suspended.
-    pub(super) fn record_run(&self, outcome: &RunOutcome) {
-        // Inline documents can have any name, so only registered workflows get a label value.
-        let workflow =
-            if outcome.version > 0 { LabelText(outcome.workflow.clone()) } else { LabelText::default() };
-        let labels = RunLabels { workflow: workflow.clone(), status: outcome.status.as_str() };
-        self.0.runs.get_or_create(&labels).inc();
-        if outcome.status.is_end() {
-            let seconds = outcome.at.saturating_since(outcome.began).as_secs_f64();
-            self.0.run_seconds.get_or_create(&WorkflowLabel { workflow }).observe(seconds);
-        }
-    }
-
     /// Returns the counter of skipped runs for the schedule `name`.
     pub(super) fn schedule_skips(&self, name: &str) -> Counter {
         self.0.schedule_skips.get_or_create_owned(&ScheduleLabel { schedule: LabelText(name.into()) })
@@ -200,23 +147,14 @@ impl Metrics {
         self.0.request_seconds.observe(seconds);
     }
 
-    /// Adds the run gauges, which are read at each scrape.
-    pub(super) fn add_runs(&self, runs: WeakRuns) {
-        self.0.registry.locked().register_collector(Box::new(RunGauges(runs)));
+    /// Adds metrics that `collector` reads at each scrape. Their names get the prefix `kailash_`.
+    pub(super) fn register(&self, collector: impl Collector) {
+        self.registry().register_collector(Box::new(collector));
     }
 
-    /// Adds the count of lost audit entries and the expiry times of certificates.
-    pub(super) fn add_security(&self, audit: &super::audit::AuditLog, tls: Option<super::Tls>) {
-        let mut registry = self.0.registry.locked();
-        registry.register("audit_lost", "Audit entries that could not be written", audit.lost_entries());
-        if let Some(tls) = tls {
-            registry.register_collector(Box::new(tls));
-        }
-    }
-
-    /// Adds the count of unusable files.
-    pub(super) fn add_unusable_files(&self, files: &super::unusable_files::UnusableFiles) {
-        self.0.registry.locked().register_collector(Box::new(files.clone()));
+    /// Locks the registry, to add counters, gauges and histograms that a service updates itself.
+    pub(super) fn registry(&self) -> MutexGuard<'_, Registry> {
+        self.0.registry.locked()
     }
 
     /// Adds the metrics that nodes define.
@@ -224,55 +162,11 @@ impl Metrics {
         self.0.node_registry.locked().register_collector(Box::new(NodeMetricsCollector(metrics)));
     }
 
-    /// Adds the cluster metrics.
-    pub(super) fn add_cluster(&self, counters: &ClusterCounters, gauges: ClusterGauges) {
-        let mut registry = self.0.registry.locked();
-        counters.register(&mut registry);
-        registry.register_collector(Box::new(gauges));
-    }
-
-    /// Adds the machine metrics.
-    pub(super) fn add_machine(&self, machine: MachineMetrics) {
-        self.0.registry.locked().register_collector(Box::new(machine));
-    }
-
-    /// Adds the metrics of functions.
-    pub(super) fn add_functions(&self, calls: &kailash_functions::CallMetrics) {
-        self.0.registry.locked().register_collector(Box::new(functions::FunctionMetrics(calls.clone())));
-    }
-
-    /// Adds the flow metrics.
-    pub(super) fn add_flows(&self, flows: &Flows) {
-        self.0.registry.locked().register_collector(Box::new(FlowMetrics::new(flows)));
-    }
-
-    /// Adds the token counts of language models.
-    #[cfg(feature = "http")]
-    pub(super) fn add_language_models(&self, models: &kailash_nodes::llm::LanguageModels) {
-        self.0.registry.locked().register_collector(Box::new(llm::LlmMetrics(models.clone())));
-    }
-
-    /// Adds the metrics of a device.
-    pub(super) fn add_device(&self, device: &super::device::Device) {
-        self.0.registry.locked().register_collector(Box::new(device::DeviceMetrics(device.downgrade())));
-    }
-
-    /// Adds the metrics of a hub, and returns them.
-    #[cfg(feature = "sql")]
-    pub(super) fn add_hub(&self) -> HubMetrics {
-        HubMetrics::register(&mut self.0.registry.locked())
-    }
-
-    /// Adds the metrics of collections.
-    pub(super) fn add_data(&self, data: &DataService) {
-        self.0.registry.locked().register_collector(Box::new(DataMetrics(data.clone())));
-    }
-
     /// Adds the queue and worker metrics from Redis.
     #[cfg(feature = "redis")]
     pub(super) fn add_queues(&self, fleet: kailash_runtime::Fleet) {
         let queues = self.0.queues.get_or_init(|| queues::QueueMetrics::new(fleet));
-        self.0.registry.locked().register_collector(Box::new(queues.clone()));
+        self.register(queues.clone());
     }
 
     /// Encodes all metrics in the OpenMetrics text format. Waits at most a few seconds for values from Redis.
@@ -292,82 +186,5 @@ impl Metrics {
         };
         encode().map_err(|error| Error::internal(error.to_string()))?;
         Ok(text)
-    }
-}
-
-/// Collects the number of runs in each status.
-struct RunGauges(WeakRuns);
-
-impl std::fmt::Debug for RunGauges {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("RunGauges")
-    }
-}
-
-impl Collector for RunGauges {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
-        let Some(runs) = self.0.upgrade() else { return Ok(()) };
-        for (name, help, status) in [
-            ("runs_pending", "Runs that wait for a permit to start", RunStatus::Pending),
-            ("runs_running", "Runs that are running", RunStatus::Running),
-            ("runs_suspended", "Runs that wait for a time or a signal", RunStatus::Suspended),
-        ] {
-            let gauge = ConstGauge::new(i64::try_from(runs.count(status)).unwrap_or(i64::MAX));
-            gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)?;
-        }
-        let quarantined = ConstGauge::new(i64::try_from(runs.quarantined().len()).unwrap_or(i64::MAX));
-        let name = "runs_quarantined";
-        let help = "Runs that are not resumed after repeated crashes of the host";
-        quarantined.encode(encoder.encode_descriptor(name, help, None, quarantined.metric_type())?)?;
-        let blocked = ConstGauge::new(i64::from(runs.is_blocked_on_journal()));
-        for (name, help) in [
-            ("journal_blocked", "Whether runs are blocked because the journal accepts no writes"),
-            ("journal_waits_for_room", "Former name of kailash_journal_blocked"),
-        ] {
-            blocked.encode(encoder.encode_descriptor(name, help, None, blocked.metric_type())?)?;
-        }
-        Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use kailash_core::Map;
-    use serde_json::json;
-
-    use crate::host::{Host, config::Config, flows::NodePlacement};
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn renamed_metrics_are_exported_under_both_names() {
-        let folder = tempfile::tempdir().unwrap();
-        let document = json!({
-            "format": "1.0", "name": "ticking",
-            "nodes": [
-                {"id": "tick", "type": "Timer", "config": {"every": 1.0}},
-                {"id": "log", "type": "JSONLinesLog", "config": {"folder": folder.path().join("log")}},
-            ],
-            "connections": [{"from": "tick.ticks", "to": "log.data", "stream": "durable"}],
-        });
-        let workflows = folder.path().join("workflows");
-        std::fs::create_dir(&workflows).unwrap();
-        std::fs::write(workflows.join("ticking.json"), document.to_string()).unwrap();
-        let mut config = Config::default();
-        config.host.data = folder.path().join("data");
-        config.workflows.folder = Some(workflows);
-        let host = Host::start(config).await.unwrap();
-        host.flows.deploy("ticking", None, Map::default(), NodePlacement::default()).await.unwrap();
-        let text = host.metrics.text().await.unwrap();
-        host.shutdown().await;
-        host.stop().await;
-
-        for (former, new) in [
-            ("kailash_journal_waits_for_room", "kailash_journal_blocked"),
-            ("kailash_flow_nodes_left_out", "kailash_flow_nodes_omitted"),
-        ] {
-            let help = format!("# HELP {former} Former name of {new}");
-            for expected in [format!("{new} 0"), format!("{former} 0"), help] {
-                assert!(text.lines().any(|line| line == expected), "{expected} in\n{text}");
-            }
-        }
     }
 }

@@ -30,13 +30,14 @@ mod reconciler;
 mod rollout_links;
 mod runs;
 mod server;
+mod service;
 mod spares;
 mod state;
 mod status;
 mod target;
 mod transfers;
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use kailash_core::{Error, ErrorKind, Result, Retry, Services};
 use kailash_edge::{
@@ -56,7 +57,6 @@ use super::{
     directory::{Discovery, LoadProbe},
     flows::Flows,
     runs::Runs,
-    supervisor::{FailurePolicy, Supervisor},
     workflows::Workflows,
 };
 
@@ -86,22 +86,21 @@ pub(super) struct HostParts<'h> {
 }
 
 impl Placement {
-    /// Starts discovery and, in a cluster, the tasks that follow the desired state.
-    pub(super) fn start(host: &HostParts<'_>, supervisor: &mut Supervisor) -> Result<Self> {
+    /// Starts discovery and, in a cluster, creates the agent that follows the desired state.
+    pub(super) fn open(host: &HostParts<'_>) -> Result<Self> {
         let profile = host.profile.clone();
         let probe = LoadProbe::new(host.config);
         let discovery = Discovery::start(host.config, &profile)?;
         let agent =
             host.cluster.streams().map(|streams| Agent::new(host, streams, profile.clone(), probe.clone()));
-        if let Some(agent) = agent.clone() {
+        if let Some(agent) = &agent {
             if let Some(links) = host.data_links {
                 links.views.get_or_init(|| agent.cluster.views.subscribe());
             }
-            let weak = Arc::downgrade(&agent);
+            let weak = Arc::downgrade(agent);
             host.flows.include_stats(move || {
                 weak.upgrade().map(|agent| agent.parts.flow_stats()).unwrap_or_default()
             });
-            supervisor.start("placement", FailurePolicy::Restart, move |stop| Arc::clone(&agent).run(stop));
         }
         let service = Arc::new(PlacementService { profile, probe, discovery, agent });
         if let Some(orchestration) = host.services.get::<Orchestration>() {
@@ -120,14 +119,6 @@ impl Placement {
     #[must_use]
     pub fn has_flow(&self, name: &str) -> bool {
         self.0.agent.as_ref().is_some_and(|agent| agent.cluster.view().flows.contains_key(name))
-    }
-
-    /// Hands the parts of this host to their standbys, and stops the others. Gives up after `limit`.
-    pub(super) async fn drain(&self, limit: Duration) {
-        self.0.discovery.stop();
-        if let Some(agent) = &self.0.agent {
-            agent.parts.drain(limit).await;
-        }
     }
 }
 

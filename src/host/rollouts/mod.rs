@@ -15,12 +15,10 @@ mod member;
 mod overview;
 mod records;
 mod requests;
+mod service;
 mod status;
 mod store;
 mod subject;
-pub(super) mod subjects;
-#[cfg(test)]
-mod tests;
 
 use std::{
     collections::BTreeMap,
@@ -38,8 +36,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 pub(super) use self::overview::SubjectOverview;
-pub(crate) use self::subject::RolloutSubject;
-pub(crate) use self::subjects::{DocumentKind, DocumentVersions};
+pub(crate) use self::subject::{DocumentKind, RolloutSubject};
 pub use self::{
     fleet::FleetMember,
     requests::RolloutRequest,
@@ -53,8 +50,6 @@ use super::{
     directory::LoadProbe,
     placement::{Placement, RolloutLinks, RolloutReporter},
     rollout_reports::{MemberReport, ReportReply, ReportRequest, SubjectKey},
-    supervisor::{FailurePolicy, Supervisor},
-    unusable_files::UnusableFiles,
 };
 
 /// A handle to the rollouts of a host's cluster, or of the host alone if it does not listen for peers.
@@ -76,7 +71,7 @@ struct RolloutService {
 }
 
 impl Rollouts {
-    /// Creates the service. It does nothing until [`Rollouts::spawn`].
+    /// Creates the service. It does nothing until it starts.
     pub(super) fn new(
         config: &Config,
         placement: &Placement,
@@ -102,26 +97,6 @@ impl Rollouts {
     /// Makes `subject` stage and serve the rollouts of `kind` on this host.
     pub(crate) fn register(&self, kind: &str, subject: Arc<dyn RolloutSubject>) {
         self.0.subjects.locked().insert(kind.into(), subject);
-    }
-
-    /// Starts following the records, and waits briefly until the host serves what it served before its restart.
-    pub(super) async fn spawn(&self, unusable: &UnusableFiles, supervisor: &mut Supervisor) {
-        match self.0.store.restore().await {
-            Ok(installed) => {
-                let members =
-                    installed.into_iter().map(|(key, served)| (key, MemberState::installed(served)));
-                self.0.members.locked().extend(members);
-            }
-            Err(error) => {
-                unusable.report(self.0.store.folder(), "the rollouts of this host are not restored", error);
-            }
-        }
-        if let Some(links) = &self.0.links {
-            links.serve(Arc::<RolloutService>::downgrade(&self.0));
-        }
-        let service = Arc::clone(&self.0);
-        supervisor.start("rollouts", FailurePolicy::Restart, move |stop| Arc::clone(&service).run(stop));
-        self.0.wait_until_restored().await;
     }
 
     /// Returns the reachable hosts that should serve a version now, each with the URL of its API if it has one.

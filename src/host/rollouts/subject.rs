@@ -27,6 +27,29 @@ impl fmt::Debug for SubjectVersion {
     }
 }
 
+/// A kind of rollout whose payload is `{"document": …}`. All of them share the names of workflows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DocumentKind {
+    Workflow,
+    /// Its payload may also have `parameters`.
+    Flow,
+    Pipeline,
+}
+
+impl DocumentKind {
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        [Self::Workflow, Self::Flow, Self::Pipeline].into_iter().find(|kind| kind.as_str() == name)
+    }
+
+    pub(crate) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Workflow => "workflow",
+            Self::Flow => "flow",
+            Self::Pipeline => "pipeline",
+        }
+    }
+}
+
 /// Stages and serves the versions of one kind on this host. Calls for one name never overlap.
 #[async_trait]
 pub(crate) trait RolloutSubject: Send + Sync {

@@ -18,11 +18,11 @@ const RAMP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The ramp-up of the concurrency for backlog runs.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::host) struct BacklogRamp {
+pub(super) struct BacklogRamp {
     /// The host's limit of concurrent runs.
-    pub(in crate::host) max_running: usize,
+    pub(super) max_running: usize,
     /// The time until the backlog gets its maximum number of permits.
-    pub(in crate::host) duration: Duration,
+    pub(super) duration: Duration,
 }
 
 impl BacklogRamp {

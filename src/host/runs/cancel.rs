@@ -5,17 +5,16 @@ use std::sync::Arc;
 use kailash_core::{Error, Result, Retry, RunId, RunStatus, locks::MutexExt};
 
 use super::{
-    DrainGate, RunOutcome, RunResumer, RunStore, cluster::owner_unreachable, completion,
+    DrainGate, RunMetrics, RunOutcome, RunResumer, RunStore, cluster::owner_unreachable, completion,
     detached::run_detached, table::ResumeClaim, unknown,
 };
-use crate::host::metrics::Metrics;
 
 /// Cancels the runs that this host drives or can take over.
 pub(super) struct RunCanceller {
     pub(super) store: Arc<RunStore>,
     pub(super) gate: Arc<DrainGate>,
     pub(super) resumer: Arc<RunResumer>,
-    pub(super) metrics: Metrics,
+    pub(super) metrics: RunMetrics,
 }
 
 impl RunCanceller {

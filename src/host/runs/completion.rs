@@ -14,12 +14,12 @@ use tokio::{runtime::Handle, sync::watch};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
-    ActiveRun, DrainGate, RunOutcome, RunStore,
+    ActiveRun, DrainGate, RunMetrics, RunOutcome, RunStore,
     cluster::{NO_QUORUM, adjust_for_takeover},
     drain::suspend_or_cancel,
     outcome::OutcomeParts,
 };
-use crate::host::{metrics::Metrics, run_usage::RunUsageRecorder, workflows::Workflows};
+use crate::host::{run_usage::RunUsageRecorder, workflows::Workflows};
 
 /// How many outcomes of runs without a journal a host retains.
 const MAX_RECENT_OUTCOMES: usize = 256;
@@ -73,7 +73,7 @@ pub(super) struct RunExecutor {
     pub(super) gate: Arc<DrainGate>,
     pub(super) runtime: Arc<dyn Runtime>,
     pub(super) workflows: Workflows,
-    pub(super) metrics: Metrics,
+    pub(super) metrics: RunMetrics,
     pub(super) usage: RunUsageRecorder,
 }
 

@@ -58,6 +58,7 @@ mod detached;
 mod drain;
 mod label;
 mod local_journal;
+mod metrics;
 mod origin;
 mod outcome;
 mod place;
@@ -71,6 +72,7 @@ mod retention;
 mod run_limiter;
 mod run_storage;
 mod scheduled_runs;
+mod service;
 mod signal;
 mod start;
 mod store;
@@ -85,10 +87,8 @@ use std::{
 };
 
 use kailash_core::{Error, ErrorKind, Result, Retry, RunId, SyncBox, Text};
-use kailash_edge::coordination::Coordinator;
 use kailash_runtime::{RunControl, Runtime};
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::origin::Submitter;
 use self::{
@@ -106,8 +106,8 @@ use self::{
     table::RunTable,
 };
 pub(super) use self::{
-    backlog::BacklogRamp, cluster::RunHandOver, place::RunHosts, result_store::ResultStore,
-    resume::flatten_error, run_storage::RunStorage,
+    cluster::RunHandOver, metrics::RunMetrics, place::RunHosts, result_store::ResultStore,
+    resume::flatten_error, run_storage::RunStorage, service::RunService,
 };
 pub use self::{
     origin::RunOrigin,
@@ -116,8 +116,8 @@ pub use self::{
     table::{Filter, RunSummary, SubmitKey},
 };
 use super::{
-    audit::AuditLog, clock::HostClock, config::RunsSection, metrics::Metrics, run_usage::RunUsageRecorder,
-    trace::Spans, unusable_files::UnusableFiles, workflows::Workflows,
+    audit::AuditLog, clock::HostClock, config::RunsSection, run_usage::RunUsageRecorder, trace::Spans,
+    unusable_files::UnusableFiles, workflows::Workflows,
 };
 
 #[doc(hidden)]
@@ -183,13 +183,21 @@ struct ActiveRun {
     is_moving: bool,
 }
 
+/// Where the starts and the ends of runs are reported.
+pub(super) struct RunObservers {
+    pub(super) metrics: RunMetrics,
+    pub(super) spans: Spans,
+    pub(super) usage: RunUsageRecorder,
+    pub(super) audit: AuditLog,
+}
+
 impl Runs {
     /// Creates an empty set of runs.
     pub(super) fn new(
         runtime: Arc<dyn Runtime>,
         storage: Option<RunStorage>,
         workflows: Workflows,
-        (metrics, spans, usage, audit): (Metrics, Spans, RunUsageRecorder, AuditLog),
+        RunObservers { metrics, spans, usage, audit }: RunObservers,
         limits: &RunsSection,
         clock: HostClock,
         hosts: Option<RunHosts>,
@@ -259,35 +267,6 @@ impl Runs {
     /// Loads the runs of the local journal in `folder`.
     pub(super) async fn recover(&self, folder: &Path, unusable: &UnusableFiles) -> Result<()> {
         recovery::recover(&self.0.store, folder, unusable).await
-    }
-
-    pub(super) async fn watch_remote_runs(
-        self,
-        coordinator: Option<Coordinator>,
-        stop: CancellationToken,
-    ) -> Result<()> {
-        cluster::watch_remote_runs(Arc::clone(&self.0.store), Arc::new(self.downgrade()), coordinator, stop)
-            .await
-    }
-
-    pub(super) async fn run_timers(self, stop: CancellationToken) -> Result<()> {
-        Arc::clone(&self.0.resumer).run_timers(stop).await
-    }
-
-    pub(super) async fn resume_backlog(self, ramp: BacklogRamp, stop: CancellationToken) -> Result<()> {
-        ramp.resume_backlog(Arc::clone(&self.0.resumer), stop).await
-    }
-
-    pub(super) async fn enforce_retention(self, stop: CancellationToken) -> Result<()> {
-        self.0.retention.clone().enforce_retention(stop).await
-    }
-
-    pub(super) async fn watch_journal(self, stop: CancellationToken) -> Result<()> {
-        self.0.retention.clone().watch_journal(stop).await
-    }
-
-    pub(super) async fn drain(&self, timeout: Duration) {
-        self.0.gate.drain(&self.0.store, timeout).await;
     }
 
     pub(super) fn downgrade(&self) -> WeakRuns {

@@ -12,6 +12,7 @@ mod driver;
 mod handover;
 pub(crate) mod machine;
 mod record;
+mod service;
 mod stored;
 mod timetable;
 

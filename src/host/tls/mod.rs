@@ -4,6 +4,7 @@ mod deprecated;
 mod expiry;
 mod files;
 mod peers;
+mod service;
 
 use std::{
     sync::{Arc, RwLock},

@@ -13,9 +13,8 @@ use crate::{
     host::{
         keys::Scope::Manage,
         object_only,
-        rollouts::{
-            DocumentKind, DocumentVersions, HostSelector, RolloutOptions, RolloutRequest, SubjectVersion,
-        },
+        rollout_subjects::DocumentVersions,
+        rollouts::{DocumentKind, HostSelector, RolloutOptions, RolloutRequest, SubjectVersion},
     },
     http::{
         access::Visibility::ByWorkflow, body::RequestBody, caller::Caller, flows::placement_conflict,
@@ -74,7 +73,7 @@ async fn start(caller: Caller, State(app): State<App>, content: RequestBody) -> 
     let version = version.unwrap_or_else(|| hash[..DEFAULT_VERSION_DIGITS].into());
     let version = SubjectVersion { version, hash: hash.as_str().into(), payload };
 
-    let versions = DocumentVersions::new(host, document_kind);
+    let versions = DocumentVersions::new(document_kind, &host.workflows, host.device.as_ref());
     versions.check_name(&name)?;
     versions.check_masks(&versions.build(&name, &version).await?)?;
 

@@ -13,7 +13,7 @@ use crate::{
     http_client,
 };
 
-#[path = "../../../src/host/trace/tests/otlp/collector.rs"]
+#[path = "../../../src/host/lifecycle/tests/otlp/collector.rs"]
 mod collector;
 
 use self::collector::{ExportRequest, ExportedSpan, collector};

@@ -9,7 +9,7 @@ use std::{
 use kailash_core::{Error, ErrorKind, Retry, locks::MutexExt};
 use tokio::time::Instant;
 
-use crate::host::metrics::HubMetrics;
+use crate::host::hub::HubMetrics;
 
 pub(super) const CODE: &str = "hub.storage";
 

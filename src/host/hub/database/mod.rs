@@ -26,7 +26,7 @@ pub(super) use self::{
     failure::{damaged, stopped, unavailable},
     value::{SqlParam, SqlRow, params, to_json, to_msgpack},
 };
-use crate::host::{config::DevicesSection, files::create_private, metrics::HubMetrics, private_folder};
+use crate::host::{config::DevicesSection, files::create_private, hub::HubMetrics, private_folder};
 
 const FILE: &str = "hub.db";
 

@@ -13,11 +13,10 @@ use super::{DeviceReplica, ReplicaStore, changed_meanwhile};
 use crate::host::{
     clock::HostClock,
     hub::{
-        DeviceIdentity,
+        DeviceIdentity, HubMetrics,
         access::DeviceAuthenticator,
         pipelines::{CatalogCache, PipelineRelease},
     },
-    metrics::HubMetrics,
     uplink::{DEVICE, HUB, PIPELINES_PREFIX, SyncReply, SyncRequest},
 };
 

@@ -12,4 +12,4 @@ mod encode;
 mod parse;
 mod send;
 
-pub(in crate::host) use send::spawn;
+pub(in crate::host) use send::MetricsExporter;

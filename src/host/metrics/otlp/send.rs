@@ -28,7 +28,6 @@ use crate::host::{
     Metrics,
     config::TelemetrySection,
     http_client::{client, describe_error},
-    supervisor::{FailurePolicy, Supervisor},
     trace::{resource, signal_url},
     unusable_files::UnusableFiles,
 };
@@ -44,7 +43,7 @@ const FINAL_EXPORT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The exporter of a host's metrics.
 #[derive(Clone)]
-struct MetricsExporter {
+pub(in crate::host) struct MetricsExporter {
     client: Client,
     url: Url,
     headers: HeaderMap,
@@ -55,54 +54,51 @@ struct MetricsExporter {
     interval: Duration,
 }
 
-/// Exports the `metrics` of the host `id` until the supervisor stops, if `section` names a collector.
-///
-/// # Errors
-/// Kind `Invalid`, code `config.otlp`, for an invalid endpoint; an HTTP client that cannot be built.
-pub(in crate::host) fn spawn(
-    section: &TelemetrySection,
-    id: &str,
-    metrics: &Metrics,
-    supervisor: &mut Supervisor,
-    unusable: &UnusableFiles,
-) -> Result<()> {
-    let Some(endpoint) = &section.otlp_endpoint else { return Ok(()) };
-    // Some collectors accept only spans.
-    if env::var(EXPORTER_VARIABLE).is_ok_and(|exporter| exporter == "none") {
-        return Ok(());
-    }
-    let url = signal_url(OTEL_EXPORTER_OTLP_METRICS_ENDPOINT).unwrap_or_else(|| endpoint.metrics());
-    let url = url.parse::<Url>().map_err(|error| {
-        Error::invalid("config.otlp", format!("invalid URL: {error}")).at("telemetry.otlp_endpoint")
-    })?;
-    let header_list =
-        env::var(OTEL_EXPORTER_OTLP_METRICS_HEADERS).or_else(|_| env::var(OTEL_EXPORTER_OTLP_HEADERS));
-    let ca_file = section.otlp_ca_file.as_deref();
-    let client = match (client(&url, ca_file), ca_file) {
-        (Err(error), Some(file)) => {
-            unusable.report(file, "neither spans nor metrics are sent", error);
-            return Ok(());
-        }
-        (client, _) => client?,
-    };
-    let exporter = MetricsExporter {
-        client,
-        url,
-        headers: parse_headers(&header_list.unwrap_or_default()),
-        resource: resource(section)
-            .with_attribute(KeyValue::new("service.instance.id", id.to_owned()))
-            .build(),
-        metrics: metrics.clone(),
-        start_micros: now(),
-        interval: parse_interval(&env::var(INTERVAL_VARIABLE).unwrap_or_default()),
-    };
-    supervisor.start("metrics", FailurePolicy::Restart, move |stop| exporter.clone().export_until(stop));
-    Ok(())
-}
-
 impl MetricsExporter {
+    /// Returns the exporter for the `metrics` of the host `id`, if `section` names a collector.
+    ///
+    /// # Errors
+    /// Kind `Invalid`, code `config.otlp`, for an invalid endpoint; an HTTP client that cannot be built.
+    pub(in crate::host) fn from_config(
+        section: &TelemetrySection,
+        id: &str,
+        metrics: &Metrics,
+        unusable: &UnusableFiles,
+    ) -> Result<Option<Self>> {
+        let Some(endpoint) = &section.otlp_endpoint else { return Ok(None) };
+        // Some collectors accept only spans.
+        if env::var(EXPORTER_VARIABLE).is_ok_and(|exporter| exporter == "none") {
+            return Ok(None);
+        }
+        let url = signal_url(OTEL_EXPORTER_OTLP_METRICS_ENDPOINT).unwrap_or_else(|| endpoint.metrics());
+        let url = url.parse::<Url>().map_err(|error| {
+            Error::invalid("config.otlp", format!("invalid URL: {error}")).at("telemetry.otlp_endpoint")
+        })?;
+        let header_list =
+            env::var(OTEL_EXPORTER_OTLP_METRICS_HEADERS).or_else(|_| env::var(OTEL_EXPORTER_OTLP_HEADERS));
+        let ca_file = section.otlp_ca_file.as_deref();
+        let client = match (client(&url, ca_file), ca_file) {
+            (Err(error), Some(file)) => {
+                unusable.report(file, "neither spans nor metrics are sent", error);
+                return Ok(None);
+            }
+            (client, _) => client?,
+        };
+        Ok(Some(Self {
+            client,
+            url,
+            headers: parse_headers(&header_list.unwrap_or_default()),
+            resource: resource(section)
+                .with_attribute(KeyValue::new("service.instance.id", id.to_owned()))
+                .build(),
+            metrics: metrics.clone(),
+            start_micros: now(),
+            interval: parse_interval(&env::var(INTERVAL_VARIABLE).unwrap_or_default()),
+        }))
+    }
+
     /// Exports periodically until `stop`, and then one last time.
-    async fn export_until(self, stop: CancellationToken) -> Result<()> {
+    pub(in crate::host) async fn export_until(self, stop: CancellationToken) -> Result<()> {
         let mut is_failing = false;
         while stop.run_until_cancelled(sleep(self.interval)).await.is_some() {
             let Some(sent) = stop.run_until_cancelled(self.send()).await else { break };

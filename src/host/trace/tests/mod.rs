@@ -1,7 +1,5 @@
-//! Tests of spans, as a subscriber and an OTLP collector receive them, and of the metrics export.
+//! Tests of spans, as a subscriber receives them.
 
-#[cfg(feature = "otlp")]
-mod otlp;
 mod recorder;
 mod remote_spans;
 mod spans;

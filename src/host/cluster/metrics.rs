@@ -14,9 +14,9 @@ const LATENCY_BUCKETS: [f64; 12] =
     [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 0.25, 1.0, 5.0];
 
 /// The counters and histograms that cluster events update.
-pub(in crate::host) struct ClusterCounters {
-    pub(in crate::host) commit: Histogram,
-    pub(in crate::host) sync: Histogram,
+pub(super) struct ClusterCounters {
+    pub(super) commit: Histogram,
+    pub(super) sync: Histogram,
     events: Family<EventLabel, Counter>,
     elections: Counter,
 }
@@ -38,7 +38,7 @@ impl Default for ClusterCounters {
 }
 
 impl ClusterCounters {
-    pub(in crate::host) fn record_event(&self, event: &GroupEvent) {
+    pub(super) fn record_event(&self, event: &GroupEvent) {
         self.events.get_or_create(&EventLabel { r#type: event.kind() }).inc();
         if matches!(event, GroupEvent::LeaderChanged { leader: Some(_), .. }) {
             self.elections.inc();
@@ -61,7 +61,7 @@ impl ClusterCounters {
 }
 
 /// Collects the status of the Raft group at each scrape.
-pub(in crate::host) struct ClusterGauges(pub(in crate::host) Coordination);
+pub(super) struct ClusterGauges(pub(super) Coordination);
 
 impl std::fmt::Debug for ClusterGauges {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -10,10 +10,10 @@ use async_trait::async_trait;
 use kailash_core::{Error, Map, Result, Text, Value, locks::MutexExt};
 use kailash_edge::desired::CallSample;
 
-use super::document::{DocumentKind, DocumentVersions};
+use super::document::DocumentVersions;
 use crate::host::{
     flows::{FlowCounts, Flows, SavedState},
-    rollouts::{RolloutSubject, SubjectVersion},
+    rollouts::{DocumentKind, RolloutSubject, SubjectVersion},
 };
 
 /// For how long a node may leave its queue untouched before that counts as latency. Some need many seconds for an item.

@@ -1,10 +1,13 @@
 //! Connects the language models of the nodes to the config and the metrics of a host.
 
+mod metrics;
+
 use std::time::Duration;
 
 use kailash_core::{Result, Services};
 use kailash_nodes::llm::LanguageModels;
 
+use self::metrics::LlmMetrics;
 use super::{
     Metrics,
     config::{Config, LlmSection},
@@ -20,7 +23,7 @@ pub(super) fn open(config: &Config, services: &Services, metrics: &Metrics) -> R
     if config.llm != LlmSection::default() {
         models.configure(config.llm.settings()?)?;
     }
-    metrics.add_language_models(&models);
+    metrics.register(LlmMetrics(models.clone()));
     Ok(models)
 }
 

@@ -1,18 +1,23 @@
 //! Opens the collections of edge data in `collections/` of the data folder, and keeps them in sync.
 
+mod metrics;
+
 use std::{sync::Arc, time::Duration};
 
+use async_trait::async_trait;
 use kailash_core::{Result, Services};
 use kailash_edge::{
     data::{DataHost, DataService},
     directory::HostProfile,
 };
 
+use self::metrics::DataMetrics;
 use super::{
-    Cluster,
+    Cluster, Metrics,
     config::Config,
     placement::DataLinks,
-    supervisor::{FailurePolicy, Supervisor},
+    service::{HostService, Startup},
+    supervisor::FailurePolicy,
 };
 
 /// Returns the data service of `services`, or a new one, attached to this host.
@@ -36,10 +41,24 @@ pub(super) async fn open(
     Ok(service)
 }
 
-pub(super) fn spawn(service: &DataService, supervisor: &mut Supervisor) {
-    let service = service.clone();
-    supervisor.start("data", FailurePolicy::Restart, move |stop| {
-        let service = service.clone();
-        async move { stop.run_until_cancelled(service.run()).await.transpose().map(drop) }
-    });
+/// Keeps the collections in sync with their other replicas.
+pub(super) struct DataReplicator(pub(super) DataService);
+
+#[async_trait]
+impl HostService for DataReplicator {
+    fn register_metrics(&self, metrics: &Metrics) {
+        metrics.register(DataMetrics(self.0.clone()));
+    }
+
+    async fn start(&self, startup: &mut Startup<'_>) {
+        let service = self.0.clone();
+        startup.tasks.start("data", FailurePolicy::Restart, move |stop| {
+            let service = service.clone();
+            async move { stop.run_until_cancelled(service.run()).await.transpose().map(drop) }
+        });
+    }
+
+    async fn close(&self) {
+        self.0.close().await;
+    }
 }

@@ -13,34 +13,10 @@ use kailash_nodes::pipeline::{self, Includes};
 use kailash_runtime::task;
 
 use crate::host::{
-    Host,
     device::Device,
-    rollouts::SubjectVersion,
+    rollouts::{DocumentKind, SubjectVersion},
     workflows::{Version, Workflows, check_name, mark_rollout},
 };
-
-/// A kind of rollout whose payload is `{"document": …}`. All of them share the names of workflows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DocumentKind {
-    Workflow,
-    /// Its payload may also have `parameters`.
-    Flow,
-    Pipeline,
-}
-
-impl DocumentKind {
-    pub(crate) fn named(name: &str) -> Option<Self> {
-        [Self::Workflow, Self::Flow, Self::Pipeline].into_iter().find(|kind| kind.as_str() == name)
-    }
-
-    pub(crate) const fn as_str(self) -> &'static str {
-        match self {
-            Self::Workflow => "workflow",
-            Self::Flow => "flow",
-            Self::Pipeline => "pipeline",
-        }
-    }
-}
 
 /// The staged and the registered versions of one kind on this host.
 pub(crate) struct DocumentVersions {
@@ -52,13 +28,8 @@ pub(crate) struct DocumentVersions {
 }
 
 impl DocumentVersions {
-    pub(crate) fn new(host: &Host, kind: DocumentKind) -> Self {
-        Self {
-            kind,
-            workflows: host.workflows.clone(),
-            device: host.device.clone(),
-            staged: Mutex::default(),
-        }
+    pub(crate) fn new(kind: DocumentKind, workflows: &Workflows, device: Option<&Device>) -> Self {
+        Self { kind, workflows: workflows.clone(), device: device.cloned(), staged: Mutex::default() }
     }
 
     /// Builds and checks the workflow of `version`, and keeps it for [`Self::serve`].

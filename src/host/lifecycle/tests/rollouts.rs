@@ -1,13 +1,20 @@
-//! The driver on a single host, with a subject that only records what it is asked.
+//! Rollouts on a single host, with a subject that only records what it is asked.
 
-use std::{path::Path, time::Duration};
+use std::{
+    path::Path,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use async_trait::async_trait;
-use kailash_core::{Value, locks::MutexExt};
+use kailash_core::{Error, Result, Text, Value, locks::MutexExt};
 use kailash_edge::desired::CallSample;
 
-use super::*;
-use crate::host::Host;
+use crate::host::{
+    Host,
+    config::Config,
+    rollouts::{RolloutRequest, RolloutState, RolloutStatus, RolloutSubject, SubjectVersion},
+};
 
 /// Cannot stage the version `broken`, and never ends staging `stuck`.
 #[derive(Default)]

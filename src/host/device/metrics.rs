@@ -8,7 +8,7 @@ use prometheus_client::{
     metrics::{MetricType, counter::ConstCounter, gauge::ConstGauge},
 };
 
-use crate::host::device::{HubConnection, WeakDevice};
+use super::{HubConnection, WeakDevice};
 
 /// Collects the state of the device at each scrape.
 pub(super) struct DeviceMetrics(pub(super) WeakDevice);

@@ -9,7 +9,7 @@ use prometheus_client::{
     metrics::{MetricType, counter::ConstCounter, gauge::ConstGauge},
 };
 
-use crate::host::flows::{Flows, MAX_NODES, WeakFlows};
+use super::{Flows, MAX_NODES, WeakFlows};
 
 /// Collects the flow metrics at each scrape. Holds only a weak reference to the flows.
 #[derive(Debug)]

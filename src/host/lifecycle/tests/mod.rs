@@ -1,0 +1,6 @@
+//! Tests that need a whole host, and more than its public interface.
+
+mod metrics;
+#[cfg(feature = "otlp")]
+mod otlp;
+mod rollouts;
