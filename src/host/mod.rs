@@ -7,6 +7,7 @@
 //!                                                     listeners ──> Runs     (shutdown order)
 //! ```
 
+pub(crate) mod artifact_repair;
 pub mod artifacts;
 pub mod audit;
 pub(crate) mod caller_params;

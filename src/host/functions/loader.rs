@@ -2,18 +2,16 @@
 
 use bytes::Bytes;
 use kailash_core::{
-    Error, ErrorKind, Result, Retry, Services, Text,
+    Error, ErrorKind, Result, Retry, Services,
     artifact::{ArtifactHash, ArtifactInfo, missing_error},
 };
-use kailash_edge::coordination::Coordinator;
 use kailash_functions::{EdgeFunction, FunctionSpec, errors};
 use kailash_nodes::policy::NodePolicy;
 
-use super::{FunctionLanguage, peers, python::PythonFunction};
+use super::{ArtifactPeers, FunctionLanguage, python::PythonFunction};
 use crate::host::{
     artifacts::{Artifacts, UploadStart, on_disk},
     config::FunctionsSection,
-    placement::Placement,
 };
 
 /// What a host needs to load functions.
@@ -21,9 +19,8 @@ use crate::host::{
 pub(super) struct FunctionLoader {
     pub(super) limits: FunctionsSection,
     pub(super) artifacts: Artifacts,
-    pub(super) placement: Placement,
     /// `None` on a host without a cluster.
-    pub(super) coordinator: Option<Coordinator>,
+    pub(super) peers: Option<ArtifactPeers>,
     pub(super) services: Services,
     #[cfg(feature = "wasm")]
     pub(super) sandbox: kailash_functions::sandbox::Sandbox,
@@ -92,8 +89,9 @@ impl FunctionLoader {
             return Ok(code);
         }
         let mut failure = missing_error(&hash);
-        for host in self.peers() {
-            let downloaded = peers::download(&self.placement, &host, hash, |len| self.check_len(&hash, len));
+        let Some(peers) = &self.peers else { return Err(failure) };
+        for host in peers.hosts() {
+            let downloaded = peers.download(&host, hash, |len| self.check_len(&hash, len));
             match downloaded.await {
                 Ok((info, code)) if info.hash == hash && ArtifactHash::of(&code) == hash => {
                     let loader = self.clone();
@@ -149,12 +147,6 @@ impl FunctionLoader {
         }
         let message = format!("the code {hash} has {len} bytes, and this host allows {max_mb} MiB");
         Err(Error::invalid("function.invalid_module", message).with_hint("raise `functions.max_module_mb`"))
-    }
-
-    pub(super) fn peers(&self) -> Vec<Text> {
-        let Some(coordinator) = &self.coordinator else { return Vec::new() };
-        let hosts = coordinator.status().members.into_iter().map(|member| member.host);
-        hosts.filter(|host| *host != coordinator.host()).collect()
     }
 }
 

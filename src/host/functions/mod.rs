@@ -6,7 +6,7 @@
 //! dispatch ──> a run with one `Function` node ──> invoke
 //! ```
 
-mod artifact_repair;
+mod artifact_peers;
 mod deploy;
 mod dispatch;
 mod invoke;
@@ -23,16 +23,15 @@ use std::sync::{Arc, Weak, atomic::AtomicUsize};
 use kailash_core::{Error, ErrorKind, Registry, Result, Text};
 use tokio::sync::SetOnce;
 
+pub(super) use self::artifact_peers::ArtifactPeers;
 #[cfg(feature = "cli")]
 pub(crate) use self::deploy::check_name;
-use self::{
-    artifact_repair::ArtifactChecks, loader::FunctionLoader, local::LocalFunctions, metrics::FunctionMetrics,
-};
 pub use self::{
     deploy::{FunctionDeployment, FunctionLanguage},
     invoke::FunctionCall,
     listing::{FunctionInfo, FunctionLogLine, FunctionVersionInfo},
 };
+use self::{loader::FunctionLoader, local::LocalFunctions, metrics::FunctionMetrics};
 use super::{
     Metrics,
     artifacts::Artifacts,
@@ -52,6 +51,7 @@ pub struct Functions(Arc<FunctionService>);
 
 struct FunctionService {
     local: Arc<LocalFunctions>,
+    placement: Placement,
     rollouts: Rollouts,
     runs: Runs,
     workflows: Workflows,
@@ -59,7 +59,6 @@ struct FunctionService {
     node_type: Result<()>,
     /// Counts forwarded calls, so that the hosts take turns.
     next_host: AtomicUsize,
-    artifact_checks: ArtifactChecks,
 }
 
 /// A weak handle for the node types, which are registered before the functions start.
@@ -103,8 +102,7 @@ impl FunctionsSetup {
         let loader = FunctionLoader {
             limits: host.config.functions.clone(),
             artifacts: artifacts.clone(),
-            placement: placement.clone(),
-            coordinator: host.cluster.streams().map(|streams| streams.coordinator),
+            peers: ArtifactPeers::of(host.cluster, placement),
             services: host.services.clone(),
             #[cfg(feature = "wasm")]
             sandbox: host.services.get().cloned().unwrap_or_else(|| host.config.sandbox()),
@@ -113,12 +111,12 @@ impl FunctionsSetup {
         rollouts.register(KIND, Arc::clone(&local) as _);
         let functions = Functions(Arc::new(FunctionService {
             local,
+            placement: placement.clone(),
             rollouts: rollouts.clone(),
             runs: host.runs.clone(),
             workflows: host.workflows.clone(),
             node_type: self.node_type,
             next_host: AtomicUsize::new(0),
-            artifact_checks: ArtifactChecks::default(),
         }));
         self.link.connect(&functions);
         placement.serve_functions(Arc::<FunctionService>::downgrade(&functions.0));
@@ -140,7 +138,7 @@ impl Functions {
     }
 
     fn placement(&self) -> &Placement {
-        &self.0.local.loader.placement
+        &self.0.placement
     }
 }
 

@@ -18,10 +18,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
 
 use super::{FunctionService, Functions};
-use crate::host::{
-    artifacts::on_disk,
-    placement::{FunctionServer, Placement},
-};
+use crate::host::{artifacts::on_disk, placement::FunctionServer};
 
 /// How long a message may take to arrive, apart from the work that it asks for.
 pub(super) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -61,39 +58,7 @@ pub(super) async fn exchange<T: DeserializeOwned>(
     Ok(reply.map_err(|error| no_reply(host, error.message()))?.0?)
 }
 
-/// Asks `host` for the artifact `hash`. Its pieces follow on the stream.
-pub(super) async fn request_artifact(
-    placement: &Placement,
-    host: &str,
-    hash: ArtifactHash,
-) -> Result<(ArtifactInfo, FunctionStream)> {
-    let mut stream = placement.open_function_stream(host).await?;
-    let info = exchange(&mut stream, host, &FunctionRequest::Code { hash }, MESSAGE_TIMEOUT).await?;
-    Ok((info, stream))
-}
-
-pub(super) async fn next_piece(stream: &mut FunctionStream, host: &str) -> Result<Bytes> {
-    let piece = timeout(MESSAGE_TIMEOUT, read_chunk::<()>(stream)).await;
-    Ok(piece.map_err(|_| no_reply(host, "the transfer stalled"))??.1)
-}
-
-/// Downloads the artifact `hash` from `host`, if `check_len` accepts its size. The caller checks the hash.
-pub(super) async fn download(
-    placement: &Placement,
-    host: &str,
-    hash: ArtifactHash,
-    check_len: impl Fn(u64) -> Result<()>,
-) -> Result<(ArtifactInfo, Vec<u8>)> {
-    let (info, mut stream) = request_artifact(placement, host, hash).await?;
-    check_len(info.len)?;
-    let mut content = Vec::new();
-    while (content.len() as u64) < info.len {
-        content.extend_from_slice(&next_piece(&mut stream, host).await?);
-    }
-    Ok((info, content))
-}
-
-fn no_reply(host: &str, reason: &str) -> Error {
+pub(super) fn no_reply(host: &str, reason: &str) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "function.no_reply",

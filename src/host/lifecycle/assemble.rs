@@ -19,6 +19,7 @@ use crate::host::language_models;
 use crate::host::metrics::otlp::MetricsExporter;
 use crate::host::{
     Bus, Cluster, Identity, Metrics,
+    artifact_repair::ArtifactRepair,
     artifacts::Artifacts,
     audit::AuditLog,
     clock::{ClockSaver, HostClock},
@@ -181,6 +182,7 @@ impl Host {
         startup.add(ModelTables(models.clone())).await;
         let artifacts = Artifacts::open(&config, &unusable)?;
         startup.add(artifacts.clone()).await;
+        startup.add_optional(ArtifactRepair::of(&artifacts, &cluster, &placement)).await;
         let functions = functions.open(&parts, &placement, &rollouts, &artifacts);
         startup.add(functions.clone()).await;
         let key_rates = KeyRates::new(config.http.rate_per_s);

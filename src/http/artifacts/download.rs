@@ -21,7 +21,7 @@ use super::{
     headers::{ContentRange, entity_tag, is_not_modified, requested_range, signature_headers},
 };
 use crate::{
-    host::{artifacts::on_disk, keys::Scope},
+    host::{artifact_repair::ArtifactRepair, artifacts::on_disk, keys::Scope},
     http::{
         access::Visibility::WholeHost, caller::Caller, path::PathParams, problem::Problem, route::Route,
         state::App, streams::StreamPermit,
@@ -64,8 +64,11 @@ async fn get(
     }
     let is_get = method == Method::GET;
     let is_whole = requested_range(&request, &hash, info.len).is_none_or(|range| range == (0..info.len));
-    if is_get && (is_whole || info.len <= SMALL_BYTES) {
-        drop(tokio::time::timeout(REPAIR_TIMEOUT, app.0.host.functions.repair_artifact(hash)).await);
+    if is_get
+        && (is_whole || info.len <= SMALL_BYTES)
+        && let Some(repair) = app.0.host.service::<ArtifactRepair>()
+    {
+        drop(tokio::time::timeout(REPAIR_TIMEOUT, repair.check(hash)).await);
         // The damage may have changed the length.
         info = find(&app, hash).await?.ok_or_else(|| missing_error(&hash))?;
     }
