@@ -146,24 +146,33 @@ mod tests {
     use kailash_core::value;
 
     use super::*;
-    use crate::host::{Host, config::Config};
+    use crate::host::{artifacts::Artifacts, config::Config, keys::Keys, unusable_files::UnusableFiles};
 
     #[tokio::test]
     async fn staged_function_is_freed_by_a_rollback_and_by_a_failed_successor() {
         let data = tempfile::tempdir().unwrap();
         let mut config = Config::default();
         config.host.data = data.path().into();
-        let host = Host::start(config).await.unwrap();
+        let unusable = UnusableFiles::new(Keys::open_unchecked(data.path()));
+        let artifacts = Artifacts::open(&config, &unusable).unwrap();
         let version = |name: &str, code: &str| SubjectVersion {
             version: name.into(),
-            hash: host.artifacts.store().unwrap().put(code.as_bytes()).unwrap().hash.to_string().into(),
+            hash: artifacts.store().unwrap().put(code.as_bytes()).unwrap().hash.to_string().into(),
             payload: value!({"language": "python", "spec": {}}),
         };
         let code = "def handler(): pass";
         let old = version("1", code);
         let new = version("2", code);
         let broken = version("3", "(((");
-        let local = &host.functions.0.local;
+        let loader = FunctionLoader {
+            #[cfg(feature = "wasm")]
+            sandbox: config.sandbox(),
+            limits: config.functions,
+            artifacts,
+            peers: None,
+            services: kailash_nodes::default_services().unwrap(),
+        };
+        let local = LocalFunctions::new("here", loader);
 
         local.serve("f", Some(&old)).await.unwrap();
         local.stage("f", &new).await.unwrap();
@@ -174,6 +183,5 @@ mod tests {
         local.stage("g", &new).await.unwrap();
         local.stage("g", &broken).await.unwrap_err();
         assert!(!local.versions().contains_key("g"));
-        host.stop().await;
     }
 }

@@ -1,6 +1,7 @@
 //! Tests of a device in this process, with a scripted hub.
 
 mod delivery;
+mod host;
 mod storage;
 
 use std::path::Path;
@@ -8,23 +9,22 @@ use std::path::Path;
 use kailash_core::{Map, RunId, Value, value};
 use kailash_nodes::pipeline::Includes;
 
+use self::host::DeviceHost;
 use super::{Device, ExecuteOptions, ResultFilter, StoredResult};
-use crate::host::{Host, config::Layers};
+use crate::host::config::{Config, Layers};
 
 /// Starts a device that syncs only on request.
-async fn start(data: &Path, settings: &[&str]) -> (Host, Device) {
+async fn start(data: &Path, settings: &[&str]) -> (DeviceHost, Device) {
     let layers = Layers::new().settings(["edge.auto_sync=false", "monitor.interval_s=0"]).unwrap();
     let mut config = layers.settings(settings.iter().copied()).unwrap().config().unwrap();
     config.host.data = data.into();
-    let host = Host::start(config).await.unwrap();
-    let device = host.device.clone().unwrap();
-    (host, device)
+    DeviceHost::start(&config).await
 }
 
-async fn stop((host, device): (Host, Device)) {
+async fn stop((host, device): (DeviceHost, Device)) {
     drop(device);
-    host.shutdown().await;
-    host.stop().await;
+    host.services.drain(Config::default().drain()).await;
+    host.services.stop().await;
 }
 
 /// Adds the pipeline `echo`, whose output contains its input `text`.

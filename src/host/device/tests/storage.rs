@@ -219,7 +219,7 @@ async fn damaged_record_in_the_middle_costs_only_that_result() {
 
     let (host, device) = start(data.path(), &[]).await;
     runs.remove(1);
-    assert_eq!((all_ids(&device).await, host.unusable_files()), (runs, 1));
+    assert_eq!((all_ids(&device).await, host.unusable.count()), (runs, 1));
 }
 
 #[tokio::test]
@@ -245,7 +245,7 @@ async fn unreadable_result_and_damaged_dead_letter_are_reported_by_themselves() 
 
 #[tokio::test]
 async fn idempotency_key_outlasts_later_runs_and_a_restart() {
-    let send = async |host: &Host, text: &str| {
+    let send = async |host: &DeviceHost, text: &str| {
         let workflow = host.workflows.newest("echo").unwrap().workflow;
         let params = kailash_nodes::pipeline::params(&workflow, text_input(text));
         let key = Some(SubmitKey::new("echo", "order-17", text.as_bytes()));
