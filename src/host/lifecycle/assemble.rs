@@ -41,7 +41,7 @@ use crate::host::{
     run_usage::RunUsageRecorder,
     runs::{RunHosts, RunMetrics, RunObservers, RunService, RunStorage, Runs},
     runtime,
-    schedules::{CronScheduler, Schedules},
+    schedules::{Scheduler, Schedules},
     service::{HostPurpose, Startup},
     trace::{Spans, log_hook},
     unusable_files::UnusableFiles,
@@ -160,7 +160,6 @@ impl Host {
         startup.add(RunService::new(&runs, cluster.coordination())).await;
 
         // Flows, and what the hosts of a cluster share.
-        let schedules = CronScheduler::new(&config, &cluster, &runs, &workflows, &metrics)?;
         let flows = Flows::new(workflows.clone(), services.clone(), &config);
         startup.add(flows.clone()).await;
         let parts = HostParts {
@@ -186,7 +185,8 @@ impl Host {
         let functions = functions.open(&parts, &placement, &rollouts, &artifacts);
         startup.add(functions.clone()).await;
         let key_rates = KeyRates::new(config.http.rate_per_s);
-        let schedules = Schedules::new(schedules, &config, &identity.id, &keys, &key_rates, &functions);
+        let scheduler = Scheduler::new(&config, &identity.id, &cluster, &runs, &workflows, &functions);
+        let schedules = Schedules::new(scheduler, &config, &keys, &key_rates, &metrics)?;
 
         // Measurements.
         startup.add(MonitorSampler::new(&config, &monitoring, &flows, webhook)).await;

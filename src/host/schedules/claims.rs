@@ -14,7 +14,7 @@ use kailash_edge::coordination::{
     state::{Command, Encoded, Entry, Expect},
 };
 
-use super::{ClaimResult, cluster_time, timetable::Timetable};
+use super::{scheduler::cluster_time, timetable::Timetable};
 
 /// How long the lock outlives its host: as long as it takes to declare a host dead.
 const LOCK_TTL: Duration = Duration::from_secs(5);
@@ -22,6 +22,17 @@ const LOCK_TTL: Duration = Duration::from_secs(5);
 const LONG_LOCK_TTL: Duration = Duration::from_secs(30);
 /// How often the lock is renewed within its time to live.
 const RENEWALS: u32 = 5;
+
+/// The result of claiming an occurrence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ClaimResult {
+    /// This host handles the occurrence.
+    Won,
+    /// This host handles the occurrence, and another host has an open run of the schedule.
+    Overlaps,
+    /// The occurrence was handled earlier, or by another host.
+    AlreadyClaimed,
+}
 
 /// One host's access to the entries of one schedule.
 pub(super) struct ClusterClaims {

@@ -4,27 +4,31 @@
 //! schedule do not overlap. A host that restarts continues its claims, and the others settle those of a lost host.
 
 use std::{
-    collections::HashMap,
+    collections::BTreeMap,
     sync::Arc,
     time::{Duration, Instant},
 };
 
+use async_trait::async_trait;
 use futures_util::FutureExt;
-use kailash_core::{Error, ErrorKind, Result, RunId, RunStatus, Text, exec::Timestamp};
-use kailash_edge::desired::{DesiredRecord, DesiredState, Reconciler, is_stale_write, reconcile};
-use tokio::{task::JoinSet, time::sleep};
+use kailash_core::{Error, ErrorKind, Result, RunId, RunStatus, exec::Timestamp};
+use kailash_edge::desired::{
+    DesiredRecord, DesiredState, Reconciler, RecordKey, Revised, is_stale_write, reconcile,
+};
+use tokio::{sync::watch, task::JoinSet, time::sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    MAX_SLEEP, MIN_SLEEP, SYNC_POLL_INTERVAL,
+    configured::ConfigEntry,
+    handover::hand_over,
     machine::{ScheduleRule, jitter},
     record::{KIND, RunClaim, ScheduleOwner, ScheduleRecord},
-    stored::{Schedules, unknown},
+    scheduler::{MAX_SLEEP, SYNC_POLL_INTERVAL, Schedule, Scheduler, occurrence_key},
+    store::{RevisedRecord, ScheduleStore, unknown},
 };
 use crate::host::{
     clock::is_set,
-    keys::Key,
-    runs::{SubmitError, SubmitKey, Submitter},
+    keys::{Key, KeyRates, Keys},
 };
 
 /// How long a host of a cluster that cannot run the workflow leaves an occurrence to the others. It then records the failure.
@@ -55,11 +59,12 @@ impl DecodedSchedule {
     }
 }
 
+/// Keeps one task for each record, and passes the changes of the record to it.
 struct ScheduleReconciler {
-    schedules: Schedules,
-    decoded: HashMap<Text, DecodedSchedule>,
-    /// The schedules that have a task. The task holds a second reference until it ends.
-    busy: HashMap<Text, Arc<()>>,
+    driver: RecordDriver,
+    /// An entry of the config hides a record with its name.
+    configured: Arc<[ConfigEntry]>,
+    records: BTreeMap<RecordKey, watch::Sender<Option<Revised<DesiredRecord>>>>,
     tasks: JoinSet<()>,
 }
 
@@ -68,74 +73,116 @@ impl Reconciler for ScheduleReconciler {
         while let Some(ended) = self.tasks.try_join_next() {
             ended.map_err(|error| Error::internal(format!("the task of a schedule failed: {error}")))?;
         }
-        self.busy.retain(|_, task| Arc::strong_count(task) > 1);
-        self.decoded.retain(|_, decoded| {
-            state.get(&decoded.source.key).is_some_and(|stored| Arc::ptr_eq(&stored.value, &decoded.source))
+        // A record that was deleted and stored again repeats its revisions.
+        let identity = |stored: &Revised<DesiredRecord>| Arc::as_ptr(&stored.value);
+        self.records.retain(|key, record| {
+            if record.borrow().as_ref().map(identity) != state.get(key).map(identity) {
+                record.send_replace(state.get(key).cloned());
+            }
+            !record.is_closed()
         });
-        let mut delay = None;
         for (key, stored) in state.iter().filter(|(key, _)| key.kind == KIND) {
-            if self.busy.contains_key(&key.name) || self.schedules.is_configured(&key.name) {
+            if self.records.contains_key(key)
+                || self.configured.iter().any(|entry| key.name == entry.name.as_str())
+            {
                 continue;
             }
-            let Some(now) = self.schedules.synced_now() else { return Ok(Some(SYNC_POLL_INTERVAL)) };
-            let decoded =
-                self.decoded.entry(key.name.clone()).or_insert_with(|| DecodedSchedule::new(&stored.value));
-            let Some((record, rule)) = &mut decoded.schedule else { continue };
-            // A clock that is not set yet was not set back.
-            if is_set(now) {
-                record.progress.follow_clock(rule, now);
-            }
-            let remaining = match &record.claim {
-                Some(claim) => Some(self.schedules.until_settling(claim, &mut decoded.absent_since)),
-                None => self.schedules.until_claiming(record, now),
+            let (sender, record) = watch::channel(Some(stored.clone()));
+            self.records.insert(key.clone(), sender);
+            let decoded = DecodedSchedule::new(&stored.value);
+            let driver = self.driver.clone();
+            let task = async move {
+                let stop = CancellationToken::new();
+                driver.scheduler.run(&mut StoredSchedule { driver: &driver, record, decoded }, &stop).await;
+                // The name may have a new record by now.
+                driver.store.wakeup.notify_one();
             };
-            if remaining != Some(Duration::ZERO) {
-                delay = delay.into_iter().chain(remaining).min();
-                continue;
-            }
-            let schedules = self.schedules.clone();
-            let name = key.name.clone();
-            let known = (stored.revision, record.clone());
-            let task = Arc::clone(self.busy.entry(name.clone()).or_default());
-            self.tasks.spawn(
-                async move {
-                    if let Err(error) = schedules.run_occurrence(&name, known).await
-                        && !is_stale_write(&error)
-                        && error.code() != "schedule.unknown"
-                    {
-                        tracing::warn!(schedule = %name, %error, "cannot update a schedule");
-                        sleep(MAX_SLEEP).await;
-                    }
-                    // The change that made a write stale may not have arrived yet.
-                    sleep(MIN_SLEEP).await;
-                    drop(task);
-                    schedules.0.wakeup.notify_one();
-                }
-                .boxed(),
-            );
+            self.tasks.spawn(task.boxed());
         }
-        Ok(delay.map(|delay| delay.clamp(MIN_SLEEP, MAX_SLEEP)))
+        Ok(None)
     }
 }
 
-impl Schedules {
+struct StoredSchedule<'d> {
+    driver: &'d RecordDriver,
+    /// `None` once the record is deleted.
+    record: watch::Receiver<Option<Revised<DesiredRecord>>>,
+    decoded: DecodedSchedule,
+}
+
+#[async_trait]
+impl Schedule for StoredSchedule<'_> {
+    async fn advance(&mut self, now: jiff::Timestamp, stop: &CancellationToken) -> Option<Duration> {
+        let Some(stored) = self.record.borrow_and_update().clone() else {
+            stop.cancel();
+            return None;
+        };
+        if !Arc::ptr_eq(&stored.value, &self.decoded.source) {
+            self.decoded = DecodedSchedule::new(&stored.value);
+        }
+        let (record, rule) = self.decoded.schedule.as_mut()?;
+        let now = Timestamp::from_unix_micros(now.as_microsecond());
+        // A clock that is not set yet was not set back.
+        if is_set(now) {
+            record.progress.follow_clock(rule, now);
+        }
+        let remaining = match &record.claim {
+            Some(claim) => self.driver.until_settling(claim, &mut self.decoded.absent_since),
+            None => self.driver.until_claiming(record, now)?,
+        };
+        if remaining.is_zero() {
+            let name = &stored.value.key.name;
+            let known = RevisedRecord { revision: stored.revision, record: record.clone() };
+            if let Err(error) = self.driver.run_occurrence(name, known).await
+                && !is_stale_write(&error)
+                && error.code() != "schedule.unknown"
+            {
+                tracing::warn!(schedule = %name, %error, "cannot update a schedule");
+                sleep(MAX_SLEEP).await;
+            }
+        }
+        Some(remaining)
+    }
+
+    async fn changed(&mut self) {
+        // The reconciler owns both the sender and this task.
+        drop(self.record.changed().await);
+    }
+}
+
+/// Claims and settles the occurrences of records.
+#[derive(Clone)]
+pub(super) struct RecordDriver {
+    pub(super) scheduler: Arc<Scheduler>,
+    pub(super) store: Arc<ScheduleStore>,
+    pub(super) keys: Keys,
+    pub(super) key_rates: KeyRates,
+}
+
+impl RecordDriver {
     /// Runs the stored schedules until `stop`. Without any, it never wakes up.
-    pub(super) async fn run(self, stop: CancellationToken) -> Result<()> {
-        let (decoded, busy, tasks) = Default::default();
-        let mut reconciler = ScheduleReconciler { schedules: self.clone(), decoded, busy, tasks };
+    pub(super) async fn run(self, configured: Arc<[ConfigEntry]>, stop: CancellationToken) -> Result<()> {
+        let mut reconciler = ScheduleReconciler {
+            driver: self.clone(),
+            configured,
+            records: BTreeMap::new(),
+            tasks: JoinSet::new(),
+        };
         let follow = async {
             // A damaged folder must not stop the schedules of the cluster.
-            while let Err(error) = self.hand_over().await {
+            while self.scheduler.coordinator.is_some()
+                && let Err(error) = hand_over(&self.store, &self.scheduler.host).await
+            {
                 if error.kind() != ErrorKind::Unavailable {
                     tracing::warn!(%error, "cannot move the schedules of this host to its cluster");
                     break;
                 }
                 sleep(SYNC_POLL_INTERVAL).await;
             }
-            if self.existing_store().await?.is_none() {
-                self.0.wakeup.notified().await;
+            if self.store.existing().await?.is_none() {
+                self.store.wakeup.notified().await;
             }
-            reconcile(self.open_store().await?, &mut reconciler, &self.0.wakeup).await
+            reconcile(self.store.open().await?, &mut reconciler, &self.store.wakeup).await
         };
         let ended = stop.run_until_cancelled(follow).await;
         reconciler.tasks.shutdown().await;
@@ -144,14 +191,15 @@ impl Schedules {
 
     /// Returns the time until this host should try to claim the schedule.
     fn until_claiming(&self, record: &ScheduleRecord, now: Timestamp) -> Option<Duration> {
-        let scheduler = &self.0.scheduler;
+        let scheduler = &self.scheduler;
         let due = record.progress.due_at()?;
         if due > now {
             return Some(due.saturating_since(now));
         }
         // Only the host that stores a key notices its revocation.
-        let home = record.owner.as_ref().map(|owner| &owner.host).filter(|host| **host != self.0.host);
-        if scheduler.runs.is_draining() || home.is_some_and(|host| self.is_present(host)) {
+        let home =
+            record.owner.as_ref().map(|owner| &owner.host).filter(|host| **host != self.scheduler.host);
+        if scheduler.runs.is_draining() || home.is_some_and(|host| self.scheduler.is_present(host)) {
             return Some(MAX_SLEEP);
         }
         let cannot_run = scheduler.coordinator.is_some()
@@ -165,38 +213,29 @@ impl Schedules {
 
     /// Returns the time until this host should look after an open claim.
     fn until_settling(&self, claim: &RunClaim, absent_since: &mut Option<Instant>) -> Duration {
-        if claim.host == self.0.host || self.0.scheduler.coordinator.is_none() {
+        if claim.host == self.scheduler.host || self.scheduler.coordinator.is_none() {
             return Duration::ZERO;
         }
-        if self.is_present(&claim.host) {
+        if self.scheduler.is_present(&claim.host) {
             *absent_since = None;
             return MAX_SLEEP;
         }
         LOST_HOST_DELAY.saturating_sub(absent_since.get_or_insert_with(Instant::now).elapsed())
     }
 
-    /// Returns whether another host of the cluster is up.
-    fn is_present(&self, host: &str) -> bool {
-        self.0.scheduler.coordinator.as_ref().is_some_and(|coordinator| {
-            let members = coordinator.status().members;
-            let mut named = members.iter().filter(|member| member.host == host);
-            named.any(|member| !matches!(coordinator.lifecycle(member.id), Ok(None)))
-        })
-    }
-
     /// Takes a schedule from its claim to the end of the run. After an error, the next call continues.
-    async fn run_occurrence(&self, name: &str, known: (u64, ScheduleRecord)) -> Result<()> {
-        let mut known = match known.1.claim.as_ref().map(|claim| claim.at) {
+    async fn run_occurrence(&self, name: &str, known: RevisedRecord) -> Result<()> {
+        let mut known = match known.record.claim.as_ref().map(|claim| claim.at) {
             // This host may just have settled the claim.
-            Some(at) => Some(self.read(name).await?).filter(|(_, record)| has_claim(record, at)),
+            Some(at) => Some(self.store.read(name).await?).filter(|read| has_claim(&read.record, at)),
             None => Some(self.claim(name, known).await?),
         }
         .ok_or_else(|| unknown(name))?;
-        let Some(claim) = known.1.claim.clone() else { return Ok(()) };
+        let Some(claim) = known.record.claim.clone() else { return Ok(()) };
         let started = match claim.run {
             Some(run) => Ok(run),
-            None if claim.host == self.0.host && !claim.is_replaced => {
-                self.submit(name, &known.1, claim.at).await
+            None if claim.host == self.scheduler.host && !claim.is_replaced => {
+                self.submit(name, &known.record, claim.at).await
             }
             None => Err(lost(&claim)),
         };
@@ -207,7 +246,7 @@ impl Schedules {
                 (own.run, record.last_run_id) = (Some(run), Some(run));
                 Ok(())
             };
-            known = self.update(name, Some(known), note_run).await?;
+            known = self.store.update(name, Some(known), note_run).await?;
         }
         // A key that is gone does not come back, so a retry is of no use.
         let is_key_gone = started.as_ref().is_err_and(|error| error.code() == "schedule.key");
@@ -225,61 +264,55 @@ impl Schedules {
             match &result {
                 _ if own.is_replaced => {}
                 Ok(()) => progress.succeed(&rule),
-                Err(error) => progress.fail(&rule, self.now(), error.clone(), jitter()),
+                Err(error) => progress.fail(&rule, self.scheduler.now(), error.clone(), jitter()),
             }
             progress.paused |= is_key_gone && !own.is_replaced;
             Ok(())
         };
-        self.update(name, Some(known), settle).await.map(drop)
+        self.store.update(name, Some(known), settle).await.map(drop)
     }
 
-    async fn claim(
-        &self,
-        name: &str,
-        (revision, mut record): (u64, ScheduleRecord),
-    ) -> Result<(u64, ScheduleRecord)> {
+    async fn claim(&self, name: &str, known: RevisedRecord) -> Result<RevisedRecord> {
+        let mut record = known.record;
         if let Some(owner) = &record.owner {
-            self.0.key_rates.wait_for_turn(&owner.key, &owner.restrictions).await;
+            self.key_rates.wait_for_turn(&owner.key, &owner.restrictions).await;
         }
-        let at = self.now();
+        let at = self.scheduler.now();
         record.progress.begin(&record.definition.rule()?, at);
-        record.claim = Some(RunClaim { host: self.0.host.clone(), at, run: None, is_replaced: false });
-        Ok((self.open_store().await?.put(&record.encode(name)?, Some(revision)).await?, record))
+        record.claim =
+            Some(RunClaim { host: self.scheduler.host.clone(), at, run: None, is_replaced: false });
+        let revision = self.store.open().await?.put(&record.encode(name)?, Some(known.revision)).await?;
+        Ok(RevisedRecord { revision, record })
     }
 
     /// Starts the run of the claim made at `at`. Its idempotency key finds a run that started just before a crash.
     async fn submit(&self, name: &str, record: &ScheduleRecord, at: Timestamp) -> Result<RunId> {
         let key = record.owner.as_ref().map(|owner| self.key_of(owner)).transpose()?;
-        let mut request = self.request(&record.definition, record.owner.as_ref()).await?;
-        request.key = Some(SubmitKey::new(request.workflow.name(), &format!("schedule/{name}/{at}"), &[]));
-        let submitter = Submitter { key, ..Submitter::schedule(name) };
-        let submitted =
-            self.0.scheduler.runs.submit_as(request, submitter).await.map_err(|error| match error {
-                SubmitError::Host(error) => error,
-                other => Error::invalid("schedule.refused", other.to_string()),
-            })?;
+        let mut request = self.scheduler.request(&record.definition, record.owner.as_ref()).await?;
+        request.key = Some(occurrence_key(request.workflow.name(), name, &at));
+        let submitted = self.scheduler.submit(name, request, key).await?;
         submitted.recorded().await?;
         Ok(submitted.run)
     }
 
     fn key_of(&self, owner: &ScheduleOwner) -> Result<Arc<Key>> {
         // A host that has left the cluster, or that has another id now, would never report a revocation.
-        let is_elsewhere = owner.host != self.0.host
-            && self.0.scheduler.coordinator.as_ref().is_some_and(|coordinator| {
+        let is_elsewhere = owner.host != self.scheduler.host
+            && self.scheduler.coordinator.as_ref().is_some_and(|coordinator| {
                 coordinator.status().members.iter().any(|member| member.host == owner.host.as_str())
             });
-        let is_revoked = !is_elsewhere && !self.0.keys.list()?.iter().any(|key| key.id == owner.key);
-        if is_revoked || owner.restrictions.is_expired(self.now()) {
+        let is_revoked = !is_elsewhere && !self.keys.list()?.iter().any(|key| key.id == owner.key);
+        if is_revoked || owner.restrictions.is_expired(self.scheduler.now()) {
             let message =
                 format!("the API key {} that created the schedule was revoked or has expired", owner.key);
             return Err(Error::new(ErrorKind::Denied, "schedule.key", message));
         }
-        Ok(Arc::new(Key::stand_in(&owner.key, owner.restrictions.clone(), self.now())))
+        Ok(Arc::new(Key::stand_in(&owner.key, owner.restrictions.clone(), self.scheduler.now())))
     }
 
     /// Returns the result of a run when it has ended. The outer error means that the journals are unavailable.
     async fn wait_for_end(&self, run: RunId, claim: &RunClaim) -> Result<Result<()>> {
-        let runs = &self.0.scheduler.runs;
+        let runs = &self.scheduler.runs;
         if let Err(error) = runs.discover(run).await
             && error.kind() != ErrorKind::Missing
         {

@@ -1,32 +1,23 @@
 //! [`Schedules`]: lists all schedules of a host, and changes the stored ones.
 
-use std::{io, path::PathBuf, sync::Arc};
+use std::sync::Arc;
 
-use kailash_core::{
-    Error, ErrorKind, Map, Result, Retry, SyncBox, Text, Value,
-    exec::{Clock, SystemClock, Timestamp},
-    log::Folder,
-};
-use kailash_edge::desired::{
-    ClusterStore, DesiredState, DesiredStore, LocalStore, LocalStoreSettings, RecordKey, is_stale_write,
-};
-use kailash_runtime::task;
-use tokio::sync::{Notify, OnceCell};
+use kailash_core::{Error, ErrorKind, Result, Retry, SyncBox, Text, exec::Timestamp};
+use kailash_edge::desired::{DesiredState, RecordKey, is_stale_write};
 
 use super::{
-    CronScheduler,
+    configured::{ConfigEntry, run_configured},
+    driver::RecordDriver,
     machine::{ScheduleProgress, invalid},
-    record::{KIND, ScheduleDefinition, ScheduleOwner, ScheduleRecord, ScheduleTarget},
-    workflow_request,
+    record::{KIND, ScheduleDefinition, ScheduleOwner, ScheduleRecord},
+    scheduler::{Scheduler, allows_target},
+    store::{ScheduleStore, unknown},
 };
 use crate::host::{
     caller_params::InputRights,
     config::Config,
-    files::private_folder,
-    folder_lock::when_unlocked,
-    functions::Functions,
-    keys::{Key, KeyRates, Keys, Restrictions, Scope},
-    runs::Request,
+    keys::{Key, KeyRates, Keys, Scope},
+    metrics::Metrics,
     supervisor::{FailurePolicy, Supervisor},
     workflows::check_name,
 };
@@ -37,21 +28,13 @@ const MAX_SCHEDULES_PER_KEY: usize = 100;
 
 /// The schedules of a host: those of its config, and the stored ones.
 #[derive(Clone)]
-pub(crate) struct Schedules(pub(super) Arc<SyncBox<SchedulesShared>>);
+pub(crate) struct Schedules(Arc<SyncBox<SchedulesShared>>);
 
-pub(super) struct SchedulesShared {
-    pub(super) scheduler: CronScheduler,
-    pub(super) host: Text,
-    pub(super) keys: Keys,
-    pub(super) key_rates: KeyRates,
-    functions: Functions,
-    /// `http.execute_overrides_config`.
-    execute_overrides_config: bool,
-    /// The folder of a host without a cluster. The first stored schedule creates it.
-    pub(super) folder: PathBuf,
-    store: OnceCell<Arc<dyn DesiredStore>>,
-    /// Notified when the store opens, and when a run has ended.
-    pub(super) wakeup: Notify,
+struct SchedulesShared {
+    scheduler: Arc<Scheduler>,
+    store: Arc<ScheduleStore>,
+    configured: Arc<[ConfigEntry]>,
+    driver: RecordDriver,
 }
 
 /// A schedule of either source.
@@ -73,66 +56,51 @@ impl ListedSchedule {
     }
 }
 
-/// A function belongs to no workflow, so a key that lists its workflows may not use one.
-pub(super) fn allows_target(restrictions: &Restrictions, definition: &ScheduleDefinition) -> bool {
-    definition
-        .workflow
-        .as_ref()
-        .map_or(restrictions.workflows.is_none(), |name| restrictions.allow_workflow(name))
-}
-
 impl Schedules {
     pub(in crate::host) fn new(
-        scheduler: CronScheduler,
+        scheduler: Scheduler,
         config: &Config,
-        host: &str,
         keys: &Keys,
         key_rates: &KeyRates,
-        functions: &Functions,
-    ) -> Self {
-        let cluster =
-            scheduler.coordinator.clone().map(|coordinator| Arc::new(ClusterStore::new(coordinator)) as _);
-        Self(Arc::new(SyncBox::new(SchedulesShared {
-            scheduler,
-            host: host.into(),
+        metrics: &Metrics,
+    ) -> Result<Self> {
+        let scheduler = Arc::new(scheduler);
+        let store = Arc::new(ScheduleStore::new(&config.host.data, scheduler.coordinator.clone()));
+        let configured = ConfigEntry::all(config, metrics)?;
+        let driver = RecordDriver {
+            scheduler: Arc::clone(&scheduler),
+            store: Arc::clone(&store),
             keys: keys.clone(),
             key_rates: key_rates.clone(),
-            functions: functions.clone(),
-            execute_overrides_config: config.http.execute_overrides_config,
-            folder: config.host.data.join("schedules"),
-            store: OnceCell::new_with(cluster),
-            wakeup: Notify::new(),
-        })))
+        };
+        Ok(Self(Arc::new(SyncBox::new(SchedulesShared { scheduler, store, configured, driver }))))
     }
 
     /// Starts the tasks of both sources. Call it when the host serves its functions, which may be due at once.
-    pub(in crate::host) fn spawn(&self, supervisor: &mut Supervisor) {
-        let configured = self.0.scheduler.clone();
-        let stored = self.clone();
-        supervisor.start("schedules", FailurePolicy::Restart, move |stop| configured.clone().run(stop));
-        supervisor.start("stored schedules", FailurePolicy::Restart, move |stop| stored.clone().run(stop));
+    pub(super) fn spawn(&self, supervisor: &mut Supervisor) {
+        // Two tasks, so that a damaged store does not stop the schedules of the config.
+        let shared = Arc::clone(&self.0);
+        supervisor.start("schedules", FailurePolicy::Restart, move |stop| {
+            run_configured(Arc::clone(&shared.scheduler), Arc::clone(&shared.configured), stop)
+        });
+        let shared = Arc::clone(&self.0);
+        supervisor.start("stored schedules", FailurePolicy::Restart, move |stop| {
+            shared.driver.clone().run(Arc::clone(&shared.configured), stop)
+        });
     }
 
     /// Returns the schedules that `key` may see, by name. An entry of the config hides a record with its name.
     pub(crate) async fn list(&self, key: Option<&Key>) -> Result<Vec<(Text, Result<ListedSchedule>)>> {
-        let now = self.now();
-        let configured = self.0.scheduler.schedules.iter().map(|schedule| {
-            let section = schedule.section.clone();
-            let definition = ScheduleDefinition {
-                workflow: Some(section.workflow.into()),
-                input: section.parameters.into(),
-                cron: Some(section.cron),
-                timezone: Some(section.timezone),
-                ..ScheduleDefinition::default()
-            };
+        let now = self.0.scheduler.now();
+        let configured = self.0.configured.iter().map(|schedule| {
+            let definition = Box::new(schedule.definition.clone());
             let next_run = definition.rule().ok().and_then(|rule| ScheduleProgress::new(&rule, now).next_run);
-            (
-                schedule.name.as_str().into(),
-                Ok(ListedSchedule::Config { definition: Box::new(definition), next_run }),
-            )
+            (schedule.name.as_str().into(), Ok(ListedSchedule::Config { definition, next_run }))
         });
         let mut schedules: Vec<(Text, _)> = configured.collect();
-        for (key, stored) in self.load().await?.iter().filter(|(key, _)| !self.is_configured(&key.name)) {
+        for (key, stored) in
+            self.0.store.load().await?.iter().filter(|(key, _)| !self.is_configured(&key.name))
+        {
             let record = ScheduleRecord::decode(&stored.value);
             schedules.push((key.name.clone(), record.map(|record| ListedSchedule::Stored(record.into()))));
         }
@@ -168,11 +136,11 @@ impl Schedules {
         definition.check_input_size()?;
         let owner = key.map(|key| ScheduleOwner {
             key: key.id.clone(),
-            host: self.0.host.clone(),
+            host: self.0.scheduler.host.clone(),
             restrictions: key.restrictions.clone(),
             rights,
         });
-        let request = self.request(&definition, owner.as_ref()).await?;
+        let request = self.0.scheduler.request(&definition, owner.as_ref()).await?;
         let runs = &self.0.scheduler.runs;
         runs.check_journal_zones(&request.workflow)?;
         if owner.is_some() {
@@ -180,11 +148,11 @@ impl Schedules {
             runs.check_place(&request.workflow)?;
         }
         loop {
-            let state = self.load().await?;
+            let state = self.0.store.load().await?;
             let stored = state.get(&RecordKey::new(KIND, name));
             let mut record = ScheduleRecord {
                 definition: definition.clone(),
-                progress: ScheduleProgress::new(&rule, self.now()),
+                progress: ScheduleProgress::new(&rule, self.0.scheduler.now()),
                 last_run_id: None,
                 owner: owner.clone(),
                 claim: None,
@@ -208,7 +176,7 @@ impl Schedules {
                 let error = Error::invalid("schedule.cron", "the pattern matches no time in the future");
                 return Err(error.at("cron").with_hint("check its day, month and year"));
             }
-            let store = self.open_store().await?;
+            let store = self.0.store.open().await?;
             match store.put(&record.encode(name)?, stored.map(|stored| stored.revision)).await {
                 Err(error) if is_stale_write(&error) => {}
                 written => return written.map(|_| (record, stored.is_none())),
@@ -226,10 +194,10 @@ impl Schedules {
         self.check_writable(name)?;
         let change = |record: &mut ScheduleRecord| {
             check_owner(name, record, key)?;
-            record.progress.set_paused(&record.definition.rule()?, paused, self.now());
+            record.progress.set_paused(&record.definition.rule()?, paused, self.0.scheduler.now());
             Ok(())
         };
-        Ok(self.update(name, None, change).await?.1)
+        Ok(self.0.store.update(name, None, change).await?.record)
     }
 
     /// Deletes a stored schedule. An open run continues.
@@ -237,118 +205,19 @@ impl Schedules {
         self.check_writable(name)?;
         let record_key = RecordKey::new(KIND, name);
         loop {
-            let stored = self.load().await?.remove(&record_key).ok_or_else(|| unknown(name))?;
+            let stored = self.0.store.load().await?.remove(&record_key).ok_or_else(|| unknown(name))?;
             if limited(key).is_some() {
                 check_owner(name, &ScheduleRecord::decode(&stored.value)?, key)?;
             }
-            match self.open_store().await?.delete(&record_key, stored.revision).await {
+            match self.0.store.open().await?.delete(&record_key, stored.revision).await {
                 Err(error) if is_stale_write(&error) => {}
                 deleted => return deleted,
             }
         }
     }
 
-    /// Applies `change` to the current record, and returns it with its revision. `known` spares the first read.
-    pub(super) async fn update(
-        &self,
-        name: &str,
-        mut known: Option<(u64, ScheduleRecord)>,
-        change: impl Fn(&mut ScheduleRecord) -> Result<()>,
-    ) -> Result<(u64, ScheduleRecord)> {
-        loop {
-            let (revision, mut record) = match known.take() {
-                Some(known) => known,
-                None => self.read(name).await?,
-            };
-            change(&mut record)?;
-            match self.open_store().await?.put(&record.encode(name)?, Some(revision)).await {
-                Err(error) if is_stale_write(&error) => {}
-                written => return Ok((written?, record)),
-            }
-        }
-    }
-
-    pub(super) async fn read(&self, name: &str) -> Result<(u64, ScheduleRecord)> {
-        let stored = self.load().await?.remove(&RecordKey::new(KIND, name)).ok_or_else(|| unknown(name))?;
-        Ok((stored.revision, ScheduleRecord::decode(&stored.value)?))
-    }
-
-    /// Builds the request for a run, with the rights of the schedule's owner.
-    pub(super) async fn request(
-        &self,
-        definition: &ScheduleDefinition,
-        owner: Option<&ScheduleOwner>,
-    ) -> Result<Request> {
-        let target = definition.target()?;
-        if owner.is_some_and(|owner| !allows_target(&owner.restrictions, definition)) {
-            let (ScheduleTarget::Workflow(name) | ScheduleTarget::Function(name)) = target;
-            return Err(Error::new(
-                ErrorKind::Denied,
-                "key.workflow",
-                format!("the API key does not list `{name}`"),
-            ));
-        }
-        let (workflow, inputs) = match (target, &definition.input) {
-            (ScheduleTarget::Function(name), input) => {
-                return self.0.functions.run_request(name, input.clone()).await;
-            }
-            (ScheduleTarget::Workflow(name), Value::Null) => (name, Map::new()),
-            (ScheduleTarget::Workflow(name), Value::Map(inputs)) => (name, Map::clone(inputs)),
-            (_, other) => {
-                return Err(invalid(format!("the input of a workflow must be a map, not {}", other.kind()))
-                    .at("input"));
-            }
-        };
-        let version = self.0.scheduler.workflows.newest(workflow)?;
-        let rights = match owner.map_or(InputRights::All, |owner| owner.rights) {
-            // The key had this right from a setting, which may have changed since.
-            InputRights::AllButCode if !self.0.execute_overrides_config => InputRights::Open,
-            rights => rights,
-        };
-        workflow_request(version, inputs, rights)
-    }
-
-    async fn load(&self) -> Result<DesiredState> {
-        let Some(store) = self.existing_store().await? else { return Ok(DesiredState::new()) };
-        let (mut state, _) = store.load().await?;
-        state.retain(|key, _| key.kind == KIND);
-        Ok(state)
-    }
-
-    pub(super) async fn existing_store(&self) -> Result<Option<&dyn DesiredStore>> {
-        if !self.0.store.initialized() && !self.0.folder.exists() {
-            return Ok(None);
-        }
-        self.open_store().await.map(Some)
-    }
-
-    pub(super) async fn open_store(&self) -> Result<&dyn DesiredStore> {
-        let open = || async {
-            let store = self.open_local().await?;
-            self.0.wakeup.notify_one();
-            Ok::<Arc<dyn DesiredStore>, Error>(Arc::new(store))
-        };
-        Ok(&**self.0.store.get_or_try_init(open).await?)
-    }
-
-    pub(super) async fn open_local(&self) -> Result<LocalStore> {
-        private_folder(&self.0.folder)?;
-        let folder = when_unlocked(|| Folder::open(&self.0.folder)).await?;
-        let opened = task::spawn_blocking(move || LocalStore::open(folder, LocalStoreSettings::default()));
-        opened.await.map_err(|error| Error::io(&self.0.folder, io::Error::other(error)))?
-    }
-
-    /// Returns the cluster time, or the wall clock of a single host.
-    pub(super) fn synced_now(&self) -> Option<Timestamp> {
-        self.0.scheduler.now().map(|now| Timestamp::from_unix_micros(now.as_microsecond()))
-    }
-
-    pub(super) fn now(&self) -> Timestamp {
-        self.synced_now().unwrap_or_else(|| SystemClock::default().now())
-    }
-
-    pub(super) fn is_configured(&self, name: &str) -> bool {
-        self.0.scheduler.schedules.iter().any(|schedule| schedule.name == name)
+    fn is_configured(&self, name: &str) -> bool {
+        self.0.configured.iter().any(|schedule| schedule.name == name)
     }
 
     fn check_writable(&self, name: &str) -> Result<()> {
@@ -389,9 +258,4 @@ fn check_room(state: &DesiredState, key: Option<&Key>) -> Result<()> {
     };
     let error = Error::new(ErrorKind::Limit, "schedule.too_many", message).with_retry(Retry::Never);
     Err(error.with_hint("delete one with `kailash schedule rm`"))
-}
-
-pub(super) fn unknown(name: &str) -> Error {
-    Error::missing("schedule.unknown", format!("there is no schedule `{name}`"))
-        .with_hint("`kailash schedule list` shows them")
 }
