@@ -18,7 +18,7 @@ use crate::host::{
 
 /// A device inside your program: it runs pipelines without a network, stores each result, and forwards it to a hub.
 ///
-/// It opens no port; [`Listener`](crate::http::Listener) serves its [host](Self::host). Its [`Device`] has the stored
+/// It opens no port; `kailash::http::Listener` serves its [host](Self::host). Its [`Device`] has the stored
 /// results, the settings, the conflicts and the dead letters.
 ///
 /// ```

@@ -35,6 +35,15 @@ pub(super) fn create_private(path: &Path) -> std::io::Result<std::fs::File> {
     options.write(true).create_new(true).open(path)
 }
 
+/// Opens a regular file. Opening a pipe would block forever, and a device may have no end.
+pub(super) fn open_regular(path: &Path) -> std::io::Result<std::fs::File> {
+    match std::fs::metadata(path)? {
+        file if file.is_file() => std::fs::File::open(path),
+        file if file.is_dir() => Err(std::io::ErrorKind::IsADirectory.into()),
+        _ => Err(std::io::Error::new(std::io::ErrorKind::InvalidData, "not a regular file")),
+    }
+}
+
 pub(super) fn remove_if_present(path: &Path) -> std::io::Result<()> {
     std::fs::remove_file(path)
         .or_else(|error| if error.kind() == std::io::ErrorKind::NotFound { Ok(()) } else { Err(error) })

@@ -1,6 +1,6 @@
 //! Waits for the lock of a folder that a stopped host of this process has not released yet.
 //!
-//! Raft's workers and writes on blocking threads end after [`Host::stop`](super::Host::stop) has returned.
+//! Raft's workers and writes on blocking threads end after `Host::stop` has returned.
 
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, io, path::Path};
 
 use kailash_core::{Error, FormatVersion, Result};
 
-use super::unusable_files::open_regular;
+use super::files::open_regular;
 
 const FILE: &str = "formats.json";
 

@@ -10,8 +10,9 @@ use kailash_core::{Error, Result};
 use super::{
     Tls, check_cluster_token,
     config::{Config, validate_id},
+    files::open_regular,
     keys::prepare_folder,
-    unusable_files::{UnusableFiles, open_regular},
+    unusable_files::UnusableFiles,
 };
 
 /// The file in the data folder that stores the id.

@@ -2,8 +2,7 @@
 
 use std::{
     fmt::Display,
-    fs::{self, File},
-    io,
+    fs, io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
 };
@@ -15,7 +14,7 @@ use prometheus_client::{
     metrics::gauge::ConstGauge,
 };
 
-use super::{finding::Finding, keys::Keys};
+use super::{files::open_regular, finding::Finding, keys::Keys};
 
 /// The maximum number of listed reports. All reports are logged and counted.
 const MAX_LISTED: usize = 100;
@@ -177,15 +176,6 @@ impl Collector for UnusableFiles {
         let gauge = ConstGauge::new(i64::try_from(self.count()).unwrap_or(i64::MAX));
         let help = "Files that the host could not use and skipped";
         gauge.encode(encoder.encode_descriptor("unusable_files", help, None, gauge.metric_type())?)
-    }
-}
-
-/// Opens a regular file. Opening a pipe would block forever, and a device may have no end.
-pub(super) fn open_regular(path: &Path) -> io::Result<File> {
-    match fs::metadata(path)? {
-        file if file.is_file() => File::open(path),
-        file if file.is_dir() => Err(io::ErrorKind::IsADirectory.into()),
-        _ => Err(io::Error::new(io::ErrorKind::InvalidData, "not a regular file")),
     }
 }
 

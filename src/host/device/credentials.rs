@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::{FOLDER, client::HubClient};
 use crate::host::{
     config::{DeviceKey, Endpoint},
+    files::open_regular,
     private_folder,
-    unusable_files::open_regular,
     uplink::{DeviceCredentials, Enrolment},
     write_atomically,
 };

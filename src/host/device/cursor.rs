@@ -10,9 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::transit::BatchInTransit;
 use crate::host::{
-    unusable_files::{UnusableFiles, open_regular},
-    uplink::LogPosition,
-    write_atomically,
+    files::open_regular, unusable_files::UnusableFiles, uplink::LogPosition, write_atomically,
 };
 
 /// The version of the cursor, the credentials, the dead letters and the records of the result log.

@@ -17,9 +17,8 @@ use kailash_core::{
 use serde::{Deserialize, Serialize};
 
 use crate::host::{
-    files::{create_private, remove_if_present},
+    files::{create_private, open_regular, remove_if_present},
     private_folder,
-    unusable_files::open_regular,
 };
 
 const FILE: &str = "origin";

@@ -14,11 +14,7 @@ use kailash_core::{
 };
 use kailash_nodes::pipeline::{self, FolderSource};
 
-use crate::host::{
-    private_folder,
-    unusable_files::{UnusableFiles, open_regular},
-    write_atomically,
-};
+use crate::host::{files::open_regular, private_folder, unusable_files::UnusableFiles, write_atomically};
 
 /// The maximum size of a document.
 const MAX_BYTES: u64 = 64 << 20;

@@ -7,7 +7,7 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
-use kailash_core::{Error, Value, exec::Token};
+use kailash_core::{Error, Value, exec::Token, json::Lenient};
 use kailash_edge::coordination::state::{Command, CommandResponse, Encoded, Entry, Expect, Fence};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -28,7 +28,6 @@ use crate::{
         path::parse_query,
         route::Route,
     },
-    json::Lenient,
 };
 
 pub(super) fn routes() -> Vec<Route> {

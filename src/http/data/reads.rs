@@ -7,7 +7,7 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
-use kailash_core::{Error, Map, Text, Value, to_value, value};
+use kailash_core::{Error, Map, Text, Value, json::Lenient, to_value, value};
 use kailash_edge::{
     data::{DataPage, ReadOutcome},
     sync::{Conflict, ConflictVersion, Entry},
@@ -24,7 +24,6 @@ use crate::{
         run_response::json_response,
         state::App,
     },
-    json::Lenient,
 };
 
 pub(super) fn routes() -> Vec<Route> {

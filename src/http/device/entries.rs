@@ -9,6 +9,7 @@ use axum::{
 };
 use kailash_core::{
     Error, Value,
+    json::Lenient,
     secrets::{MASK, is_sensitive_name, mask_json},
 };
 use kailash_edge::sync::{Change, Entry};
@@ -35,7 +36,6 @@ use crate::{
         run_response::json_response,
         state::App,
     },
-    json::Lenient,
 };
 
 pub(super) fn routes() -> Vec<Route> {

@@ -7,7 +7,7 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
-use kailash_core::{Error, RunId, RunStatus, Text, Value, exec::Timestamp};
+use kailash_core::{Error, RunId, RunStatus, Text, Value, exec::Timestamp, json::Lenient};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Map as JsonMap, Value as Json, json};
 
@@ -26,7 +26,6 @@ use crate::{
         run_response::{REDACTED_MESSAGE, json_response, status_response, with_status},
         state::App,
     },
-    json::Lenient,
 };
 
 pub(super) fn routes() -> Vec<Route> {

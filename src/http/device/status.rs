@@ -6,7 +6,7 @@ use serde_json::{Map as JsonMap, Value as Json, json};
 
 use super::{device_of, problem::DeviceProblem, results::members_of};
 use crate::{
-    RuntimeStatus,
+    edge_runtime::RuntimeStatus,
     host::{
         device::{Device, PipelineOrigin, SyncReport},
         keys::Scope::{Execute, Read},

@@ -7,7 +7,7 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
-use kailash_core::{MAX_DEPTH, RunStatus, Text, Value};
+use kailash_core::{MAX_DEPTH, RunStatus, Text, Value, json::Lenient};
 use serde::Deserialize;
 
 use super::HostHub;
@@ -26,7 +26,6 @@ use crate::{
         route::Route,
         run_response::json_response,
     },
-    json::Lenient,
 };
 
 pub(super) fn routes() -> Vec<Route> {

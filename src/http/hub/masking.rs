@@ -4,10 +4,11 @@ use std::cell::Cell;
 
 use kailash_core::{
     Value,
+    json::Lenient,
     secrets::{MASK, is_sensitive_name, mask_json},
 };
 
-use crate::{host::uplink::SETTINGS_PREFIX, json::Lenient};
+use crate::host::uplink::SETTINGS_PREFIX;
 
 /// Masks the secrets in a document, as for a stored workflow.
 pub(super) fn mask_document(document: &mut Value) {

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
 use super::{folder::file_error, turn::check_turn};
-use crate::host::unusable_files::open_regular;
+use crate::host::files::open_regular;
 
 /// The maximum number of files and folders in a data set or a model.
 pub(super) const MAX_ENTRIES: usize = 100_000;
