@@ -1,12 +1,14 @@
 //! The [`Finding`] type, with which the parts of a host report exposures and risks.
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 /// An exposure or a risk of a host.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Finding {
     /// A stable code for programs.
+    #[schemars(extend("examples" = ["http.plain"]))]
     pub code: &'static str,
     /// Whether the finding needs action and is logged at startup. Other findings may be intentional.
     pub warning: bool,

@@ -21,7 +21,6 @@ use super::{
 /// The topics of every host, in the order of the OpenAPI document.
 const TOPICS: &[Topic] = &[
     super::workflows::TOPIC,
-    super::graph::TOPIC,
     super::execute::TOPIC,
     super::runs::TOPIC,
     super::flows::TOPIC,

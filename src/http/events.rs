@@ -15,7 +15,9 @@ use axum::{
 };
 use futures_util::{Stream, StreamExt, stream};
 use kailash_core::{Error, Event, RunId, event::EventKind, node::BoxFuture};
+use schemars::JsonSchema;
 use serde::Deserialize;
+use serde_json::json;
 use tokio::{
     sync::broadcast::{self, error::RecvError},
     time::MissedTickBehavior,
@@ -24,7 +26,8 @@ use tokio::{
 use super::{
     access::Visibility::ByWorkflow,
     caller::Caller,
-    path::{PathParams, parse_query, resolve_run},
+    openapi::Operation,
+    path::{PathParams, parse_query, resolve_run, run_in_path},
     problem::Problem,
     route::{Route, Topic},
     run_response::{REDACTED_MESSAGE, RunResponse},
@@ -38,10 +41,54 @@ pub(super) const TOPIC: Topic =
 
 fn routes() -> Vec<Route> {
     vec![
-        Route::get("/runs/{run}/events", stream_run).access(Read, ByWorkflow),
-        Route::get("/events", stream_all).access(Read, ByWorkflow),
-        Route::get("/ws", websocket).access(Read, ByWorkflow),
+        Route::get("/runs/{run}/events", stream_run).access(Read, ByWorkflow).describe(|api| {
+            api.named("watchRun", "Stream new events of a run")
+                .description("The stream ends when the run ends or is suspended, and is empty after its end.")
+                .with(run_in_path)
+                .with(returns_events)
+        }),
+        Route::get("/events", stream_all).access(Read, ByWorkflow).describe(|api| {
+            api.named("watchEvents", "Stream new events of all runs")
+                .description("The stream stays open while the host runs.")
+                .query::<EventsQuery>()
+                .with(returns_events)
+        }),
+        Route::get("/ws", websocket).access(Read, ByWorkflow).describe(|api| {
+            api.named("openSocket", "Stream new events of all runs over a WebSocket")
+                .description(WEBSOCKET_DESCRIPTION)
+                .query::<EventsQuery>()
+                .returns_empty(101, "The WebSocket is open.")
+                .error(422, "The query is invalid, or the request is not a WebSocket upgrade.")
+        }),
     ]
+}
+
+const WEBSOCKET_DESCRIPTION: &str = "\
+Each text message is an `Event`, or `{\"type\": \"lagged\", \"data\": {\"missed\": count}}` for a client that is too \
+slow. Messages from the client are ignored and limited to 4096 bytes.";
+
+fn returns_events(mut api: Operation) -> Operation {
+    let event = api.response_schema::<Event>();
+    let types = api.component("Event")["properties"]["type"]["enum"].take();
+    let count = json!({ "type": "integer", "minimum": 0, "description": "The number of dropped events." });
+    let missed = json!({ "type": "object", "required": ["missed"], "properties": { "missed": count } });
+    let schema = json!({
+        "type": "object", "description": "A server-sent event of a run, or `lagged` if the client was too slow.",
+        "required": ["event", "data"],
+        "properties": {
+            "id": {
+                "type": "string", "pattern": "^[0-9]+$",
+                "description": "The sequence number in the run. `lagged` has no id, so that clients keep the last one.",
+            },
+            "event": { "enum": types, "description": "The event's type." },
+            "data": {
+                "type": "string", "contentMediaType": "application/json", "contentSchema": { "anyOf": [event, missed] },
+            },
+        },
+    });
+    let schema = api.define("SentEvent", schema);
+    api.description("The schema describes one server-sent event. An idle stream sends a comment every 15 s.")
+        .returns_as(200, "The events.", "text/event-stream", schema)
 }
 
 /// The interval of keep-alive messages on an idle stream.
@@ -53,9 +100,9 @@ const WEBSOCKET_SEND_TIMEOUT: Duration = Duration::from_secs(30);
 type SseStream = Pin<Box<dyn Stream<Item = Result<SseEvent, Infallible>> + Send>>;
 
 /// The query parameters of the event routes.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct EventsQuery {
+struct EventsQuery {
     /// Only events of this run.
     run: Option<RunId>,
 }

@@ -7,7 +7,7 @@ use axum::{
 use kailash_core::{Error, RunId};
 use serde::de::DeserializeOwned;
 
-use super::{problem::Problem, state::App};
+use super::{openapi::Operation, problem::Problem, state::App};
 
 /// The parameters of a path. Rejects invalid UTF-8 with a problem response.
 pub(super) struct PathParams<T>(pub(super) T);
@@ -40,4 +40,19 @@ pub(super) fn parse_query<T>(query: Result<Query<T>, QueryRejection>) -> Result<
         Ok(Query(query)) => Ok(query),
         Err(error) => Err(Error::invalid("http.query", error.body_text()).into()),
     }
+}
+
+/// Returns the requested page size or the default, and rejects a size that is out of range.
+pub(super) fn page_limit(requested: Option<usize>, default: usize, max: usize) -> Result<usize, Problem> {
+    match requested.unwrap_or(default) {
+        limit if (1..=max).contains(&limit) => Ok(limit),
+        _ => Err(Error::invalid("http.query", format!("the page size must be from 1 to {max}"))
+            .at("limit")
+            .into()),
+    }
+}
+
+/// Describes the path parameter `run`.
+pub(super) fn run_in_path(api: Operation) -> Operation {
+    api.path::<RunId>("run", "The run id.").error(404, "There is no such run.")
 }

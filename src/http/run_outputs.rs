@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 
 use kailash_core::{Result, Size, Text, Value, json::Lenient};
 use kailash_runtime::Results;
+use schemars::{Schema, SchemaGenerator, json_schema};
 use serde::{Serialize, Serializer};
 
 /// The size up to which declared outputs are written, however large the other values of the run are.
@@ -51,4 +52,17 @@ impl<'r, I: Iterator<Item = (&'r Text, &'r Value)>> Serialize for NamedValues<I>
         let mut values = self.0.borrow_mut();
         serializer.collect_map(values.by_ref().map(|(name, value)| (name, Lenient(value, &replaced))))
     }
+}
+
+pub(super) fn outputs_schema(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({
+        "type": "object",
+        "anyOf": [
+            {
+                "description": "Without declared outputs: by node and output name.",
+                "additionalProperties": { "type": "object" },
+            },
+            { "description": "The outputs that the document declares, by name; one without a value is null." },
+        ],
+    })
 }

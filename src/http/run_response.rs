@@ -1,21 +1,21 @@
 //! The JSON representation of a run, with one shape for every status.
-//!
-//! ```text
-//! {"run_id", "execution_id", "status", "workflow_id", "version", "began", "ended"?, "execution_time"?,
-//!  "outputs"?, "errors"?, "skipped"?, "waits"?, "started_by"?, "quarantined"?}
-//! ```
 
 use axum::{
     http::{HeaderName, HeaderValue, StatusCode, header},
     response::Response,
 };
-use kailash_core::{Error, RunId, RunStatus, exec::Timestamp};
+use kailash_core::{Error, ErrorKind, RunId, RunStatus, Text, exec::Timestamp};
 use kailash_runtime::{NodeError, ResumeCondition};
-use serde::Serialize;
-use serde_json::{Value as Json, json};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
 
 use super::{
-    caller::Caller, problem::Problem, run_outputs::RunOutputs, run_status::failure_status, state::App,
+    caller::Caller,
+    problem::Problem,
+    run_outputs::{RunOutputs, outputs_schema},
+    run_status::failure_status,
+    state::App,
 };
 use crate::host::{
     config::FailedRunStatus,
@@ -25,33 +25,72 @@ use crate::host::{
 /// Replaces a message that the caller's key may not read.
 pub(super) const REDACTED_MESSAGE: &str = "hidden from this API key";
 
-/// A run as the API returns it.
-#[derive(Serialize)]
-pub(super) struct RunResponse<'a> {
-    run_id: RunId,
-    /// The same as `run_id`, under the name that clients of Kailash's workflow API expect.
-    execution_id: RunId,
-    status: RunStatus,
-    workflow_id: &'a str,
-    version: u32,
-    began: Timestamp,
+/// What every response about a run has.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct RunOverview {
+    /// The id of the run.
+    pub(crate) run_id: RunId,
+    /// The status.
+    pub(crate) status: RunStatus,
+    /// The workflow's name.
+    pub(crate) workflow_id: Text,
+    /// When the run started.
+    pub(crate) began: Timestamp,
+    /// When the run ended.
     #[serde(skip_serializing_if = "Option::is_none")]
-    ended: Option<Timestamp>,
+    pub(crate) ended: Option<Timestamp>,
+}
+
+/// A run.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "Run")]
+pub(super) struct RunResponse<'a> {
+    #[serde(flatten)]
+    overview: RunOverview,
+    /// The same as `run_id`, under the name that clients of Kailash's workflow API expect.
+    #[schemars(with = "String", extend("format" = "uuid"))]
+    execution_id: RunId,
+    /// The workflow's version; 0 for a document that was sent with the request.
+    version: u32,
     /// The duration of the run, in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0))]
     execution_time: Option<f64>,
+    /// The outputs of the run. NaN and infinite numbers are null.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "outputs_schema")]
     outputs: Option<RunOutputs<'a>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    errors: Vec<Json>,
+    #[schemars(length(min = 1))]
+    errors: Vec<RunFailure>,
+    /// Nodes that were not run.
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(min = 1))]
     skipped: Vec<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     waits: Option<&'a ResumeCondition>,
+    /// Who started the run. Present only in the status of a single run, and only with a journal.
     #[serde(skip_serializing_if = "Option::is_none")]
     started_by: Option<RunOrigin>,
+    /// The run was active during `runs.max_crashes` consecutive crashes of the host, and waits to be resumed or
+    /// cancelled.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schemars(extend("const" = true))]
     quarantined: bool,
+}
+
+/// An error of a node, or of the run itself.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "Failure")]
+struct RunFailure {
+    node: Option<Text>,
+    kind: ErrorKind,
+    code: Text,
+    message: String,
+    #[schemars(with = "Json", extend("$ref" = "#/components/schemas/Retry"))]
+    retry: &'static str,
+    place: Option<String>,
+    hint: Option<String>,
 }
 
 impl<'a> RunResponse<'a> {
@@ -59,16 +98,18 @@ impl<'a> RunResponse<'a> {
     pub(super) fn from_outcome(outcome: &'a RunOutcome) -> Self {
         let has_ended = outcome.status.is_end();
         let outputs = outcome.results.as_ref().filter(|_| has_ended).map(RunOutputs::of).transpose();
-        let mut failures = errors_json(&outcome.errors, outcome.error.as_ref());
-        failures.extend(errors_json(&[], outputs.as_ref().err()));
+        let mut failures = run_failures(&outcome.errors, outcome.error.as_ref());
+        failures.extend(run_failures(&[], outputs.as_ref().err()));
         Self {
-            run_id: outcome.run,
+            overview: RunOverview {
+                run_id: outcome.run,
+                status: outcome.status,
+                workflow_id: outcome.workflow.clone(),
+                began: outcome.began,
+                ended: has_ended.then_some(outcome.at),
+            },
             execution_id: outcome.run,
-            status: outcome.status,
-            workflow_id: &outcome.workflow,
             version: outcome.version,
-            began: outcome.began,
-            ended: has_ended.then_some(outcome.at),
             execution_time: has_ended.then(|| outcome.at.saturating_since(outcome.began).as_secs_f64()),
             outputs: outputs.ok().flatten(),
             errors: failures,
@@ -90,13 +131,15 @@ impl<'a> RunResponse<'a> {
     /// Describes a run from its summary alone.
     pub(super) fn from_summary(run: RunId, summary: &'a RunSummary) -> Self {
         Self {
-            run_id: run,
+            overview: RunOverview {
+                run_id: run,
+                status: summary.status,
+                workflow_id: summary.workflow.clone(),
+                began: summary.began,
+                ended: summary.ended,
+            },
             execution_id: run,
-            status: summary.status,
-            workflow_id: &summary.workflow,
             version: summary.version,
-            began: summary.began,
-            ended: summary.ended,
             execution_time: summary.ended.map(|ended| ended.saturating_since(summary.began).as_secs_f64()),
             outputs: None,
             errors: Vec::new(),
@@ -120,8 +163,9 @@ impl<'a> RunResponse<'a> {
         if !caller.can_see_outputs() {
             self.outputs = None;
             for error in &mut self.errors {
-                (error["message"], error["place"], error["hint"]) =
-                    (REDACTED_MESSAGE.into(), Json::Null, Json::Null);
+                REDACTED_MESSAGE.clone_into(&mut error.message);
+                error.place = None;
+                error.hint = None;
             }
         }
         self
@@ -129,17 +173,20 @@ impl<'a> RunResponse<'a> {
 }
 
 /// Returns the errors of the failed nodes, or the run's own error if no node failed.
-fn errors_json(nodes: &[NodeError], run_error: Option<&Error>) -> Vec<Json> {
-    let to_json = |node: Option<&str>, error: &Error| {
-        json!({
-            "node": node, "kind": error.kind().as_str(), "code": error.code(), "message": error.message(),
-            "retry": error.retry().as_str(), "place": error.place(), "hint": error.hint(),
-        })
+fn run_failures(nodes: &[NodeError], run_error: Option<&Error>) -> Vec<RunFailure> {
+    let failure = |node: Option<&str>, error: &Error| RunFailure {
+        node: node.map(Text::from),
+        kind: error.kind(),
+        code: error.code().into(),
+        message: error.message().to_owned(),
+        retry: error.retry().as_str(),
+        place: error.place().map(str::to_owned),
+        hint: error.hint().map(str::to_owned),
     };
     if nodes.is_empty() {
-        return run_error.map(|error| to_json(None, error)).into_iter().collect();
+        return run_error.map(|error| failure(None, error)).into_iter().collect();
     }
-    nodes.iter().map(|failed| to_json(Some(&failed.node), &failed.error)).collect()
+    nodes.iter().map(|failed| failure(Some(&failed.node), &failed.error)).collect()
 }
 
 /// Builds the response to a synchronous execution.

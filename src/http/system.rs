@@ -7,6 +7,8 @@ use axum::{
 };
 use kailash_core::{Error, RunStatus};
 use kailash_runtime::task;
+use schemars::JsonSchema;
+use serde::Serialize;
 use serde_json::json;
 
 use super::{
@@ -16,7 +18,7 @@ use super::{
     run_response::json_response,
     state::App,
 };
-use crate::host::keys::Scope::Read;
+use crate::host::{exposure::Finding, keys::Scope::Read};
 
 pub(super) const TOPIC: Topic = Topic {
     name: "system",
@@ -26,33 +28,88 @@ pub(super) const TOPIC: Topic = Topic {
 
 fn routes() -> Vec<Route> {
     vec![
-        Route::get("/health", health).probe(),
-        Route::get("/ready", ready).probe(),
-        Route::get("/metrics", metrics).access(Read, WholeHost),
-        Route::get("/security", security).access(Read, WholeHost),
+        Route::get("/health", health).probe().describe(|api| {
+            api.named("health", "Check that the host is alive")
+                .returns::<HealthResponse>(200, "The host is alive.")
+        }),
+        Route::get("/ready", ready).probe().describe(|api| {
+            api.named("ready", "Check that the host accepts runs")
+                .returns::<ReadinessResponse>(200, "The host accepts runs.")
+                .returns::<ReadinessResponse>(503, NOT_READY)
+                .error(503, NOT_READY)
+        }),
+        Route::get("/metrics", metrics).access(Read, WholeHost).describe(|api| {
+            api.named("metrics", "Get the host's metrics").returns_as(
+                200,
+                "The metrics.",
+                "application/openmetrics-text",
+                json!({ "type": "string" }),
+            )
+        }),
+        Route::get("/security", security).access(Read, WholeHost).describe(|api| {
+            api.named("security", "List the host's security findings")
+                .returns::<SecurityResponse>(200, "The findings, warnings first.")
+        }),
     ]
 }
 
+const NOT_READY: &str =
+    "The host is shutting down, or runs are blocked because the journal cannot be written.";
+
+/// The response of a live host.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "Health")]
+pub(super) struct HealthResponse {
+    #[schemars(extend("const" = "healthy"))]
+    status: &'static str,
+    /// The release of the host.
+    version: &'static str,
+}
+
+/// Whether a host accepts runs.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "Readiness")]
+struct ReadinessResponse {
+    /// `waits_for_room`: runs are blocked because the journal cannot be written, usually because its disk is full.
+    #[schemars(extend("enum" = ["ready", "stopping", "waits_for_room"]))]
+    status: &'static str,
+    /// The number of running runs.
+    running: usize,
+    /// The number of queued runs.
+    pending: usize,
+    /// The number of runs that wait for a timer or a signal.
+    suspended: usize,
+    /// The number of files that the host skipped, if any. `GET /security` lists them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unusable_files: Option<usize>,
+    /// Whether the host reaches a majority, if it is in a cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    quorum: Option<bool>,
+}
+
+/// The security findings of a host.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "Security")]
+struct SecurityResponse {
+    findings: Vec<Finding>,
+}
+
 pub(super) async fn health() -> Result<Response, Problem> {
-    json_response(StatusCode::OK, &json!({ "status": "healthy", "version": env!("CARGO_PKG_VERSION") }))
+    json_response(StatusCode::OK, &HealthResponse { status: "healthy", version: env!("CARGO_PKG_VERSION") })
 }
 
 async fn ready(State(app): State<App>) -> Result<Response, Problem> {
     let runs = &app.0.host.runs;
     let (status, ready) = readiness(runs.is_draining(), runs.is_blocked_on_journal());
-    let count = |status| runs.count(status);
-    let mut body = json!({
-        "status": ready, "running": count(RunStatus::Running), "pending": count(RunStatus::Pending),
-        "suspended": count(RunStatus::Suspended),
-    });
-    let unusable = app.0.host.unusable_files();
-    if unusable > 0 {
-        body["unusable_files"] = unusable.into();
-    }
-    // A host without a quorum stays ready: it serves local work, and its peers may start only once it is ready.
-    if let Some(has_quorum) = app.0.host.cluster.has_quorum() {
-        body["quorum"] = has_quorum.into();
-    }
+    let body = ReadinessResponse {
+        status: ready,
+        running: runs.count(RunStatus::Running),
+        pending: runs.count(RunStatus::Pending),
+        suspended: runs.count(RunStatus::Suspended),
+        unusable_files: Some(app.0.host.unusable_files()).filter(|count| *count > 0),
+        // A host without a quorum stays ready: it serves local work, and its peers may start only once it is ready.
+        quorum: app.0.host.cluster.has_quorum(),
+    };
     json_response(status, &body)
 }
 
@@ -72,7 +129,7 @@ async fn metrics(State(app): State<App>) -> Result<Response, Problem> {
 async fn security(State(app): State<App>) -> Result<Response, Problem> {
     let findings = task::spawn_blocking(move || app.0.host.findings()).await;
     let findings = findings.map_err(|error| Error::internal(error.to_string()))??;
-    json_response(StatusCode::OK, &json!({ "findings": findings }))
+    json_response(StatusCode::OK, &SecurityResponse { findings })
 }
 
 /// Builds an OpenMetrics response.

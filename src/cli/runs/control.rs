@@ -7,11 +7,9 @@ use kailash_core::RunId;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
-use crate::cli::{
-    journal,
-    refusal::Refusal,
-    remote::HostOptions,
-    term::{out, sanitize},
+use crate::{
+    cli::{journal, refusal::Refusal, remote::HostOptions, term::out},
+    http::run_response::RunOverview,
 };
 
 #[derive(Debug, clap::Args)]
@@ -31,7 +29,7 @@ pub(super) fn main(args: &Args, action: &str, as_json: bool) -> Result<ExitCode>
     let mut out = out();
     match as_json {
         true => writeln!(out, "{run:#}")?,
-        false => writeln!(out, "{} {}", args.run, sanitize(run["status"].as_str().unwrap_or_default()))?,
+        false => writeln!(out, "{} {}", args.run, client.decode::<RunOverview>(&run)?.status.as_str())?,
     }
     out.flush()?;
     Ok(ExitCode::SUCCESS)

@@ -8,6 +8,7 @@ use std::{
 
 use kailash_core::{Error, ErrorKind, Map, Result, Retry, RunId, Text, locks::MutexExt};
 use kailash_runtime::Summary;
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::RunsState;
@@ -43,7 +44,7 @@ impl Submitter {
 }
 
 /// The caller that started a run, as recorded in its journal.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[non_exhaustive]
 pub struct RunOrigin {
     /// The id of the caller's key, if there was one.
@@ -51,6 +52,7 @@ pub struct RunOrigin {
     /// The address that the request came from.
     pub address: Option<Text>,
     /// Method and route, `schedule NAME` or `library`.
+    #[schemars(extend("examples" = ["POST /execute", "schedule morning"]))]
     pub route: Text,
 }
 

@@ -12,6 +12,7 @@ mod owner;
 mod pipelines;
 mod problem;
 mod results;
+mod shared_routes;
 mod status;
 
 use kailash_core::{Error, Result};
@@ -19,7 +20,11 @@ use kailash_runtime::task;
 
 #[cfg(feature = "cli")]
 pub(crate) use self::owner::{ControlSocket, OwnerApi, SocketPath};
-pub(super) use self::{execute::execute_body, results::run_status};
+pub(super) use self::{
+    execute::execute_body,
+    results::run_status,
+    shared_routes::{extend_execute, extend_status},
+};
 use super::{problem::Problem, route::Topic, state::App};
 use crate::host::device::Device;
 

@@ -212,6 +212,11 @@ impl Operation {
         reference(name)
     }
 
+    /// Returns a copy of a component that is already defined.
+    pub(in crate::http) fn component(&self, name: &str) -> Json {
+        self.components.0.get(name).cloned().unwrap_or_default()
+    }
+
     fn response(&mut self, status: u16) -> &mut Json {
         &mut self.json["responses"][status.to_string()]
     }

@@ -125,13 +125,18 @@ fn declare_variant_properties(schema: &mut Json) {
     if schema["properties"].is_null() {
         return;
     }
-    let mut names = Vec::new();
+    let mut members = Vec::new();
     for variant in schema.get_mut("oneOf").and_then(Json::as_array_mut).into_iter().flatten() {
         remove(variant, "type");
-        names.extend(variant["properties"].as_object().into_iter().flat_map(JsonMap::keys).cloned());
+        members.extend(variant["properties"].as_object().cloned().unwrap_or_default());
     }
-    for name in names {
-        schema["properties"][name] = json!({});
+    for (name, _) in &members {
+        // The tag has a constant in each variant.
+        let namesakes = members.iter().filter(|(other, _)| other == name);
+        let tags: Option<Vec<_>> = namesakes.map(|(_, member)| member.get("const")).collect();
+        if schema["properties"][name].is_null() {
+            schema["properties"][name] = tags.map_or_else(|| json!({}), |tags| json!({ "enum": tags }));
+        }
     }
 }
 

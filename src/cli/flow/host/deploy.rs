@@ -7,7 +7,6 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use crate::host::random_hex;
 use anyhow::Result;
 use kailash_core::{
     Error, ErrorKind, Retry, Text, Workflow,
@@ -20,17 +19,21 @@ use reqwest::Method;
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-use super::{super::IsolationMode, engines::EngineOptions, print_status, response::FlowDetails};
-use crate::cli::{
-    entry::report_error,
-    journal::block_on,
-    load::HostDocument,
-    params,
-    place::parse_rules,
-    refusal::Refusal,
-    remote::{ClientError, HostClient, encode_segment},
-    term::err,
-    warning::warn,
+use super::{super::IsolationMode, engines::EngineOptions, print_status};
+use crate::{
+    cli::{
+        entry::report_error,
+        journal::block_on,
+        load::HostDocument,
+        params,
+        place::parse_rules,
+        refusal::Refusal,
+        remote::{ClientError, HostClient, encode_segment},
+        term::err,
+        warning::warn,
+    },
+    host::random_hex,
+    http::flows::FlowResponse,
 };
 
 const EXAMPLES: &str = "\
@@ -178,7 +181,7 @@ fn deploy_to_cluster(args: &DeployArgs, loaded: HostDocument, rules: &[String]) 
         let path = format!("flows/{name}");
         let _: IgnoredAny = client.send_json(Method::PUT, &format!("workflows/{name}"), &document).await?;
         let request = json!({ "parameters": parameters, "place": place });
-        client.send_json::<FlowDetails>(Method::PUT, &path, &request).await
+        client.send_json::<FlowResponse>(Method::PUT, &path, &request).await
     };
     Ok(print_status(&block_on(deployed)?.map_err(Refusal::from)?.overview)?)
 }
@@ -220,7 +223,7 @@ fn deploy_to_engines(args: &DeployArgs, loaded: HostDocument) -> Result<()> {
         }
         let path = format!("flows/{name}");
         let active = remove_if_ended(&clients, &path).await?;
-        let mut flows: Vec<FlowDetails> = Vec::new();
+        let mut flows: Vec<FlowResponse> = Vec::new();
         for (index, client) in clients.iter().enumerate() {
             if !placement.contains(&index) {
                 if active[index] {
@@ -255,13 +258,13 @@ fn deploy_to_engines(args: &DeployArgs, loaded: HostDocument) -> Result<()> {
 async fn remove_if_ended(clients: &[HostClient], path: &str) -> Result<Vec<bool>, ClientError> {
     let mut flows = Vec::new();
     for client in clients {
-        flows.push(match client.get_json::<FlowDetails>(path, &[]).await {
+        flows.push(match client.get_json::<FlowResponse>(path, &[]).await {
             Err(error) if error.issue.code == "flow.unknown" => None,
             response => Some(response?),
         });
     }
     let is_active =
-        |flow: &Option<FlowDetails>| flow.as_ref().is_some_and(|flow| flow.overview.status != "ended");
+        |flow: &Option<FlowResponse>| flow.as_ref().is_some_and(|flow| flow.overview.status != "ended");
     let active: Vec<bool> = flows.iter().map(is_active).collect();
     if !active.contains(&true) {
         for (client, _) in clients.iter().zip(&flows).filter(|(_, flow)| flow.is_some()) {

@@ -3,29 +3,28 @@
 mod deploy;
 mod engines;
 mod parts;
-mod response;
 
 use std::{io::Write, process::ExitCode};
 
 use anyhow::Result;
 use kailash_runtime::NodeStats;
 use reqwest::Method;
-use serde_json::json;
+use serde_json::{Value as Json, json};
 
 pub(super) use self::deploy::{DeployArgs, main as deploy};
-use self::{
-    engines::EngineOptions,
-    response::{FlowDetails, FlowListResponse, FlowNote, FlowOverview},
-};
+use self::engines::EngineOptions;
 use super::{
     live::{LiveTable, REFRESH_INTERVAL},
     table,
 };
-use crate::cli::{
-    journal::block_on,
-    refusal::Refusal,
-    remote::{ClientError, HostClient, HostOptions, encode_segment},
-    term::{TermPainter, columns, err, one_line, out, padded, sanitize, width},
+use crate::{
+    cli::{
+        journal::block_on,
+        refusal::Refusal,
+        remote::{ClientError, HostClient, HostOptions, encode_segment},
+        term::{TermPainter, columns, err, one_line, out, padded, sanitize, width},
+    },
+    http::flows::{FlowList, FlowNote, FlowOverview, FlowResponse},
 };
 
 /// The arguments that select a deployed flow.
@@ -39,7 +38,7 @@ pub(super) struct FlowArgs {
 
 impl FlowArgs {
     /// Fetches the flow from each host, with `None` for a host whose request fails. Fails only if all requests fail.
-    async fn fetch(&self, clients: &[HostClient]) -> Result<Vec<Option<FlowDetails>>, ClientError> {
+    async fn fetch(&self, clients: &[HostClient]) -> Result<Vec<Option<FlowResponse>>, ClientError> {
         let path = format!("flows/{}", encode_segment(&self.name));
         let mut last_error = None;
         let mut flows = Vec::new();
@@ -74,7 +73,7 @@ pub(super) fn change(args: &FlowArgs, action: &str) -> Result<ExitCode> {
             removed.map(|()| writeln!(err(), "{} was removed", sanitize(&args.name)))
         } else {
             let action_path = format!("{path}/{action}");
-            let changed = block_on(client.send_json::<FlowDetails>(Method::POST, &action_path, &json!({})))?;
+            let changed = block_on(client.send_json::<FlowResponse>(Method::POST, &action_path, &json!({})))?;
             changed.map(|flow| print_status(&flow.overview))
         };
         match changed {
@@ -94,11 +93,12 @@ fn print_status(flow: &FlowOverview) -> std::io::Result<()> {
 /// Runs `kailash flow list`.
 pub(super) fn list(args: &ListArgs) -> Result<ExitCode> {
     let client = args.host.client()?;
-    let FlowListResponse { flows } = block_on(client.get_json("flows", &[]))?.map_err(Refusal::from)?;
+    let body: Json = block_on(client.get_json("flows", &[]))?.map_err(Refusal::from)?;
+    let FlowList { flows } = client.decode(&body)?;
     let mut out = out();
     let paint = TermPainter::stdout();
     if args.json {
-        writeln!(out, "{}", serde_json::to_string(&flows)?)?;
+        writeln!(out, "{}", body["flows"])?;
     } else if flows.is_empty() {
         writeln!(err(), "the host has no flows: deploy one with `kailash flow deploy FILE`")?;
     }
@@ -143,7 +143,7 @@ pub(super) fn logs(args: &FlowArgs) -> Result<ExitCode> {
             continue;
         };
         for FlowNote { at, what: message } in flow.notes {
-            writeln!(out, "{}  {}", sanitize(&at), sanitize(&message))?;
+            writeln!(out, "{at}  {}", sanitize(&message))?;
         }
         for line in parts::lines(&flow.overview) {
             writeln!(out, "node {}", line.trim_start())?;
@@ -167,8 +167,8 @@ pub(super) fn top(args: &FlowArgs) -> Result<ExitCode> {
     block_on(async {
         loop {
             let flows = args.fetch(&clients).await.map_err(Refusal::from)?;
-            let describe = |flow: &Option<FlowDetails>| match flow {
-                Some(FlowDetails { overview: glance, .. }) => {
+            let describe = |flow: &Option<FlowResponse>| match flow {
+                Some(FlowResponse { overview: glance, .. }) => {
                     format!("{} since {}", sanitize(&glance.status), glance.since)
                 }
                 None => "unreachable".to_owned(),

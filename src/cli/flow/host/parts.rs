@@ -1,11 +1,13 @@
 //! Formats where the nodes of a placed flow run.
 
-use super::response::{FlowOverview, PartResponse};
-use crate::cli::term::aligned;
+use crate::{
+    cli::term::aligned,
+    http::flows::{FlowOverview, PartResponse},
+};
 
 /// Returns an indented line for each node with its host, status and standbys. Other flows have none.
 pub(super) fn lines(flow: &FlowOverview) -> Vec<String> {
-    let nodes = flow.parts.iter().flat_map(|part| part.nodes.iter().map(move |node| (node, part)));
+    let nodes = flow.parts.iter().flatten().flat_map(|part| part.nodes.iter().map(move |node| (node, part)));
     aligned(nodes.map(|(node, part)| {
         let host = part.host.as_ref().map_or_else(|| "no host".to_owned(), |host| format!("on {host}"));
         let status = match &part.moving_to {
@@ -40,7 +42,9 @@ mod tests {
             },
             { "nodes": ["log"], "status": "pending", "standbys": {}, "error": "no host is in gdpr" },
         ]);
-        let flow = json!({ "name": "a", "version": 1, "status": "running", "since": "", "restarts": 0, "parts": parts });
+        let flow = json!({
+            "name": "a", "version": 1, "status": "running", "since": "2026-01-01T00:00:00Z", "restarts": 0, "parts": parts,
+        });
         let expected = [
             "  count  on edge-1  running, moving to edge-3  standby edge-2 (in sync)",
             "  retry  on edge-1  running, moving to edge-3  standby edge-2 (in sync)",

@@ -4,21 +4,16 @@ use kailash_core::{RunId, RunStatus, Text, exec::Timestamp, validate::Issue};
 use reqwest::Response;
 use serde::Deserialize;
 
-use crate::cli::remote::{ClientError, HostClient};
+use crate::{
+    cli::remote::{ClientError, HostClient},
+    http::{
+        run_response::RunOverview,
+        runs::{HistoryPage, RunPage},
+    },
+};
 
 /// The maximum number of runs per page.
 pub(super) const PAGE_SIZE: usize = 1000;
-
-/// One entry of the `GET /runs` response.
-#[derive(Clone, Debug, Deserialize)]
-pub(super) struct RunListEntry {
-    pub(super) run_id: RunId,
-    pub(super) workflow_id: Text,
-    pub(super) status: RunStatus,
-    pub(super) began: Timestamp,
-    #[serde(default)]
-    pub(super) ended: Option<Timestamp>,
-}
 
 /// One entry of a run's journaled history.
 #[derive(Clone, Debug, Deserialize)]
@@ -35,17 +30,6 @@ pub(super) struct UnitHistoryEntry {
     pub(super) at: Option<Timestamp>,
 }
 
-#[derive(Deserialize)]
-struct RunsResponse {
-    runs: Vec<RunListEntry>,
-}
-
-#[derive(Deserialize)]
-struct HistoryResponse {
-    history: Vec<UnitHistoryEntry>,
-    next: Option<u64>,
-}
-
 impl HostClient {
     /// Subscribes to new events of `run`, or of all runs.
     pub(super) async fn events(&self, run: Option<RunId>) -> Result<Response, ClientError> {
@@ -58,18 +42,18 @@ impl HostClient {
         &self,
         limit: usize,
         status: Option<RunStatus>,
-    ) -> Result<Vec<RunListEntry>, ClientError> {
+    ) -> Result<Vec<RunOverview>, ClientError> {
         let mut query = vec![("limit", limit.to_string())];
         query.extend(status.map(|status| ("status", status.as_str().to_owned())));
-        Ok(self.get_json::<RunsResponse>("runs", &query).await?.runs)
+        Ok(self.get_json::<RunPage<RunOverview>>("runs", &query).await?.runs)
     }
 
     /// Fetches one run. Uses the list route, because the route of a single run also returns all its outputs.
-    pub(super) async fn run_entry(&self, run: RunId) -> Result<RunListEntry, ClientError> {
+    pub(super) async fn run_entry(&self, run: RunId) -> Result<RunOverview, ClientError> {
         let next_id = RunId::from_u128(u128::from_be_bytes(*run.as_bytes()).saturating_add(1));
         let query = [("before", next_id.to_string()), ("limit", "1".to_owned())];
         let found = self
-            .get_json::<RunsResponse>("runs", &query)
+            .get_json::<RunPage<RunOverview>>("runs", &query)
             .await?
             .runs
             .pop()
@@ -78,7 +62,7 @@ impl HostClient {
     }
 
     /// Looks up a run by its id, a prefix or suffix of the id, or `last`.
-    pub(super) async fn find(&self, name: &str) -> Result<RunListEntry, ClientError> {
+    pub(super) async fn find(&self, name: &str) -> Result<RunOverview, ClientError> {
         if let Ok(run) = name.parse::<RunId>() {
             return self.run_entry(run).await;
         }
@@ -106,7 +90,9 @@ impl HostClient {
         let mut entries = Vec::new();
         let mut from = Some(0);
         while let Some(position) = from {
-            let page = self.get_json::<HistoryResponse>(&path, &[("from", position.to_string())]).await?;
+            let page = self
+                .get_json::<HistoryPage<UnitHistoryEntry>>(&path, &[("from", position.to_string())])
+                .await?;
             entries.extend(page.history);
             from = page.next;
         }

@@ -10,8 +10,11 @@ use kailash_core::{
 use reqwest::Response;
 use tokio::{sync::mpsc::Sender, time::Instant};
 
-use super::client::{PAGE_SIZE, RunListEntry, UnitHistoryEntry};
-use crate::cli::remote::{ClientError, HostClient, MessageTooLong, SseMessage, SseParser};
+use super::client::{PAGE_SIZE, UnitHistoryEntry};
+use crate::{
+    cli::remote::{ClientError, HostClient, MessageTooLong, SseMessage, SseParser},
+    http::run_response::RunOverview,
+};
 
 /// The backoff between connection attempts.
 const RECONNECT_POLICY: RetryPolicy = RetryPolicy {
@@ -43,7 +46,7 @@ pub(super) enum FeedUpdate {
 /// The state of the runs at one moment.
 pub(super) struct RunsSnapshot {
     /// The active and the most recent runs, or only the selected run.
-    pub(super) runs: Vec<RunListEntry>,
+    pub(super) runs: Vec<RunOverview>,
     /// The journaled history of the selected run.
     pub(super) history: Vec<UnitHistoryEntry>,
 }

@@ -6,12 +6,15 @@ use insta::assert_snapshot;
 use kailash_core::{ErrorKind, Event, RunId, RunStatus, event::EventKind, exec::Timestamp};
 
 use super::{
-    client::{RunListEntry, UnitHistoryEntry},
+    client::UnitHistoryEntry,
     feed::RunsSnapshot,
     model::WatchModel,
     render::{WatchRenderer, format_duration},
 };
-use crate::cli::{remote::SseMessage, term::TermPainter};
+use crate::{
+    cli::{remote::SseMessage, term::TermPainter},
+    http::run_response::RunOverview,
+};
 
 const URL: &str = "http://127.0.0.1:8470";
 const A: RunId = RunId::from_u128(0xa);
@@ -94,8 +97,8 @@ fn run_entry(
     status: RunStatus,
     started: i64,
     ended: Option<i64>,
-) -> RunListEntry {
-    RunListEntry {
+) -> RunOverview {
+    RunOverview {
         run_id,
         workflow_id: workflow.into(),
         status,

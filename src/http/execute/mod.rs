@@ -1,11 +1,14 @@
 //! Handlers that execute a workflow: synchronously, in the background, or with an event stream.
 
+mod description;
+
 use axum::{
     extract::State,
     response::{IntoResponse, Response},
 };
 use futures_util::FutureExt;
 use kailash_core::{Error, Map, Text, Value, Workflow, exec::Priority, format::document_of};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{
@@ -14,6 +17,7 @@ use super::{
     body::RequestBody,
     caller::Caller,
     device, events,
+    openapi::{reference, workflow_in_path},
     path::PathParams,
     problem::Problem,
     route::{Route, Topic},
@@ -34,14 +38,25 @@ fn routes() -> Vec<Route> {
     vec![
         Route::post("/workflows/{name}/execute", execute_registered)
             .access(Execute, ByWorkflow)
-            .audit(Audit::Run),
-        Route::post("/execute", execute_any).access(Execute, ByWorkflow).audit(Audit::Run),
+            .audit(Audit::Run)
+            .describe(|api| {
+                api.named("executeWorkflow", "Execute a registered workflow")
+                    .with(workflow_in_path)
+                    .with(description::of_registered)
+            }),
+        Route::post("/execute", execute_any).access(Execute, ByWorkflow).audit(Audit::Run).describe(|api| {
+            api.named("execute", "Execute a workflow or a document")
+                .description("Sending a document with the request also needs the scope `manage`.")
+                .with(description::of_any)
+                .with(device::extend_execute)
+        }),
     ]
 }
 
 /// When and how the host responds to an execute request.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(extend("default" = "sync"))]
 enum ExecuteMode {
     /// Respond when the run has ended.
     #[default]
@@ -53,21 +68,26 @@ enum ExecuteMode {
 }
 
 /// The body of an execute request.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct ExecuteRequest {
-    /// Values for inputs: `{node: {name: value}}` or `{name: value}`.
+    /// Input values, by the names that the document declares under `inputs`. If it declares none, use
+    /// `{node: {name: value}}`, or `{name: value}` for every node that has the name. A key without the scope `manage`
+    /// cannot set what the document connects or configures (403, `param.closed`).
     #[serde(default, alias = "parameters")]
     inputs: Option<Map>,
     #[serde(default)]
     mode: ExecuteMode,
+    /// The priority of the run while it waits to start, and of its nodes while they wait for workers.
     #[serde(default)]
     priority: Priority,
-    /// The workflow version; the latest by default.
+    /// The version of a registered workflow; the latest by default.
     #[serde(default, deserialize_with = "deserialize_version")]
+    #[schemars(range(min = 1, max = u32::MAX))]
     version: Option<u32>,
-    /// The name of a registered workflow, or a document.
+    /// The name of a registered workflow, or a document. May be omitted if exactly one workflow is registered.
     #[serde(default)]
+    #[schemars(extend("anyOf" = [{ "type": "string" }, reference("AnyDocument"), { "type": "null" }]))]
     workflow: Option<Value>,
 }
 

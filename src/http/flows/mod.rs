@@ -1,5 +1,7 @@
 //! Handlers for flows, the streaming workflows that the host or its cluster keeps running.
 
+mod response;
+
 use std::collections::BTreeMap;
 
 use axum::{
@@ -10,15 +12,20 @@ use axum::{
 };
 use hyper_util::rt::TokioIo;
 use kailash_core::{Error, ErrorKind, Map, Retry, Text, workflow::PlaceSection};
-use kailash_runtime::{NodeStats, task};
+use kailash_runtime::task;
+use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::{Value as Json, json};
+use serde_json::json;
 
+pub(crate) use self::response::{FlowList, FlowOverview, FlowResponse};
+#[cfg(feature = "cli")]
+pub(crate) use self::response::{FlowNote, PartResponse};
 use super::{
     access::Visibility::ByWorkflow,
     body::RequestBody,
     caller::Caller,
     connections::ClientConnection,
+    openapi::{Operation, ROLLED_OUT, place_section, workflow_in_path},
     path::PathParams,
     problem::Problem,
     route::{Route, Topic},
@@ -26,14 +33,11 @@ use super::{
     state::App,
     submit::{deserialize_version, find_workflow},
 };
-use crate::{
-    host::{
-        Host,
-        flows::{FlowState, Isolate, NodePlacement, PROTOCOL, RemoteNodes, SECRET_HEADER},
-        keys::Scope::{Manage, Read},
-        placement::{PartState, PlacedFlow},
-    },
-    json::Lenient,
+use crate::host::{
+    Host,
+    flows::{FlowState, Isolate, NodePlacement, PROTOCOL, RemoteNodes, SECRET_HEADER},
+    keys::Scope::{Manage, Read},
+    placement::{PartState, PlacedFlow},
 };
 
 pub(super) const TOPIC: Topic = Topic {
@@ -44,34 +48,91 @@ pub(super) const TOPIC: Topic = Topic {
 
 fn routes() -> Vec<Route> {
     vec![
-        Route::get("/flows", list).access(Read, ByWorkflow),
-        Route::get("/flows/{name}", get).access(Read, ByWorkflow),
-        Route::put("/flows/{name}", deploy).access(Manage, ByWorkflow),
-        Route::delete("/flows/{name}", remove).access(Manage, ByWorkflow),
-        Route::get("/flows/{name}/links", links).open(),
-        Route::post("/flows/{name}/stop", stop).access(Manage, ByWorkflow),
-        Route::post("/flows/{name}/restart", restart).access(Manage, ByWorkflow),
+        Route::get("/flows", list).access(Read, ByWorkflow).describe(|api| {
+            api.named("listFlows", "List flows, ordered by name").returns::<FlowList>(200, "The flows.")
+        }),
+        Route::get("/flows/{name}", get).access(Read, ByWorkflow).describe(|api| {
+            api.named("getFlow", "Get the status of a flow and its nodes")
+                .with(flow_in_path)
+                .returns::<FlowResponse>(200, "The flow.")
+        }),
+        Route::put("/flows/{name}", deploy).access(Manage, ByWorkflow).describe(|api| {
+            api.named("deployFlow", "Deploy a registered workflow as a flow")
+                .description(DEPLOY_DESCRIPTION)
+                .with(workflow_in_path)
+                .body::<DeployFlowRequest>()
+                .example(&json!({ "parameters": { "read": { "file_path": "today.jsonl" } } }))
+                .returns::<FlowResponse>(200, "The flow was started.")
+                .error(404, "There is no such workflow or version.")
+                .error(409, DEPLOY_CONFLICT)
+        }),
+        Route::delete("/flows/{name}", remove).access(Manage, ByWorkflow).describe(|api| {
+            api.named("removeFlow", "Stop a flow and delete it, including the items in its durable links")
+                .with(flow_in_path)
+                .returns_empty(204, "The flow was deleted.")
+                .error(409, ROLLED_OUT)
+        }),
+        Route::get("/flows/{name}/links", links).open().describe(|api| {
+            api.named("openLinks", "Open the links of a flow to another host")
+                .description("For the other hosts of the flow, which authenticate with its secret.")
+                .with(workflow_in_path)
+                .returns_empty(101, "The connection was upgraded to `kailash-flow`.")
+                .error(404, "No flow with this name has this secret.")
+                .error(422, "The request is not an upgrade to the protocol `kailash-flow`.")
+        }),
+        Route::post("/flows/{name}/stop", stop)
+            .access(Manage, ByWorkflow)
+            .describe(|api| api.named("stopFlow", "Stop a flow until it is restarted").with(changes_flow)),
+        Route::post("/flows/{name}/restart", restart).access(Manage, ByWorkflow).describe(|api| {
+            api.named("restartFlow", "Restart a flow, or start a stopped one").with(changes_flow)
+        }),
     ]
 }
 
-/// The body of `PUT /flows/{name}`.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct DeployFlowRequest {
-    #[serde(default, deserialize_with = "deserialize_version")]
+const DEPLOY_DESCRIPTION: &str = "\
+A running flow is updated. If its links are unchanged, only the changed nodes restart; otherwise the whole flow does. \
+Items in durable links are preserved. The flow starts whenever the host starts.
+
+With `place` in the request or in the document, the cluster places the nodes on its hosts, and every member serves the \
+flow. Such a flow is updated part by part, and its nodes and links cannot change.";
+
+const DEPLOY_CONFLICT: &str = "\
+The workflow cannot run as a flow with these parameters or hosts, other durable links still hold items, or a rollout \
+owns the name. A placed flow is refused without a cluster (`place.no_cluster`), if no host satisfies its rules, or if \
+the name belongs to a flow of this host, and the reverse (`flow.placed`).";
+
+fn flow_in_path(api: Operation) -> Operation {
+    api.with(workflow_in_path).error(404, "There is no such flow.")
+}
+
+fn changes_flow(api: Operation) -> Operation {
+    api.with(flow_in_path)
+        .returns::<FlowResponse>(200, "The new status of the flow.")
+        .error(409, "The flow can no longer be started.")
+}
+
+/// How to deploy a flow.
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schemars(title = "WantedFlow")]
+struct DeployFlowRequest {
+    /// The version of the workflow; the latest by default.
+    #[serde(deserialize_with = "deserialize_version")]
+    #[schemars(range(min = 1, max = u32::MAX))]
     version: Option<u32>,
-    #[serde(default)]
+    /// Input values, by node or for all nodes that have the input.
     parameters: Map,
-    /// The nodes that run on other hosts, each with its host. All these hosts share `secret`.
-    #[serde(default)]
+    /// The nodes that run on other hosts, each with the URL of its host, or `redis` to connect through the configured
+    /// Redis.
     hosts: BTreeMap<Text, String>,
-    #[serde(default)]
+    /// The secret that all hosts of the flow share. A flow on several hosts needs at least 32 characters.
     secret: String,
-    /// How the nodes are isolated from each other.
-    #[serde(default)]
+    /// Whether each node runs in a separate process.
+    #[schemars(with = "Option<String>", extend("enum" = ["process", null]))]
     isolate: Option<Isolate>,
-    /// Rules that override those of the document. With them, the cluster places the nodes.
-    #[serde(default)]
+    /// Placement rules by node or `*`, which override those of the document; `{}` places automatically. It excludes
+    /// `hosts` and `isolate`.
+    #[schemars(schema_with = "place_section")]
     place: Option<PlaceSection>,
 }
 
@@ -100,8 +161,8 @@ async fn list(caller: Caller, State(app): State<App>) -> Result<Response, Proble
         app.0.host.flows.all().into_iter().map(FlowReport::from).chain(placed).collect();
     reports.retain(|report| caller.can_see_workflow(&report.flow.name));
     reports.sort_by(|a, b| a.flow.name.cmp(&b.flow.name));
-    let flows: Vec<Json> = reports.into_iter().map(|report| summary_json(&redact(report, &caller))).collect();
-    json_response(StatusCode::OK, &json!({ "flows": flows }))
+    let flows = reports.into_iter().map(|report| FlowOverview::of(&redact(report, &caller))).collect();
+    json_response(StatusCode::OK, &FlowList { flows })
 }
 
 async fn get(
@@ -223,44 +284,6 @@ fn redact(mut report: FlowReport, caller: &Caller) -> FlowReport {
     report
 }
 
-fn summary_json(FlowReport { flow, parts }: &FlowReport) -> Json {
-    let mut summary = json!({
-        "name": flow.name, "version": flow.version, "status": flow.standing.as_str(), "since": flow.since,
-        "restarts": flow.restarts, "note": flow.notes.last().map(|note| &note.what),
-    });
-    if let Some(parts) = parts {
-        summary["placed"] = true.into();
-        summary["hosts"] = json!(flow.hosts);
-        summary["parts"] = parts.iter().map(part_json).collect();
-    }
-    summary
-}
-
-fn part_json(part: &PartState) -> Json {
-    json!({
-        "name": part.name, "nodes": part.nodes, "host": part.host, "status": part.status.as_str(), "epoch": part.epoch,
-        "version": part.version, "standbys": part.standbys, "moving_to": part.moving_to,
-        "state_bytes": part.state_bytes, "error": part.error.as_ref().map(ToString::to_string),
-    })
-}
-
 fn flow_response(report: &FlowReport) -> Result<Response, Problem> {
-    let flow = &report.flow;
-    let mut body = summary_json(report);
-    let results = flow.results.clone().into();
-    let replaced = std::cell::Cell::new(0);
-    body["hosts"] = json!(flow.hosts);
-    body["results"] = json!(Lenient(&results, &replaced));
-    body["nodes"] = flow.nodes.iter().map(node_json).collect();
-    body["notes"] = flow.notes.iter().map(|note| json!({ "at": note.at, "what": note.what })).collect();
-    json_response(StatusCode::OK, &body)
-}
-
-fn node_json(node: &NodeStats) -> Json {
-    let [p50, p99] = node.age.map(|age| age.as_secs_f64() * 1e3);
-    json!({
-        "node": node.node, "taken": node.taken, "given": node.given, "missed": node.missed, "failed": node.failed,
-        "waiting": node.waiting, "age_p50_ms": p50, "age_p99_ms": p99, "ended": node.ended,
-        "error": node.error.as_ref().map(ToString::to_string),
-    })
+    json_response(StatusCode::OK, &FlowResponse::of(report))
 }

@@ -9,21 +9,28 @@ use axum::{
 };
 use kailash_core::{Error, ErrorKind, Retry};
 use kailash_runtime::task;
+use serde_json::json;
 
-use super::{
-    access::Visibility::ByWorkflow,
-    path::{PathParams, parse_query},
-    problem::Problem,
-    route::{Route, Topic},
-    state::App,
-    workflows::{self, VersionQuery, find_version},
+use super::{VersionQuery, find_version, selects_version};
+use crate::{
+    graph::Picture,
+    host::keys::Scope::Read,
+    http::{
+        access::Visibility::ByWorkflow,
+        path::{PathParams, parse_query},
+        problem::Problem,
+        route::Route,
+        state::App,
+    },
 };
-use crate::{graph::Picture, host::keys::Scope::Read};
 
-pub(super) const TOPIC: Topic = Topic { routes: &[routes], ..workflows::TOPIC };
-
-fn routes() -> Vec<Route> {
-    vec![Route::get("/workflows/{name}/graph", render_svg).access(Read, ByWorkflow)]
+pub(super) fn routes() -> Vec<Route> {
+    vec![Route::get("/workflows/{name}/graph", render_svg).access(Read, ByWorkflow).describe(|api| {
+        api.named("getGraph", "Render a workflow as an SVG diagram")
+            .description("Up to 500 nodes and 2000 connections.")
+            .with(selects_version)
+            .returns_as(200, "The diagram.", "image/svg+xml", json!({ "type": "string" }))
+    })]
 }
 
 /// Limits on the size of a diagram. Rendering time grows faster than linearly in both.
