@@ -9,4 +9,5 @@ mod hosts;
 mod large_values;
 mod network;
 mod placement;
+mod restore;
 mod strong;

@@ -159,3 +159,23 @@ async fn recovered_cluster_keeps_its_state_and_admits_lost_hosts_only_with_empty
     assert_eq!(get(cluster.coordinator(1), "order", Consistency::Linearizable).await, Some("paid".into()));
     assert_ne!(cluster.coordinator(1).cluster(), id, "the generations of collections belong to an id");
 }
+
+#[tokio::test]
+async fn backup_of_the_only_voter_acknowledges_nothing_while_later_voters_are_down() {
+    let mut cluster = TestCluster::with_voters(1).await;
+    cluster.coordinator(0).propose(put("order", "open")).await.unwrap();
+    let copy = backup(&cluster.hosts[0]);
+    copy.open(RESTORED_MARK).unwrap().write(0, b"backup").unwrap();
+    cluster.hosts.push(TestHost::new());
+    join_with_empty_disk(&mut cluster, 1).await;
+    cluster.coordinator(0).propose(put("order", "paid")).await.unwrap();
+    futures_util::future::join_all(cluster.hosts.iter_mut().map(TestHost::crash)).await;
+    cluster.hosts[0].disk = copy;
+    cluster.hosts[0].start(TOKEN).await;
+    let refusal = cluster.coordinator(0).propose(put("order", "lost")).await.unwrap_err();
+    assert_eq!(refusal.code(), "coordinate.no_quorum");
+
+    cluster.hosts[1].start(TOKEN).await;
+    wait_for_status(cluster.coordinator(0), |status| status.quorum).await;
+    assert_eq!(get(cluster.coordinator(0), "order", Consistency::Linearizable).await, Some("paid".into()));
+}
