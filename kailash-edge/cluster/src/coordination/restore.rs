@@ -72,6 +72,8 @@ impl RestoreState {
 pub(super) struct RestoreProgress {
     disk: Arc<dyn Disk>,
     state: Mutex<RestoreState>,
+    /// Whether the mark has content, which declares the folder outdated. Otherwise it may only have changed disks.
+    is_backup: bool,
     /// The addresses to ask. Those in the restored membership may be outdated.
     contacts: Mutex<BTreeSet<Text>>,
 }
@@ -81,7 +83,8 @@ impl RestoreProgress {
         let files = disk.list().map_err(|error| disk_error(&error, "the folder of the cluster"))?;
         let is_marked = files.iter().any(|name| name == RESTORED_MARK);
         let state = if is_marked { RestoreState::Unknown } else { RestoreState::Current };
-        Ok(Self { disk, state: Mutex::new(state), contacts: Mutex::default() })
+        let is_backup = is_marked && !matches!(disk.open(RESTORED_MARK).and_then(|mark| mark.size()), Ok(0));
+        Ok(Self { disk, state: Mutex::new(state), is_backup, contacts: Mutex::default() })
     }
 
     pub(super) fn state(&self) -> RestoreState {
@@ -155,7 +158,7 @@ impl Coordinator {
         }
         tracing::warn!(
             target: "kailash_edge::coordinate::restore",
-            hint = "start the other voters; if a majority is lost, see `kailash cluster recover --help`",
+            hint = "start the other voters; if there are none or a majority is lost, see `kailash cluster recover --help`",
             "this member was restored from a copy, and does not vote until it has caught up"
         );
         if let Some(newest) = self.newest_entry_of_peers().await {
@@ -183,14 +186,18 @@ impl Coordinator {
         loop {
             let own = self.status();
             let statuses = reports.iter().map(|report| &report.status).chain([&own]);
-            let mut has_all_voters = !self.waits_for_invitations() || Instant::now() >= invited_by;
+            // Silence does not prove that no voter has joined since a backup.
+            let mut knows_voters =
+                !self.waits_for_invitations() || !self.0.restore.is_backup && Instant::now() >= invited_by;
+            let mut has_all_voters = true;
             for member in statuses.flat_map(|status| &status.members) {
                 if member.voter && member.id != own.member {
                     self.0.restore.add_contact(&member.address);
+                    knows_voters = true;
                     has_all_voters &= reports.iter().any(|report| report.status.member == member.id);
                 }
             }
-            if has_all_voters || reports.iter().any(|report| report.is_confirmed_leader) {
+            if knows_voters && has_all_voters || reports.iter().any(|report| report.is_confirmed_leader) {
                 // No leader could bring the entries that only a learner has.
                 let voters = reports.iter().filter(|report| report.status.role != Role::Learner);
                 return voters.filter_map(|report| report.last).max();

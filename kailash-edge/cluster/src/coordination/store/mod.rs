@@ -4,7 +4,7 @@
 //! member.N   the member's identity                ChecksummedFile
 //! vote.N     its last vote, with the term         ChecksummedFile
 //! purged.N   the id of the last purged entry      ChecksummedFile
-//! restored   present until it has caught up       empty
+//! restored   present until it has caught up       empty, or `backup`
 //! I.log      the log                              SegmentLog: one writer, group commit, torn tail truncated
 //! I-N.snap   the state as of log index I          Table
 //! ```
