@@ -7,8 +7,8 @@
 //! - It *retires* deleted shares, oldest first. A later addition starts a new stretch, outside of all earlier resets.
 //!
 //! This is exact if folded sessions have ended, and stretches never overlap in part. So neither step passes a fork of
-//! the line, and both wait until every peer has the shares. A restored replica learns of its fork in those rounds,
-//! unless no peer has the writes that it has lost.
+//! the line, and both wait until every peer has the shares. A replica that knows of its restore starts a new line.
+//! Any other learns of its fork in those rounds, unless no peer has the writes that it has lost.
 
 use std::collections::HashMap;
 

@@ -64,7 +64,7 @@ impl Replica {
     /// not collect garbage, and this replica has done so.
     pub fn reply(&self, pull: &Pull, now: Timestamp) -> Result<Bytes> {
         self.check_merge(pull.merge, "the peer's replica")?;
-        let collected = self.is_collected || !self.floor.is_empty();
+        let collected = self.has_collected();
         if collected && pull.floor.is_none() {
             let message =
                 "the replica has collected deleted entries, and an earlier release cannot follow it";

@@ -68,15 +68,27 @@ impl Store {
     ///
     /// # Errors
     /// The errors of [`Storage::load`] and [`Replica::open`].
-    pub fn open(
+    pub fn open(settings: Settings, storage: impl Storage + 'static, clock: Arc<dyn Clock>) -> Result<Self> {
+        Self::open_copy(settings, Box::new(storage), clock, false)
+    }
+
+    /// Like [`Store::open`], for a storage that may have been restored from a backup since it was last open.
+    #[doc(hidden)]
+    pub fn open_copy(
         settings: Settings,
-        mut storage: impl Storage + 'static,
+        mut storage: Box<dyn Storage>,
         clock: Arc<dyn Clock>,
+        is_restored: bool,
     ) -> Result<Self> {
         let session =
             getrandom::u64().map_err(|error| Error::internal(format!("no random numbers: {error}")))?;
+        let mut replica = Replica::open(settings, SessionId(session), storage.load()?)?;
+        if is_restored && let Some(record) = replica.start_line() {
+            storage.append(record.encode()?)?;
+            replica.apply(record);
+        }
         let shared = Arc::new(StoreState {
-            replica: RwLock::new(Replica::open(settings, SessionId(session), storage.load()?)?),
+            replica: RwLock::new(replica),
             clock,
             peers: Mutex::default(),
             changed: watch::Sender::new(()),
@@ -84,7 +96,7 @@ impl Store {
             queue_slots: Arc::new(Semaphore::new(MAX_QUEUED_JOBS)),
         });
         let (jobs, queue) = mpsc::channel();
-        let writer = StoreWriter::new(Arc::clone(&shared), Box::new(storage));
+        let writer = StoreWriter::new(Arc::clone(&shared), storage);
         let thread =
             std::thread::Builder::new().name("kailash-sync".into()).spawn(move || writer.run(&queue));
         thread.map_err(|error| Error::internal(format!("cannot start the thread of a replica: {error}")))?;

@@ -6,7 +6,11 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{Result, Text, locks::MutexExt, log::Folder};
+use kailash_core::{
+    Result, Text,
+    locks::MutexExt,
+    log::{Folder, RESTORED_MARK},
+};
 use kailash_sync::{LogStorage, MemoryStorage, MergeType, Store};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
@@ -57,8 +61,14 @@ impl LocalReplica {
                     return Ok((Store::open(settings, MemoryStorage::default(), clock)?, None));
                 };
                 let path = folder.create_replica(&name)?;
-                let open =
-                    || Store::open(settings, LogStorage::open(Folder::open(path.join("log"))?)?, clock);
+                let open = || -> Result<Store> {
+                    let storage = Box::new(LogStorage::open(Folder::open(path.join("log"))?)?);
+                    let mark = path.join(RESTORED_MARK);
+                    let store = Store::open_copy(settings, storage, clock, mark.exists())?;
+                    // A mark that stays only keeps more shares from being folded.
+                    drop(std::fs::remove_file(mark));
+                    Ok(store)
+                };
                 Ok((open().map_err(|error| error.at(path.display().to_string()))?, Some(path)))
             })
             .await?;

@@ -139,7 +139,7 @@ impl ReplicaAccess<'_> {
     }
 
     /// Fetches the changes of each peer whose last complete round is older than `bound`.
-    async fn fetch_unless_fresh(self, bound: Duration, options: &AccessOptions) -> Result<()> {
+    pub(super) async fn fetch_unless_fresh(self, bound: Duration, options: &AccessOptions) -> Result<()> {
         let deadline = deadline(options.timeout);
         let peers = self.recent_peers(bound).await?;
         let is_stale = |peer: &&Text| self.replica.store.staleness(peer).is_none_or(|age| age >= bound);

@@ -29,6 +29,11 @@ impl ReplicaAccess<'_> {
             )
             .await?;
         }
+        if writes.iter().any(|write| matches!(write.change, Change::Delete)) {
+            self.fetch_sums(options).await.map_err(|error| {
+                error.with_hint("a restored replica deletes counters after its first sync; until then, put 0")
+            })?;
+        }
         let mut accepted = Vec::with_capacity(writes.len());
         let mut refusals = Vec::new();
         let mut guard = None;
@@ -69,6 +74,14 @@ impl ReplicaAccess<'_> {
             token: VersionVector::from(last).to_string().into(),
             replication: self.replication(last),
         })
+    }
+
+    /// Catches up with the peers that a restored replica of counters has gained since its backup.
+    async fn fetch_sums(self, options: &AccessOptions) -> Result<()> {
+        let may_lack_sums = self.replica.store.replica().may_lack_sums();
+        let Some(cluster) = self.site.cluster().filter(|_| may_lack_sums) else { return Ok(()) };
+        self.site.replay.check(cluster, deadline(options.timeout)).await?;
+        self.fetch_unless_fresh(Duration::ZERO, options).await
     }
 
     fn replication(self, write: Dot) -> Replication {

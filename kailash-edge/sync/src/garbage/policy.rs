@@ -6,8 +6,14 @@ use kailash_core::{Text, exec::Timestamp};
 
 use super::Floor;
 use crate::{
-    MergeType, Record, Replica, VersionVector, cell::Version, counter::Counter, entry::Cells,
-    idempotency::LastWrites, lineage::WriteSet, record::Origin, replica::unix_millis,
+    Dot, MergeType, Record, Replica, VersionVector,
+    cell::{Field, Version},
+    counter::Counter,
+    entry::Cells,
+    idempotency::LastWrites,
+    lineage::{WriteSet, Writer},
+    record::Origin,
+    replica::unix_millis,
 };
 
 /// Forgetting rebuilds the table, so it waits until one cell in this many is garbage, or as little memory is free.
@@ -68,6 +74,34 @@ impl Replica {
         self.support.is_empty() && self.cursors.is_empty()
     }
 
+    /// Returns whether an earlier release can no longer fetch from this replica.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_collected(&self) -> bool {
+        self.is_collected || !self.floor.is_empty()
+    }
+
+    /// Returns the first record of a restored replica: an empty write that starts a new line.
+    ///
+    /// A newer backup may continue or fold the shares of the old line, so no later fold may include them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn start_line(&self) -> Option<Record> {
+        (self.settings.merge == MergeType::Counter && self.last_write.is_some()).then(|| {
+            let writer = Writer { session: self.session, parent: None, host: self.settings.host.clone() };
+            let origin = Origin::Local { last: Dot { session: self.session, counter: 1 } };
+            Record::new(self.header(origin, vec![writer], LastWrites::default(), self.clock), Vec::new())
+        })
+    }
+
+    /// Returns whether this replica has [started a line](Self::start_line), and has never pulled. Peers may then have
+    /// its shares only as a sum, from which a deletion here would not subtract them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_lack_sums(&self) -> bool {
+        self.is_solitary() && self.merged.0.len() > 1
+    }
+
     /// Returns the number of cells that are worth a step, which is `usual` unless the memory is nearly full.
     fn worthwhile(&self, usual: usize) -> usize {
         let is_nearly_full = self.check_memory(self.settings.max_bytes / GARBAGE_RATIO as u64, 1).is_err();
@@ -82,7 +116,10 @@ impl Replica {
         let line = self.lineage.unforked_line(self.last_write?, &self.merged);
         let mut transaction = self.transaction(now);
         let mut freed = 0;
-        for (key, cells) in self.table.entries().filter(|(_, cells)| cells.len() > 1) {
+        for (key, mut cells) in self.table.entries().filter(|(_, cells)| cells.len() > 1) {
+            if self.is_solitary() {
+                cells.retain(|(field, _)| matches!(field, Field::Share(session) | Field::Reset(session) if line.contains_key(session)));
+            }
             let counter = Counter::of(&cells, &self.lineage);
             let plan = match self.is_solitary() {
                 true => counter.plan_sum(),

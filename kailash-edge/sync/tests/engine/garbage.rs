@@ -105,6 +105,30 @@ fn counter_keeps_its_size_across_restarts_and_its_sum_across_a_restore() {
 }
 
 #[test]
+fn additions_that_return_from_a_second_backup_count_once() {
+    for has_peer in [true, false] {
+        let [mut a, mut b] = sites(MergeType::Counter);
+        let backups = [1, 10].map(|amount| {
+            a.write("k", Change::Add(amount));
+            a.records.clone()
+        });
+        for backup in backups {
+            a.restore(backup);
+            a.commit(a.replica.start_line());
+            for _ in 0..2 {
+                a.write("k", Change::Add(100));
+                a.restart();
+            }
+            if !has_peer {
+                collect(&mut a, &[]);
+            }
+            collect_together(&mut a, &mut b);
+        }
+        assert_eq!([a.value("k"), b.value("k")], [Some(value!(411)), Some(value!(411))]);
+    }
+}
+
+#[test]
 fn two_replicas_from_one_backup_do_not_both_fold_its_shares() {
     let [mut a, mut b] = sites(MergeType::Counter);
     a.write("k", Change::Add(100));

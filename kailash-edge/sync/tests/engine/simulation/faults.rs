@@ -123,7 +123,7 @@ impl World {
     /// Replaces the disk of a host with any of its backups. The first one is empty.
     pub(super) fn restore(&mut self, index: usize) -> Verdict {
         let chosen = self.rng.below(self.hosts[index].backups.len() as u64) as usize;
-        if self.folds() {
+        if self.folds() && !self.notices_restores {
             self.hosts[index].backups.truncate(chosen + 1);
             self.network.lose_replies_of(index);
         }
@@ -133,6 +133,7 @@ impl World {
         self.forgotten |= host.written & !written;
         (host.known, host.written) = (known, written);
         host.site.restore(records);
+        host.site.commit(host.site.replica.start_line().filter(|_| self.notices_restores));
         self.log(format!("{} is restored to {:x}", HOSTS[index], known.complete));
         self.observe(index)
     }

@@ -10,7 +10,7 @@ impl World {
         index == 0 && self.tick < self.upgrade_at
     }
 
-    /// Returns whether shares are folded. That is exact unless writes return which no replica had after a restore.
+    /// Returns whether shares are folded. That is exact unless writes return which no replica had after an unnoticed restore.
     pub(super) fn folds(&self) -> bool {
         self.collects && self.oracle.merge == MergeType::Counter
     }

@@ -51,6 +51,8 @@ pub(super) struct World {
     /// The stored operations that a restore has removed from the disk of their author.
     pub(super) forgotten: Operations,
     pub(super) was_restored: bool,
+    /// Whether a restored host knows that it was restored.
+    pub(super) notices_restores: bool,
     /// Whether the hosts collect garbage.
     pub(super) collects: bool,
     /// The tick until which the first host has a release that does not.
@@ -88,6 +90,7 @@ impl World {
             hosts: hosts.collect(),
             faults: FAULTS.into_iter().filter(|_| rng.chance(60)).collect(),
             was_restored: false,
+            notices_restores: seed.count_ones().is_multiple_of(2),
             collects: rng.chance(60),
             upgrade_at: if rng.chance(15) { rng.below(TICKS) } else { 0 },
             rng,
