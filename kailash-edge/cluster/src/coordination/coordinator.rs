@@ -1,7 +1,7 @@
 //! The `Coordinator` handle and the state that its clones share.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, Mutex, MutexGuard,
         atomic::{AtomicU64, Ordering},
@@ -69,7 +69,7 @@ struct RequestSequence {
     client: u64,
     next: AtomicU64,
     /// The requests that still wait for a response.
-    in_flight: Mutex<std::collections::BTreeSet<u64>>,
+    in_flight: Mutex<BTreeSet<u64>>,
 }
 
 impl Coordinator {
@@ -254,6 +254,10 @@ impl PeerHandler for Coordinator {
     fn check_leader(&self, vote: &Vote) -> Result<()> {
         self.0.restore.state().check_leader(vote)?;
         self.check_not_outgrown(LogId::new(vote.leader_id, 0))
+    }
+
+    fn attributes(&self) -> BTreeSet<Text> {
+        self.local_attributes()
     }
 
     fn heard(&self, from: &AuthenticatedPeer) {

@@ -9,6 +9,7 @@
 //! type configuration. A single-member cluster needs no configuration and opens no port. It grows when other members
 //! join.
 
+mod admission;
 mod bootstrap;
 mod coordinator;
 mod embedded;

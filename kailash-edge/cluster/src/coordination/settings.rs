@@ -17,6 +17,9 @@ pub struct Settings {
     /// The address at which peers reach the member, as `host:port`. Empty for a standalone member, which does not
     /// listen.
     pub address: Text,
+    /// The compliance zones of the member's host.
+    #[doc(hidden)]
+    pub zones: Vec<String>,
     /// The secret that all members share.
     pub token: String,
     /// The interval between the leader's heartbeats.
@@ -64,6 +67,7 @@ impl Default for Settings {
         Self {
             host: "localhost".into(),
             address: Text::default(),
+            zones: Vec::new(),
             token: String::new(),
             heartbeat: Duration::from_millis(100),
             election: (Duration::from_millis(300), Duration::from_millis(500)),

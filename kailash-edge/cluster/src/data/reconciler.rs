@@ -81,7 +81,12 @@ impl Site {
         if let (Some(Ok(replica)), Some(at)) = (&local.replica, Instant::now().checked_sub(STATE_LAG)) {
             replica.note_peers_known(at);
         }
-        self.allow_garbage_collection(&local, is_current && local.mismatch.is_none());
+        // Any member becomes a replica by writing. The engine checks the releases of the present ones.
+        let all_collect = cluster.has_only_collectors(&collection.replicas).await?;
+        self.allow_garbage_collection(&local, is_current && local.mismatch.is_none() && all_collect);
+        if matches!(&local.replica, Some(Ok(replica)) if replica.store.replica().has_collected()) {
+            cluster.require_collectors().await?;
+        }
         if local.access.is_err() && local.replica.is_some() && collection.leaving.contains(self.id()) {
             return self.hand_over(&local).await;
         }
@@ -155,6 +160,12 @@ impl Reconciler for CollectionReconciler<'_> {
                 }
                 Err(_) => {}
             }
+        }
+        if let Some(cluster) =
+            self.site.cluster().filter(|cluster| !names.is_empty() && cluster.status().quorum)
+        {
+            // The next check tries again.
+            drop(cluster.declare_collector().await);
         }
         Ok((!names.is_empty()).then_some(CHECK_INTERVAL))
     }

@@ -4,6 +4,7 @@
 //! ```text
 //! POST /hello, /prove     mutual authentication                                handshake
 //! POST /invite            a member is expected at the receiver's address       invitation
+//! POST /attributes        the zones and formats of a host that joins           admission
 //! POST /append            a stream of entries, and one of responses            network
 //! POST /vote, /pre-vote   elections                                            network
 //! POST /transfer          a leader asks its successor to start an election     network

@@ -1,6 +1,6 @@
 //! The server side of the peer protocol: authenticates connections and routes requests.
 
-use std::{convert::Infallible, future::Future, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, convert::Infallible, future::Future, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures_util::StreamExt;
@@ -56,6 +56,12 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// The reason for which the stream of entries ends.
     fn check_leader(&self, vote: &Vote) -> Result<()> {
         self.restore_state().check_leader(vote)
+    }
+
+    /// Returns what a leader checks before it admits the local member.
+    #[doc(hidden)]
+    fn attributes(&self) -> BTreeSet<Text> {
+        BTreeSet::new()
     }
 
     /// Called for each heartbeat and each batch of entries from an authenticated peer.
@@ -220,6 +226,7 @@ async fn route<A: PeerHandler>(
             validate::leader(request.from_leader(), request.last_log_id())?;
             raft_response(raft.handle_transfer_leader(request)).await
         }
+        "/attributes" => encode_response(&handler.attributes()),
         "/time" => encode_response(&handler.exchange_time(peer, read_message(body, 4096).await?)),
         "/snapshot" => encode_response(&snapshot::receive_and_install(&raft, &store, body).await?),
         _ => Err(unknown_path()),

@@ -22,6 +22,7 @@ use crate::coordination::{Coordinator, Observer, Settings, SharedObserver, net::
 /// The disk and address of a host, which outlive its restarts.
 pub(in crate::coordination) struct TestHost {
     pub(in crate::coordination) disk: SimulatedDisk,
+    pub(super) zones: Vec<String>,
     address: SocketAddr,
     observer: SharedObserver,
     running: Option<RunningHost>,
@@ -97,7 +98,13 @@ impl TestCluster {
 impl TestHost {
     pub(in crate::coordination) fn new() -> Self {
         let address = reserve_address();
-        Self { disk: SimulatedDisk::default(), address, observer: SharedObserver::default(), running: None }
+        Self {
+            disk: SimulatedDisk::default(),
+            zones: Vec::new(),
+            address,
+            observer: SharedObserver::default(),
+            running: None,
+        }
     }
 
     pub(in crate::coordination) fn address(&self) -> kailash_core::Text {
@@ -117,6 +124,7 @@ impl TestHost {
         let settings = Settings {
             host: format!("host at {}", self.address).into(),
             address: self.address(),
+            zones: self.zones.clone(),
             token: token.to_owned(),
             observing: self.observer.clone(),
             ..Settings::default()

@@ -1,5 +1,6 @@
 //! Tests with several members in one process, connected over loopback.
 
+mod admission;
 mod authentication;
 mod cluster;
 mod group;
