@@ -193,6 +193,7 @@ impl ClusterStarter {
         let bound_address = listener.as_ref().map(|(_, address)| address.to_string());
         let settings = Settings {
             address: cluster.advertise.clone().or(bound_address).unwrap_or_default().into(),
+            zones: self.config.identity.zones.clone(),
             token: identity.cluster_token.clone().unwrap_or_default(),
             observing: self.observing.clone(),
             lifecycle: self.lifecycle.clone(),

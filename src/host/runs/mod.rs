@@ -204,7 +204,8 @@ impl Runs {
     ) -> Self {
         let store = Arc::new(RunStore::new(storage, clock));
         let gate = Arc::new(DrainGate::default());
-        let place = Arc::new(PlaceCheck { hosts, shares_journals: store.is_in_cluster() });
+        let journal_cluster = store.cluster_storage().map(|storage| storage.coordinator.clone());
+        let place = Arc::new(PlaceCheck { hosts, journal_cluster });
         let admission = Arc::new(RunAdmission::new(Arc::clone(&store), limits));
         let executor = Arc::new(RunExecutor {
             store: Arc::clone(&store),

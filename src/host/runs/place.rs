@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use kailash_core::{Error, ErrorKind, Result, Retry, Workflow, workflow::PlaceRules};
 use kailash_edge::{
+    coordination::Coordinator,
     data::DataPeers,
     directory::HostProfile,
     placement::{Candidate, PlacementRequest, explain},
@@ -37,8 +39,8 @@ impl RunHosts {
 pub(super) struct PlaceCheck {
     /// `None` without a cluster.
     pub(super) hosts: Option<RunHosts>,
-    /// Whether every member stores the journals.
-    pub(super) shares_journals: bool,
+    /// The cluster, if every member stores the journals.
+    pub(super) journal_cluster: Option<Coordinator>,
 }
 
 impl PlaceCheck {
@@ -49,25 +51,26 @@ impl PlaceCheck {
     pub(super) fn check_executor(&self, workflow: &Workflow) -> Result<()> {
         let Some(hosts) = &self.hosts else { return Ok(()) };
         let hint = "send the request to a host that satisfies the rules of all nodes; `kailash place hosts` lists the hosts";
-        check_rules(workflow, &|rules| {
+        check_rules(workflow, &mut |rules| {
             check_host(&hosts.executor, workflow, rules.clone()).map_err(|error| error.with_hint(hint))
         })
     }
 
     /// Checks that the journal of a new run of `workflow` reaches no member outside its zones.
     pub(super) fn check_journal_zones(&self, workflow: &Workflow) -> Result<()> {
-        let Some(hosts) = self.hosts.as_ref().filter(|_| self.shares_journals) else { return Ok(()) };
+        let (Some(hosts), Some(cluster)) = (&self.hosts, &self.journal_cluster) else { return Ok(()) };
         let hint = "every member stores the inputs and outputs of a run; set `journal.storage = \"host\"` to keep them in the zone";
         let unknown = || {
             let message = "a member that would store the journal has not published its zones";
             Error::new(ErrorKind::Unavailable, "place.unreachable", message).with_hint(hint)
         };
-        check_rules(workflow, &|rules| {
+        check_rules(workflow, &mut |rules| {
             if rules.zones.is_empty() {
                 return Ok(());
             }
             let view = hosts.members.view();
-            if view.hosts.is_empty() {
+            let members = cluster.status().members;
+            if view.hosts.is_empty() || members.iter().any(|member| !view.hosts.contains_key(&member.host)) {
                 return Err(unknown());
             }
             let mut zones = PlaceRules::default();
@@ -83,10 +86,25 @@ impl PlaceCheck {
             })
         })
     }
+
+    /// Keeps hosts outside the zones of `workflow` from joining a cluster that will store its journal.
+    pub(super) async fn require_journal_zones(&self, workflow: &Workflow) -> Result<()> {
+        let Some(cluster) = &self.journal_cluster else { return Ok(()) };
+        let mut zones = Vec::new();
+        check_rules(workflow, &mut |rules| {
+            zones.extend_from_slice(&rules.zones);
+            Ok(())
+        })?;
+        for zone in zones {
+            cluster.require_zone(&zone).boxed().await?;
+        }
+        // A host may have joined meanwhile.
+        self.check_journal_zones(workflow)
+    }
 }
 
 /// Calls `check` for each entry under `place`, in nested workflows too.
-fn check_rules(workflow: &Workflow, check: &dyn Fn(&PlaceRules) -> Result<()>) -> Result<()> {
+fn check_rules(workflow: &Workflow, check: &mut dyn FnMut(&PlaceRules) -> Result<()>) -> Result<()> {
     for (node, rules) in workflow.document().place.iter().flatten() {
         check(rules).map_err(|error| error.at(format!("place.{node}")))?;
     }

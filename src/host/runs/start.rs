@@ -52,6 +52,7 @@ impl RunStarter {
         let run = RunId::generate();
         if self.store.storage.is_some() {
             self.store.cluster().check_writable().await?;
+            self.place.require_journal_zones(&request.workflow).await?;
             self.store.clock.wait_for_sync().await;
         }
         let Some(key) = request.key.filter(|_| self.store.is_in_cluster()) else {

@@ -322,4 +322,8 @@ async fn run_starts_and_resumes_only_on_a_host_that_satisfies_its_rules() {
     let (_, refusal) =
         hosts[0].call(Method::POST, "/execute", json!({"workflow": workflow, "mode": "async"})).await;
     assert!(refusal["hint"].as_str().is_some_and(|hint| hint.contains("journal.storage")), "{refusal}");
+    let (_, required) =
+        hosts[0].call(Method::GET, "/cluster/map?prefix=lifecycle/required/", json!({})).await;
+    let keys: Vec<_> = required["entries"].as_array().unwrap().iter().map(|entry| &entry["key"]).collect();
+    assert_eq!(keys, ["lifecycle/required/zone/eu"], "only the run that started restricts new members");
 }

@@ -59,7 +59,7 @@ impl RunStore {
         cluster.refresh(self, run, true).await
     }
 
-    fn cluster_storage(&self) -> Option<&ClusterStorage> {
+    pub(super) fn cluster_storage(&self) -> Option<&ClusterStorage> {
         self.storage.as_ref()?.cluster()
     }
 }

@@ -17,6 +17,7 @@ use crate::host::{
 
 /// The journals of all hosts.
 pub(in crate::host::runs) struct ClusterStorage {
+    pub(in crate::host::runs) coordinator: Coordinator,
     /// The replicated store, with the owner of each run.
     pub(super) journals: Journals,
     /// Reads and writes the records of runs in `journals`.
@@ -26,9 +27,9 @@ pub(in crate::host::runs) struct ClusterStorage {
 impl ClusterStorage {
     /// Stores at most `max_bytes` of journals in the cluster of `coordinator`.
     pub(in crate::host::runs) fn new(coordinator: Coordinator, max_bytes: u64) -> Self {
-        let journals = Journals::new(coordinator, max_bytes);
+        let journals = Journals::new(coordinator.clone(), max_bytes);
         let journal = Journal::new(Arc::new(journals.clone()), Arc::new(journals.clone()));
-        Self { journals, journal }
+        Self { coordinator, journals, journal }
     }
 
     pub(in crate::host::runs) fn journal(&self) -> Journal {
