@@ -22,6 +22,10 @@ Examples:
 
 Run both on the host's machine, as its user. A restored member of a cluster votes once it has caught up.";
 
+const CLUSTER_NOTE: &str = "\
+with `cluster.listen`, the host waits for the other voters; if there are none, run `kailash cluster recover`
+with `cluster.listen`, flows that add to counters stay stopped until `kailash flow restart`";
+
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
@@ -42,6 +46,9 @@ pub(super) fn backup(args: &Args) -> Result<ExitCode> {
 pub(super) fn restore(args: &Args) -> Result<ExitCode> {
     let bytes = recovery::restore(&args.backup, &args.data).map_err(Refusal::from)?;
     writeln!(err(), "runs and flows continue from the backup, and may repeat their later side effects")?;
+    if args.data.join("cluster").is_dir() {
+        writeln!(err(), "{CLUSTER_NOTE}")?;
+    }
     report(bytes, &args.data)
 }
 

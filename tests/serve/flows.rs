@@ -236,3 +236,25 @@ async fn flow_continues_from_a_backup_of_its_running_host_and_deletes_no_line() 
     let written = ticks(log.path());
     assert_eq!(written, (1..=written.len() as u64).collect::<Vec<_>>());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restored_flow_that_adds_waits_for_a_restart_if_its_host_has_peers() {
+    let [data, backup] = [(); 2].map(|()| Arc::new(tempfile::tempdir().unwrap()));
+    let server = TestServer::with_data::<1>(Arc::clone(&data), &["journal.place=host"]).await;
+    let mut adding = ticking("");
+    let config = json!({"action": "add", "collection": "stock", "key": "bolt", "data": 1});
+    adding["nodes"][1] = json!({"id": "add", "type": "EdgeData", "config": config});
+    adding["connections"][0]["to"] = "add.after".into();
+    deploy(&server, &adding).await;
+    recovery::backup(data.path(), backup.path()).await.unwrap();
+
+    let settings = ["journal.place=host", "cluster.listen=127.0.0.1:0", "cluster.bootstrap_wait_ms=0"];
+    for (settings, is_stopped) in [(&settings[..1], false), (&settings[..], true)] {
+        let restored = Arc::new(tempfile::tempdir().unwrap());
+        recovery::restore(backup.path(), restored.path()).unwrap();
+        let server = TestServer::with_data::<1>(restored, settings).await;
+        assert_eq!(server.get("/flows/ticking").await.1["status"] == "stopped", is_stopped);
+        server.post("/flows/ticking/restart", &json!({})).await;
+        wait_for_items(&server.restarted(settings).await, 0).await;
+    }
+}

@@ -15,6 +15,7 @@ use kailash::{
     http::Listener,
     node::{Body, BuildContext, Effect, Input, NodeType, Outcome, Output, Outputs, Spec, Wake},
 };
+use kailash_edge::{coordination::Coordination, data::DataService};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -190,6 +191,7 @@ impl TestServer {
         registry.register::<AgingNode<VERSION>>().unwrap();
         let probe = NodeProbe::default();
         let services = Services::builder().with(probe.clone()).unwrap();
+        let services = services.with(DataService::temporary(Coordination::temporary())).unwrap();
         let services = services.with(kailash_nodes::ops::NodeMetrics::default()).unwrap().build();
         let host = Arc::new(Host::with(config, registry, services).await.unwrap());
         for (name, node, config) in WORKFLOWS {

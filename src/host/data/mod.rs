@@ -16,6 +16,7 @@ use super::{
     Cluster, Metrics,
     config::Config,
     placement::DataLinks,
+    recovery::mark_copied_replicas,
     service::{HostService, Startup},
     supervisor::FailurePolicy,
 };
@@ -28,6 +29,9 @@ pub(super) async fn open(
     cluster: &Cluster,
     links: Option<Arc<DataLinks>>,
 ) -> Result<DataService> {
+    if links.is_some() {
+        mark_copied_replicas(&config.host.data)?;
+    }
     let coordination = cluster.coordination();
     let service = services.get().cloned().unwrap_or_else(|| DataService::temporary(coordination.clone()));
     let mut host = DataHost::new(profile, coordination.clone());

@@ -14,6 +14,7 @@ mod peers;
 mod prepare;
 #[cfg(feature = "redis")]
 mod redis_links;
+mod restore;
 mod rollout;
 mod sampler;
 mod service;
@@ -78,6 +79,8 @@ struct Inner {
     workflows: Workflows,
     services: Services,
     store: Arc<FlowStore>,
+    /// Whether the host listens for the peers of a cluster.
+    has_peers: bool,
     /// The Redis for links to hosts that are not directly reachable.
     redis: DistributedSection,
     /// The settings for nodes that run in separate processes.
@@ -103,6 +106,7 @@ impl Flows {
             workflows,
             services,
             store,
+            has_peers: config.cluster.listen.is_some(),
             redis,
             isolation,
             flows,
@@ -113,9 +117,12 @@ impl Flows {
 
     /// Loads the flows of a host, and starts those that should run. Blocks.
     pub(super) fn start_stored(&self, unusable: &UnusableFiles) {
-        for (name, deployment) in self.0.store.load_all(unusable) {
+        for (name, mut deployment) in self.0.store.load_all(unusable) {
             let version = self.version(&name, Some(deployment.version));
-            let started = version.and_then(|version| self.supervise(&name, &deployment, &version));
+            let started = version.and_then(|version| {
+                self.stop_if_restored(&name, &mut deployment, &version.workflow)?;
+                self.supervise(&name, &deployment, &version)
+            });
             if let Err(error) = started {
                 unusable.report(&self.0.store.file(&name), "the flow cannot start", error.clone());
                 self.0.flows.locked().insert(name.clone(), SupervisedFlow::failed(name, deployment, &error));

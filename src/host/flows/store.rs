@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kailash_core::{Error, Map, Result, Text};
+use kailash_core::{Error, Map, Result, Text, log::RESTORED_MARK};
 use serde::{Deserialize, Serialize};
 
 use super::peers::RemoteNodes;
@@ -176,6 +176,10 @@ impl FlowStore {
     /// Returns the folder of a flow's durable links.
     pub(super) fn links(&self, name: &str) -> PathBuf {
         self.0.join(name).join("links")
+    }
+
+    pub(super) fn restored_mark(&self, name: &str) -> PathBuf {
+        self.0.join(name).join(RESTORED_MARK)
     }
 
     pub(super) fn file(&self, name: &str) -> PathBuf {

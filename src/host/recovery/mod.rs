@@ -23,13 +23,15 @@ pub(super) use self::origin::mark_if_copied;
 pub(super) use self::sqlite::copy_database;
 use super::{
     files::{create_private, remove_if_present},
-    formats, private_folder,
+    formats, private_folder, write_atomically,
 };
 
 /// The file that exists in a backup or a restored folder until that is complete.
 const UNFINISHED: &str = "unfinished-copy";
 /// The folder that an empty volume has.
 const LOST_AND_FOUND: &str = "lost+found";
+/// The folder with the replicas of edge data.
+const REPLICAS: &str = "collections/replicas";
 /// A data folder has at least one of these.
 const SIGNS_OF_DATA: [&str; 5] = ["keys-required", "host-id", "journal", "monitor", "cluster"];
 
@@ -54,7 +56,11 @@ pub async fn backup(data: &Path, target: &Path) -> Result<u64> {
 pub fn restore(backup: &Path, data: &Path) -> Result<u64> {
     begin_copy(backup, data)?;
     let bytes = copy_folder(backup, data, &[])?;
-    replicated_folders(data).try_for_each(|folder| origin::mark(&folder))?;
+    for folder in replicated_folders(data).chain(subfolders(data, REPLICAS)).chain(subfolders(data, "flows"))
+    {
+        // The content tells a backup from a copy that may be current.
+        write_atomically(&folder.join(RESTORED_MARK), b"backup")?;
+    }
     finish_copy(data).map(|()| bytes)
 }
 
@@ -87,6 +93,18 @@ pub async fn recover_cluster(data: &Path, survivor: SurvivingMember) -> Result<(
     Ok(())
 }
 
+/// Marks each replica of edge data as restored if the folder `data` is a copy. Blocks.
+pub(super) fn mark_copied_replicas(data: &Path) -> Result<()> {
+    let collections = data.join("collections");
+    mark_if_copied(&collections)?;
+    let mark = collections.join(RESTORED_MARK);
+    if mark.exists() {
+        subfolders(data, REPLICAS).try_for_each(|replica| origin::mark(&replica))?;
+        remove_if_present(&mark).map_err(|error| Error::io(&mark, error))?;
+    }
+    Ok(())
+}
+
 /// Refuses a folder whose backup or restore was interrupted.
 pub(super) fn check_finished(folder: &Path) -> Result<()> {
     if folder.join(UNFINISHED).exists() {
@@ -101,8 +119,12 @@ pub(super) fn check_finished(folder: &Path) -> Result<()> {
 
 /// Returns the folders whose records the host acknowledges to its peers.
 fn replicated_folders(data: &Path) -> impl Iterator<Item = PathBuf> {
-    let parts = fs::read_dir(data.join("placed")).into_iter().flatten().flatten();
-    parts.map(|part| part.path()).chain([data.join("cluster")]).filter(|folder| folder.is_dir())
+    subfolders(data, "placed").chain(Some(data.join("cluster")).filter(|folder| folder.is_dir()))
+}
+
+fn subfolders(data: &Path, name: &str) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(data.join(name)).into_iter().flatten().flatten();
+    entries.map(|entry| entry.path()).filter(|path| path.is_dir())
 }
 
 fn begin_copy(source: &Path, target: &Path) -> Result<()> {
@@ -150,10 +172,14 @@ mod tests {
     fn restore_marks_the_folder_and_refuses_unsuitable_ones() {
         let root = tempfile::tempdir().unwrap();
         let [copy, data, other] = ["copy", "data", "other"].map(|name| root.path().join(name));
-        let folders = ["cluster", "placed/part"];
+        let folders = ["cluster", "placed/part", "collections/replicas/stock", "flows/adding"];
         folders.iter().for_each(|folder| fs::create_dir_all(copy.join(folder)).unwrap());
         restore(&copy, &data).unwrap();
-        assert!(folders.iter().all(|folder| data.join(folder).join(RESTORED_MARK).exists()));
+        assert!(
+            folders
+                .iter()
+                .all(|folder| fs::read(data.join(folder).join(RESTORED_MARK)).unwrap() == b"backup")
+        );
 
         let refusal = |from: &Path, to: &Path| restore(from, to).unwrap_err().message().to_owned();
         assert!(refusal(&copy, &data).contains("not empty"));

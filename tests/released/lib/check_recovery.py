@@ -27,7 +27,10 @@ def recovery(program, root, wanted):
     ticks = wanted["ticks"]
     for name in ("edge-1", "device"):
         kailash(program, "restore", f"backups/{name}", "--data", name, cwd=root)
+    kailash(program, "cluster", "recover", "--data", "edge-1", "--yes", cwd=root)
     with first_member(program, root) as host:
+        same(host.get("/flows/adding")["status"], "stopped", "the restored flow that adds")
+        host.do("POST", "/flows/adding/restart", {})
         until("the flow has ended", lambda: host.get("/flows/adding")["status"] == "ended")
         for name in COUNTERS:
             same(values_of(host, name), {"bolt": ticks, "nut": wanted["starts"]}, f"the counters of `{name}`")
