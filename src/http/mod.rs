@@ -25,6 +25,7 @@ mod guard;
 #[cfg(feature = "sql")]
 pub(crate) mod hub;
 pub(crate) mod listing;
+mod masking;
 pub(crate) mod migrations;
 pub(crate) mod monitor;
 mod nodes;

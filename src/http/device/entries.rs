@@ -7,11 +7,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use kailash_core::{
-    Error, Value,
-    json::Lenient,
-    secrets::{MASK, is_sensitive_name, mask_json},
-};
+use kailash_core::{Error, Value, json::Lenient};
 use kailash_edge::sync::{Change, Entry};
 use serde_json::{Value as Json, json};
 
@@ -30,6 +26,7 @@ use crate::{
             reads::{conflict_value, entry_map},
             writes::parse_resolution,
         },
+        masking::mask_entry,
         path::PathParams,
         problem::Problem,
         route::Route,
@@ -76,7 +73,7 @@ impl EntryFamily for StateEntries {
 
 async fn list<F: EntryFamily>(caller: Caller, State(app): State<App>) -> Result<Response, DeviceProblem> {
     let entries = device_of(&app)?.list_shared(F::PREFIX)?.into_iter();
-    let entries = entries.map(|entry| entry_json::<F>(entry, caller.allows(Manage)));
+    let entries = entries.map(|entry| entry_json::<F>(entry, &caller));
     Ok(json_response(StatusCode::OK, &json!({ "entries": entries.collect::<Result<Vec<_>, _>>()? }))?)
 }
 
@@ -88,7 +85,7 @@ async fn get<F: EntryFamily>(
     let key = format!("{}{key}", F::PREFIX);
     let entry = device_of(&app)?.shared(&key)?;
     let entry = entry.ok_or_else(|| Error::missing("sync.missing", format!("there is no entry {key:?}")))?;
-    Ok(json_response(StatusCode::OK, &entry_json::<F>(entry, caller.allows(Manage))?)?)
+    Ok(json_response(StatusCode::OK, &entry_json::<F>(entry, &caller)?)?)
 }
 
 async fn put<F: EntryFamily>(
@@ -115,14 +112,11 @@ async fn write(app: &App, key: String, value: Option<Value>) -> Result<Response,
 
 async fn conflicts(caller: Caller, State(app): State<App>) -> Result<Response, DeviceProblem> {
     let mut conflicts = Vec::new();
-    for conflict in device_of(&app)?.conflicts()? {
-        let key = conflict.key.clone();
-        let mut conflict = lenient_json(&conflict_value(conflict))?;
-        if !caller.allows(Manage) {
-            let versions = conflict["versions"].as_array_mut().into_iter().flatten();
-            versions.for_each(|version| mask_secrets(&key, &mut version["value"]));
+    for mut conflict in device_of(&app)?.conflicts()? {
+        if is_masked(&conflict.key, &caller) {
+            conflict.versions.iter_mut().for_each(|version| mask_entry(&conflict.key, &mut version.value));
         }
-        conflicts.push(conflict);
+        conflicts.push(lenient_json(&conflict_value(conflict))?);
     }
     Ok(json_response(StatusCode::OK, &json!({ "conflicts": conflicts }))?)
 }
@@ -141,13 +135,13 @@ async fn resolve(
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-fn entry_json<F: EntryFamily>(entry: Entry, shows_secrets: bool) -> Result<Json, Problem> {
+fn entry_json<F: EntryFamily>(mut entry: Entry, caller: &Caller) -> Result<Json, Problem> {
+    if is_masked(&entry.key, caller) {
+        mask_entry(&entry.key, &mut entry.value);
+    }
     let key = entry.key.clone();
     let mut json = lenient_json(&entry_map(entry).into())?;
     json["key"] = key.strip_prefix(F::PREFIX).into();
-    if !shows_secrets {
-        mask_secrets(&key, &mut json["value"]);
-    }
     Ok(json)
 }
 
@@ -155,14 +149,7 @@ fn lenient_json(object: &Value) -> Result<Json, Problem> {
     members_of(&Lenient(object, &Cell::new(0))).map(Json::from)
 }
 
-/// Masks the secrets in the value of a setting or a pipeline. The name of a setting can show that it is one.
-fn mask_secrets(key: &str, value: &mut Json) {
-    if key.starts_with(STATE_PREFIX) {
-        return;
-    }
-    if key.strip_prefix(SETTINGS_PREFIX).is_some_and(is_sensitive_name) && !value.is_null() {
-        *value = MASK.into();
-    } else {
-        mask_json(value);
-    }
+/// Programs on the device read their state back, so only settings and pipelines are masked.
+fn is_masked(key: &str, caller: &Caller) -> bool {
+    !caller.allows(Manage) && !key.starts_with(STATE_PREFIX)
 }

@@ -10,7 +10,7 @@ use axum::{
 use kailash_core::{Error, Value, value};
 use kailash_edge::sync::{Change, Conflict, Entry};
 
-use super::{HostHub, masking::mask_entry};
+use super::HostHub;
 use crate::{
     host::keys::Scope::{Manage, Read},
     http::{
@@ -22,6 +22,7 @@ use crate::{
             writes::parse_resolution,
         },
         device_gate::size_problem,
+        masking::mask_entry,
         path::{PathParams, parse_query},
         problem::Problem,
         route::Route,

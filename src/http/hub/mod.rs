@@ -10,7 +10,6 @@ mod entries;
 mod flowmason;
 mod gate;
 mod history;
-mod masking;
 mod pipelines;
 mod uplink;
 

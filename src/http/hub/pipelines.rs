@@ -11,7 +11,6 @@ use serde_json::json;
 use super::{
     HostHub,
     history::{fit_json, hide_message},
-    masking::mask_document,
     with_location,
 };
 use crate::{
@@ -25,6 +24,7 @@ use crate::{
         body::RequestBody,
         caller::Caller,
         device_gate::size_problem,
+        masking::mask_document,
         path::{PathParams, parse_query},
         problem::Problem,
         route::Route,
