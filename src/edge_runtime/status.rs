@@ -51,6 +51,5 @@ impl RuntimeStatus {
 #[cfg(feature = "http")]
 pub(crate) async fn cached_models(host: &Host) -> Result<Vec<CachedModel>> {
     let cache = host.model_cache.clone();
-    let listed = task::spawn_blocking(move || cache.list()).await;
-    listed.map_err(|error| kailash_core::Error::internal(format!("cannot list the models: {error}")))?
+    task::blocking(move || cache.list()).await
 }

@@ -153,8 +153,7 @@ impl Webhook {
         let failed = |message: String| Error::new(ErrorKind::Unavailable, "monitor.webhook", message);
         if let Some(secret) = self.token.clone() {
             // Read for each request, because tokens are rotated while the host runs.
-            let token = task::spawn_blocking(move || bearer_header(&secret)).await;
-            let token = token.unwrap_or_else(|error| Err(Error::internal(error.to_string())));
+            let token = task::blocking(move || bearer_header(&secret)).await;
             let token = token.map_err(|error| {
                 failed(format!("cannot read the webhook's token: {error}"))
                     .with_retry(Retry::After(Duration::ZERO))

@@ -161,8 +161,7 @@ impl RequestGuard {
             drop(permit);
             checked
         };
-        let checked = task::spawn_blocking(check).await;
-        let checked = checked.unwrap_or_else(|error| Err(Error::internal(error.to_string())));
+        let checked = task::blocking(check).await;
         checked.map(Arc::new).map_err(|error| unauthorized(&error))
     }
 

@@ -103,9 +103,7 @@ async fn query_monitor<T: Serialize + Send + 'static>(
     read: impl FnOnce(&Monitoring) -> T + Send + 'static,
 ) -> Result<Response, Problem> {
     let monitoring = app.0.host.monitoring.clone();
-    let body = task::spawn_blocking(move || to_monitor_json(&read(&monitoring))).await;
-    let body =
-        body.unwrap_or_else(|error| Err(Error::internal(format!("cannot query the monitor: {error}"))))?;
+    let body = task::blocking(move || to_monitor_json(&read(&monitoring))).await?;
     json_response(StatusCode::OK, &body)
 }
 

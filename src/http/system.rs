@@ -5,7 +5,7 @@ use axum::{
     http::{HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use kailash_core::{Error, RunStatus};
+use kailash_core::RunStatus;
 use kailash_runtime::task;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -127,8 +127,7 @@ async fn metrics(State(app): State<App>) -> Result<Response, Problem> {
 }
 
 async fn security(State(app): State<App>) -> Result<Response, Problem> {
-    let findings = task::spawn_blocking(move || app.0.host.findings()).await;
-    let findings = findings.map_err(|error| Error::internal(error.to_string()))??;
+    let findings = task::blocking(move || app.0.host.findings()).await?;
     json_response(StatusCode::OK, &SecurityResponse { findings })
 }
 

@@ -127,18 +127,11 @@ impl HostService for Artifacts {
 async fn expire_parts(store: FolderArtifactStore, stop: CancellationToken) -> Result<()> {
     loop {
         let store = store.clone();
-        if let Err(error) = on_disk(move || store.remove_expired_parts()).await {
+        if let Err(error) = task::blocking(move || store.remove_expired_parts()).await {
             tracing::warn!(%error, "cannot remove expired uploads of artifacts");
         }
         if stop.run_until_cancelled(tokio::time::sleep(EXPIRY_INTERVAL)).await.is_none() {
             return Ok(());
         }
     }
-}
-
-/// Runs blocking `work` off the async threads.
-pub(crate) async fn on_disk<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T> + Send + 'static,
-) -> Result<T> {
-    task::spawn_blocking(work).await.map_err(|error| Error::internal(error.to_string()))?
 }

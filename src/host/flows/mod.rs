@@ -146,8 +146,7 @@ impl Flows {
         operation: impl FnOnce(&FlowStore) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let store = Arc::clone(&self.0.store);
-        let result = task::spawn_blocking(move || operation(&store)).await;
-        result.unwrap_or_else(|error| Err(Error::internal(format!("cannot access the flow store: {error}"))))
+        task::blocking(move || operation(&store)).await
     }
 
     /// Returns the state of every flow, ordered by name.

@@ -7,10 +7,11 @@ use kailash_core::{
 };
 use kailash_functions::{EdgeFunction, FunctionSpec, errors};
 use kailash_nodes::policy::NodePolicy;
+use kailash_runtime::task;
 
 use super::{ArtifactPeers, FunctionLanguage, python::PythonFunction};
 use crate::host::{
-    artifacts::{Artifacts, UploadStart, on_disk},
+    artifacts::{Artifacts, UploadStart},
     config::FunctionsSection,
 };
 
@@ -69,7 +70,7 @@ impl FunctionLoader {
                 .with_hint("list it in the host's config, or grant no folders and hosts"));
         }
         let services = self.services.clone();
-        let (spec, http) = on_disk(move || {
+        let (spec, http) = task::blocking(move || {
             spec.grants = check_grants(&spec.grants, &services)?;
             let http = (!spec.grants.hosts.is_empty()).then(|| http_access(&services)).transpose()?;
             Ok((spec, http))
@@ -79,13 +80,14 @@ impl FunctionLoader {
             compiler.precompile(&self.sandbox, &code, &spec).await?;
         }
         let sandbox = self.sandbox.clone();
-        on_disk(move || sandbox.load(&code, &spec, http).map(|body| EdgeFunction::new(spec, body))).await
+        task::blocking(move || sandbox.load(&code, &spec, http).map(|body| EdgeFunction::new(spec, body)))
+            .await
     }
 
     /// Returns the code with this hash. Code that comes from another host is stored here too.
     pub(super) async fn fetch(&self, hash: ArtifactHash) -> Result<Bytes> {
         let loader = self.clone();
-        if let Some((_, code)) = on_disk(move || loader.read_stored(&hash)).await? {
+        if let Some((_, code)) = task::blocking(move || loader.read_stored(&hash)).await? {
             return Ok(code);
         }
         let mut failure = missing_error(&hash);
@@ -95,7 +97,7 @@ impl FunctionLoader {
             match downloaded.await {
                 Ok((info, code)) if info.hash == hash && ArtifactHash::of(&code) == hash => {
                     let loader = self.clone();
-                    return on_disk(move || loader.store(&info, &code).map(|()| code.into())).await;
+                    return task::blocking(move || loader.store(&info, &code).map(|()| code.into())).await;
                 }
                 Ok(_) => tracing::warn!(%host, %hash, "a peer sent code with another hash"),
                 Err(error) if error.kind() == ErrorKind::Missing => {}

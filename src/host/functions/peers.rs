@@ -13,12 +13,13 @@ use kailash_edge::orchestration::Failure;
 use kailash_runtime::{
     LinkTransport,
     standby::{read_chunk, write_chunk},
+    task,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
 
 use super::{FunctionService, Functions};
-use crate::host::{artifacts::on_disk, placement::FunctionServer};
+use crate::host::placement::FunctionServer;
 
 /// How long a message may take to arrive, apart from the work that it asks for.
 pub(super) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -96,8 +97,10 @@ impl Functions {
 
     async fn open_artifact(&self, hash: ArtifactHash) -> Result<(ArtifactInfo, Box<dyn Read + Send>)> {
         let store = self.0.local.loader.artifacts.store()?;
-        on_disk(move || Ok((store.info(&hash)?.ok_or_else(|| missing_error(&hash))?, store.read(&hash, 0)?)))
-            .await
+        task::blocking(move || {
+            Ok((store.info(&hash)?.ok_or_else(|| missing_error(&hash))?, store.read(&hash, 0)?))
+        })
+        .await
     }
 }
 
@@ -110,7 +113,7 @@ async fn send_pieces(stream: &mut FunctionStream, mut content: Box<dyn Read + Se
             Ok((limited.into_inner(), Bytes::from(piece)))
         };
         let piece;
-        (content, piece) = on_disk(read).await?;
+        (content, piece) = task::blocking(read).await?;
         if piece.is_empty() {
             return Ok(());
         }

@@ -69,8 +69,7 @@ impl DocumentVersions {
         let kind = self.kind;
         let name = Text::from(name);
         let version = version.clone();
-        let built = task::spawn_blocking(move || build(&workflows, kind, name, &version)).await;
-        built.map_err(|error| Error::internal(format!("cannot build a workflow: {error}")))?
+        task::blocking(move || Ok(build(&workflows, kind, name, &version))).await?
     }
 
     /// Checks that a rollout of this kind may use `name`.

@@ -26,7 +26,6 @@ use tokio::{
 use super::{
     DocumentKind, SubjectKey, SubjectVersion,
     records::{ADOPTED, DRAIN, INSTALLED, REMOVED, ROLLOUT, RolloutRecord, RolloutView},
-    task_failed,
 };
 use crate::host::{clock::HostClock, folder_lock::when_unlocked};
 
@@ -202,7 +201,7 @@ impl RolloutStore {
         }
         let folder = when_unlocked(|| Folder::open(&self.folder)).await?;
         let open = move || LocalStore::open(folder, LocalStoreSettings::default());
-        let store = Arc::new(task::spawn_blocking(open).await.map_err(|error| task_failed(&error))??);
+        let store = Arc::new(task::blocking(open).await?);
         self.local.send_replace(Some(Arc::clone(&store)));
         Ok(store)
     }

@@ -117,8 +117,7 @@ impl Tls {
                 () = stop.cancelled() => return Ok(()),
             }
             let tls = self.clone();
-            let reloaded = task::spawn_blocking(move || tls.reload()).await;
-            match reloaded.unwrap_or_else(|error| Err(Error::internal(error.to_string()))) {
+            match task::blocking(move || tls.reload()).await {
                 Ok(true) => tracing::info!("the certificate was renewed"),
                 Ok(false) => {}
                 Err(error) => tracing::warn!(%error, "cannot reload the certificate; keeping the old one"),

@@ -141,16 +141,13 @@ impl Workflows {
     ) -> Result<T> {
         let guard = Arc::clone(&self.0.registering).lock_owned().await;
         let this = self.clone();
-        let changed = task::spawn_blocking(move || {
+        let changed = task::blocking(move || {
             let changed = change(&this);
             // Held until the write completes, even if the caller is cancelled.
             drop(guard);
             changed
         });
-        let changed = changed
-            .await
-            .unwrap_or_else(|error| Err(Error::internal(format!("cannot register a workflow: {error}"))));
-        changed.map_err(|error| {
+        changed.await.map_err(|error| {
             if error.code().split('.').next() == Some("io") { storage_error(&error) } else { error }
         })
     }
@@ -267,14 +264,12 @@ impl Workflows {
         };
         let this = self.clone();
         let name = Text::from(name);
-        let removed = task::spawn_blocking(move || {
+        let removed = task::blocking(move || {
             numbers.into_iter().try_for_each(|number| this.remove_version(&name, number))?;
             drop(guard);
             Ok(())
         });
-        removed
-            .await
-            .unwrap_or_else(|error| Err(Error::internal(format!("cannot remove a workflow: {error}"))))
+        removed.await
     }
 
     fn record_highest(&self, name: &Text, number: u32) {

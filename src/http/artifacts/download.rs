@@ -21,7 +21,7 @@ use super::{
     headers::{ContentRange, entity_tag, is_not_modified, requested_range, signature_headers},
 };
 use crate::{
-    host::{artifact_repair::ArtifactRepair, artifacts::on_disk, keys::Scope},
+    host::{artifact_repair::ArtifactRepair, keys::Scope},
     http::{
         access::Visibility::WholeHost, caller::Caller, path::PathParams, problem::Problem, route::Route,
         state::App, streams::StreamPermit,
@@ -107,7 +107,7 @@ async fn stream(app: &App, caller: Caller, hash: ArtifactHash, bytes: Range<u64>
     let permit = StreamPermit::acquire(app, &caller)?;
     let store = app.0.host.artifacts.store()?;
     let Range { start, end } = bytes;
-    let reader = on_disk(move || store.read(&hash, start)).await?;
+    let reader = task::blocking(move || store.read(&hash, start)).await?;
     let (frames, mut receiver) = mpsc::channel(2);
     let timeout = Duration::from_secs(app.0.config.body_timeout_s);
     // A separate task, because a body is not polled while its client does not read.
@@ -142,7 +142,7 @@ async fn send(
             Ok((reader, Bytes::from(block)))
         };
         let block;
-        (reader, block) = on_disk(read).await?;
+        (reader, block) = task::blocking(read).await?;
         for frame in block.chunks(FRAME_BYTES) {
             if frames.send_timeout(Ok(block.slice_ref(frame)), timeout).await.is_err() {
                 return Ok(false);

@@ -16,6 +16,7 @@ use kailash_core::{
     Error, Result,
     artifact::{ArtifactHash, ArtifactInfo},
 };
+use kailash_runtime::task;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -29,10 +30,7 @@ use super::{
     run_response::json_response,
     state::App,
 };
-use crate::host::{
-    artifacts::on_disk,
-    keys::Scope::{Manage, Read},
-};
+use crate::host::keys::Scope::{Manage, Read};
 
 pub(super) const TOPIC: Topic = Topic {
     name: "artifacts",
@@ -69,7 +67,8 @@ async fn list(
         return Err(Error::invalid("http.query", message).at("limit").into());
     }
     let store = app.0.host.artifacts.store()?;
-    let (artifacts, uploads) = on_disk(move || Ok((store.list_page(after, limit)?, store.parts()?))).await?;
+    let (artifacts, uploads) =
+        task::blocking(move || Ok((store.list_page(after, limit)?, store.parts()?))).await?;
     let next = artifacts.last().filter(|_| artifacts.len() == limit).map(|last| last.hash);
     json_response(StatusCode::OK, &json!({ "artifacts": artifacts, "next": next, "uploads": uploads }))
 }
@@ -85,11 +84,11 @@ async fn delete(
         headers::check_preconditions(&request, Some(&hash))?;
     }
     app.0.host.functions.check_unused(&hash).await?;
-    on_disk(move || artifacts.remove(&hash)).await?;
+    task::blocking(move || artifacts.remove(&hash)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 async fn find(app: &App, hash: ArtifactHash) -> Result<Option<ArtifactInfo>> {
     let store = app.0.host.artifacts.store()?;
-    on_disk(move || store.info(&hash)).await
+    task::blocking(move || store.info(&hash)).await
 }

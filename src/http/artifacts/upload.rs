@@ -27,10 +27,7 @@ use super::{
     headers::{ContentRange, check_preconditions, entity_tag, read_signature},
 };
 use crate::{
-    host::{
-        artifacts::{UploadStart, on_disk},
-        keys::Scope::Manage,
-    },
+    host::{artifacts::UploadStart, keys::Scope::Manage},
     http::{
         access::Visibility::WholeHost, audit::Audit, body::discard, caller::Caller, path::PathParams,
         problem::Problem, route::Route, run_response::json_response, state::App, streams::StreamPermit,
@@ -91,13 +88,13 @@ async fn receive(
         begun => Ok(begun),
     };
     let etag = [(header::ETAG, entity_tag(&hash))];
-    let part = match on_disk(begin).await.map_err(|error| admission_problem(&error))? {
+    let part = match task::blocking(begin).await.map_err(|error| admission_problem(&error))? {
         UploadStart::Stored(info) => return Ok((etag, json_response(StatusCode::OK, &info)?).into_response()),
         UploadStart::Part(part) => part,
     };
     // The part that the client resumes is gone. The new, empty one must not keep its reservation.
     if let Some(start) = start.filter(|start| *start > 0 && part.offset() == 0) {
-        on_disk(move || part.discard()).await?;
+        task::blocking(move || part.discard()).await?;
         return Err(misplaced(start, 0));
     }
     let (part, copied) = match start.filter(|start| *start != part.offset()) {
@@ -109,7 +106,7 @@ async fn receive(
     };
     let offset = part.offset();
     if copied.is_ok() && offset == len {
-        let info = on_disk(move || part.finish()).await?;
+        let info = task::blocking(move || part.finish()).await?;
         let location = [(header::LOCATION, format!("/artifacts/{hash}"))];
         return Ok((etag, location, json_response(StatusCode::CREATED, &info)?).into_response());
     }
@@ -117,7 +114,7 @@ async fn receive(
         drop(part);
         Ok(())
     };
-    on_disk(close).await?;
+    task::blocking(close).await?;
     copied.and_then(|()| json_response(StatusCode::ACCEPTED, &PartInfo::new(hash, len, offset)))
 }
 
@@ -183,7 +180,7 @@ async fn copy(
             Ok((part, appended))
         };
         let appended;
-        (part, appended) = on_disk(append).await?;
+        (part, appended) = task::blocking(append).await?;
         match appended.map_err(Problem::from).and(has_more) {
             Ok(true) => {}
             ended => return Ok((part, ended.map(drop))),

@@ -125,8 +125,7 @@ async fn scan<T: Send + 'static>(
     work: impl FnOnce(&DataService) -> Result<T> + Send + 'static,
 ) -> Result<T> {
     let data = data.clone();
-    let scanning = task::spawn_blocking(move || work(&data));
-    scanning.await.map_err(|error| Error::internal(format!("cannot scan a replica: {error}")))?
+    task::blocking(move || work(&data)).await
 }
 
 async fn define(
