@@ -17,7 +17,7 @@ use kailash_core::{
     artifact::{
         ArtifactHash, ArtifactHasher, ArtifactInfo, ArtifactLimits, ArtifactStore, FolderArtifactStore,
     },
-    folders::sync_folder,
+    folders::{sync_folder, sync_parent},
 };
 
 use super::{
@@ -191,8 +191,7 @@ impl DownloadFolder {
         let complete = self.assemble(hash, manifest).map_err(io_error)?;
         check_absent(target)?;
         fs::rename(complete, target).map_err(io_error)?;
-        let parent = target.parent().filter(|parent| !parent.as_os_str().is_empty());
-        sync_folder(parent.unwrap_or(Path::new("."))).map_err(io_error)?;
+        sync_parent(target).map_err(io_error)?;
         fs::remove_dir_all(self.store.path()).map_err(|error| Error::io(self.store.path(), error))
     }
 

@@ -2,15 +2,12 @@
 //!
 //! The records get new indices. The hub's position then no longer fits, and the device offers all of them again.
 
-use std::{
-    fs::{self, File},
-    io,
-    path::Path,
-};
+use std::{fs, io, path::Path};
 
 use bytes::Bytes;
 use kailash_core::{
     Error, Result,
+    folders::rename_durably,
     log::{ReadOnlyFolder, SegmentLog, salvage_records},
 };
 
@@ -69,9 +66,4 @@ fn copy_intact_records(
         }
         Ok(())
     })
-}
-
-fn rename_durably(from: &Path, to: &Path) -> Result<()> {
-    let renamed = fs::rename(from, to).and_then(|()| File::open(to.join(".."))?.sync_all());
-    renamed.map_err(|error| Error::io(to, error))
 }

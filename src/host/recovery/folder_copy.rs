@@ -6,7 +6,6 @@
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     fs::{self, File},
-    io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     time::{Duration, SystemTime},
@@ -154,16 +153,12 @@ fn sync(root: &Path) -> Result<u64> {
     let mut total = 0;
     for (name, version) in list(root, &[])? {
         let path = root.join(name);
-        sync_path(&path).map_err(|error| Error::io(&path, error))?;
+        File::open(&path).and_then(|entry| entry.sync_all()).map_err(|error| Error::io(&path, error))?;
         if let EntryVersion::File { bytes, .. } = version {
             total += bytes;
         }
     }
     Ok(total)
-}
-
-pub(super) fn sync_path(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
 }
 
 #[cfg(test)]

@@ -13,11 +13,12 @@ use std::{
 
 use kailash_core::{
     Error, Result,
+    folders::sync_folder,
     log::{Folder, RESTORED_MARK},
 };
 use kailash_edge::coordination::SurvivingMember;
 
-use self::folder_copy::{copy_folder, sync_path};
+use self::folder_copy::copy_folder;
 pub(super) use self::origin::mark_if_copied;
 #[cfg(feature = "sql")]
 pub(super) use self::sqlite::copy_database;
@@ -152,11 +153,11 @@ fn begin_copy(source: &Path, target: &Path) -> Result<()> {
             "name a new folder, or move this one away while no host uses it",
         ));
     }
-    create_private(&target.join(UNFINISHED)).and_then(|_| sync_path(target)).map_err(failed)
+    create_private(&target.join(UNFINISHED)).and_then(|_| sync_folder(target)).map_err(failed)
 }
 
 fn finish_copy(target: &Path) -> Result<()> {
-    let finished = fs::remove_file(target.join(UNFINISHED)).and_then(|()| sync_path(target));
+    let finished = fs::remove_file(target.join(UNFINISHED)).and_then(|()| sync_folder(target));
     finished.map_err(|error| Error::io(target, error))
 }
 

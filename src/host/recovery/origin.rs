@@ -3,7 +3,7 @@
 //! A copy has others. A rename, a new mount and a change of mode or owner keep them.
 
 use std::{
-    fs::{self, File, Metadata},
+    fs::{self, Metadata},
     io::{self, Write as _},
     os::unix::fs::MetadataExt,
     path::Path,
@@ -12,6 +12,7 @@ use std::{
 
 use kailash_core::{
     Error, Result,
+    folders::sync_folder,
     log::{RESTORED_MARK, disk_error},
 };
 use serde::{Deserialize, Serialize};
@@ -66,7 +67,7 @@ pub(super) fn mark(folder: &Path) -> Result<()> {
     if path.exists() {
         return Ok(());
     }
-    let created = create_private(&path).and_then(|_| File::open(folder)?.sync_all());
+    let created = create_private(&path).and_then(|_| sync_folder(folder));
     created.map_err(|error| disk_error(&error, &format!("the file {}", path.display())))
 }
 
