@@ -1,6 +1,6 @@
 //! Sends HTTP requests to a host.
 
-use std::{io::Write, time::Duration};
+use std::time::Duration;
 
 use crate::host::{
     client_builder,
@@ -16,10 +16,7 @@ use reqwest::{
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{error::ClientError, json::parse_response};
-use crate::cli::{
-    refusal::Refusal,
-    term::{TermPainter, err},
-};
+use crate::cli::{refusal::Refusal, warning::warn};
 
 /// The timeouts for connecting and for each read. A host sends a keepalive on a stream every 15 s.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -69,9 +66,8 @@ impl HostClient {
         }
         let token = key.map(bearer_header).transpose()?;
         if token.is_some() && is_plain_and_remote(&base) {
-            let label = TermPainter::stderr().yellow("warning");
             // A closed stderr must not prevent the request.
-            drop(writeln!(err(), "{label}: the API key is sent to {base} without TLS; use an https:// URL"));
+            drop(warn(&format!("the API key is sent to {base} without TLS; use an https:// URL")));
         }
         let mut http = client_builder(None, false)?
             .connect_timeout(CONNECT_TIMEOUT)
