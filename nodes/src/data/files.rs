@@ -14,6 +14,10 @@ pub(super) const DEFAULT_MAX_BYTES: u64 = 256 << 20;
 /// Maximum size of one line, row or record: 16 MiB.
 pub(super) const MAX_RECORD_BYTES: usize = 16 << 20;
 
+const ZIP_MAGIC: &[u8] = b"PK\x03\x04";
+/// The container format of Excel 97, and of encrypted workbooks of later versions.
+pub(super) const COMPOUND_FILE_MAGIC: &[u8] = &[0xd0, 0xcf, 0x11, 0xe0];
+
 /// The service that sets the base directory for the relative paths of nodes. Without it, they are relative to the
 /// working directory of the process.
 #[derive(Clone, Debug, Default)]
@@ -72,13 +76,16 @@ pub(super) fn open(path: &Path) -> Result<File> {
     Ok(file)
 }
 
+/// Returns whether a file that starts with these four bytes may be a workbook.
+pub(super) fn is_workbook(head: &[u8]) -> bool {
+    head == ZIP_MAGIC || head == COMPOUND_FILE_MAGIC
+}
+
 /// Returns whether the magic bytes of the file at `path` indicate gzip, zstd or a workbook. Blocks.
 pub(super) fn is_compressed(path: &Path) -> Result<bool> {
     let mut head = Vec::new();
     open(path)?.take(4).read_to_end(&mut head).map_err(|error| Error::io(path, error))?;
-    Ok(head.starts_with(&[0x1f, 0x8b])
-        || head == [0x28, 0xb5, 0x2f, 0xfd]
-        || super::table::is_workbook(&head))
+    Ok(head.starts_with(&[0x1f, 0x8b]) || head == [0x28, 0xb5, 0x2f, 0xfd] || is_workbook(&head))
 }
 
 /// Opens the file at `path` to be read at once, and rejects it if it exceeds `max_bytes`. Blocks.

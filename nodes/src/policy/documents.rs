@@ -182,7 +182,7 @@ impl DocumentGuard {
             #[cfg(feature = "sql")]
             FieldKind::Database => {
                 let read_only = config.get("read_only") == Some(&Value::Bool(true));
-                crate::sql::check_configured(text, read_only, &self.files)
+                super::database::check_configured(text, read_only, &self.files)
             }
             #[cfg(not(feature = "sql"))]
             FieldKind::Database => Ok(()),

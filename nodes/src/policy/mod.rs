@@ -7,6 +7,8 @@
 //! A program needs both. Custom node types consult [`NodePolicy::of`] before they open a file or a connection.
 
 mod addresses;
+#[cfg(feature = "sql")]
+pub(crate) mod database;
 mod documents;
 mod files;
 mod hosts;

@@ -14,9 +14,7 @@ use kailash_core::{Error, Result, node::Context};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer};
 
-use crate::secret::SecretRef;
-
-const FORMAT_HINT: &str = "use sqlite:PATH, sqlite::memory: or postgres://USER@HOST:PORT/DATABASE, or a reference env:NAME or file:PATH";
+use crate::{policy::database::DatabaseLocation, secret::SecretRef};
 
 /// The address of a database in a config.
 #[derive(Clone, JsonSchema)]
@@ -103,51 +101,6 @@ pub(super) fn has_password(text: &str) -> bool {
         || query.split('&').any(|pair| pair.split('=').next().is_some_and(|name| name.contains("pass")))
 }
 
-/// A parsed connection string.
-#[derive(PartialEq, Eq)]
-pub(super) enum DatabaseLocation {
-    /// A SQLite file.
-    File(String),
-    /// An in-memory SQLite database.
-    Memory,
-    /// A PostgreSQL server, with its URL in the form that the driver parses.
-    Server(String),
-}
-
-impl DatabaseLocation {
-    /// Parses `text`. Errors never contain it.
-    ///
-    /// # Errors
-    /// Kind `Invalid`, code `sql.address`.
-    pub(super) fn parse(text: &str) -> Result<Self> {
-        let invalid = |message: &str| Error::invalid("sql.address", message).with_hint(FORMAT_HINT);
-        let (scheme, rest) = text
-            .trim()
-            .split_once(':')
-            .ok_or_else(|| invalid("the connection string is not a database address"))?;
-        // As in SQLAlchemy, the scheme may name a driver: `postgresql+psycopg`.
-        match scheme.split('+').next().unwrap_or_default() {
-            "sqlite" => {
-                let path = rest.strip_prefix("///").or_else(|| rest.strip_prefix("//")).unwrap_or(rest);
-                match path {
-                    ":memory:" => Ok(Self::Memory),
-                    "" if rest == "//" => Ok(Self::Memory),
-                    "" => Err(invalid("the address names no file")),
-                    path if path.contains('?') => {
-                        Err(invalid("SQLite options are not supported in the address; see `read_only`"))
-                    }
-                    path => Ok(Self::File(path.to_owned())),
-                }
-            }
-            "postgres" | "postgresql" if rest.starts_with("//") => {
-                Ok(Self::Server(format!("postgres:{rest}")))
-            }
-            "postgres" | "postgresql" => Err(invalid("the address of a server must start with postgres://")),
-            _ => Err(invalid("only SQLite and PostgreSQL are supported")),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use kailash_core::{from_value, value};
@@ -166,28 +119,6 @@ mod tests {
             let error = address.validate().unwrap_err();
             assert_eq!(error.code(), "sql.password", "{text}");
             assert!(!format!("{error} {error:?} {address:?}").contains("hunt"));
-        }
-    }
-
-    #[test]
-    fn sqlalchemy_addresses_are_parsed() {
-        let parse = |text| DatabaseLocation::parse(text).ok();
-        let file = |path: &str| Some(DatabaseLocation::File(path.into()));
-        assert!(parse("sqlite:a.db") == file("a.db") && parse("sqlite:/a.db") == file("/a.db"));
-        assert!(parse("sqlite:///a.db") == file("a.db") && parse("sqlite:////a.db") == file("/a.db"));
-        assert!(parse("sqlite://a.db") == file("a.db") && parse("sqlite+aiosqlite:///a.db") == file("a.db"));
-        for text in ["sqlite::memory:", "sqlite://", "sqlite:///:memory:"] {
-            assert!(parse(text) == Some(DatabaseLocation::Memory), "{text}");
-        }
-        let server = DatabaseLocation::Server("postgres://app@db/shop".into());
-        assert!(parse("postgresql+asyncpg://app@db/shop") == Some(server));
-    }
-
-    #[test]
-    fn unsupported_and_incomplete_addresses_are_rejected() {
-        for text in ["mysql://db/shop", "shop.db", "sqlite:", "sqlite:a.db?mode=ro", "postgres:shop", ""] {
-            let error = DatabaseLocation::parse(text).err().unwrap();
-            assert_eq!(error.code(), "sql.address", "{text}");
         }
     }
 }

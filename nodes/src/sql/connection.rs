@@ -15,9 +15,8 @@ use sqlx::{
 };
 
 use super::{
-    address::{DatabaseLocation, has_password},
-    confinement,
-    error::{self, SqlResult},
+    address::has_password,
+    error::SqlResult,
     postgres,
     row_batcher::RowBatcher,
     sqlite,
@@ -25,7 +24,10 @@ use super::{
     tokens::SqlDialect,
     upsert::{RowGroup, UpsertTable},
 };
-use crate::policy::NodePolicy;
+use crate::policy::{
+    NodePolicy,
+    database::{DatabaseLocation, invalid_address, pin_addresses, server_options},
+};
 
 /// How long SQLite waits for a lock that another connection holds.
 const SQLITE_BUSY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -52,7 +54,7 @@ impl DatabaseTarget {
         Ok(match location {
             DatabaseLocation::Memory => {
                 let options: SqliteConnectOptions =
-                    "sqlite::memory:".parse().map_err(|_| error::invalid_address())?;
+                    "sqlite::memory:".parse().map_err(|_| invalid_address())?;
                 Self::Sqlite {
                     options: options.busy_timeout(SQLITE_BUSY_TIMEOUT).disable_statement_logging(),
                     memory: true,
@@ -68,7 +70,7 @@ impl DatabaseTarget {
                 Self::Sqlite { options: options.disable_statement_logging(), memory: false, confined }
             }
             DatabaseLocation::Server(text) => {
-                let options = confinement::server_options(text, &policy)?;
+                let options = server_options(text, &policy)?;
                 if has_password(text) && may_be_unencrypted(&options) {
                     let host = options.get_host();
                     tracing::warn!(
@@ -140,8 +142,8 @@ async fn connect_server(
     options: &PgConnectOptions,
     policy: &NodePolicy,
 ) -> Result<postgres::PostgresConnection> {
-    let mut result = Err(error::invalid_address());
-    for options in confinement::pin_addresses(options, policy).await? {
+    let mut result = Err(invalid_address());
+    for options in pin_addresses(options, policy).await? {
         result = postgres::PostgresConnection::open(&options).await;
         if !result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unavailable) {
             break;

@@ -6,10 +6,8 @@ use futures_util::FutureExt;
 use kailash_core::Result;
 use sqlx::{ConnectOptions as _, sqlite::SqliteConnectOptions};
 
-use super::{
-    confinement::server_options, connection::DatabaseTarget, lease::SqlLease, pool::ConnectionPool, postgres,
-};
-use crate::policy::NodePolicy;
+use super::{connection::DatabaseTarget, lease::SqlLease, pool::ConnectionPool, postgres};
+use crate::policy::{NodePolicy, database::server_options};
 
 /// Holds all statements of a service, including each size of those with many rows.
 const CACHED_STATEMENTS: usize = 200;

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use kailash_core::{Error, ErrorKind, Result, Retry, Text};
 
+use crate::policy::database::invalid_address;
+
 /// A failed operation on a connection.
 pub(super) struct SqlFailure {
     /// The error to report.
@@ -53,14 +55,6 @@ pub(super) fn from_connect(
             Error::new(ErrorKind::Unavailable, "sql.connect", format!("cannot connect: {}", cause(&other)))
         }
     }
-}
-
-/// Returns the error for an address that the driver rejects. It omits the address and the driver's message, which may
-/// contain a password.
-pub(super) fn invalid_address() -> Error {
-    Error::invalid("sql.address", "cannot parse the database address").with_hint(
-        "use postgres://USER:PASSWORD@HOST:PORT/DATABASE, and percent-encode characters such as @ and / within a part",
-    )
 }
 
 /// Converts an I/O error or an error of the driver itself.

@@ -30,7 +30,6 @@ mod verbs;
 pub use address::Address;
 pub use async_database::AsyncSqlDatabase;
 pub use bulk_upsert::{OnConflict, SqlBulkUpsert, TransactionScope};
-pub(crate) use confinement::check_configured;
 pub use database::{ResultFormat, SqlDatabase};
 use kailash_core::{Registry, Result};
 pub use pool_registry::SqlPools;

@@ -13,13 +13,11 @@ use kailash_core::{
 };
 use tokio::time::Instant;
 
-use super::{
-    address::{Address, DatabaseLocation},
-    confinement::database_file,
-    connection::DatabaseTarget,
-    pool::ConnectionPool,
+use super::{address::Address, connection::DatabaseTarget, pool::ConnectionPool};
+use crate::policy::{
+    FileAccess,
+    database::{DatabaseLocation, database_file},
 };
-use crate::policy::FileAccess;
 
 /// The maximum number of pools of a host.
 const MAX_POOLS: usize = 64;

@@ -5,11 +5,14 @@ use std::{fs::File, os::unix::fs::OpenOptionsExt, path::Path, sync::Arc, time::D
 use kailash_core::{Result, Value, path_text};
 
 use super::{
-    Address, ResultFormat, SqlPools, address::DatabaseLocation, connection::DatabaseTarget,
-    database::default_pool_size, lease::SqlLease, pool::ConnectionPool, pool_registry::pool_key,
-    statement::SqlStatement, tokens::SqlDialect,
+    Address, ResultFormat, SqlPools, connection::DatabaseTarget, database::default_pool_size,
+    lease::SqlLease, pool::ConnectionPool, pool_registry::pool_key, statement::SqlStatement,
+    tokens::SqlDialect,
 };
-use crate::{blocking::blocking, policy::FileAccess};
+use crate::{
+    blocking::blocking,
+    policy::{FileAccess, database::DatabaseLocation},
+};
 
 /// The time allowed for getting a connection, and again for each statement.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -4,7 +4,7 @@ use std::num::NonZero;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The settings of a [`PythonPool`](super::PythonPool).
+/// The settings of a `PythonPool`.
 #[derive(Debug, Clone)]
 pub struct PythonSettings {
     /// The interpreter to run; `None` uses `python3` from the `PATH`.

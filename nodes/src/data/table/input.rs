@@ -68,7 +68,7 @@ impl TableInput {
 /// Recognizes unsupported formats that users mistake for tables. Returns a description and a hint.
 fn unsupported_format(head: &[u8]) -> Option<(&'static str, &'static str)> {
     match head {
-        _ if super::is_workbook(head) => Some(("a workbook in a pipe", "save it to a file first")),
+        _ if files::is_workbook(head) => Some(("a workbook in a pipe", "save it to a file first")),
         b"%PDF" => Some(("a PDF", "export the table as CSV")),
         b"PAR1" => Some(("a Parquet file", "export it as CSV")),
         _ => None,

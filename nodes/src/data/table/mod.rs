@@ -28,7 +28,6 @@ mod workbook;
 mod zstd;
 
 pub(super) use input::{Transcoder, open_decompressed, read_error};
-pub(super) use workbook::is_workbook;
 
 pub use batch::{Batch, ColumnData};
 pub use format::TableFormat;

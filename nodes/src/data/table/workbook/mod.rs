@@ -23,15 +23,6 @@ use self::{limits::WorkbookLimits, text::SheetText};
 use super::{input::TableInput, settings::TableSettings};
 use crate::data::files;
 
-const ZIP_MAGIC: &[u8] = b"PK\x03\x04";
-/// The container format of Excel 97, and of encrypted workbooks of later versions.
-const COMPOUND_FILE_MAGIC: &[u8] = &[0xd0, 0xcf, 0x11, 0xe0];
-
-/// Returns whether a file that starts with these four bytes may be a workbook.
-pub(in crate::data) fn is_workbook(head: &[u8]) -> bool {
-    head == ZIP_MAGIC || head == COMPOUND_FILE_MAGIC
-}
-
 /// A workbook sheet converted to text.
 pub(super) struct ConvertedSheet {
     pub(super) text: Vec<u8>,
@@ -56,7 +47,7 @@ pub(super) fn read(input: &TableInput, settings: &TableSettings) -> Result<Optio
 fn read_from<R: Read + Seek>(mut source: R, settings: &TableSettings) -> Result<Option<ConvertedSheet>> {
     let mut head = Vec::new();
     (&mut source).take(4).read_to_end(&mut head).map_err(damaged_error)?;
-    if !is_workbook(&head) {
+    if !files::is_workbook(&head) {
         return Ok(None);
     }
     let limits = WorkbookLimits::new(settings.max_bytes);
@@ -100,7 +91,7 @@ fn read_from<R: Read + Seek>(mut source: R, settings: &TableSettings) -> Result<
 }
 
 fn open<R: Read + Seek>(mut source: R, head: &[u8], limits: WorkbookLimits) -> Result<Sheets<R>> {
-    if head == COMPOUND_FILE_MAGIC {
+    if head == files::COMPOUND_FILE_MAGIC {
         source.rewind().map_err(damaged_error)?;
         if matches!(Xlsx::new(&mut source), Err(XlsxError::Password)) {
             return Err(encrypted_error());
