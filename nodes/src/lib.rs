@@ -2,6 +2,7 @@
 
 #[cfg(any(feature = "gateway", feature = "http", feature = "sql"))]
 mod blocking;
+mod cache;
 pub mod code;
 pub mod data;
 mod deprecated;

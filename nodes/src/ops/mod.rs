@@ -8,10 +8,12 @@ mod metrics;
 
 pub use audit::{AuditLog, AuditLogs};
 pub use batch::BatchProcessor;
-pub use cache::{Cache, CacheNode, CacheSettings, EdgeCache, EdgeCacheStats};
+pub use cache::CacheNode;
 pub use health::HealthCheck;
 use kailash_core::{Registry, Result};
 pub use metrics::{Family, MetricKind, MetricsCollector, MetricsLimits, NodeMetrics, Sample, Series};
+
+pub use crate::cache::{Cache, CacheSettings, EdgeCache, EdgeCacheStats};
 
 /// Registers the operations node types.
 ///

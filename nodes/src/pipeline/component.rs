@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use kailash_core::{
-    Error, Map, Result, Services, Value, nearest,
+    Map, Result, Services, Value,
     node::{BoxFuture, Context, Effect},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{branches, components, secrets::StageSecrets};
+use super::secrets::StageSecrets;
 
 /// One of FlowMason's two pipeline formats.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -35,29 +35,6 @@ pub(super) struct ComponentType {
     pub(super) counterpart: Option<&'static str>,
     /// Prepares a stage once, at validation. An error refuses the pipeline.
     pub(super) prepare: fn(&StageSetup<'_>) -> Result<Arc<dyn Component>>,
-}
-
-impl ComponentType {
-    /// Returns the component `name` of `dialect`. `-` and `_` are the same.
-    pub(super) fn find(name: &str, dialect: PipelineDialect) -> Result<&'static Self> {
-        let wanted = name.replace('-', "_");
-        let all =
-            || components::ALL.iter().chain(branches::ALL).filter(move |known| known.dialect == dialect);
-        if let Some(found) = all().find(|known| known.names.contains(&wanted.as_str())) {
-            return Ok(found);
-        }
-        let names = || all().filter_map(|known| known.names.first().copied());
-        let hint = match (components::refusal(&wanted), nearest(&wanted, names())) {
-            (Some(reason), _) => reason.to_owned(),
-            (None, Some(similar)) => format!("did you mean `{similar}`?"),
-            (None, None) => format!("use one of: {}", names().collect::<Vec<_>>().join(", ")),
-        };
-        let message = match dialect {
-            PipelineDialect::Studio => format!("unknown component type `{name}`"),
-            PipelineDialect::Edge => format!("unknown component type `{name}` in the edge dialect"),
-        };
-        Err(Error::invalid("pipeline.component", message).with_hint(hint))
-    }
 }
 
 /// What is known of a stage before it runs.

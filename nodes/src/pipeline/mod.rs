@@ -19,6 +19,7 @@ mod control;
 mod deadline;
 mod environment;
 mod halt;
+mod lookup;
 mod loop_node;
 mod ports;
 mod secrets;

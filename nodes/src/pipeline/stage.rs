@@ -12,9 +12,10 @@ use serde::Deserialize;
 
 use super::{
     OUTPUT, branches,
-    component::{Component, ComponentCall, ComponentType, ComponentWork, PipelineDialect, StageSetup},
+    component::{Component, ComponentCall, ComponentWork, PipelineDialect, StageSetup},
     deadline::Deadline,
     halt::{Halt, skipped_record},
+    lookup::find_component,
     ports,
     secrets::StageSecrets,
     stage_runtime::{StageRuntime, StageSettings},
@@ -79,7 +80,7 @@ impl NodeType for PipelineStage {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         let component =
-            ComponentType::find(&self.component, self.dialect).map_err(|error| error.at("component"))?;
+            find_component(&self.component, self.dialect).map_err(|error| error.at("component"))?;
         if let Some(counterpart) = component.counterpart {
             check_allowed(counterpart, setup);
         }

@@ -12,7 +12,7 @@ use kailash_core::{
 };
 
 use super::parameter::{number, text};
-use crate::{operation, ops::Cache};
+use crate::{cache::Cache, operation};
 
 /// The SDK's parameters.
 pub(super) const KEYS: &[&str] = &[

@@ -11,9 +11,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    SqlPools,
+    ResultFormat, SqlPools,
     address::Address,
-    database::{ResultFormat, check_limits},
+    database::check_limits,
     pool_registry::PoolConfig,
     query_executor::QueryExecutor,
     sdk_config,

@@ -22,23 +22,10 @@ use super::{
     error::{self, SqlResult},
     pool::{ConnectionPool, PooledConnection},
     pool_registry::PoolConfig,
-    upsert::UpsertTable,
+    upsert::{OnConflict, UpsertTable},
 };
 use crate::policy::FileAccess;
 use crate::seconds::seconds;
-
-/// What to do with a row whose key already exists in the table.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum OnConflict {
-    /// Update the existing row.
-    #[default]
-    Update,
-    /// Leave the existing row unchanged.
-    Ignore,
-    /// Fail the node.
-    Error,
-}
 
 /// Which rows are written in one transaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

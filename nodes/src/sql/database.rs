@@ -9,27 +9,17 @@ use kailash_core::{
     validate::Issue,
 };
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::{
-    SqlPools, address::Address, pool_registry::PoolConfig, query_executor::QueryExecutor, sdk_config,
+    ResultFormat, SqlPools, address::Address, pool_registry::PoolConfig, query_executor::QueryExecutor,
+    sdk_config,
 };
 use crate::{
     policy::FileAccess,
     sdk::OutputForm,
     seconds::{check_seconds, seconds},
 };
-
-/// The format of each row.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum ResultFormat {
-    /// A map of column to value. If two columns have the same name, the last one wins.
-    #[default]
-    Dict,
-    /// A list of values in the order of the columns.
-    List,
-}
 
 /// Runs one SQL statement on SQLite or PostgreSQL and returns its rows.
 ///

@@ -25,14 +25,17 @@ mod tokens;
 #[cfg(feature = "edge")]
 mod transaction;
 mod upsert;
+mod value_text;
 mod verbs;
 
 pub use address::Address;
 pub use async_database::AsyncSqlDatabase;
-pub use bulk_upsert::{OnConflict, SqlBulkUpsert, TransactionScope};
-pub use database::{ResultFormat, SqlDatabase};
+pub use bulk_upsert::{SqlBulkUpsert, TransactionScope};
+pub use database::SqlDatabase;
 use kailash_core::{Registry, Result};
 pub use pool_registry::SqlPools;
+pub use row_batcher::ResultFormat;
+pub use upsert::OnConflict;
 #[doc(hidden)]
 pub use {
     dedicated_pool::DedicatedPool,

@@ -2,8 +2,19 @@
 
 use async_trait::async_trait;
 use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
-use super::database::ResultFormat;
+/// The format of each row.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ResultFormat {
+    /// A map of column to value. If two columns have the same name, the last one wins.
+    #[default]
+    Dict,
+    /// A list of values in the order of the columns.
+    List,
+}
 
 const MAX_BATCH_ROWS: usize = 1024;
 /// The size at which a batch is flushed.

@@ -7,11 +7,26 @@
 use std::collections::HashSet;
 
 use kailash_core::{Error, Map, Result, Text, Value};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
-use super::{OnConflict, statement::write, tokens::SqlDialect};
+use super::{statement::write, tokens::SqlDialect, value_text::to_text};
 
 /// The maximum length of a name in PostgreSQL, which truncates longer ones.
 const MAX_NAME_BYTES: usize = 63;
+
+/// What to do with a row whose key already exists in the table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum OnConflict {
+    /// Update the existing row.
+    #[default]
+    Update,
+    /// Leave the existing row unchanged.
+    Ignore,
+    /// Fail the node.
+    Error,
+}
 
 /// A target table and its conflict handling.
 #[derive(Clone, Debug)]
@@ -126,7 +141,7 @@ impl UpsertTable {
                     "a null equals no other key: the row would be inserted each time it is written",
                 ));
             }
-            key.push(super::postgres::to_text(value)?);
+            key.push(to_text(value)?);
         }
         Ok((dialect == SqlDialect::Postgres && self.on_conflict == OnConflict::Update).then_some(key))
     }

@@ -6,6 +6,7 @@ use super::*;
 use crate::{
     pipeline::{
         component::{PipelineDialect, StageSetup},
+        lookup::find_component,
         secrets::StageSecrets,
     },
     testing::context,
@@ -34,7 +35,7 @@ impl StageCase {
 
     fn prepare(&self, name: &str, settings: &Map) -> Result<Arc<dyn Component>> {
         let setup = StageSetup { literal: settings, written: settings, llm_settings: &self.llm_settings };
-        (ComponentType::find(name, self.dialect)?.prepare)(&setup)
+        (find_component(name, self.dialect)?.prepare)(&setup)
     }
 
     async fn run(&self, name: &str, settings: Value) -> Result<Value> {

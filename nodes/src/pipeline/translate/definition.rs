@@ -13,9 +13,10 @@ use super::{
 };
 use crate::pipeline::{
     branches,
-    component::{ComponentType, PipelineDialect},
+    component::PipelineDialect,
     components::Fields,
     control::{CALL_SETTINGS, LOOP_SETTINGS, TRY_SETTINGS},
+    lookup::find_component,
     record,
     source::check_name,
     stage::{EDGE_INPUTS, split_reference},
@@ -306,7 +307,7 @@ fn role(
         branches::RETURN => StageRole::Return,
         _ => StageRole::Leaf,
     };
-    Ok((role, ComponentType::find(component, dialect)?.settings))
+    Ok((role, find_component(component, dialect)?.settings))
 }
 
 /// Returns the pipelines that the stages and compositions of `pipeline` name, each with whether it must exist.

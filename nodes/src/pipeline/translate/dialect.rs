@@ -3,7 +3,7 @@
 use kailash_core::{Map, Value};
 
 use super::definition::component_name;
-use crate::pipeline::component::{ComponentType, PipelineDialect};
+use crate::pipeline::{component::PipelineDialect, lookup::find_component};
 
 /// Fields of a pipeline, of a stage and of a stage's config that only the Studio dialect has.
 const PIPELINE_FIELDS: [&str; 2] = ["$schema", "compositions"];
@@ -35,7 +35,7 @@ fn is_studio_stage(stage: &Value) -> bool {
 }
 
 fn is_studio_only(component: &str) -> bool {
-    let exists = |dialect| ComponentType::find(component, dialect).is_ok();
+    let exists = |dialect| find_component(component, dialect).is_ok();
     matches!(component, "foreach" | "trycatch" | "subpipeline")
         || (!exists(PipelineDialect::Edge) && exists(PipelineDialect::Studio))
 }

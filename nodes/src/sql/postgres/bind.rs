@@ -9,7 +9,10 @@ use sqlx::{
     postgres::{PgArgumentBuffer, PgArguments, PgTypeInfo, PgTypeKind},
 };
 
-use crate::sql::statement::write;
+use crate::sql::{
+    statement::write,
+    value_text::{json, to_text},
+};
 
 /// How one parameter is sent.
 pub(super) enum BoundParameter {
@@ -171,36 +174,6 @@ pub(super) fn encode_text(type_info: &PgTypeInfo, value: &Value) -> Result<Strin
 /// Whether `text` holds a JSON object, array or string. `123` and `true` do not count: they are ordinary text as well.
 fn is_json_document(text: &str) -> bool {
     text.trim_start().starts_with(['{', '[', '"']) && serde_json::from_str::<IgnoredAny>(text).is_ok()
-}
-
-fn json(value: &Value) -> Result<String> {
-    value.to_json().map_err(|error| Error::invalid("sql.parameters", error.message().to_owned()))
-}
-
-/// Converts a value to text regardless of the target type. Lists and maps become JSON.
-///
-/// # Errors
-/// Kind `Invalid`, code `sql.parameters`, for a value that JSON cannot represent.
-pub(in crate::sql) fn to_text(value: &Value) -> Result<String> {
-    Ok(match value {
-        Value::Null => String::new(),
-        Value::Bool(flag) => flag.to_string(),
-        Value::Int(number) => number.to_string(),
-        Value::UInt(number) => number.to_string(),
-        Value::Float(number) if number.is_infinite() => {
-            if *number > 0.0 { "Infinity" } else { "-Infinity" }.into()
-        }
-        Value::Float(number) if number.is_nan() => "NaN".into(),
-        Value::Float(number) => number.to_string(),
-        Value::Str(text) => text.to_string(),
-        Value::Bytes(bytes) => {
-            let mut hex = String::with_capacity(bytes.len() * 2 + 2);
-            hex.push_str("\\x");
-            bytes.iter().for_each(|byte| write(&mut hex, format_args!("{byte:02x}")));
-            hex
-        }
-        Value::Array(_) | Value::List(_) | Value::Map(_) => json(value)?,
-    })
 }
 
 /// Encodes `items` as a PostgreSQL array literal.

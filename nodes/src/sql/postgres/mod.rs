@@ -10,7 +10,6 @@ mod pooler;
 mod rejected_row;
 mod time;
 
-pub(super) use bind::to_text;
 use futures_util::TryStreamExt;
 use kailash_core::{Result, Text};
 use sqlx::{

@@ -7,8 +7,7 @@ use sqlx::{
     postgres::{PgDatabaseError, PgTypeInfo},
 };
 
-use super::bind;
-use crate::sql::upsert::RowGroup;
+use crate::sql::{upsert::RowGroup, value_text::to_text};
 
 /// Returns the row and column of `group` that `error` refers to, if the server's message identifies them.
 pub(super) fn locate(error: &sqlx::Error, group: &RowGroup, types: &[PgTypeInfo]) -> Option<String> {
@@ -37,7 +36,7 @@ fn locate_key(detail: &str, group: &RowGroup) -> Option<String> {
         |name: &str| group.columns.iter().position(|column| **column == *name.trim_matches('"'));
     let columns: Vec<usize> = names.split(", ").map(column_index).collect::<Option<_>>()?;
     let text = |row: &[Value]| {
-        let cells = columns.iter().map(|index| bind::to_text(row.get(*index)?).ok());
+        let cells = columns.iter().map(|index| to_text(row.get(*index)?).ok());
         cells.collect::<Option<Vec<_>>>().map(|cells| cells.join(", "))
     };
     find_last_row(group, |row| text(row).as_deref() == Some(values))
@@ -51,7 +50,7 @@ fn locate_value(message: &str, group: &RowGroup, types: &[PgTypeInfo]) -> Option
     let rejected_column = |row: &[Value]| {
         let mut cells = row.iter().zip(types);
         cells.position(|(cell, type_info)| {
-            !accepts_any_text(type_info) && bind::to_text(cell).is_ok_and(|text| text == quoted)
+            !accepts_any_text(type_info) && to_text(cell).is_ok_and(|text| text == quoted)
         })
     };
     let row = find_last_row(group, |row| rejected_column(row).is_some())?;

@@ -50,7 +50,7 @@ impl Cache {
         Self::with_shared_clock(settings, Arc::new(clock))
     }
 
-    pub(super) fn with_shared_clock(settings: CacheSettings, clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn with_shared_clock(settings: CacheSettings, clock: Arc<dyn Clock>) -> Self {
         let entries = Mutex::new(LruCache::new(settings.max_entries, settings.max_bytes));
         Self(Arc::new(CacheInner { entries, clock }))
     }
@@ -68,14 +68,14 @@ impl Cache {
     }
 
     /// Locks the entries and returns them with the current time.
-    pub(super) fn lock(&self) -> (MutexGuard<'_, LruCache>, Monotonic) {
+    pub(crate) fn lock(&self) -> (MutexGuard<'_, LruCache>, Monotonic) {
         let entries = self.0.entries.locked();
         (entries, self.0.clock.monotonic())
     }
 }
 
 /// Returns the error for a value that exceeds the capacity.
-pub(super) fn too_large(key: &str) -> Error {
+pub(crate) fn too_large(key: &str) -> Error {
     let message = format!("the value of `{key}` is larger than the whole cache");
     Error::new(ErrorKind::Limit, "cache.too_large", message).with_retry(Retry::Never)
 }

@@ -13,7 +13,7 @@ const ENTRY_OVERHEAD_BYTES: usize = 160;
 
 /// Entries by namespace and key.
 #[derive(Debug)]
-pub(super) struct LruCache {
+pub(crate) struct LruCache {
     max_entries: usize,
     max_bytes: usize,
     bytes: usize,
@@ -35,9 +35,9 @@ struct CacheEntry {
 
 /// A cache change that a run made in an earlier process.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ReplayedChange {
-    pub(super) run: RunId,
-    pub(super) at: Timestamp,
+pub(crate) struct ReplayedChange {
+    pub(crate) run: RunId,
+    pub(crate) at: Timestamp,
 }
 
 impl ReplayedChange {
@@ -49,13 +49,13 @@ impl ReplayedChange {
 
 impl LruCache {
     /// Creates an empty cache.
-    pub(super) fn new(max_entries: usize, max_bytes: usize) -> Self {
+    pub(crate) fn new(max_entries: usize, max_bytes: usize) -> Self {
         let entries = LruMap::new(max_entries.max(1));
         Self { max_entries, max_bytes, bytes: 0, entries, by_expiry: BTreeMap::new(), writes: 0 }
     }
 
     /// Returns the value of `key` and marks it as recently used.
-    pub(super) fn get(&mut self, namespace: &Text, key: &Text, now: Monotonic) -> Option<Value> {
+    pub(crate) fn get(&mut self, namespace: &Text, key: &Text, now: Monotonic) -> Option<Value> {
         let id = (namespace.clone(), key.clone());
         if !self.is_fresh(&id, now) {
             self.evict(&id);
@@ -66,13 +66,13 @@ impl LruCache {
     }
 
     /// Returns whether `key` has a value, without marking it as used.
-    pub(super) fn contains(&self, namespace: &Text, key: &Text, now: Monotonic) -> bool {
+    pub(crate) fn contains(&self, namespace: &Text, key: &Text, now: Monotonic) -> bool {
         self.is_fresh(&(namespace.clone(), key.clone()), now)
     }
 
     /// Stores `value` for `ttl`, or without expiry, and evicts other entries as needed, expired ones first. Returns false
     /// if the value exceeds the capacity; the key then has no value.
-    pub(super) fn set(
+    pub(crate) fn set(
         &mut self,
         namespace: &Text,
         key: &Text,
@@ -103,7 +103,7 @@ impl LruCache {
     }
 
     /// Restores the value that `change` stored, unless `key` has a newer one.
-    pub(super) fn restore(
+    pub(crate) fn restore(
         &mut self,
         namespace: &Text,
         key: &Text,
@@ -124,7 +124,7 @@ impl LruCache {
     }
 
     /// Replays a removal: removes the restored value of `key`, or all restored values of the namespace.
-    pub(super) fn remove_restored(&mut self, namespace: &Text, key: Option<&Text>, change: ReplayedChange) {
+    pub(crate) fn remove_restored(&mut self, namespace: &Text, key: Option<&Text>, change: ReplayedChange) {
         let should_remove = |((entry_namespace, name), entry): &(&(Text, Text), &CacheEntry)| {
             entry_namespace == namespace
                 && key.is_none_or(|key| name == key)
@@ -135,7 +135,7 @@ impl LruCache {
     }
 
     /// Removes `key` and returns whether it had a value.
-    pub(super) fn remove(&mut self, namespace: &Text, key: &Text, now: Monotonic) -> bool {
+    pub(crate) fn remove(&mut self, namespace: &Text, key: &Text, now: Monotonic) -> bool {
         let id = (namespace.clone(), key.clone());
         let existed = self.is_fresh(&id, now);
         self.evict(&id);
@@ -143,7 +143,7 @@ impl LruCache {
     }
 
     /// Removes all entries of a namespace and returns the number of unexpired ones.
-    pub(super) fn clear(&mut self, namespace: &Text, now: Monotonic) -> usize {
+    pub(crate) fn clear(&mut self, namespace: &Text, now: Monotonic) -> usize {
         let ids: Vec<_> = self
             .entries
             .by_age()
@@ -157,12 +157,12 @@ impl LruCache {
     }
 
     /// Removes the expired entries and returns their number.
-    pub(super) fn purge_expired(&mut self, now: Monotonic) -> usize {
+    pub(crate) fn purge_expired(&mut self, now: Monotonic) -> usize {
         std::iter::from_fn(|| self.evict_one_expired(now).then_some(())).count()
     }
 
     /// Returns the key, the value and the remaining time of each unexpired entry, least recently used first.
-    pub(super) fn fresh_entries(
+    pub(crate) fn fresh_entries(
         &self,
         now: Monotonic,
     ) -> impl Iterator<Item = (&Text, &Value, Option<Duration>)> {
@@ -182,7 +182,7 @@ impl LruCache {
     }
 
     /// Returns the number of entries and their size in bytes.
-    pub(super) fn size(&self) -> (usize, usize) {
+    pub(crate) fn size(&self) -> (usize, usize) {
         (self.entries.len(), self.bytes)
     }
 
