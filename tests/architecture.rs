@@ -127,7 +127,7 @@ fn source_files_have_a_module_doc_and_at_most_600_lines() {
         "kailash-runtime/src",
         "kailash-runtime/functions/src",
         "kailash-edge/src",
-        "nodes/src",
+        "nodes",
     ];
     for (path, text) in trees.into_iter().chain(EDGE_SOURCES).flat_map(sources) {
         assert!(text.starts_with("//!"), "{path} does not start with a module doc");

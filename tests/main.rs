@@ -20,6 +20,4 @@ mod serve;
 mod wasm;
 mod workflow;
 
-#[expect(clippy::unwrap_used, reason = "a test panics if its setup fails")]
-#[path = "../nodes/src/sql/tests/server.rs"]
-mod postgres;
+use kailash_nodes_kit::testing::postgres;

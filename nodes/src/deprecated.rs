@@ -9,5 +9,5 @@ pub(crate) mod root {
     pub type Surroundings = crate::ServiceOptions;
     #[cfg(all(feature = "gateway", feature = "http"))]
     #[deprecated(since = "0.2.0", note = "renamed to `http_server`")]
-    pub use crate::http_server as answers;
+    pub use kailash_nodes_net::http_server as answers;
 }

@@ -124,6 +124,6 @@ mod tests {
     #[test]
     fn default_services_include_the_python_pool() {
         let services = crate::default_services().unwrap();
-        assert!(services.get::<crate::code::python::PythonPool>().is_some());
+        assert!(services.get::<kailash_nodes_python::python::PythonPool>().is_some());
     }
 }

@@ -104,8 +104,9 @@ async fn files_are_for_their_owner_only() {
 }
 
 mod needs_postgres {
+    use kailash_nodes_kit::testing::pgbouncer::PgBouncer;
+
     use super::*;
-    use crate::hub::postgres::pgbouncer::PgBouncer;
 
     #[tokio::test]
     async fn hubs_share_the_sessions_of_pgbouncer_in_transaction_mode() {

@@ -15,10 +15,10 @@ use kailash_core::{
     Error, FormatVersion, Result, Text, Value,
     exec::{Clock, SystemClock, Timestamp},
 };
+use kailash_nodes_kit::atomic::AtomicFile;
 use serde::{Deserialize, Serialize};
 
 use super::{Cache, CacheSettings, service::too_large};
-use crate::data::AtomicFile;
 
 /// The format of a saved cache. 1.1 adds `verbatim`.
 const FORMAT: FormatVersion = FormatVersion::new(1, 1);

@@ -7,10 +7,9 @@ use kailash_core::{
     node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Spec},
     value,
 };
+use kailash_nodes_kit::policy::FileAccess;
 use schemars::JsonSchema;
 use serde::Deserialize;
-
-use crate::policy::FileAccess;
 
 /// The maximum size of a document, in bytes.
 const MAX_BYTES: u64 = 256 << 20;
@@ -176,9 +175,9 @@ fn headings(text: &str) -> Vec<Value> {
 #[cfg(test)]
 mod tests {
     use kailash_core::{Services, testing::NodeTest};
+    use kailash_nodes_kit::files::WorkDir;
 
     use super::*;
-    use crate::data::WorkDir;
 
     async fn process(name: &str, text: &str) -> Result<Map> {
         let dir = tempfile::tempdir().unwrap();

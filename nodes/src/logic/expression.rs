@@ -7,10 +7,9 @@ use kailash_core::{
     expr::{Expr, Variable},
     node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter},
 };
+use kailash_nodes_kit::variables;
 use schemars::JsonSchema;
 use serde::Deserialize;
-
-use super::variables;
 
 /// Evaluates a Python-like expression over the node's inputs.
 #[derive(Debug, Deserialize, JsonSchema)]

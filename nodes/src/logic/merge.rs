@@ -8,10 +8,9 @@ use kailash_core::{
     import::SdkNode,
     node::{Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec},
 };
+use kailash_nodes_kit::field::Field;
 use schemars::JsonSchema;
 use serde::Deserialize;
-
-use crate::data::field::Field;
 
 /// The number of data inputs.
 const MAX_VALUES: usize = 5;

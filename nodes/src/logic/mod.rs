@@ -9,7 +9,6 @@ mod nested;
 mod reject;
 mod saga;
 mod switch;
-pub(crate) mod variables;
 mod workflow;
 
 pub use convergence::ConvergenceChecker;

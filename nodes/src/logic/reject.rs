@@ -7,10 +7,9 @@ use kailash_core::{
     expr::{Expr, Template, Variable},
     node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter},
 };
+use kailash_nodes_kit::variables;
 use schemars::JsonSchema;
 use serde::Deserialize;
-
-use super::variables;
 
 const ITEM: usize = 0;
 

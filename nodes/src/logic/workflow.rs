@@ -144,7 +144,7 @@ mod tests {
     fn configure(config: &Value) -> Result<NodeConfig, Vec<Issue>> {
         let mut registry = Registry::new();
         crate::logic::register(&mut registry).unwrap();
-        crate::code::register(&mut registry).unwrap();
+        kailash_nodes_python::register(&mut registry).unwrap();
         registry.get("WorkflowNode").unwrap().configure(
             config.as_map().unwrap(),
             &registry,

@@ -10,7 +10,7 @@ pub use audit::{AuditLog, AuditLogs};
 pub use batch::BatchProcessor;
 pub use cache::CacheNode;
 pub use health::HealthCheck;
-use kailash_core::{Registry, Result};
+use kailash_core::{Registry, Result, ServicesBuilder};
 pub use metrics::{Family, MetricKind, MetricsCollector, MetricsLimits, NodeMetrics, Sample, Series};
 
 pub use crate::cache::{Cache, CacheSettings, EdgeCache, EdgeCacheStats};
@@ -25,4 +25,12 @@ pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<CacheNode>()?;
     registry.register::<HealthCheck>()?;
     registry.register::<MetricsCollector>()
+}
+
+/// Adds the services that the node types of this family need. Starts nothing.
+///
+/// # Errors
+/// Fails if `services` already has one of them.
+pub(crate) fn add_services(services: ServicesBuilder) -> Result<ServicesBuilder> {
+    services.with(AuditLogs::default())?.with(Cache::default())?.with(NodeMetrics::default())
 }

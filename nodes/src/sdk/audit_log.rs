@@ -6,10 +6,9 @@ use kailash_core::{
     node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Spec},
     secrets::is_sensitive_name,
 };
+use kailash_nodes_kit::parameter::text;
 use schemars::JsonSchema;
 use serde::Deserialize;
-
-use super::parameter::text;
 
 /// The SDK's parameters.
 pub(super) const KEYS: &[&str] =

@@ -8,9 +8,8 @@ use kailash_core::{
     node::{Body, BuildContext, Context, Effect, Input, Inputs, Output, Outputs, Spec},
     value,
 };
-
-use super::parameter::{boolean, number, text};
-use crate::code::{
+use kailash_nodes_kit::parameter::{boolean, number, text};
+use kailash_nodes_python::{
     SandboxMode,
     environment::ScriptEnvironment,
     python::{Mode, PythonPool},

@@ -10,9 +10,12 @@ use kailash_core::{
     node::{Body, BuildContext, Context, Effect, Input, Inputs, Output, Outputs, Spec},
     value,
 };
+use kailash_nodes_kit::{
+    operation,
+    parameter::{number, text},
+};
 
-use super::parameter::{number, text};
-use crate::{cache::Cache, operation};
+use crate::cache::Cache;
 
 /// The SDK's parameters.
 pub(super) const KEYS: &[&str] = &[

@@ -8,10 +8,11 @@ use kailash_core::{
     node::{Body, BuildContext, Context, Effect, Input, Inputs, Output, Outputs, Spec},
     value,
 };
+use kailash_nodes_kit::{
+    parameter::{boolean, number},
+    policy::NodePolicy,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
-use super::parameter::{boolean, number};
-use crate::policy::NodePolicy;
 
 /// The SDK's parameters.
 pub(super) const KEYS: &[&str] = &["services", "timeout", "parallel", "fail_fast", "retries", "retry_delay"];
@@ -39,7 +40,7 @@ pub(super) fn spec() -> Spec {
 
 pub(super) fn build(cx: &BuildContext<'_>) -> Result<Body> {
     #[cfg(feature = "http")]
-    let client = crate::http::HttpClient::from_services(cx.services);
+    let client = kailash_nodes_net::http::HttpClient::from_services(cx.services);
     #[cfg(not(feature = "http"))]
     let client = cx.node.clone();
     let policy = NodePolicy::of(cx.services);
@@ -98,7 +99,7 @@ fn is_healthy(result: &Value) -> bool {
 struct ServiceProber {
     policy: NodePolicy,
     #[cfg(feature = "http")]
-    client: crate::http::HttpClient,
+    client: kailash_nodes_net::http::HttpClient,
     #[cfg(not(feature = "http"))]
     #[expect(dead_code, reason = "this build has no HTTP support")]
     client: kailash_core::Text,
@@ -137,7 +138,8 @@ impl ServiceProber {
         let method = service.get("method").and_then(Value::as_str).unwrap_or("GET");
         let no_headers = Map::new();
         let headers = service.get("headers").and_then(Value::as_map).unwrap_or(&no_headers);
-        let (status, time) = crate::http::fetch_status(&self.client, method, url, headers, cx).await?;
+        let (status, time) =
+            kailash_nodes_net::http::fetch_status(&self.client, method, url, headers, cx).await?;
         let expected = match service.get("expected_status") {
             None | Some(Value::Null) => vec![200],
             Some(Value::List(codes)) => codes.iter().filter_map(Value::as_u64).collect(),

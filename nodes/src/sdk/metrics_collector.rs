@@ -5,10 +5,10 @@ use kailash_core::{
     node::{Body, Context, Effect, Input, Inputs, Output, Outputs, Spec},
     value,
 };
+use kailash_nodes_kit::parameter::{boolean, text};
 
 use super::{
     metric_format::format,
-    parameter::{boolean, text},
     system_metrics::{self, metric},
 };
 

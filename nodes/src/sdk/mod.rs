@@ -9,8 +9,6 @@ mod cache;
 mod health_check;
 mod metric_format;
 mod metrics_collector;
-mod output_form;
-mod parameter;
 mod saga_coordinator;
 mod system_metrics;
 #[cfg(test)]
@@ -18,7 +16,7 @@ mod tests;
 
 use kailash_core::{Registry, Result, Text, Value, import::SdkConfig};
 
-pub use output_form::OutputForm;
+pub use kailash_nodes_kit::output_form::OutputForm;
 
 /// Registers the node types of this family.
 ///

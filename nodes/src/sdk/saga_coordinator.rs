@@ -8,9 +8,7 @@ use kailash_core::{
     node::{Body, Context, Input, Inputs, Output, Outputs, Spec},
     value,
 };
-
-use super::parameter::text;
-use crate::operation;
+use kailash_nodes_kit::{operation, parameter::text};
 
 /// The SDK's parameters.
 pub(super) const KEYS: &[&str] = &[

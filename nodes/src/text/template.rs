@@ -7,10 +7,9 @@ use kailash_core::{
     expr::{self, Variable},
     node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter},
 };
+use kailash_nodes_kit::variables;
 use schemars::JsonSchema;
 use serde::Deserialize;
-
-use crate::logic::variables;
 
 /// Renders a Jinja2 template with the node's inputs.
 #[derive(Deserialize, JsonSchema)]

@@ -2,8 +2,7 @@
 
 use kailash_core::{Error, Result, Services};
 use kailash_functions::Grants;
-
-use crate::{data::WorkDir, policy::NodePolicy};
+use kailash_nodes_kit::{files::WorkDir, policy::NodePolicy};
 
 /// Checks that `grants` give no more than the node policy in `services` allows. Returns them with each folder as an
 /// absolute path without symlinks. Blocks.

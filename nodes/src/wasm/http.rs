@@ -13,7 +13,7 @@ use kailash_functions::sandbox::HttpAccess;
 #[cfg_attr(not(feature = "http"), expect(unused_variables, reason = "there is no client"))]
 pub fn http_access(services: &Services) -> Result<Arc<dyn HttpAccess>> {
     #[cfg(feature = "http")]
-    return Ok(Arc::new(client::ModuleClient(crate::http::HttpClient::from_services(services))));
+    return Ok(Arc::new(client::ModuleClient(kailash_nodes_net::http::HttpClient::from_services(services))));
     #[cfg(not(feature = "http"))]
     Err(kailash_core::Error::invalid("wasm.no_http", "this build has no HTTP client for `grants.hosts`")
         .with_hint("build with the feature `http`, or remove the grant"))
@@ -24,9 +24,8 @@ mod client {
     use async_trait::async_trait;
     use kailash_core::{Error, Result};
     use kailash_functions::sandbox::{HttpAccess, HttpRequest, HttpResponse};
+    use kailash_nodes_net::http::{HttpClient, error::from_reqwest, response::read_body};
     use reqwest::{Method, Url};
-
-    use crate::http::{HttpClient, error::from_reqwest, response::read_body};
 
     pub(super) struct ModuleClient(pub(super) HttpClient);
 

@@ -21,12 +21,12 @@ use kailash_functions::{
     FunctionSpec,
     sandbox::{Sandbox, WasmFunction},
 };
+use kailash_nodes_kit::{files, policy::FileAccess, secret::SecretRef};
 use tokio::sync::Semaphore;
 
 use super::{
     ModuleArtifacts, ModuleCache, ModuleCompiler, check_grants, http_access, module_cache::ModuleSlot,
 };
-use crate::{SecretRef, data, policy::FileAccess};
 
 /// The most bytes that are read from a file. The sandbox applies its own limit afterwards.
 const MAX_FILE_BYTES: u64 = 256 << 20;
@@ -151,7 +151,7 @@ impl ModuleLoader {
             ModuleSource::File(path) => {
                 let files = self.files.clone();
                 let path = path.clone();
-                cx.blocking(move || data::read_file(&files.readable(&path)?, MAX_FILE_BYTES)).await?
+                cx.blocking(move || files::read(&files.readable(&path)?, MAX_FILE_BYTES)).await?
             }
         };
         let http = (!spec.grants.hosts.is_empty()).then(|| http_access(&self.services)).transpose()?;

@@ -17,12 +17,11 @@ pub use artifacts::ModuleArtifacts;
 pub use compiler::{ModuleCompiler, compile_for_parent};
 pub use grants::check_grants;
 pub use http::http_access;
-use kailash_core::{Registry, Result};
+use kailash_core::{Registry, Result, ServicesBuilder};
 use kailash_functions::sandbox::{Sandbox, SandboxSettings};
+use kailash_nodes_kit::{files::user_cache_folder, policy::NodePolicy};
 pub(crate) use module_cache::ModuleCache;
 pub use node::WebAssembly;
-
-use crate::{data::user_cache_folder, policy::NodePolicy};
 
 /// Returns a sandbox that caches compiled code in `kailash/wasm` of the user's cache directory, for a process without
 /// a data folder. The cache holds native code, so it is not used if `policy` lets confined nodes write to it.
@@ -40,4 +39,16 @@ pub fn user_sandbox(policy: &NodePolicy) -> Sandbox {
 /// Fails if its name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<WebAssembly>()
+}
+
+/// Adds the services that the node types of this family need. Starts nothing.
+///
+/// # Errors
+/// Fails if `services` already has one of them.
+pub(crate) fn add_services(
+    services: ServicesBuilder,
+    sandbox: Sandbox,
+    compiler: ModuleCompiler,
+) -> Result<ServicesBuilder> {
+    services.with(sandbox)?.with(compiler)?.with(ModuleArtifacts::default())?.with(ModuleCache::default())
 }

@@ -8,11 +8,11 @@ use kailash_core::{
     node::{Context, Emit, Item, Outputs, Stage, StageState},
 };
 use kailash_functions::sandbox::WasmFunction;
+use kailash_nodes_kit::field::{Field, UnseenFields, at_item};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::loader::{ModuleLoader, item_error};
-use crate::data::field::{Field, UnseenFields, at_item};
 
 /// The state that a module retains between items.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]

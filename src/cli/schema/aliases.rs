@@ -100,7 +100,7 @@ mod tests {
     #[test]
     fn tables_list_the_serde_aliases_of_the_catalog() {
         let mut in_source = BTreeSet::new();
-        for entry in walkdir::WalkDir::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("nodes/src")) {
+        for entry in walkdir::WalkDir::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("nodes")) {
             let path = entry.unwrap().into_path();
             // Those aliases are inside the value of an input, which no schema describes.
             let is_config = !path.ends_with("affinity/hosts.rs");

@@ -20,11 +20,10 @@ use kailash_core::{
     import::SdkNode,
     node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter},
 };
+use kailash_nodes_kit::{compare::Operator, field::Field};
 use routing::{ConditionSubject, SwitchRouter};
 use schemars::JsonSchema;
 use serde::Deserialize;
-
-use crate::data::{compare::Operator, field::Field};
 
 const INPUT: usize = 0;
 const FIELD: usize = 1;

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use kailash_core::{Result, Value, comparison::Comparison, expr::Expr, node::Context};
-
-use super::cases::SwitchCases;
-use crate::data::{
+use kailash_nodes_kit::{
     compare::{Operator, matches_by},
     field::Field,
 };
+
+use super::cases::SwitchCases;
 
 /// The part of the input that the condition tests.
 pub(super) enum ConditionSubject {

@@ -9,12 +9,11 @@ use kailash_core::{
         Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
     },
 };
+use kailash_nodes_kit::{operation, policy::FileAccess};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{AuditLogs, file::VerifyResult, redact::redact};
-use crate::operation;
-use crate::policy::FileAccess;
 
 /// Appends an audit record to a file as one line of JSON, and completes once it is on disk.
 ///

@@ -12,13 +12,11 @@ use kailash_core::{
     },
     validate::Issue,
 };
+use kailash_nodes_kit::operation;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::{
-    cache::{Cache, ReplayedChange, too_large},
-    operation,
-};
+use crate::cache::{Cache, ReplayedChange, too_large};
 
 /// Stores values by key in the memory of the host, for later nodes and runs.
 ///

@@ -11,12 +11,14 @@ use kailash_core::{
     },
     validate::Issue,
 };
+use kailash_nodes_kit::{
+    policy::{FileAccess, NodePolicy},
+    seconds::{check_seconds, seconds},
+};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{probe::HealthProber, target::HealthTarget};
-use crate::policy::{FileAccess, NodePolicy};
-use crate::seconds::{check_seconds, seconds};
 
 /// Checks a list of targets concurrently: servers, ports, file systems and processes.
 ///
@@ -90,7 +92,7 @@ impl NodeType for HealthCheck {
         let prober = HealthProber {
             policy: NodePolicy::of(cx.services),
             #[cfg(feature = "http")]
-            http: crate::http::HttpClient::from_services(cx.services),
+            http: kailash_nodes_net::http::HttpClient::from_services(cx.services),
         };
         let body = Arc::new(HealthCheckBody {
             prober,

@@ -3,17 +3,17 @@
 use std::path::Path;
 
 use kailash_core::{Error, ErrorKind, Map, Result, node::Context};
+use kailash_nodes_kit::policy::NodePolicy;
 use rustix::{fs::statvfs, process::test_kill_process};
 
 use super::target::{HealthProbe, PidSource};
-use crate::policy::NodePolicy;
 
 /// The services that probes need.
 #[derive(Clone)]
 pub(super) struct HealthProber {
     pub(super) policy: NodePolicy,
     #[cfg(feature = "http")]
-    pub(super) http: crate::http::HttpClient,
+    pub(super) http: kailash_nodes_net::http::HttpClient,
 }
 
 impl HealthProber {
@@ -34,7 +34,7 @@ impl HealthProber {
 
     #[cfg(feature = "http")]
     async fn http(&self, url: &str, expected: &[u16], cx: &Context) -> Result<Map> {
-        let status = crate::http::probe(&self.http, url, cx).await?;
+        let status = kailash_nodes_net::http::probe(&self.http, url, cx).await?;
         let is_healthy =
             if expected.is_empty() { (200..300).contains(&status) } else { expected.contains(&status) };
         if is_healthy {

@@ -3,10 +3,8 @@
 use std::{path::PathBuf, time::Duration};
 
 use kailash_core::{Error, Result, Value, from_value};
+use kailash_nodes_kit::{policy::FileAccess, seconds::seconds};
 use serde::Deserialize;
-
-use crate::policy::FileAccess;
-use crate::seconds::seconds;
 
 /// A validated health check target.
 #[derive(Clone, Debug)]
@@ -181,9 +179,9 @@ fn invalid_target(message: impl Into<String>) -> Error {
 #[cfg(test)]
 mod tests {
     use kailash_core::value;
+    use kailash_nodes_kit::files::WorkDir;
 
     use super::*;
-    use crate::data::WorkDir;
 
     fn parse(item: &Value) -> Result<HealthTarget> {
         HealthTarget::parse(

@@ -10,12 +10,10 @@ use kailash_core::{
     Registry, Result, Services, Value, artifact::ArtifactHash, from_value, node::Effect, testing::NodeTest,
     validate::Nesting, value,
 };
+use kailash_nodes_kit::policy::{NodePolicy, PolicySettings};
 
 use super::{ModuleArtifacts, WebAssembly, check_grants};
-use crate::{
-    ServiceOptions,
-    policy::{NodePolicy, PolicySettings},
-};
+use crate::ServiceOptions;
 
 const COUNT: &str = include_str!("count.wat");
 
@@ -123,13 +121,11 @@ fn grants_cannot_exceed_the_node_policy() {
         std::fs::create_dir_all(path(name)).unwrap();
     }
     std::os::unix::fs::symlink(path("other"), path("read/link")).unwrap();
-    let settings = PolicySettings {
-        read: vec![path("read")],
-        write: vec![path("write")],
-        secret_files: vec![path("write/secrets")],
-        hosts: ["*.a.example", "b.example:443", "127.0.0.1"].map(String::from).into(),
-        ..PolicySettings::default()
-    };
+    let mut settings = PolicySettings::default();
+    settings.read = vec![path("read")];
+    settings.write = vec![path("write")];
+    settings.secret_files = vec![path("write/secrets")];
+    settings.hosts = ["*.a.example", "b.example:443", "127.0.0.1"].map(String::from).into();
     let policy = NodePolicy::new(&settings, Some(&path("read/data"))).unwrap();
     let options = ServiceOptions { policy, folder: Some(path("")), ..ServiceOptions::default() };
     let services = crate::services(options).unwrap();

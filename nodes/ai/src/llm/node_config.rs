@@ -1,0 +1,90 @@
+//! The parameters that `LLMAgent` and `Embedding` share: which server and model to call.
+
+use kailash_core::{
+    Error, Result, Value,
+    node::{Inputs, Setup},
+    validate::Issue,
+};
+use kailash_nodes_kit::{policy::is_loopback, seconds::seconds};
+
+use super::{
+    ModelChoice, ModelServer, ServerApi,
+    service::{is_local, unbound_key},
+};
+
+/// The first two inputs of both nodes.
+const PROVIDER: usize = 0;
+const MODEL: usize = 1;
+
+const MAX_RETRIES: u32 = 100;
+
+/// Declares the config of a node with the parameters of the server. `serde(flatten)` would accept unknown keys.
+macro_rules! model_node_config {
+    ($(#[$attribute:meta])* pub struct $name:ident { $($fields:tt)* }) => {
+        $(#[$attribute])*
+        #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
+        #[serde(deny_unknown_fields)]
+        pub struct $name {
+            /// The URL of the model server. The default is the server of the host, or `OLLAMA_HOST`.
+            base_url: Option<String>,
+            /// The bearer token for `base_url`, as `env:NAME` or `file:PATH`. The key of the host is never sent there.
+            api_key: Option<kailash_nodes_kit::secret::SecretRef>,
+            /// The time to wait for each answer, in seconds. The default is that of the host, or 120.
+            #[serde(alias = "timeout")]
+            timeout_s: Option<f64>,
+            /// The maximum number of retries while the server is unreachable or busy, up to 100. The default is 3.
+            max_retries: Option<u32>,
+            $($fields)*
+        }
+
+        impl $name {
+            /// Returns the choice without the provider and the model, which are inputs.
+            fn server(&self) -> kailash_core::Result<super::ModelChoice> {
+                Ok(super::ModelChoice {
+                    base_url: self.base_url.clone(),
+                    api_key: self.api_key.clone(),
+                    timeout: super::node_config::timeout(self.timeout_s)?,
+                    max_retries: self.max_retries,
+                    ..super::ModelChoice::default()
+                })
+            }
+        }
+    };
+}
+pub(super) use model_node_config;
+
+pub(super) fn timeout(timeout_s: Option<f64>) -> Result<Option<std::time::Duration>> {
+    timeout_s.map(seconds).transpose().map_err(|error| error.at("timeout_s"))
+}
+
+/// Checks `server`, and the provider if the config has one.
+pub(super) fn validate(server: &ModelChoice, allows_local: bool, setup: &mut Setup<'_>) -> Result<()> {
+    let provider = setup.config.get("provider").and_then(Value::as_str);
+    if let Some(name) = provider.filter(|name| !(allows_local && is_local(name))) {
+        ServerApi::parse(name).map_err(|error| error.at("provider"))?;
+    }
+    if let Some(retries) = server.max_retries.filter(|retries| *retries > MAX_RETRIES) {
+        let message = format!("`max_retries` must be at most {MAX_RETRIES}, not {retries}");
+        return Err(Error::invalid("config.invalid", message).at("max_retries"));
+    }
+    let Some(url) = &server.base_url else {
+        return if server.api_key.is_some() { Err(unbound_key().at("api_key")) } else { Ok(()) };
+    };
+    let named = ModelServer::new(url).map_err(|error| error.at("base_url"))?;
+    let host = named.url().host_str().unwrap_or_default();
+    if server.api_key.is_some() && named.url().scheme() == "http" && !is_loopback(host) {
+        let issue = Issue::warning("http.auth.cleartext", format!("a secret is sent to {host} without TLS"));
+        setup.issues.push(issue.at("config.base_url").hint("use an https URL"));
+    }
+    Ok(())
+}
+
+/// Returns the text at `index`, unless it is absent or null.
+pub(super) fn text(inputs: &Inputs, index: usize) -> Option<String> {
+    inputs.get(index).and_then(Value::as_str).map(String::from)
+}
+
+/// Completes `server` with the provider and the model of a run.
+pub(super) fn choice(server: &ModelChoice, inputs: &Inputs) -> ModelChoice {
+    ModelChoice { provider: text(inputs, PROVIDER), model: text(inputs, MODEL), ..server.clone() }
+}

@@ -1,0 +1,137 @@
+//! `FaceDetector`: detects faces in an image.
+
+use kailash_core::{
+    Error, Kind, Result, Value,
+    node::{
+        Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
+        StreamAdapter,
+    },
+    validate::Issue,
+};
+use kailash_nodes_kit::policy::FileAccess;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::{face::suppress_overlaps, picture, ultraface::UltraFace};
+
+/// Detects faces in an image.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FaceDetector {
+    /// Path of the UltraFace model file `version-RFB-320.onnx`
+    /// (github.com/Linzaer/Ultra-Light-Fast-Generic-Face-Detector-1MB). It is loaded when the workflow is prepared.
+    model_path: String,
+    /// Minimum score of a face, from 0 to 1.
+    #[serde(default = "min_score")]
+    min_score: f32,
+    /// Maximum overlap of two faces, from 0 to 1 (intersection over union). Of faces that overlap more, only the best
+    /// is returned.
+    #[serde(default = "overlap")]
+    overlap: f32,
+    /// Whether to also return the image with a box around each face.
+    #[serde(default)]
+    draw: bool,
+}
+
+fn min_score() -> f32 {
+    0.7
+}
+
+fn overlap() -> f32 {
+    0.3
+}
+
+impl NodeType for FaceDetector {
+    fn spec() -> Spec {
+        Spec::new("FaceDetector", "vision", "Detects faces in an image.")
+            .inputs([Input::required("image", Kind::Bytes, "A JPEG or PNG file of at most 50 megapixels.")
+                .streaming()])
+            .outputs([
+                Output::new(
+                    "faces",
+                    Kind::List,
+                    "Maps of `x0`, `y0`, `x1`, `y1` (corners, as fractions of width and height) and `score`, best first.",
+                )
+                .streaming(),
+                Output::new("picture", Kind::Bytes, "With `draw`: the image with a box around each face, as JPEG.")
+                    .streaming(),
+            ])
+    }
+
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        for (name, value) in [("min_score", self.min_score), ("overlap", self.overlap)] {
+            if !(0.0..=1.0).contains(&value) {
+                let issue = Issue::error(
+                    "config.share",
+                    format!("`{name}` must be a number from 0 to 1, not {value}"),
+                );
+                setup.issues.push(issue.at(format!("config.{name}")));
+            }
+        }
+        Ok(())
+    }
+
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let file = FileAccess::of(cx).readable(&self.model_path);
+        let model = file.and_then(|file| UltraFace::load(&file)).map_err(|error| error.at("model_path"))?;
+        let Self { min_score, overlap, draw, .. } = *self;
+        let body = Body::compute(move |mut inputs: Inputs, _: &Context| {
+            let image = inputs.value(0)?;
+            let file = image.as_bytes().ok_or_else(|| {
+                Error::invalid("input.kind", format!("an image must be bytes, not {}", image.kind()))
+            })?;
+            let mut picture = picture::decode(file)?;
+            let faces = suppress_overlaps(model.detect(&picture, min_score)?, overlap);
+            let mut outputs = Outputs::none(2);
+            outputs.set(0, faces.iter().copied().map(Value::from).collect::<Value>());
+            if draw {
+                faces.iter().for_each(|face| picture::draw_box(&mut picture, face));
+                outputs.set(1, Value::bytes(picture::encode_jpeg(&picture)?));
+            }
+            Ok(Outcome::Done(outputs))
+        });
+        Ok(body.with_stream_adapter(StreamAdapter::PerItem))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::{Map, Services, testing::NodeTest, value};
+
+    use super::{super::testing::example, *};
+
+    fn node(config: Value) -> Result<NodeTest> {
+        NodeTest::new::<FaceDetector>(config, &Services::default())
+    }
+
+    async fn detect(node: &NodeTest, photo: &str) -> Map {
+        let photo = Value::bytes(std::fs::read(example(photo)).unwrap());
+        node.run(value!({"image": photo})).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn detector_finds_the_astronaut_and_no_face_in_the_coffee() {
+        let model = example("version-RFB-320.onnx");
+        let node = node(value!({"model_path": model, "draw": true})).unwrap();
+        let astronaut = detect(&node, "astronaut.png").await;
+        let [face] = astronaut.get("faces").and_then(Value::as_list).unwrap() else {
+            panic!("{astronaut:?}")
+        };
+        let expected = [("x0", 0.351), ("y0", 0.120), ("x1", 0.523), ("y1", 0.340), ("score", 1.0)];
+        for (name, expected) in expected {
+            let actual = face.get(name).and_then(Value::as_f64).unwrap();
+            assert!((actual - expected).abs() < 0.015, "{name} is {actual}, not {expected}");
+        }
+        let drawn = astronaut.get("picture").and_then(Value::as_bytes).unwrap();
+        assert_eq!(picture::decode(drawn).unwrap().dimensions(), (512, 512));
+        assert_eq!(detect(&node, "coffee.png").await.get("faces"), Some(&value!([])));
+    }
+
+    #[test]
+    fn invalid_config_is_rejected_at_build_time() {
+        let error = node(value!({"model_path": "model.onnx", "min_score": 70})).err().unwrap();
+        assert!(error.message().contains("min_score"), "{error}");
+        let error = node(value!({"model_path": (example("coffee.png"))})).err().unwrap();
+        assert_eq!(error.code(), "face.model");
+    }
+}

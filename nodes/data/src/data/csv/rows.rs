@@ -1,0 +1,165 @@
+//! Reads the rows of a table sequentially as values.
+
+use std::path::Path;
+
+use kailash_core::{
+    Error, ErrorKind, Map, Result, Text, Value,
+    columns::{Cell, Columns},
+    node::Context,
+};
+
+use crate::data::{
+    stream::{RowChunk, RowReader},
+    table::{Batch, Table, TableFormat, TableSettings},
+};
+
+/// Smaller batches are cheaper as values than as columns.
+const MIN_COLUMN_ROWS: usize = 8;
+/// Limits the work that downstream nodes do for one batch of very short rows.
+const MAX_COLUMN_ROWS: usize = 8192;
+/// Limits the memory of one batch. Short rows are filled up to the width of the header.
+const MAX_BATCH_CELLS: usize = 1 << 18;
+/// When a file is read at once, rows share their batch only after this many bytes. A shared row keeps its batch in
+/// memory, which pays off only for large tables.
+const SHARED_ROWS_THRESHOLD_BYTES: u64 = 1 << 20;
+
+/// A row reader over an open table.
+pub(super) struct TableRowReader {
+    table: Table,
+    batch: Option<Batch>,
+    /// The index of the next row in the batch.
+    next: usize,
+    /// The remaining memory budget in bytes, or `None` if rows are not retained.
+    memory_left: Option<u64>,
+}
+
+impl TableRowReader {
+    /// Opens the file at `path`. Blocks.
+    pub(super) fn open(path: &Path, settings: TableSettings) -> Result<Self> {
+        let table = Table::open(path, settings)?;
+        let format = table.format().to_string();
+        if !format.is_empty() {
+            tracing::info!(target: "kailash_nodes::data::csv::rows", path = %path.display(), format, "detected table format");
+        }
+        Ok(Self { table, batch: None, next: 0, memory_left: None })
+    }
+
+    /// Sets a limit: reads fail with code `file.too_large` once the rows use more than `bytes` of memory.
+    pub(super) fn with_memory_limit(self, bytes: u64) -> Self {
+        Self { memory_left: Some(bytes), ..self }
+    }
+
+    /// Returns the detected format.
+    pub(super) fn format(&self) -> &TableFormat {
+        self.table.format()
+    }
+
+    /// Returns the index of the column `name`.
+    pub(super) fn column(&self, name: &str) -> Result<usize> {
+        self.table.position(name)
+    }
+
+    /// Returns the text in column `index` of the most recent row.
+    pub(super) fn cell(&self, index: usize) -> Text {
+        self.batch
+            .as_ref()
+            .map_or_else(|| Text::from(""), |batch| Text::from(batch.text(self.next - 1, index)))
+    }
+
+    /// Adds the location of the most recent row to `error`.
+    pub(super) fn locate(&self, error: Error) -> Error {
+        match &self.batch {
+            Some(batch) => batch.locate(self.next.saturating_sub(1), error),
+            None => error,
+        }
+    }
+
+    /// Reads the next batch if the current one is exhausted. At the end, the batch is `None`.
+    fn fill(&mut self) -> Result<()> {
+        if self.batch.as_ref().is_none_or(|batch| self.next == batch.len()) {
+            self.next = 0;
+            self.batch = self.table.next_into(self.batch.take())?;
+        }
+        Ok(())
+    }
+
+    /// Counts the `bytes` of rows against the limit, if there is one.
+    fn charge(&mut self, bytes: impl FnOnce() -> u64) -> Result<()> {
+        if let Some(remaining) = &mut self.memory_left {
+            let message = "the rows exceed the memory limit";
+            *remaining = remaining
+                .checked_sub(bytes())
+                .ok_or_else(|| Error::new(ErrorKind::Limit, "file.too_large", message))?;
+        }
+        Ok(())
+    }
+}
+
+impl RowReader for TableRowReader {
+    fn next_row(&mut self) -> Result<Option<Value>> {
+        self.fill()?;
+        let Some(batch) = &self.batch else { return Ok(None) };
+        self.next += 1;
+        let row = batch.row(self.next - 1)?;
+        self.charge(|| match &row {
+            Value::Map(map) => estimate_memory(map.values().map(Cell::from)),
+            other => estimate_memory(other.as_list().unwrap_or_default().iter().map(Cell::from)),
+        })?;
+        Ok(Some(row))
+    }
+
+    fn bytes_read(&self) -> u64 {
+        self.table.bytes_read()
+    }
+
+    fn max_rows(&self) -> usize {
+        (MAX_BATCH_CELLS / self.table.columns().len().max(1)).clamp(1, MAX_COLUMN_ROWS)
+    }
+
+    fn read_columns(&mut self) -> Result<Option<Columns>> {
+        self.fill()?;
+        let batch = self.batch.as_ref().filter(|batch| batch.len() - self.next >= MIN_COLUMN_ROWS);
+        let columns =
+            batch.and_then(|batch| batch.to_columns(self.next..batch.len().min(self.next + self.max_rows())));
+        let Some(columns) = columns else { return Ok(None) };
+        self.next += columns.len();
+        let row_memory = |row| estimate_memory(columns.iter().map(|(_, column)| column.cell(row)));
+        self.charge(|| columns.all_rows().into_iter().map(row_memory).sum())?;
+        Ok(Some(columns))
+    }
+
+    fn read_all(mut self, cx: &Context) -> Result<Vec<Value>> {
+        let mut rows = Vec::new();
+        let mut bytes = 0;
+        loop {
+            cx.check()?;
+            let start = rows.len();
+            match self.read_chunk(self.bytes_read() > SHARED_ROWS_THRESHOLD_BYTES, usize::MAX)? {
+                RowChunk::Columns(columns) => columns.shared_rows(&mut rows),
+                RowChunk::Rows(more) if more.is_empty() => return Ok(rows),
+                RowChunk::Rows(mut more) => rows.append(&mut more),
+            }
+            bytes += rows[start..].iter().map(min_bytes).sum::<u64>();
+            cx.check_value_bytes("the rows", bytes)?;
+        }
+    }
+}
+
+/// Returns what `row` counts at least against the limit of a run, without visiting its cells.
+pub(super) fn min_bytes(row: &Value) -> u64 {
+    let cells = row.as_map().map_or_else(|| row.as_list().unwrap_or_default().len(), Map::len);
+    (cells * size_of::<Value>()) as u64
+}
+
+/// Estimates the memory use of a row in bytes. Short cells cost more memory per byte of the file.
+fn estimate_memory<'a>(row: impl Iterator<Item = Cell<'a>>) -> u64 {
+    // Measured sizes: a map with its key table, and one entry (key, hash and value).
+    const ROW_BYTES: usize = 128;
+    const CELL_BYTES: usize = 48;
+    // Shorter text is stored inline.
+    let bytes = |cell| match cell {
+        Cell::Text(text) if text.len() > 15 => CELL_BYTES + text.len(),
+        _ => CELL_BYTES,
+    };
+    (ROW_BYTES + row.map(bytes).sum::<usize>()) as u64
+}

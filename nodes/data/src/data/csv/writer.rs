@@ -1,0 +1,279 @@
+//! `CSVWriter`: writes a list or a stream of rows to a CSV file atomically.
+
+use std::path::PathBuf;
+
+use kailash_core::{
+    Kind, Result, Text,
+    import::SdkNode,
+    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Setup, Spec, Stage},
+};
+use kailash_nodes_kit::policy::FileAccess;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::{
+    dialect::parse_delimiter,
+    row_format::{LineEnding, RowFormat},
+    table_file::{CsvFileWriter, CsvWriteOptions, ExtraKeys},
+};
+use crate::data::{
+    encoding::Encoding,
+    static_input,
+    stream::{BlockingHandle, FileStage, write_rows},
+};
+
+/// Writes a CSV file.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(in crate::data) struct CsvWriter {
+    /// How to handle keys of later rows that the first row does not have.
+    extra: ExtraKeys,
+    /// The line ending to write.
+    line_ending: LineEnding,
+    /// Whether to create missing parent directories.
+    create_directories: bool,
+    /// Whether to append rows under the file's existing header instead of replacing the file. This cannot be set per
+    /// run, because an appending node is not re-executed after a crash during the append.
+    append: bool,
+    /// Whether to prefix text that a spreadsheet would interpret as a formula, such as `=1+1`, with an apostrophe.
+    /// Numbers such as -5 are unchanged.
+    for_spreadsheets: bool,
+    /// Whether to write numbers with a decimal comma, as spreadsheets in many locales expect.
+    decimal_comma: bool,
+    /// The text encoding, such as utf-8-sig (with a byte order mark, for Excel), utf-16 or windows-1252 [default: utf-8].
+    encoding: Option<String>,
+}
+
+const DATA: usize = 0;
+const FILE_PATH: usize = 1;
+const HEADERS: usize = 2;
+const DELIMITER: usize = 3;
+
+impl NodeType for CsvWriter {
+    fn spec() -> Spec {
+        Spec::new("CSVWriter", "data", "Writes rows to a CSV file.")
+            .inputs([
+                Input::required("data", Kind::List, "The rows: maps, whose keys are the columns, or lists.")
+                    .streaming(),
+                Input::required("file_path", Kind::Text, "The file to write."),
+                Input::with_default(
+                    "headers",
+                    Kind::Bool,
+                    true,
+                    "Whether to write a header line when the rows are maps.",
+                ),
+                Input::with_default("delimiter", Kind::Text, ",", "The field delimiter."),
+            ])
+            .outputs([
+                Output::new("file_path", Kind::Text, "The `file_path` input, unchanged."),
+                Output::new("rows_written", Kind::Int, "The number of rows written, excluding the header."),
+            ])
+            .effect(Effect::Idempotent)
+    }
+
+    fn sdk(_: &str) -> SdkNode {
+        SdkNode::new().set("line_ending", "crlf").set("create_directories", true)
+    }
+
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        if self.append {
+            setup.effect = Effect::Effectful;
+        }
+        self.encoding()?;
+        static_input::validate(setup, "delimiter", parse_delimiter)
+    }
+
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let dir = FileAccess::of(cx);
+        let this = self.clone();
+        let encoding = self.encoding()?;
+        let stage_dir = dir.clone();
+        let stage = this.clone();
+        let write_all = move |mut inputs: Inputs, cx: Context| {
+            let rows = inputs.list(DATA);
+            let request = this.request(inputs, &dir, encoding);
+            async move {
+                let (file_path, path, options) = request?;
+                write_rows(move || CsvFileWriter::create(&path, options), rows?, file_path, &cx).await
+            }
+        };
+        let stage = move |inputs: Inputs, _: &Context| {
+            let (file_path, path, options) = stage.request(inputs, &stage_dir, encoding)?;
+            let sink = BlockingHandle::lazy(move || CsvFileWriter::create(&path, options));
+            Ok(Box::new(FileStage { sink, file_path }) as Box<dyn Stage>)
+        };
+        Ok(Body::future(write_all).with_stage(stage))
+    }
+}
+
+impl CsvWriter {
+    fn encoding(&self) -> Result<Encoding> {
+        self.encoding.as_deref().map_or(Ok(Encoding::UTF_8), str::parse)
+    }
+
+    fn request(
+        &self,
+        mut inputs: Inputs,
+        dir: &FileAccess,
+        encoding: Encoding,
+    ) -> Result<(Text, PathBuf, CsvWriteOptions)> {
+        let file_path = inputs.text(FILE_PATH)?;
+        let rows = RowFormat {
+            delimiter: parse_delimiter(&inputs.text(DELIMITER)?)?,
+            line_ending: self.line_ending,
+            has_decimal_comma: self.decimal_comma,
+            for_spreadsheets: self.for_spreadsheets,
+        };
+        let headers = inputs.bool(HEADERS)?.unwrap_or(true);
+        let Self { append, extra, create_directories, .. } = *self;
+        let options = CsvWriteOptions { headers, append, extra, encoding, rows, create_directories };
+        let path = dir.writable(&file_path)?;
+        Ok((file_path, path, options))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::{Map, Services, Value, testing::NodeTest, value};
+    use kailash_nodes_kit::files::WorkDir;
+
+    use super::*;
+
+    struct WriterFixture(tempfile::TempDir);
+
+    impl WriterFixture {
+        fn new() -> Self {
+            Self(tempfile::tempdir().unwrap())
+        }
+
+        fn node(&self, config: Value) -> NodeTest {
+            let services = Services::builder().with(WorkDir(self.0.path().into())).unwrap().build();
+            NodeTest::new::<CsvWriter>(config, &services).unwrap()
+        }
+
+        async fn write(&self, config: Value, data: Value) -> Result<Map> {
+            self.node(config).run(value!({"file_path": "out.csv", "data": data})).await
+        }
+
+        fn content(&self) -> String {
+            std::fs::read_to_string(self.0.path().join("out.csv")).unwrap()
+        }
+
+        fn file_count(&self) -> usize {
+            std::fs::read_dir(self.0.path()).unwrap().count()
+        }
+    }
+
+    #[tokio::test]
+    async fn maps_use_the_columns_of_the_first_row() {
+        let fixture = WriterFixture::new();
+        let data = value!([{"id": 1, "name": "a,\"b\""}, {"name": "x\ny", "id": null}, {"id": true}]);
+        let outputs = fixture.write(value!({}), data).await.unwrap();
+        assert_eq!(Value::from(outputs), value!({"file_path": "out.csv", "rows_written": 3}));
+        assert_eq!(fixture.content(), "id,name\n1,\"a,\"\"b\"\"\"\n,\"x\ny\"\ntrue,\n");
+    }
+
+    #[tokio::test]
+    async fn lists_are_written_without_a_header() {
+        let fixture = WriterFixture::new();
+        let config = value!({"delimiter": ";", "line_ending": "crlf"});
+        fixture.write(config, value!([["a", 1.5], ["b", [1, 2]]])).await.unwrap();
+        assert_eq!(fixture.content(), "a;1.5\r\nb;[1,2]\r\n");
+    }
+
+    #[tokio::test]
+    async fn empty_input_writes_an_empty_file() {
+        let fixture = WriterFixture::new();
+        let outputs = fixture.write(value!({}), value!([])).await.unwrap();
+        assert_eq!(outputs.get("rows_written"), Some(&value!(0)));
+        assert_eq!(fixture.content(), "");
+    }
+
+    #[tokio::test]
+    async fn invalid_row_is_reported_and_leaves_the_old_file() {
+        let fixture = WriterFixture::new();
+        std::fs::write(fixture.0.path().join("out.csv"), "old").unwrap();
+        for (data, message) in [
+            (value!([[1], [1, 2]]), "the row has 2 fields, but the first row has 1"),
+            (value!([{"a": 1}, [2]]), "a row must be a map like the first row, not list"),
+            (value!([{"a": 1}, {"a": (f64::NAN)}]), "NaN cannot be represented in JSON"),
+        ] {
+            let error = fixture.write(value!({}), data).await.unwrap_err();
+            assert_eq!((error.code(), error.place()), ("csv.row", Some("row 2")));
+            assert_eq!(error.message(), message);
+        }
+        let error = fixture.write(value!({}), value!([1])).await.unwrap_err();
+        assert_eq!(error.place(), Some("row 1"));
+        assert_eq!((fixture.content().as_str(), fixture.file_count()), ("old", 1));
+    }
+
+    #[tokio::test]
+    async fn later_keys_are_added_ignored_or_rejected() {
+        let fixture = WriterFixture::new();
+        let data = value!([{"a": "x\ny"}, {"b": 3, "a": 2}, {"c": 4}]);
+        fixture.write(value!({}), data.clone()).await.unwrap();
+        assert_eq!(fixture.content(), "a,b,c\n\"x\ny\",,\n2,3,\n,,4\n");
+        fixture.write(value!({"extra": "ignore"}), data.clone()).await.unwrap();
+        assert_eq!(fixture.content(), "a\n\"x\ny\"\n2\n\"\"\n");
+        let error = fixture.write(value!({"extra": "error"}), data).await.unwrap_err();
+        assert_eq!(error.message(), "key `b` is not a column of the first row");
+    }
+
+    #[tokio::test]
+    async fn rows_are_appended_under_one_header() {
+        let fixture = WriterFixture::new();
+        let config = value!({"append": true, "line_ending": "crlf"});
+        for data in [value!([{"day": "Mo", "km": 5}]), value!([]), value!([{"km": 6}])] {
+            fixture.write(config.clone(), data).await.unwrap();
+        }
+        assert_eq!(fixture.content(), "day,km\r\nMo,5\r\n,6\r\n");
+        fixture.write(config.clone(), value!([{"day": "Tu", "rain": true}])).await.unwrap();
+        assert_eq!(fixture.content(), "day,km,rain\r\nMo,5,\r\n,6,\r\nTu,,true\r\n");
+        // Files from other programs: one without a final line ending, one with another delimiter.
+        std::fs::write(fixture.0.path().join("out.csv"), "a,b\n1,2").unwrap();
+        fixture.write(value!({"append": true}), value!([[3, 4]])).await.unwrap();
+        assert_eq!(fixture.content(), "a,b\n1,2\n3,4\n");
+        std::fs::write(fixture.0.path().join("out.csv"), "a;b\n1;2\n").unwrap();
+        let error = fixture.write(config, value!([{"a": 3}])).await.unwrap_err();
+        assert_eq!((error.code(), error.hint()), ("csv.append", Some("set `delimiter` to `;`")));
+    }
+
+    #[tokio::test]
+    async fn spreadsheet_output_is_encoded_and_escapes_formulas() {
+        let fixture = WriterFixture::new();
+        let config = value!({
+            "for_spreadsheets": true, "decimal_comma": true, "delimiter": ";", "encoding": "windows-1252",
+        });
+        fixture
+            .write(config.clone(), value!([{"name": "=1+1", "price": (-5.5)}, {"name": "5 €"}]))
+            .await
+            .unwrap();
+        let bytes = std::fs::read(fixture.0.path().join("out.csv")).unwrap();
+        assert_eq!(bytes, b"name;price\n'=1+1;-5,5\n5 \x80;\n");
+        let error = fixture.write(config, value!([{"name": "ж"}])).await.unwrap_err();
+        assert_eq!((error.code(), error.place()), ("text.encoding", Some("row 1")));
+    }
+
+    #[tokio::test]
+    async fn stream_and_list_write_the_same_file() {
+        let fixture = WriterFixture::new();
+        let rows: Vec<Value> = (0..3000).map(|i| value!({"id": i, "name": (format!("n{i}"))})).collect();
+        fixture.write(value!({}), Value::list(rows.clone())).await.unwrap();
+        let expected = fixture.content();
+        let batches = rows.chunks(700).map(<[Value]>::to_vec).collect();
+        let inputs = value!({"file_path": "out.csv"});
+        let streamed = fixture.node(value!({})).stream(inputs, batches).await.unwrap();
+        assert_eq!(streamed.outputs.get("rows_written"), Some(&value!(3000)));
+        assert_eq!(fixture.content(), expected);
+    }
+
+    #[tokio::test]
+    async fn failed_stream_leaves_no_file() {
+        let fixture = WriterFixture::new();
+        let batches = vec![vec![value!({"a": 1})], vec![value!({"b": 1})]];
+        let error =
+            fixture.node(value!({"extra": "error"})).stream(value!({"file_path": "out.csv"}), batches).await;
+        assert_eq!(error.unwrap_err().code(), "csv.row");
+        assert_eq!(fixture.file_count(), 0);
+    }
+}

@@ -1,0 +1,128 @@
+//! Grouping state for `Aggregate`: the groups and their accumulators, in order of first appearance.
+
+mod columns;
+mod durable;
+
+use std::collections::HashMap;
+
+use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value, columns::Cell};
+use kailash_nodes_kit::field::{Field, at_item};
+
+pub(super) use self::durable::DurableAggregate;
+use super::metric::{Accumulator, Metrics};
+
+/// The grouping fields and metrics of a node. Shared between runs.
+#[derive(Debug)]
+pub(super) struct AggregatePlan {
+    group_by: Vec<Field>,
+    metrics: Vec<(Text, Option<Field>, Accumulator)>,
+    max_groups: usize,
+}
+
+impl AggregatePlan {
+    /// Builds the plan from a config.
+    pub(super) fn new(group_by: &[String], metrics: &Metrics, max_groups: usize) -> Self {
+        let metric = |(name, metric): &(Text, super::metric::MetricConfig)| {
+            (name.clone(), metric.field.as_deref().map(Field::new), Accumulator::new(metric.op))
+        };
+        Self {
+            group_by: group_by.iter().map(|name| Field::new(name)).collect(),
+            metrics: metrics.0.iter().map(metric).collect(),
+            max_groups,
+        }
+    }
+
+    /// Returns the fields that items must have.
+    pub(super) fn fields(&self) -> impl Iterator<Item = &Field> {
+        self.group_by.iter().chain(self.metrics.iter().filter_map(|(_, field, _)| field.as_ref()))
+    }
+}
+
+struct GroupState {
+    keys: Vec<Value>,
+    accumulators: Vec<Accumulator>,
+}
+
+/// The groups of all items received so far.
+#[derive(Default)]
+pub(super) struct GroupTable {
+    by_key: HashMap<Text, usize>,
+    groups: Vec<GroupState>,
+    items: usize,
+}
+
+impl GroupTable {
+    /// Adds an item and returns the index of its group.
+    pub(super) fn add(&mut self, plan: &AggregatePlan, item: &Value) -> Result<usize> {
+        let index = self.items;
+        self.items += 1;
+        let position = self.position(plan, item).map_err(|error| at_item(error, index))?;
+        for (accumulator, (_, field, _)) in self.groups[position].accumulators.iter_mut().zip(&plan.metrics) {
+            accumulator.add(field.as_ref(), item).map_err(|error| at_item(error, index))?;
+        }
+        Ok(position)
+    }
+
+    /// Returns the index of the group of `item`, creating the group if needed.
+    fn position(&mut self, plan: &AggregatePlan, item: &Value) -> Result<usize> {
+        let keys: Vec<Value> =
+            plan.group_by.iter().map(|field| field.get(item).unwrap_or_default()).collect();
+        let key = encode_keys(&keys)?;
+        match self.by_key.get(&key) {
+            Some(position) => Ok(*position),
+            None => self.insert(plan, key, keys),
+        }
+    }
+
+    /// Creates the group with the encoded key `key` and returns its index.
+    fn insert(&mut self, plan: &AggregatePlan, key: Text, keys: Vec<Value>) -> Result<usize> {
+        if self.groups.len() >= plan.max_groups {
+            let message = format!("there are more than {} groups", plan.max_groups);
+            let error = Error::new(ErrorKind::Limit, "aggregate.groups", message);
+            return Err(error
+                .with_retry(Retry::Never)
+                .with_hint("group by fewer fields, or raise `max_groups`"));
+        }
+        self.groups.push(GroupState { keys, accumulators: new_accumulators(plan) });
+        self.by_key.insert(key, self.groups.len() - 1);
+        Ok(self.groups.len() - 1)
+    }
+
+    /// Returns one map per group. Without `group_by` there is always one map, even for no items.
+    pub(super) fn finish(mut self, plan: &AggregatePlan) -> Vec<Value> {
+        if plan.group_by.is_empty() && self.groups.is_empty() {
+            self.groups.push(GroupState { keys: Vec::new(), accumulators: new_accumulators(plan) });
+        }
+        self.groups.into_iter().map(|group| group.finish(plan)).collect()
+    }
+}
+
+impl GroupState {
+    fn finish(self, plan: &AggregatePlan) -> Value {
+        let keys = plan.group_by.iter().map(|field| Text::from(field.name())).zip(self.keys);
+        let metrics = plan.metrics.iter().zip(self.accumulators);
+        keys.chain(metrics.map(|((name, ..), accumulator)| (name.clone(), accumulator.finish())))
+            .collect::<Map>()
+            .into()
+    }
+}
+
+fn new_accumulators(plan: &AggregatePlan) -> Vec<Accumulator> {
+    plan.metrics.iter().map(|(_, _, accumulator)| accumulator.clone()).collect()
+}
+
+/// Encodes `keys` as text that is identical exactly for equal keys. 1 and 1.0 are equal.
+fn encode_keys(keys: &[Value]) -> Result<Text> {
+    let mut text = String::new();
+    keys.iter().try_for_each(|key| push_encoded_key(&mut text, key.into()))?;
+    Ok(text.into())
+}
+
+fn push_encoded_key(text: &mut String, key: Cell<'_>) -> Result<()> {
+    match key {
+        Cell::Float(x) => Value::Float(x).as_i64().map_or(key, Cell::Int).push_json(text)?,
+        _ => key.push_json(text)?,
+    }
+    text.push(',');
+    Ok(())
+}

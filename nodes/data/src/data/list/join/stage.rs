@@ -1,0 +1,119 @@
+//! The streaming join: looks up each row of the left stream in the right table.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use kailash_core::{
+    Result, Value,
+    node::{Context, Emit, Item, Outputs, Stage},
+};
+
+use super::{
+    JoinType,
+    columns::ColumnSet,
+    joiner::{HashJoiner, JoinPlan},
+    key::{KeyCheck, unknown_key_error},
+    row_error,
+};
+
+/// Number of result rows at which a batch is emitted. One row may have many matches.
+const MAX_BATCH_ROWS: usize = 1024;
+/// Number of rows after which a missing key column is logged.
+const MISSING_KEY_WARN_ROWS: u64 = 1000;
+
+/// Joins a stream with a table.
+pub(super) struct JoinStage {
+    plan: Arc<JoinPlan>,
+    /// The rows of the right side, held until the first left rows arrive.
+    right: Vec<Value>,
+    joiner: Option<HashJoiner>,
+    check: KeyCheck,
+    rows: u64,
+}
+
+impl JoinStage {
+    pub(super) fn new(plan: Arc<JoinPlan>, right: Vec<Value>) -> Self {
+        let check = KeyCheck::new(&plan.left);
+        Self { plan, right, joiner: None, check, rows: 0 }
+    }
+
+    /// Creates the joiner. The rows in `first` determine the column names of the result.
+    async fn open(&mut self, first: &[Item], cx: &Context) -> Result<HashJoiner> {
+        let mut left = ColumnSet::default();
+        first.iter().filter_map(|item| item.value.as_map()).for_each(|row| left.add(row));
+        let plan = Arc::clone(&self.plan);
+        let right = std::mem::take(&mut self.right);
+        let task_cx = cx.clone();
+        cx.blocking(move || HashJoiner::new(&plan, plan.build_table(right, &task_cx)?, left)).await
+    }
+
+    /// Logs one warning for a key column that no row has had so far.
+    fn warn_missing_key(&mut self, joiner: &HashJoiner) {
+        if self.rows == MISSING_KEY_WARN_ROWS
+            && let Some(field) = self.check.unseen(&self.plan.left)
+        {
+            let error = unknown_key_error(field, "left", joiner.left.names());
+            tracing::warn!(
+                target: "kailash_nodes::data::list::join::stage",
+                rows = self.rows,
+                hint = error.hint(),
+                error = error.message(),
+                "key column is missing from the stream"
+            );
+        }
+    }
+}
+
+#[async_trait]
+impl Stage for JoinStage {
+    async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
+        let mut joiner = match self.joiner.take() {
+            Some(joiner) => joiner,
+            None => self.open(&items, cx).await?,
+        };
+        let mut joined = Vec::with_capacity(items.len());
+        for item in items {
+            let checked = match item.value.as_map() {
+                Some(row) => joiner.naming.check_late_row(&mut joiner.left, row),
+                None => Err(row_error(&item.value, "left")),
+            };
+            if let Err(error) = checked {
+                out.leave_out(item, error).await?;
+                continue;
+            }
+            self.check.add(&self.plan.left, &item.value);
+            self.rows += 1;
+            self.warn_missing_key(&joiner);
+            let positions = joiner.find(&self.plan, &item.value);
+            for positions in positions.chunks(MAX_BATCH_ROWS).chain(positions.is_empty().then_some(&[][..])) {
+                joiner.rows(self.plan.join_type, item.value.clone(), positions, |row| {
+                    joined.push(item.with_value(row));
+                });
+                if joined.len() >= MAX_BATCH_ROWS {
+                    out.emit(0, std::mem::take(&mut joined)).await?;
+                }
+            }
+        }
+        self.joiner = Some(joiner);
+        if joined.is_empty() { Ok(()) } else { out.emit(0, joined).await }
+    }
+
+    fn keeps_state(&self) -> bool {
+        self.plan.join_type == JoinType::Full
+    }
+
+    async fn finish(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Outputs> {
+        let joiner = match self.joiner.take() {
+            Some(joiner) => joiner,
+            None => self.open(&[], cx).await?,
+        };
+        self.check.finish(&self.plan.left, "left", joiner.left.names())?;
+        let mut rest = joiner.unmatched_right_rows(&self.plan).peekable();
+        while rest.peek().is_some() {
+            out.emit(0, Item::all(rest.by_ref().take(MAX_BATCH_ROWS))).await?;
+        }
+        let mut outputs = Outputs::none(2);
+        outputs.set(1, joiner.unmatched);
+        Ok(outputs)
+    }
+}

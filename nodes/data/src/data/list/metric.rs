@@ -1,0 +1,256 @@
+//! The metrics of `Aggregate` and their constant-memory accumulators.
+//!
+//! Mean and standard deviation use Welford's method (B. P. Welford, Technometrics 4, 1962). Sums of doubles use
+//! Neumaier's compensation (A. Neumaier, ZAMM 54, 1974). Sums of integers are exact.
+
+use std::fmt;
+
+use kailash_core::{
+    Error, Result, Text, Value,
+    comparison::{Comparison, SortKey, as_number, display_value, plain_number},
+};
+use kailash_nodes_kit::field::Field;
+use schemars::JsonSchema;
+use serde::{Deserialize, Deserializer, de::MapAccess};
+
+/// The aggregate function.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum MetricOp {
+    /// The number of items or, with a field, the number of items that have a value in it.
+    Count,
+    /// The sum. It is an integer if all values are integers and the sum fits.
+    Sum,
+    /// The arithmetic mean; null if there are no values.
+    Mean,
+    /// The smallest value; null if there are no values. Numbers, including numeric text, sort before other text.
+    Min,
+    /// The largest value; null if there are no values.
+    Max,
+    /// The first value; null if there are no values.
+    First,
+    /// The last value; null if there are no values.
+    Last,
+    /// The sample standard deviation (divided by n - 1); null with fewer than two values.
+    Std,
+}
+
+/// A metric: an aggregate function and the field that it reads.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct MetricConfig {
+    /// The aggregate function.
+    pub(super) op: MetricOp,
+    /// The field or dot path. Required except for `count`. Null, missing values and empty text are skipped.
+    #[serde(default)]
+    pub(super) field: Option<String>,
+}
+
+/// The metrics with their result names, in config order.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Metrics(pub(super) Vec<(Text, MetricConfig)>);
+
+impl<'de> Deserialize<'de> for Metrics {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct MetricsVisitor;
+        impl<'de> serde::de::Visitor<'de> for MetricsVisitor {
+            type Value = Metrics;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a map of result names to metrics")
+            }
+
+            fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Metrics, A::Error> {
+                let mut metrics = Vec::new();
+                while let Some(entry) = entries.next_entry()? {
+                    metrics.push(entry);
+                }
+                Ok(Metrics(metrics))
+            }
+        }
+        deserializer.deserialize_map(MetricsVisitor)
+    }
+}
+
+impl JsonSchema for Metrics {
+    fn schema_name() -> std::borrow::Cow<'static, str> {
+        "Metrics".into()
+    }
+
+    fn json_schema(generator: &mut schemars::SchemaGenerator) -> schemars::Schema {
+        std::collections::BTreeMap::<String, MetricConfig>::json_schema(generator)
+    }
+}
+
+/// The running state of one metric in one group.
+#[derive(Clone, Debug)]
+pub(super) enum Accumulator {
+    Count(u64),
+    Sum { integer_sum: Option<i128>, sum: f64, correction: f64 },
+    Moments { n: u64, mean: f64, squares: f64, is_std: bool },
+    Extreme { best: Option<Value>, is_max: bool },
+    First(Option<Value>),
+    Last(Option<Value>),
+}
+
+impl Accumulator {
+    /// Creates an empty accumulator.
+    pub(super) fn new(op: MetricOp) -> Self {
+        let moments = |is_std| Self::Moments { n: 0, mean: 0.0, squares: 0.0, is_std };
+        match op {
+            MetricOp::Count => Self::Count(0),
+            MetricOp::Sum => Self::Sum { integer_sum: Some(0), sum: 0.0, correction: 0.0 },
+            MetricOp::Mean => moments(false),
+            MetricOp::Std => moments(true),
+            MetricOp::Min => Self::Extreme { best: None, is_max: false },
+            MetricOp::Max => Self::Extreme { best: None, is_max: true },
+            MetricOp::First => Self::First(None),
+            MetricOp::Last => Self::Last(None),
+        }
+    }
+
+    /// Adds an item.
+    pub(super) fn add(&mut self, field: Option<&Field>, item: &Value) -> Result<()> {
+        let Some(field) = field else {
+            if let Self::Count(n) = self {
+                *n += 1;
+            }
+            return Ok(());
+        };
+        self.add_value(field, field.get(item).unwrap_or_default())
+    }
+
+    /// Adds `value`, which an item has in `field`.
+    pub(super) fn add_value(&mut self, field: &Field, value: Value) -> Result<()> {
+        if value.is_null() || matches!(&value, Value::Str(text) if text.is_empty()) {
+            return Ok(());
+        }
+        match self {
+            Self::Count(n) => *n += 1,
+            Self::Sum { integer_sum, sum, correction } => {
+                let value = to_number(field, &value)?;
+                *integer_sum = integer_sum.and_then(|sum| sum.checked_add(to_integer(&value)?));
+                let x = value.as_f64().unwrap_or(f64::NAN);
+                let next = *sum + x;
+                *correction += if sum.abs() >= x.abs() { (*sum - next) + x } else { (x - next) + *sum };
+                *sum = next;
+            }
+            Self::Moments { n, mean, squares, .. } => {
+                let x = to_number(field, &value)?.as_f64().unwrap_or(f64::NAN);
+                *n += 1;
+                let delta = x - *mean;
+                *mean += delta / as_f64(*n);
+                *squares += delta * (x - *mean);
+            }
+            Self::Extreme { best, is_max } => {
+                let key = |value| SortKey::new(Comparison::default(), value);
+                let better = best.as_ref().is_none_or(|best| {
+                    let order = key(&value).cmp(&key(best));
+                    if *is_max { order.is_gt() } else { order.is_lt() }
+                });
+                if better {
+                    *best = Some(value);
+                }
+            }
+            Self::First(first) => {
+                first.get_or_insert(value);
+            }
+            Self::Last(last) => *last = Some(value),
+        }
+        Ok(())
+    }
+
+    /// Returns the value of the metric.
+    pub(super) fn finish(self) -> Value {
+        match self {
+            Self::Count(n) => n.into(),
+            Self::Sum { integer_sum, sum, correction } => {
+                let signed = integer_sum.and_then(|sum| i64::try_from(sum).ok().map(Value::from));
+                let unsigned = || integer_sum.and_then(|sum| u64::try_from(sum).ok().map(Value::from));
+                let exact = signed.or_else(unsigned);
+                exact.unwrap_or_else(|| Value::Float(if sum.is_finite() { sum + correction } else { sum }))
+            }
+            Self::Moments { n, squares, is_std: true, .. } if n > 1 => {
+                (squares / as_f64(n - 1)).sqrt().into()
+            }
+            Self::Moments { n, mean, is_std: false, .. } if n > 0 => mean.into(),
+            Self::Moments { .. } => Value::Null,
+            // Text is converted to a number only if the conversion is lossless.
+            Self::Extreme { best: Some(Value::Str(text)), .. } => {
+                plain_number(&text).unwrap_or(Value::Str(text))
+            }
+            Self::Extreme { best, .. } => best.into(),
+            Self::First(value) | Self::Last(value) => value.into(),
+        }
+    }
+}
+
+fn to_number(field: &Field, value: &Value) -> Result<Value> {
+    as_number(value).ok_or_else(|| {
+        let message = format!("field `{}` is {}, not a number", field.name(), display_value(value));
+        Error::invalid("aggregate.number", message)
+            .with_hint("filter such items out first, or use count, min, max, first or last")
+    })
+}
+
+fn to_integer(value: &Value) -> Option<i128> {
+    match value {
+        Value::Int(n) => Some((*n).into()),
+        Value::UInt(n) => Some((*n).into()),
+        _ => None,
+    }
+}
+
+#[expect(clippy::cast_precision_loss, reason = "counts never reach 2^53")]
+fn as_f64(n: u64) -> f64 {
+    n as f64
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::value;
+
+    use super::*;
+
+    fn compute(op: MetricOp, values: Value) -> Value {
+        let field = Field::new("v");
+        let mut accumulator = Accumulator::new(op);
+        for value in values.into_list().unwrap() {
+            accumulator.add(Some(&field), &value!({"v": value})).unwrap();
+        }
+        accumulator.finish()
+    }
+
+    #[test]
+    fn integer_sums_are_exact_and_double_sums_are_compensated() {
+        assert_eq!(compute(MetricOp::Sum, value!([1, "2", null, ""])).to_json().unwrap(), "3");
+        assert_eq!(compute(MetricOp::Sum, value!([(i64::MAX), 1])), value!(1_u64 << 63));
+        assert_eq!(compute(MetricOp::Sum, value!([1.0, 1e100, 1.0, (-1e100)])), value!(2.0));
+        assert_eq!(compute(MetricOp::Sum, value!([])), value!(0));
+    }
+
+    #[test]
+    fn mean_and_deviation_are_numerically_stable() {
+        let values = value!([1_000_000_004.0, 1_000_000_007.0, 1_000_000_013.0, 1_000_000_016.0]);
+        assert_eq!(compute(MetricOp::Mean, values.clone()), value!(1_000_000_010.0));
+        let std = compute(MetricOp::Std, values).as_f64().unwrap();
+        assert!((std - 30_f64.sqrt()).abs() < 1e-9, "{std}");
+        assert_eq!(compute(MetricOp::Std, value!([1])), value!(null));
+        assert_eq!(compute(MetricOp::Mean, value!([])), value!(null));
+    }
+
+    #[test]
+    fn extremes_compare_numeric_text_as_numbers() {
+        assert_eq!(compute(MetricOp::Min, value!(["10", "9"])), value!(9));
+        assert_eq!(compute(MetricOp::Max, value!(["10.50", "9"])), value!(10.5));
+        assert_eq!(
+            compute(MetricOp::Max, value!(["01067", "00010"])),
+            value!("01067"),
+            "leading zeros are preserved"
+        );
+        assert_eq!(compute(MetricOp::Max, value!(["2026-01-02", "2026-01-10"])), value!("2026-01-10"));
+        assert_eq!(compute(MetricOp::First, value!([null, 1, 2])), value!(1));
+        assert_eq!(compute(MetricOp::Last, value!([1, 2, null])), value!(2));
+        assert_eq!(compute(MetricOp::Count, value!([1, null, "", "a"])), value!(2));
+    }
+}

@@ -1,0 +1,235 @@
+//! [`Table`]: opens a table, infers its column types and reads its rows in batches.
+
+use std::{collections::VecDeque, io::Read, path::Path, sync::Arc};
+
+use kailash_core::{Error, Result};
+use kailash_nodes_kit::files::MAX_RECORD_BYTES;
+
+use super::{
+    batch::Batch,
+    cells::CellBuffer,
+    format::TableFormat,
+    input::TableInput,
+    profile::ColumnProfile,
+    rows::BodyReader,
+    schema::{Column, TableSchema},
+    settings::{ColumnType, Inference, TableSettings},
+    workbook,
+};
+
+/// Number of rows used to infer the column types of a stream.
+const STREAM_INFERENCE_ROWS: usize = 10_000;
+
+/// An open table.
+pub struct Table {
+    input: TableInput,
+    settings: TableSettings,
+    rows: BodyReader,
+    schema: Arc<TableSchema>,
+    profiles: Vec<ColumnProfile>,
+    format: TableFormat,
+    path: Arc<Path>,
+}
+
+impl Table {
+    /// Opens the file at `path`. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be read, its layout is ambiguous, or the settings are invalid.
+    pub fn open(path: &Path, settings: TableSettings) -> Result<Self> {
+        // Buffer input that can be read only once.
+        let must_buffer = !settings.is_stream
+            && needs_inference(&settings)
+            && std::fs::metadata(path).is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir());
+        if must_buffer {
+            let mut file = kailash_nodes_kit::files::open(path)?;
+            return Self::read(&mut file, path, settings);
+        }
+        Self::new(TableInput::File(path.to_owned()), settings)
+    }
+
+    /// Reads all of `source`. Messages refer to it as `name`. Blocks.
+    ///
+    /// # Errors
+    /// See [`Table::open`].
+    pub fn read(source: &mut dyn Read, name: &Path, settings: TableSettings) -> Result<Self> {
+        let mut bytes = Vec::new();
+        source.read_to_end(&mut bytes).map_err(|error| Error::io(name, error))?;
+        Self::new(TableInput::Bytes(bytes.into(), name.to_owned()), settings)
+    }
+
+    fn new(mut input: TableInput, mut settings: TableSettings) -> Result<Self> {
+        settings.check()?;
+        let path: Arc<Path> = input.path().into();
+        let mut picked_sheet = None;
+        if let Some(sheet) = workbook::read(&input, &settings)? {
+            (input, picked_sheet) = (TableInput::Bytes(sheet.text.into(), path.to_path_buf()), sheet.picked);
+            (settings.delimiter, settings.encoding) = (Some(','), Some("utf-8".to_owned()));
+            (settings.decimal, settings.is_sheet) = (settings.decimal.or(sheet.decimal), true);
+        } else if let Some(sheet) = &settings.sheet {
+            let message = format!("there is no sheet `{sheet}`, because the file is not a workbook");
+            let error = Error::invalid("table.sheet", message).at(path.display().to_string());
+            return Err(error.with_hint("remove `sheet`"));
+        }
+        let (rows, names, mut format) = BodyReader::open(&input, &settings)?;
+        format.picked_sheet = picked_sheet;
+        let profiles = vec![ColumnProfile::default(); names.len()];
+        let mut schema = TableSchema::new(&names, settings.headers, settings.inference);
+        schema.omits_missing = settings.is_plain;
+        let mut table = Self { input, settings, rows, schema: Arc::default(), profiles, format, path };
+        table.infer(schema)?;
+        Ok(table)
+    }
+
+    /// Returns the columns in file order.
+    #[must_use]
+    pub fn columns(&self) -> &[Column] {
+        &self.schema.columns
+    }
+
+    /// Returns the detected format.
+    #[must_use]
+    pub fn format(&self) -> &TableFormat {
+        &self.format
+    }
+
+    /// Returns the index of the column `name`.
+    ///
+    /// # Errors
+    /// Code `csv.column`, with the most similar name as the hint.
+    pub fn position(&self, name: &str) -> Result<usize> {
+        self.schema.position(name).map_err(|error| error.at(self.path.display().to_string()))
+    }
+
+    /// Sets the type of a column to `kind`, overriding inference.
+    ///
+    /// # Errors
+    /// Code `table.ambiguous` if the format of its numbers or dates is ambiguous.
+    pub fn set_type(&mut self, column: usize, kind: ColumnType) -> Result<()> {
+        let schema = Arc::make_mut(&mut self.schema);
+        schema
+            .set_type((column, kind), &self.profiles, &self.settings, self.format.delimiter)
+            .map_err(|error| error.at(self.path.display().to_string()))
+    }
+
+    /// Reads the next batch of rows. Returns `None` at the end. Blocks.
+    ///
+    /// # Errors
+    /// Fails on an I/O error, a row with too many cells, or an unclosed quote. Errors in a row include its line.
+    pub fn next_batch(&mut self) -> Result<Option<Batch>> {
+        self.next_into(None)
+    }
+
+    /// Like [`Table::next_batch`], but reuses the memory of the batch `recycled`.
+    pub(crate) fn next_into(&mut self, recycled: Option<Batch>) -> Result<Option<Batch>> {
+        let buffer = recycled.map(Batch::into_cells).unwrap_or_default();
+        let Some(mut cells) = self.rows.next(buffer, &self.path)? else { return Ok(None) };
+        let text = match String::from_utf8(std::mem::take(&mut cells.text)) {
+            Ok(text) => text,
+            Err(error) => {
+                let offset = error.utf8_error().valid_up_to();
+                return Err(self.utf8_error(&cells, offset));
+            }
+        };
+        let batch = Batch { text, cells, schema: Arc::clone(&self.schema), path: Arc::clone(&self.path) };
+        let columns = self.schema.columns.len();
+        for row in 0..batch.len() {
+            let cells = batch.cells.row(row);
+            if !self.settings.is_plain
+                && cells.len() > columns
+                && let Some(extra) =
+                    (columns..cells.len()).find(|extra| !batch.text(row, *extra).trim().is_empty())
+            {
+                let first = if self.settings.headers { "header" } else { "first row" };
+                let message = format!(
+                    "the row has {} fields, but the {first} has {columns}: `{}` has no column",
+                    cells.len(),
+                    batch.text(row, extra),
+                );
+                let hint =
+                    "check for an unquoted delimiter, or set `delimiter` and `skip_lines` to match the file";
+                return Err(batch.locate(row, Error::invalid("csv.row", message).with_hint(hint)));
+            }
+        }
+        Ok(Some(batch))
+    }
+
+    /// Returns the number of text bytes read so far.
+    pub(crate) fn bytes_read(&self) -> u64 {
+        self.rows.bytes_read()
+    }
+
+    /// Infers the column types from the rows.
+    fn infer(&mut self, mut schema: TableSchema) -> Result<()> {
+        self.schema = Arc::new(schema.clone());
+        for (name, _) in &self.settings.types {
+            self.position(name)?;
+        }
+        if !needs_inference(&self.settings) {
+            return Ok(());
+        }
+        let is_stream = self.settings.is_stream;
+        let has_times = self.settings.has_times();
+        let mut buffered = VecDeque::new();
+        let mut rows = 0;
+        let mut bytes = 0;
+        let mut is_complete = false;
+        let mut recycled = None;
+        loop {
+            if is_stream && (rows >= STREAM_INFERENCE_ROWS || bytes > MAX_RECORD_BYTES) {
+                break;
+            }
+            let Some(batch) = self.next_into(recycled.take())? else {
+                is_complete = true;
+                break;
+            };
+            let sampled = if is_stream { batch.len().min(STREAM_INFERENCE_ROWS - rows) } else { batch.len() };
+            for (column, profile) in self.profiles.iter_mut().enumerate() {
+                for row in 0..sampled {
+                    profile.add(batch.text(row, column), has_times);
+                }
+            }
+            rows += batch.len();
+            bytes += batch.text.len();
+            // Buffer a small table to avoid reading it twice.
+            if is_stream || bytes <= MAX_RECORD_BYTES {
+                buffered.push_back(batch.into_cells());
+            } else {
+                recycled = Some(batch);
+            }
+        }
+        self.format.ambiguous_columns = schema
+            .resolve_types(&self.profiles, &self.settings, self.format.delimiter)
+            .map_err(|error| error.at(self.path.display().to_string()))?;
+        self.schema = Arc::new(schema);
+        if is_stream || (is_complete && bytes <= MAX_RECORD_BYTES) {
+            self.rows.pending = buffered;
+        } else {
+            self.rows = BodyReader::open(&self.input, &self.settings)?.0;
+        }
+        Ok(())
+    }
+
+    /// Builds the error for invalid UTF-8 at `offset`.
+    fn utf8_error(&self, cells: &CellBuffer, offset: usize) -> Error {
+        let positions =
+            (0..cells.len()).flat_map(|row| (0..cells.row(row).len()).map(move |column| (row, column)));
+        let (row, column) = positions
+            .take_while(|(row, column)| cells.range(*row, *column).start <= offset)
+            .last()
+            .unwrap_or_default();
+        let name = self
+            .schema
+            .columns
+            .get(column)
+            .map_or_else(|| (column + 1).to_string(), |column_def| format!("`{}`", column_def.name()));
+        Error::invalid("csv.utf8", format!("column {name} is not UTF-8"))
+            .at(format!("{} line {}", self.path.display(), cells.line(row)))
+            .with_hint("set `encoding` to the encoding of the file, such as `windows-1252`")
+    }
+}
+
+/// Returns whether the rows must be inspected to determine all column types and formats.
+fn needs_inference(settings: &TableSettings) -> bool {
+    settings.inference != Inference::Off || settings.types.iter().any(|(_, kind)| *kind != ColumnType::Text)
+}

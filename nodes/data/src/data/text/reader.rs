@@ -1,0 +1,188 @@
+//! `TextReader`: reads a text file as one text or as a stream of lines.
+
+use std::{path::Path, sync::Arc};
+
+use kailash_core::{
+    Error, Kind, Result, Text, Value,
+    node::{
+        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup,
+        Source, Spec,
+    },
+};
+use kailash_nodes_kit::{
+    files::{self, DEFAULT_MAX_BYTES},
+    policy::FileAccess,
+};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use crate::data::{
+    encoding::Encoding,
+    lines::LineReader,
+    rotation::{FileSegment, RotatingSource},
+    static_input,
+    stream::RowReader,
+    table::Transcoder,
+};
+
+/// Reads a text file.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(in crate::data) struct TextReader {
+    /// The maximum file size in bytes, unless the lines are sent over a stream connection.
+    max_bytes: u64,
+}
+
+impl Default for TextReader {
+    fn default() -> Self {
+        Self { max_bytes: DEFAULT_MAX_BYTES }
+    }
+}
+
+const LINES_PORT: usize = 1;
+
+impl NodeType for TextReader {
+    fn spec() -> Spec {
+        Spec::new("TextReader", "data", "Reads a text file.")
+            .inputs([
+                Input::required("file_path", Kind::Text, "The file to read."),
+                Input::with_default(
+                    "encoding",
+                    Kind::Text,
+                    "utf-8",
+                    "The text encoding, such as utf-8, utf-16 or windows-1252.",
+                ),
+            ])
+            .outputs([
+                Output::new("text", Kind::Text, "The whole text. Not available over stream connections."),
+                Output::new(
+                    "lines",
+                    Kind::Text,
+                    "The lines without their line endings. Available only over stream connections.",
+                )
+                .streaming(),
+            ])
+            .effect(Effect::Idempotent)
+    }
+
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        static_input::validate(setup, "encoding", str::parse::<Encoding>)
+    }
+
+    fn always_emits(&self, output: &str) -> bool {
+        output == "text"
+    }
+
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let dir = FileAccess::of(cx);
+        let max_bytes = self.max_bytes;
+        let source_dir = dir.clone();
+        let read_all = move |mut inputs: Inputs, cx: Context| {
+            let dir = dir.clone();
+            async move {
+                let path = dir.readable(&inputs.text(0)?)?;
+                let encoding = inputs.text(1)?.parse()?;
+                let text = cx.blocking(move || read(&path, encoding, max_bytes)).await?;
+                let mut outputs = Outputs::none(2);
+                outputs.set(0, text);
+                Ok(Outcome::Done(outputs))
+            }
+        };
+        let source = move |mut inputs: Inputs, _: &Context| {
+            let path = source_dir.readable(&inputs.text(0)?)?;
+            let file = path.display().to_string();
+            let encoding = inputs.text(1)?.parse()?;
+            let open = move |file: &FileSegment| {
+                let text = Transcoder::new(file.content()?, Some(encoding), Arc::default());
+                Ok(TextRowReader(LineReader::new(text, &file.path)))
+            };
+            let source = RotatingSource::new(path, file, LINES_PORT, &source_dir.policy, open);
+            Ok(Box::new(source) as Box<dyn Source>)
+        };
+        Ok(Body::future(read_all).with_source(source))
+    }
+}
+
+fn read(path: &Path, encoding: Encoding, max_bytes: u64) -> Result<Text> {
+    let content = files::read(path, max_bytes)?;
+    let (encoding, bom_len) = Encoding::from_bom(&content).unwrap_or((encoding, 0));
+    let content = content.get(bom_len..).unwrap_or_default();
+    let text = encoding.decode(content).map_err(|valid| {
+        let line = content[..valid].split(|byte| *byte == b'\n').count();
+        utf8_error(format!("{} line {line}", path.display()))
+    })?;
+    Ok(Text::from(&*text))
+}
+
+fn utf8_error(location: String) -> Error {
+    Error::invalid("text.utf8", "the line is not UTF-8").at(location).with_hint(
+        "set `encoding` to the encoding of the file, such as `windows-1252`, or read bytes with FileReader",
+    )
+}
+
+/// Reads the lines of a file, decoding it incrementally.
+struct TextRowReader(LineReader);
+
+impl RowReader for TextRowReader {
+    fn next_row(&mut self) -> Result<Option<Value>> {
+        if !self.0.advance()? {
+            return Ok(None);
+        }
+        match std::str::from_utf8(self.0.line()) {
+            Ok(text) => Ok(Some(Value::from(text))),
+            Err(_) => Err(utf8_error(self.0.location())),
+        }
+    }
+
+    fn bytes_read(&self) -> u64 {
+        self.0.bytes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::{Services, testing::NodeTest, value};
+
+    use super::*;
+
+    fn node(content: &[u8]) -> (tempfile::NamedTempFile, NodeTest) {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), content).unwrap();
+        let config = value!({"file_path": (file.path().to_str().unwrap())});
+        (file, NodeTest::new::<TextReader>(config, &Services::default()).unwrap())
+    }
+
+    #[tokio::test]
+    async fn whole_text_is_the_only_output() {
+        let (_file, node) = node("a\r\nö\n".as_bytes());
+        let result = node.run(value!({})).await.unwrap();
+        assert_eq!(Value::from(result), value!({"text": "a\r\nö\n"}));
+    }
+
+    #[tokio::test]
+    async fn stream_emits_lines() {
+        let (_file, node) = node(b"a\r\n\ncaf\xe9");
+        let result = node.stream(value!({"encoding": "latin-1"}), vec![]).await.unwrap();
+        assert_eq!(result.items[LINES_PORT], [value!("a"), value!(""), value!("café")]);
+    }
+
+    #[tokio::test]
+    async fn utf_16_is_read_whole_and_by_line() {
+        let (_file, node) = node(b"\xff\xfe\xfc\0\n\0\x0a\x0b\n\0");
+        let text = Value::from(node.run(value!({})).await.unwrap());
+        assert_eq!(text, value!({"text": "ü\n\u{b0a}\n"}));
+        let result = node.stream(value!({}), vec![]).await.unwrap();
+        assert_eq!(result.items[LINES_PORT], [value!("ü"), value!("\u{b0a}")]);
+    }
+
+    #[tokio::test]
+    async fn invalid_utf_8_error_has_the_line_number() {
+        let (_file, node) = node(b"a\nb\n\xff\n");
+        for error in
+            [node.run(value!({})).await.unwrap_err(), node.stream(value!({}), vec![]).await.unwrap_err()]
+        {
+            assert_eq!(error.code(), "text.utf8");
+            assert!(error.place().unwrap().ends_with("line 3"), "{error}");
+        }
+    }
+}

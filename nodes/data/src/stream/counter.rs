@@ -1,0 +1,272 @@
+//! `Counter`: adds to each item the number of items so far that have its key.
+
+use async_trait::async_trait;
+use kailash_core::{
+    Error, ErrorKind, Kind, Map, Result, Retry, Text, Value,
+    node::{
+        Body, BuildContext, Context, Emit, Input, Inputs, Item, NodeType, Outcome, Output, Outputs, Setup,
+        Spec, Stage, StageState,
+    },
+};
+use kailash_nodes_kit::field::{CANCEL_CHECK_ITEMS, Field, UnseenFields, at_item};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+/// Emits each item with the running count of its key. Behind a durable link, the counts survive crashes and moves.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Counter {
+    /// The field or dot path whose values are counted separately. Items that lack it share the key null. If omitted, all
+    /// items share one count.
+    #[serde(default)]
+    key: Option<String>,
+    /// The name of the field that receives the count. It replaces a field of that name.
+    #[serde(default = "default_field")]
+    field: Text,
+    /// The maximum number of different keys. An item with a further key fails.
+    #[serde(default = "default_max_keys")]
+    max_keys: usize,
+}
+
+fn default_field() -> Text {
+    "count".into()
+}
+
+fn default_max_keys() -> usize {
+    1_000_000
+}
+
+/// The field that holds an item which is not a map.
+const VALUE_FIELD: &str = "value";
+
+impl NodeType for Counter {
+    fn spec() -> Spec {
+        let counts = "Each item with its count, from 1. An item that is not a map becomes a map with the field `value`.";
+        Spec::new("Counter", "stream", "Adds to each item the running count of its key.")
+            .inputs([Input::required("data", Kind::List, "The items.").streaming()])
+            .outputs([Output::new("counts", Kind::List, counts).streaming()])
+    }
+
+    fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
+        if self.field.is_empty() || self.field.as_str() == VALUE_FIELD {
+            let message =
+                format!("`field` cannot be empty or `{VALUE_FIELD}`, which holds items that are not maps");
+            return Err(Error::invalid("counter.field", message).at("field").with_hint("field: count"));
+        }
+        if self.key.as_deref() == Some("") {
+            let error = Error::invalid("counter.field", "`key` cannot be empty").at("key");
+            return Err(error.with_hint("remove `key` to count all items together"));
+        }
+        if self.max_keys == 0 {
+            return Err(Error::invalid("config.limit", "`max_keys` must be at least 1").at("max_keys"));
+        }
+        Ok(())
+    }
+
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
+    fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
+        let for_lists = self.clone();
+        let for_streams = self.clone();
+        let count_list = move |mut inputs: Inputs, cx: &Context| {
+            let mut counter = CounterStage::new(&for_lists);
+            let values = inputs.list(0)?;
+            if let Some(key) = &counter.key {
+                key.check_present(&values, cx)?;
+            }
+            let mut counted = Vec::with_capacity(values.len());
+            for (index, value) in values.into_iter().enumerate() {
+                if index % CANCEL_CHECK_ITEMS == 0 {
+                    cx.check()?;
+                }
+                let count = counter.increment(&value).map_err(|error| at_item(error, index))?;
+                counted.push(counter.with_count(value, count));
+            }
+            Ok(Outcome::Done(Outputs::one(counted)))
+        };
+        let stage = move |_: Inputs, _: &Context| -> Result<Box<dyn Stage>> {
+            Ok(Box::new(CounterStage::new(&for_streams)))
+        };
+        Ok(Body::compute(count_list).with_stage(stage))
+    }
+}
+
+struct CounterStage {
+    key: Option<Field>,
+    field: Text,
+    max_keys: usize,
+    unseen: UnseenFields,
+    /// The count of each key, under the key's JSON. Nothing is derived from it, so resuming takes no work.
+    counts: StageState,
+}
+
+impl CounterStage {
+    fn new(config: &Counter) -> Self {
+        let key = config.key.as_deref().map(Field::new);
+        let unseen = UnseenFields::new(key.iter().cloned());
+        Self {
+            key,
+            field: config.field.clone(),
+            max_keys: config.max_keys,
+            unseen,
+            counts: StageState::default(),
+        }
+    }
+
+    /// Counts `item`, and returns the new count of its key.
+    fn increment(&mut self, item: &Value) -> Result<u64> {
+        let key = self.key.as_ref().and_then(|key| key.get(item)).unwrap_or_default();
+        // 1 and 1.0 are equal values.
+        let key = key.as_i64().map_or(key, Value::Int).to_json()?;
+        let previous = self.counts.get(&key).and_then(Value::as_u64);
+        if previous.is_none() && self.counts.len() >= self.max_keys {
+            let message = format!("there are more than {} keys", self.max_keys);
+            let error = Error::new(ErrorKind::Limit, "counter.keys", message).with_retry(Retry::Never);
+            return Err(error.with_hint("count by a field with fewer values, or raise `max_keys`"));
+        }
+        let count = previous.unwrap_or(0).saturating_add(1);
+        self.counts.set(key, count);
+        Ok(count)
+    }
+
+    fn with_count(&self, item: Value, count: u64) -> Value {
+        let mut fields =
+            item.into_map().unwrap_or_else(|other| Map::from_iter([(VALUE_FIELD.into(), other)]));
+        fields.insert(self.field.clone(), count);
+        fields.into()
+    }
+}
+
+#[async_trait]
+impl Stage for CounterStage {
+    async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
+        self.unseen.observe(&items, cx);
+        let mut counted = Vec::with_capacity(items.len());
+        for item in items {
+            match self.increment(&item.value) {
+                Ok(count) => counted.push(Item { value: self.with_count(item.value, count), ..item }),
+                Err(error) => out.leave_out(item, error).await?,
+            }
+        }
+        if counted.is_empty() { Ok(()) } else { out.emit(0, counted).await }
+    }
+
+    fn state(&mut self) -> Option<&mut StageState> {
+        Some(&mut self.counts)
+    }
+
+    async fn finish(&mut self, cx: &Context, _: &mut dyn Emit) -> Result<Outputs> {
+        self.unseen.report(cx);
+        Ok(Outputs::default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::{Services, from_value, testing::NodeTest, value};
+
+    use super::*;
+
+    fn node(config: Value) -> Result<NodeTest> {
+        NodeTest::new::<Counter>(config, &Services::default())
+    }
+
+    fn stage(config: &Value) -> CounterStage {
+        CounterStage::new(&from_value(config).unwrap())
+    }
+
+    #[derive(Default)]
+    struct RecordingSink {
+        items: Vec<Item>,
+        errors: Vec<Error>,
+    }
+
+    #[async_trait]
+    impl Emit for RecordingSink {
+        async fn emit(&mut self, _: usize, items: Vec<Item>) -> Result<()> {
+            self.items.extend(items);
+            Ok(())
+        }
+
+        async fn leave_out(&mut self, _: Item, error: Error) -> Result<()> {
+            self.errors.push(error);
+            Ok(())
+        }
+    }
+
+    impl RecordingSink {
+        fn counts(&self) -> Vec<u64> {
+            self.items.iter().map(|item| item.value.get("count").and_then(Value::as_u64).unwrap()).collect()
+        }
+    }
+
+    fn keyed(keys: &[&str]) -> Vec<Item> {
+        Item::all(keys.iter().map(|&key| value!({"k": key})))
+    }
+
+    #[tokio::test]
+    async fn counter_counts_each_key_alike_in_lists_and_streams() {
+        let node = node(value!({"key": "at.id", "field": "n"})).unwrap();
+        let data = value!([{"at": {"id": 1}}, {"at": {"id": "1"}}, {"at": {"id": 1.0}}, {"n": 9}, 7]);
+        let expected = value!([
+            {"at": {"id": 1}, "n": 1},
+            {"at": {"id": "1"}, "n": 1},
+            {"at": {"id": 1.0}, "n": 2},
+            {"n": 1},
+            {"value": 7, "n": 2}
+        ]);
+        let batches = data.as_list().unwrap().chunks(2).map(<[Value]>::to_vec).collect();
+        let streamed = node.stream(value!({}), batches).await.unwrap();
+        assert_eq!(streamed.items[0], expected.as_list().unwrap());
+        assert_eq!(node.run(value!({"data": data})).await.unwrap().get("counts"), Some(&expected));
+    }
+
+    #[tokio::test]
+    async fn counter_without_a_key_numbers_all_items_and_keeps_their_metadata() {
+        let cx = kailash_nodes_kit::testing::context(1);
+        let mut sink = RecordingSink::default();
+        let item = Item::from("a").with_meta("topic", "t");
+        stage(&value!({})).process(0, vec![item.clone(), Item::from("b")], &cx, &mut sink).await.unwrap();
+        assert_eq!(sink.counts(), [1, 2]);
+        assert_eq!(sink.items[0], item.with_value(value!({"value": "a", "count": 1})));
+    }
+
+    #[tokio::test]
+    async fn counter_continues_from_its_saved_state_and_saves_only_changed_keys() {
+        let cx = kailash_nodes_kit::testing::context(1);
+        let mut sink = RecordingSink::default();
+        let mut first = stage(&value!({"key": "k"}));
+        let mut second = stage(&value!({"key": "k"}));
+        first.process(0, keyed(&["a", "b", "a"]), &cx, &mut sink).await.unwrap();
+        let saved = first.state().unwrap().take_changes();
+        *second.state().unwrap() = saved.into_iter().map(|(key, count)| (key, count.unwrap())).collect();
+        second.resume(&cx).await.unwrap();
+        second.process(0, keyed(&["a"]), &cx, &mut sink).await.unwrap();
+        assert_eq!(sink.counts(), [1, 1, 2, 3]);
+        assert_eq!(second.state().unwrap().take_changes(), [(Text::from("\"a\""), Some(Value::Int(3)))]);
+    }
+
+    #[tokio::test]
+    async fn counter_at_its_limit_rejects_new_keys_and_counts_the_others() {
+        let cx = kailash_nodes_kit::testing::context(1);
+        let mut sink = RecordingSink::default();
+        let mut counter = stage(&value!({"key": "k", "max_keys": 2}));
+        counter.process(0, keyed(&["a", "b", "c", "a"]), &cx, &mut sink).await.unwrap();
+        assert_eq!(sink.counts(), [1, 1, 2]);
+        assert_eq!(sink.errors.iter().map(Error::code).collect::<Vec<_>>(), ["counter.keys"]);
+    }
+
+    #[test]
+    fn counter_rejects_an_invalid_config() {
+        for (config, key) in [
+            (value!({"field": ""}), "`field`"),
+            (value!({"field": "value"}), "`field`"),
+            (value!({"key": ""}), "`key`"),
+            (value!({"max_keys": 0}), "`max_keys`"),
+        ] {
+            assert!(node(config).err().unwrap().message().contains(key), "{key}");
+        }
+    }
+}

@@ -1,0 +1,337 @@
+//! `EdgeCoordination`: leader election, proposals and a total order of events across a cluster.
+
+use std::time::Duration;
+
+use kailash_core::{
+    Error, ErrorKind, Kind, Result, Text, Value,
+    exec::Timestamp,
+    import::SdkNode,
+    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
+};
+use kailash_edge::coordination::{
+    AppliedCommand, Consistency, Coordination, Coordinator,
+    state::{Command, CommandResponse, Encoded, GROUP, Hlc},
+};
+use kailash_nodes_kit::{operation, output_form::OutputForm};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::{
+    events::{EventBatch, hlc_to_value},
+    sdk_outputs,
+};
+use crate::edge::unread_failure;
+
+/// Coordinates the hosts of a cluster: elects the leader of a group, commits proposals and orders events.
+///
+/// The node uses the cluster of the host that runs it. A host without a configured cluster forms a single-member
+/// cluster. An operation succeeds only after a majority of the members has confirmed it.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct EdgeCoordination {
+    /// Output format: `own`, or `sdk` to match the Kailash SDK for Python.
+    outputs: OutputForm,
+}
+
+const OPERATION: usize = 0;
+const GROUP_NAME: usize = 1;
+const NODE_ID: usize = 2;
+const PROPOSAL: usize = 4;
+const EVENTS: usize = 5;
+
+/// How long a leader must have held office before the SDK reports it as stable.
+const SDK_STABLE_AFTER: Duration = Duration::from_secs(5);
+/// The supported operations, separated by spaces.
+const OPERATIONS: &str = "elect_leader get_leader propose global_order";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CoordinationOperation {
+    ElectLeader,
+    GetLeader,
+    Propose,
+    GlobalOrder,
+}
+
+impl CoordinationOperation {
+    fn parse(name: &str) -> Result<Self> {
+        Ok(match name {
+            "elect_leader" => Self::ElectLeader,
+            "get_leader" => Self::GetLeader,
+            "propose" => Self::Propose,
+            "global_order" => Self::GlobalOrder,
+            other => return Err(operation::unknown_operation("coordination.operation", other, OPERATIONS)),
+        })
+    }
+}
+
+impl NodeType for EdgeCoordination {
+    fn spec() -> Spec {
+        Spec::new("EdgeCoordination", "edge", "Elects leaders, commits proposals and orders events across the cluster.")
+            .inputs([
+                Input::required("operation", Kind::Text, "One of elect_leader, get_leader, propose and global_order."),
+                Input::with_default(
+                    "coordination_group",
+                    Kind::Text,
+                    "default",
+                    "The group. Each group has its own leader, proposals and event order.",
+                ),
+                Input::optional(
+                    "node_id",
+                    Kind::Text,
+                    "The id of the candidate or proposer. Defaults to the host's id.",
+                ),
+                Input::optional(
+                    "peers",
+                    Kind::List,
+                    "Accepted for compatibility and ignored: the participants are the host's cluster.",
+                ),
+                Input::optional("proposal", Kind::Any, "The proposed value; for propose."),
+                Input::optional(
+                    "events",
+                    Kind::List,
+                    "The events to order; for global_order. A map may have `id`, which deduplicates repeated events, \
+                     and `depends_on`, the ids of the events that must precede it.",
+                ),
+            ])
+            .open_inputs()
+            .outputs([
+                Output::new("success", Kind::Bool, "Whether a majority of the members confirmed the operation."),
+                Output::new("leader", Kind::Text, "The leader of the group, or null if there is none."),
+                Output::new("term", Kind::Int, "The number of leaders that the group has had; 0 before the first election."),
+                Output::new("stable", Kind::Bool, "Whether the group has a leader; for get_leader."),
+                Output::new("accepted", Kind::Bool, "Whether the proposal was accepted; for propose."),
+                Output::new("log_index", Kind::Int, "The index of the proposal in the cluster's log; for propose."),
+                Output::new("error", Kind::Text, "The reason for a failure."),
+                Output::new(
+                    "ordered_events",
+                    Kind::List,
+                    "The events in order: maps of id, position in the group, duplicate (whether it was ordered before) and \
+                     event; for global_order.",
+                ),
+                Output::new(
+                    "logical_clock",
+                    Kind::Map,
+                    "The hybrid logical time, ordered across the cluster: millis and logical; for global_order.",
+                ),
+                Output::new(
+                    "causal_dependencies",
+                    Kind::Map,
+                    "The ids of each event's dependencies, by event id; for global_order.",
+                ),
+                Output::new("timestamp", Kind::Text, "The time of the operation (RFC 3339)."),
+            ])
+            .effect(Effect::Idempotent)
+            .requires::<Coordination>("coordination")
+            .host_local()
+    }
+
+    fn sdk(_: &str) -> SdkNode {
+        SdkNode::new().set("outputs", "sdk")
+    }
+
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        operation::validate_configured(setup, CoordinationOperation::parse)
+    }
+
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let coordination = cx.services.get::<Coordination>().cloned();
+        let coordination = coordination
+            .ok_or_else(|| Error::missing("coordination.absent", "no coordination service is available"))?;
+        let ports = Self::spec().ports;
+        let form = self.outputs;
+        Ok(Body::future(move |inputs, cx| {
+            let coordination = coordination.clone();
+            let ports = ports.clone();
+            async move { unread_failure::outcome(&ports, run(&coordination, form, inputs, &cx).await?, &cx) }
+        }))
+    }
+}
+
+/// The named outputs, in the order of the spec.
+#[derive(Default)]
+struct CoordinationOutputs {
+    success: bool,
+    leader: Option<Value>,
+    term: Option<u64>,
+    stable: Option<bool>,
+    accepted: Option<bool>,
+    log_index: Option<u64>,
+    error: Option<String>,
+    ordered_events: Option<Value>,
+    logical_clock: Option<Value>,
+    causal_dependencies: Option<Value>,
+    timestamp: Option<Hlc>,
+}
+
+impl CoordinationOutputs {
+    /// Converts to the SDK's form: events carry their hybrid timestamps, and the clock is a number.
+    fn into_sdk_form(mut self, host: &str) -> Self {
+        if let (Some(ordered), Some(at)) = (&self.ordered_events, self.timestamp) {
+            self.ordered_events = Some(sdk_outputs::ordered_events(ordered, at, host));
+            self.logical_clock = Some(at.millis.into());
+        }
+        self
+    }
+
+    fn into_outputs(self, now: Timestamp) -> Outputs {
+        let at = self
+            .timestamp
+            .map_or(now, |at| Timestamp::from_unix_millis(i64::try_from(at.millis).unwrap_or(i64::MAX)));
+        let outputs = [
+            Some(self.success.into()),
+            self.leader,
+            self.term.map(Into::into),
+            self.stable.map(Into::into),
+            self.accepted.map(Into::into),
+            self.log_index.map(Into::into),
+            self.error.map(Into::into),
+            self.ordered_events,
+            self.logical_clock,
+            self.causal_dependencies,
+            Some(at.to_string().into()),
+        ];
+        outputs.into_iter().collect()
+    }
+}
+
+async fn run(
+    coordination: &Coordination,
+    form: OutputForm,
+    mut inputs: Inputs,
+    cx: &Context,
+) -> Result<Outputs> {
+    let operation = CoordinationOperation::parse(&inputs.text(OPERATION)?)?;
+    let group = inputs.text(GROUP_NAME)?;
+    if group.is_empty() {
+        return Err(
+            Error::invalid("coordination.group", "the group name must not be empty").at("coordination_group")
+        );
+    }
+    let coordinator = &coordination.coordinator().await?.on_behalf_of(cx);
+    let result = match operation {
+        CoordinationOperation::ElectLeader => {
+            elect_leader(coordinator, &group, operation::optional_text(&mut inputs, NODE_ID)).await
+        }
+        CoordinationOperation::GetLeader => get_leader(coordinator, &group, form, cx.clock().now()).await,
+        CoordinationOperation::Propose => {
+            let proposal = inputs
+                .take(PROPOSAL)
+                .ok_or_else(|| operation::missing_input("coordination.input", "propose", "proposal"))?;
+            let proposer =
+                operation::optional_text(&mut inputs, NODE_ID).unwrap_or_else(|| coordinator.host());
+            propose(coordinator, group, proposer, &proposal, cx).await
+        }
+        CoordinationOperation::GlobalOrder => {
+            let events = inputs
+                .take(EVENTS)
+                .ok_or_else(|| operation::missing_input("coordination.input", "global_order", "events"))?;
+            let events = EventBatch::parse(events.as_list().unwrap_or_default(), &cx.idempotency_key())?;
+            let ordered = global_order(coordinator, group, &events).await;
+            if form.is_sdk() {
+                ordered.map(|outputs| outputs.into_sdk_form(&coordinator.host()))
+            } else {
+                ordered
+            }
+        }
+    };
+    let outputs = match result {
+        Ok(outputs) => outputs,
+        // A temporary lack of consensus is reported in the outputs. All other errors fail the node.
+        Err(error) if matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Timeout) => {
+            let accepted = (operation == CoordinationOperation::Propose).then_some(false);
+            let stable = (operation == CoordinationOperation::GetLeader).then_some(false);
+            CoordinationOutputs {
+                accepted,
+                stable,
+                error: Some(error.to_string()),
+                ..CoordinationOutputs::default()
+            }
+        }
+        Err(error) => return Err(error),
+    };
+    Ok(outputs.into_outputs(cx.clock().now()))
+}
+
+async fn elect_leader(
+    coordinator: &Coordinator,
+    group: &str,
+    candidate: Option<Text>,
+) -> Result<CoordinationOutputs> {
+    let candidate = candidate.unwrap_or_else(|| coordinator.host());
+    let lease = coordinator.campaign(group, &candidate).await?;
+    Ok(CoordinationOutputs {
+        success: true,
+        leader: Some(lease.holder.into()),
+        term: Some(lease.epoch),
+        ..CoordinationOutputs::default()
+    })
+}
+
+async fn get_leader(
+    coordinator: &Coordinator,
+    group: &str,
+    form: OutputForm,
+    now: Timestamp,
+) -> Result<CoordinationOutputs> {
+    let lease = coordinator.holder(&format!("{GROUP}{group}"), Consistency::Linearizable).await?.value;
+    let since = lease
+        .as_ref()
+        .map(|lease| Timestamp::from_unix_millis(i64::try_from(lease.since.millis).unwrap_or(i64::MAX)));
+    let stable = since.is_some_and(|since| !form.is_sdk() || now.saturating_since(since) > SDK_STABLE_AFTER);
+    let term = lease.as_ref().map_or(0, |lease| lease.epoch);
+    let leader = Some(lease.map_or(Value::Null, |lease| lease.holder.into()));
+    Ok(CoordinationOutputs {
+        success: true,
+        leader,
+        term: Some(term),
+        stable: Some(stable),
+        ..CoordinationOutputs::default()
+    })
+}
+
+async fn propose(
+    coordinator: &Coordinator,
+    group: Text,
+    proposer: Text,
+    proposal: &Value,
+    cx: &Context,
+) -> Result<CoordinationOutputs> {
+    let id = Some(cx.idempotency_key().into());
+    let command = Command::Propose { group, id, proposer, proposal: Encoded::of(proposal)? };
+    let AppliedCommand { answer, term, .. } = coordinator.propose(command).await?;
+    let CommandResponse::Accepted { index, at, .. } = answer else {
+        return Err(Error::internal("unexpected response to a proposal"));
+    };
+    let log_index = Some(index);
+    let term = Some(term);
+    Ok(CoordinationOutputs {
+        success: true,
+        accepted: Some(true),
+        log_index,
+        term,
+        timestamp: Some(at),
+        ..CoordinationOutputs::default()
+    })
+}
+
+async fn global_order(
+    coordinator: &Coordinator,
+    group: Text,
+    events: &EventBatch,
+) -> Result<CoordinationOutputs> {
+    let command = Command::Order { group, events: events.to_new_events()? };
+    let CommandResponse::Ordered { events: ordered, at } = coordinator.propose(command).await?.answer else {
+        return Err(Error::internal("unexpected response to an ordering command"));
+    };
+    Ok(CoordinationOutputs {
+        success: true,
+        ordered_events: Some(events.to_ordered_value(&ordered)),
+        logical_clock: Some(hlc_to_value(at)),
+        causal_dependencies: Some(events.dependencies()),
+        timestamp: Some(at),
+        ..CoordinationOutputs::default()
+    })
+}
+
+#[cfg(test)]
+mod tests;

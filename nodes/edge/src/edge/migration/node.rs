@@ -1,0 +1,200 @@
+//! `EdgeMigration`: spec and config of the node that moves workloads between hosts.
+
+use kailash_core::{
+    Kind, Map, Result, Value,
+    import::SdkNode,
+    node::{Body, BuildContext, Effect, Input, NodeType, Output, Setup, Spec},
+};
+use kailash_edge::orchestration::{Orchestration, TransferOptions};
+use kailash_nodes_kit::output_form::OutputForm;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::operations::{self, OPERATIONS};
+
+/// Moves nodes of placed flows, runs, data sets and models from one host of a cluster to another.
+///
+/// The cluster stores each migration, so any workflow on any of its hosts can continue it by its id. A migration also
+/// continues if the run that waits for it is cancelled.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct EdgeMigration {
+    /// Output format: `own`, or `sdk` to match the Kailash SDK for Python.
+    outputs: OutputForm,
+}
+
+impl NodeType for EdgeMigration {
+    fn spec() -> Spec {
+        Spec::new("EdgeMigration", "edge", "Moves running workloads between the hosts of a cluster.")
+            .inputs(inputs())
+            .open_inputs()
+            .outputs(outputs())
+            .effect(Effect::Effectful)
+            .requires::<Orchestration>("orchestration")
+            .host_local()
+    }
+
+    fn sdk(_: &str) -> SdkNode {
+        SdkNode::new().set("outputs", "sdk")
+    }
+
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        OPERATIONS.validate_config(setup)?;
+        // Each plan gets a new id. Repeating any other operation changes nothing.
+        let operation = setup.config.get("operation").and_then(Value::as_str);
+        if operation.is_some_and(|name| name != "plan_migration") {
+            setup.effect = Effect::Idempotent;
+        }
+        Ok(())
+    }
+
+    fn always_emits(&self, output: &str) -> bool {
+        output == "status"
+    }
+
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        OPERATIONS.body(Self::spec().ports, self.outputs, cx, operations::run)
+    }
+}
+
+fn inputs() -> impl IntoIterator<Item = Input> {
+    let transfer = TransferOptions::default();
+    [
+        Input::required(
+            "operation",
+            Kind::Text,
+            "One of plan_migration, execute_migration, get_progress, pause_migration, resume_migration, \
+             rollback_migration, get_active_migrations, get_history, get_metrics, start_migrator and stop_migrator.",
+        ),
+        Input::optional(
+            "source_edge",
+            Kind::Text,
+            "The host that has the workloads; for plan_migration. By default, the plan finds it.",
+        ),
+        Input::optional(
+            "target_edge",
+            Kind::Text,
+            "The host that gets the workloads; for plan_migration. By default, the placer chooses it.",
+        ),
+        Input::optional(
+            "workloads",
+            Kind::List,
+            "The names of 1 to 256 workloads: FLOW, FLOW/NODE, run:ID, data:NAME or model:NAME; for plan_migration.",
+        ),
+        Input::with_default(
+            "strategy",
+            Kind::Text,
+            "live",
+            "One of live, staged, bulk, incremental and emergency; for plan_migration.",
+        ),
+        Input::with_default(
+            "constraints",
+            Kind::Map,
+            Map::new(),
+            "Placement rules for the target, and `max_duration_s`; for plan_migration. Other keys are only stored.",
+        ),
+        Input::with_default(
+            "priority",
+            Kind::Int,
+            5,
+            "From 1 to 10; for plan_migration. Of the migrations that wait for each other, the highest goes first.",
+        ),
+        Input::optional(
+            "migration_id",
+            Kind::Text,
+            "The id from the plan; for get_progress, and to execute, pause, resume or roll back.",
+        ),
+        Input::optional(
+            "checkpoint_id",
+            Kind::Text,
+            "The checkpoint that rollback_migration returns to. By default, it undoes the whole migration.",
+        ),
+        Input::with_default(
+            "checkpoint_interval",
+            Kind::Int,
+            transfer.checkpoint_interval,
+            "The interval at which a long transfer stores a checkpoint, in seconds; for plan_migration.",
+        ),
+        Input::with_default(
+            "sync_batch_size",
+            Kind::Int,
+            transfer.sync_batch_size,
+            "The backlog in records at which an incremental migration cuts over; for plan_migration.",
+        ),
+        Input::optional(
+            "bandwidth_limit_mbps",
+            Kind::Number,
+            "The bandwidth limit in megabits per second, at least 0.01; for plan_migration.",
+        ),
+        Input::with_default(
+            "enable_compression",
+            Kind::Bool,
+            transfer.enable_compression,
+            "Whether the transfer is compressed; for plan_migration.",
+        ),
+        Input::with_default(
+            "wait",
+            Kind::Bool,
+            true,
+            "Whether execute_migration and rollback_migration wait for the end.",
+        ),
+    ]
+}
+
+fn outputs() -> impl IntoIterator<Item = Output> {
+    [
+        Output::new(
+            "status",
+            Kind::Text,
+            "`success`, or `error` if the operation was refused or has not succeeded.",
+        ),
+        Output::new(
+            "migration_id",
+            Kind::Text,
+            "The id of the migration; for each operation on a single one.",
+        ),
+        Output::new(
+            "plan",
+            Kind::Map,
+            "The plan: migration_id, source_edge, target_edge, strategy, workloads, data_size_estimate (bytes), \
+             priority, constraints, created_at and the transfer options; for plan_migration.",
+        ),
+        Output::new(
+            "estimated_duration",
+            Kind::Number,
+            "The estimated duration in seconds; for plan_migration.",
+        ),
+        Output::new(
+            "result",
+            Kind::Map,
+            "The result of executing, pausing, resuming or rolling back: status, migration_id, phase, duration, \
+             data_transferred, workloads_migrated, moved (workload, pause_ms, content_hash) and checkpoints.",
+        ),
+        Output::new(
+            "progress",
+            Kind::Map,
+            "The state, phase, progress_percent, data_transferred, workloads_migrated, start_time, \
+             estimated_completion, errors, metrics, waits_for, moved and checkpoints; for get_progress.",
+        ),
+        Output::new(
+            "migrations",
+            Kind::List,
+            "The migrations that have not ended, or for get_history the stored ones that have, oldest first. Each has \
+             the keys of a plan, its state and its results.",
+        ),
+        Output::new("count", Kind::Int, "The number of migrations."),
+        Output::new(
+            "metrics",
+            Kind::Map,
+            "Counts, bytes, durations and pauses of the stored migrations; for get_metrics.",
+        ),
+        Output::new(
+            "migrator_active",
+            Kind::Bool,
+            "Whether migrations may proceed; for start_migrator and stop_migrator.",
+        ),
+        Output::new("error", Kind::Text, "The reason for a failure."),
+        Output::new("code", Kind::Text, "The error code of a failure."),
+        Output::new("hint", Kind::Text, "The way out of a failure, if one is known."),
+    ]
+}

@@ -1,0 +1,132 @@
+//! `EdgeStateMachine`: replicated state with one owning host per id.
+
+use kailash_core::{
+    Kind, Result, Value,
+    node::{Body, BuildContext, Effect, Input, NodeType, Output, Setup, Spec},
+};
+use kailash_edge::coordination::Coordination;
+use kailash_nodes_kit::operation;
+use kailash_nodes_python::python::PythonPool;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::{super::update::UpdateFunction, operations::StateOperations};
+use crate::edge::unread_failure;
+
+/// Stores state in the host's cluster: versioned key-value entries, locks and a lifecycle under one id.
+///
+/// One host owns an id and executes its operations. Other hosts forward operations to the owner, and the result names
+/// the host that served them. An operation succeeds only after a majority of the members has the state on disk.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct EdgeStateMachine {
+    /// Accepted for compatibility and ignored: state is always persisted.
+    enable_persistence: bool,
+    /// Accepted for compatibility and ignored: state is always replicated to a majority of the members.
+    enable_replication: bool,
+}
+
+impl Default for EdgeStateMachine {
+    fn default() -> Self {
+        Self { enable_persistence: true, enable_replication: true }
+    }
+}
+
+impl NodeType for EdgeStateMachine {
+    fn spec() -> Spec {
+        let output = |name: &'static str, kind, doc: &'static str| Output::new(name, kind, doc);
+        Spec::new("EdgeStateMachine", "edge", "Stores values, locks and a lifecycle under an id, replicated across the cluster.")
+            .inputs([
+                Input::required("state_id", Kind::Text, "The id of the state."),
+                Input::with_default(
+                    "operation",
+                    Kind::Text,
+                    "get",
+                    "One of get, set, update, delete, increment, append, lock, unlock and transition.",
+                ),
+                Input::optional("key", Kind::Text, "The key of the value. Without a key, get returns the whole state."),
+                Input::optional("value", Kind::Any, "The value; for set and append."),
+                Input::optional(
+                    "update_fn",
+                    Kind::Text,
+                    "The function that update applies: an expression of `value`, or Python (`lambda x: ...` or a `def` with \
+                     one parameter), which runs confined.",
+                ),
+                Input::with_default("increment", Kind::Any, 1, "The number to add; for increment."),
+                Input::optional("lock_name", Kind::Text, "The name of the lock; for lock and unlock."),
+                Input::with_default("timeout_ms", Kind::Int, 30_000, "Maximum time that lock waits, in milliseconds."),
+                Input::with_default(
+                    "lease_duration_ms",
+                    Kind::Int,
+                    30_000,
+                    "Time after which a lock expires unless it is released, in milliseconds.",
+                ),
+                Input::optional("signal", Kind::Text, "The lifecycle signal, for transition: warm, ready, drain, drained or fail."),
+            ])
+            .open_inputs()
+            .outputs([
+                output("success", Kind::Bool, "Whether the operation succeeded."),
+                output("key", Kind::Text, "The key."),
+                output("value", Kind::Any, "The value, null if there is none; for get and set."),
+                output("exists", Kind::Bool, "Whether the key has a value; for get."),
+                output("metadata", Kind::Map, "Version of the entry and log indices of its first and last change; for get."),
+                output("state", Kind::Any, "All values by key, for get without a key; the lifecycle state, for transition."),
+                output("old_value", Kind::Any, "The previous value; for set, update and increment."),
+                output("new_value", Kind::Any, "The new value; for set, update and increment."),
+                output("version", Kind::Int, "The number of changes to the value; for operations that change it."),
+                output("deleted", Kind::Bool, "Whether the key had a value; for delete."),
+                output("list_size", Kind::Int, "The new length of the list; for append."),
+                output("appended_value", Kind::Any, "The appended value; for append."),
+                output("lock_name", Kind::Text, "The name of the lock; for lock and unlock."),
+                output("timeout_ms", Kind::Int, "The maximum wait, in milliseconds; for lock."),
+                output("holder", Kind::Text, "The run that holds the lock; for lock."),
+                output("token", Kind::Int, "The fencing token of the lock, larger than all earlier ones; for lock."),
+                output("released", Kind::Bool, "Whether the run held the lock; for unlock."),
+                output("served_by", Kind::Text, "The host that owns the state and executed the operation."),
+                output("redirect", Kind::Bool, "True if the owner cannot be reached."),
+                output("primary_edge", Kind::Text, "The host that owns the state, if it cannot be reached."),
+                output("message", Kind::Text, "The reason for a failure."),
+            ])
+            .effect(Effect::Effectful)
+            .requires::<Coordination>("coordination")
+            .host_local()
+    }
+
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        let text = |name: &str| setup.config.get(name).and_then(Value::as_str);
+        operation::validate_configured(setup, validate_operation)?;
+        // Operations that only read or overwrite are safe to repeat.
+        if matches!(text("operation"), Some("get" | "set" | "delete")) {
+            setup.effect = Effect::Idempotent;
+        }
+        text("update_fn").map_or(Ok(()), |source| UpdateFunction::parse(source).map(drop))
+    }
+
+    fn code_inputs() -> &'static [&'static str] {
+        &["update_fn"]
+    }
+
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let coordination = cx.services.require::<Coordination>("coordination")?.clone();
+        let pool = cx.services.get::<PythonPool>().cloned();
+        let ports = Self::spec().ports;
+        Ok(Body::future(move |inputs, cx| {
+            let coordination = coordination.clone();
+            let pool = pool.clone();
+            let ports = ports.clone();
+            async move {
+                let coordinator = &coordination.coordinator().await?.on_behalf_of(&cx);
+                let operations = StateOperations { coordinator, pool: pool.as_ref(), cx: &cx };
+                unread_failure::outcome(&ports, operations.run(&ports, inputs).await?, &cx)
+            }
+        }))
+    }
+}
+
+/// The supported operations, separated by spaces.
+const OPERATIONS: &str = "get set update delete increment append lock unlock transition";
+
+/// Rejects an unknown operation.
+pub(super) fn validate_operation(name: &str) -> Result<()> {
+    operation::validate("state.operation", name, OPERATIONS)
+}

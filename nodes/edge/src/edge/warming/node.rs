@@ -1,0 +1,128 @@
+//! `EdgeWarming`: spec and config of the node that predicts uses and triggers warming.
+
+use kailash_core::{
+    Kind, Map,
+    import::SdkNode,
+    node::{Effect, Input, NodeType, Output, Spec},
+};
+use kailash_edge::warming::Warming;
+use kailash_nodes_kit::output_form::OutputForm;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::operations::{self, OPERATIONS};
+use crate::edge::operation_set::configure_and_build;
+
+/// Records uses of edges, predicts upcoming uses, and makes the host warm their targets.
+///
+/// All nodes of a host share its usage history, so one workflow predicts from what another has recorded. The host
+/// itself records runs of registered workflows, under the workflow's name.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct EdgeWarming {
+    /// Output format: `own`, or `sdk` to match the Kailash SDK for Python.
+    outputs: OutputForm,
+}
+
+impl NodeType for EdgeWarming {
+    fn spec() -> Spec {
+        let output = |name: &'static str, kind, doc: &'static str| Output::new(name, kind, doc);
+        let number = |name, default: f64, doc| Input::with_default(name, Kind::Number, default, doc);
+        Spec::new("EdgeWarming", "edge", "Predicts which edges will be used soon, and warms them.")
+            .inputs([
+                Input::required(
+                    "operation",
+                    Kind::Text,
+                    "One of record_usage, predict, warm_nodes, evaluate, get_metrics, start_auto and stop_auto.",
+                ),
+                Input::optional(
+                    "edge_node",
+                    Kind::Text,
+                    "The edge; to be warmed, it must be the name of a workflow on the host. For record_usage and evaluate.",
+                ),
+                Input::optional("user_id", Kind::Text, "The user; for record_usage, and as a filter for predict."),
+                Input::optional(
+                    "location",
+                    Kind::List,
+                    "The origin of the use: latitude and longitude in degrees; for record_usage, and for predict to find nearby uses.",
+                ),
+                Input::with_default("workload_type", Kind::Text, "general", "The type of workload; for record_usage and predict."),
+                number("response_time", 0.0, "The duration of the use, in seconds; 0 if it was not measured."),
+                Input::with_default(
+                    "resource_usage",
+                    Kind::Map,
+                    Map::new(),
+                    "The amounts consumed, by resource name; for record_usage.",
+                ),
+                Input::with_default(
+                    "strategy",
+                    Kind::Text,
+                    "hybrid",
+                    "The strategy of predict: time_series, geographic, user_behavior, workload, or hybrid (all, weighted by accuracy).",
+                ),
+                Input::optional("max_nodes", Kind::Int, "Maximum number of predictions. Defaults to max_prewarmed_nodes."),
+                Input::with_default(
+                    "auto_execute",
+                    Kind::Bool,
+                    false,
+                    "Whether predict also warms its predictions. Without `nodes_to_warm`, warm_nodes then does the same.",
+                ),
+                Input::optional("nodes_to_warm", Kind::List, "The names of the targets to warm; for warm_nodes."),
+                Input::optional("was_used", Kind::Bool, "Whether the edge was used as predicted; for evaluate."),
+                number("history_window", 604_800.0, "The length of the usage history to consider, in seconds; for predict and start_auto."),
+                number("prediction_horizon", 300.0, "The prediction horizon, in seconds, at most a day; for predict and start_auto."),
+                number(
+                    "confidence_threshold",
+                    0.7,
+                    "Minimum probability of a predicted use, from 0 to 1; for predict and start_auto.",
+                ),
+                Input::with_default(
+                    "max_prewarmed_nodes",
+                    Kind::Int,
+                    10,
+                    "Maximum number of targets warmed at a time; for predict and start_auto.",
+                ),
+            ])
+            .open_inputs()
+            .outputs([
+                output("status", Kind::Text, "`success`, or `error` if the operation failed entirely."),
+                output("pattern_recorded", Kind::Bool, "True; for record_usage."),
+                output("patterns_total", Kind::Int, "The number of uses that the host has recorded so far."),
+                output(
+                    "predictions",
+                    Kind::List,
+                    "The predicted uses, most likely first: edge_node, confidence (a probability), predicted_time, \
+                     resources_needed, strategy and reasoning.",
+                ),
+                output("prediction_count", Kind::Int, "The number of predictions."),
+                output("warmed_nodes", Kind::List, "The names of the warmed targets."),
+                output("warmed_count", Kind::Int, "The number of warmed targets."),
+                output(
+                    "warming",
+                    Kind::List,
+                    "The result for each name: edge_node, warmed, and either `what` and took_seconds, or error.",
+                ),
+                output("edge_node", Kind::Text, "The edge that was evaluated."),
+                output("was_used", Kind::Bool, "Whether the edge was used."),
+                output("evaluation_recorded", Kind::Bool, "Whether the evaluation was matched to a pending prediction; for evaluate."),
+                output("confidence", Kind::Number, "The confidence of that prediction."),
+                output(
+                    "metrics",
+                    Kind::Map,
+                    "Warming activity, the savings from it, and the accuracy of each strategy; for get_metrics.",
+                ),
+                output("auto_warming_active", Kind::Bool, "Whether automatic warming is running; for start_auto and stop_auto."),
+                output("error", Kind::Text, "The reason for a failure."),
+            ])
+            // A use that is recorded twice after a crash barely changes a usage pattern.
+            .effect(Effect::Idempotent)
+            .requires::<Warming>("warming")
+            .host_local()
+    }
+
+    fn sdk(_: &str) -> SdkNode {
+        SdkNode::new().set("outputs", "sdk").rewrite(crate::edge::sdk_config::warming)
+    }
+
+    configure_and_build!(OPERATIONS, operations::run);
+}

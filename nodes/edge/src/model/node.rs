@@ -1,0 +1,156 @@
+//! `EdgeModel`: the operations on a model, with its schema in the config.
+
+use kailash_core::{
+    Error, Kind, Map, Result, Value, from_value,
+    node::{Body, BuildContext, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
+};
+use kailash_edge::data::DataService;
+use kailash_nodes_kit::operation;
+use kailash_nodes_sql::Address;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::{DynamicModel, ModelQuery, ModelSchema, ModelService};
+
+/// The supported operations, separated by spaces.
+const OPERATIONS: &str = "create read update delete query count";
+
+/// The positions of the inputs.
+const OPERATION: usize = 0;
+const KEY: usize = 1;
+const RECORD: usize = 2;
+const FILTER: usize = 3;
+const ORDER_BY: usize = 4;
+const LIMIT: usize = 5;
+const OFFSET: usize = 6;
+
+/// Creates, reads, updates, deletes, queries and counts the records of a model.
+///
+/// With `edge_enabled`, a write succeeds on this host without a network and travels to the other replicas. Edits of
+/// different fields merge, and edits of the same field are kept as a conflict. Queries run on a SQL table that follows
+/// this host's replica. Without `edge_enabled`, the model is only that table.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct EdgeModelNode {
+    /// The schema. The first operation creates the model, or upgrades it to this version.
+    model: ModelSchema,
+    /// The database of the table, as for `SQLDatabase`. The default is the host's `models.database`, and
+    /// `sqlite::memory:` without a host.
+    #[serde(default)]
+    connection_string: Option<Address>,
+}
+
+impl NodeType for EdgeModelNode {
+    fn spec() -> Spec {
+        Spec::new("EdgeModel", "edge", "Stores and queries records with a schema, replicated between hosts.")
+            .inputs([
+                Input::required("operation", Kind::Text, "One of create, read, update, delete, query and count."),
+                Input::optional(
+                    "key",
+                    Kind::Any,
+                    "The key of the record; for read, update and delete. The default is the key in `record`.",
+                ),
+                Input::optional("record", Kind::Map, "The record, for create; the fields to change, for update."),
+                Input::optional(
+                    "filter",
+                    Kind::Map,
+                    "Conditions for query and count: `{field: value}`, `{field: {operator: value}}`, `$and`, `$or` and \
+                     `$not`. The operators are eq, ne, lt, lte, gt, gte, in, starts_with and contains.",
+                ),
+                Input::optional("order_by", Kind::List, "The fields to sort by, with `-` before a descending one."),
+                Input::optional(
+                    "limit",
+                    Kind::Int,
+                    "The most records of a query, up to 10000. Without it, a query that matches more fails.",
+                ),
+                Input::optional("offset", Kind::Int, "The number of records that a query skips."),
+            ])
+            .outputs([
+                Output::new("record", Kind::Any, "The record, null if there is none; for create, read and update."),
+                Output::new("found", Kind::Bool, "Whether there was a record; for read and delete."),
+                Output::new("records", Kind::List, "The records; for query."),
+                Output::new("count", Kind::Int, "The number of records; for query and count."),
+                Output::new(
+                    "rejected",
+                    Kind::Int,
+                    "The number of the model's records that do not fit its schema and are left out; for query and count.",
+                ),
+            ])
+            .effect(Effect::Effectful)
+            .requires::<DataService>("data")
+            .host_local()
+    }
+
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        operation::validate_configured(setup, |name| {
+            operation::validate("model.operation", name, OPERATIONS)
+        })?;
+        // A repeated create fails, and a repeated delete has another result.
+        if matches!(
+            setup.config.get("operation").and_then(Value::as_str),
+            Some("read" | "update" | "query" | "count")
+        ) {
+            setup.effect = Effect::Idempotent;
+        }
+        if let Some(address) = &self.connection_string {
+            address.validate().map_err(|error| error.at("connection_string"))?;
+        }
+        self.model.validate().map_err(|error| error.at("model"))
+    }
+
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let mut service = ModelService::of(cx.services)?;
+        if let Some(address) = &self.connection_string {
+            service = service.with_database(address.clone())?;
+        }
+        let model = service.model(self.model.clone())?;
+        Ok(Body::future(move |inputs, _| {
+            let model = model.clone();
+            async move { run(&model, inputs).await.map(Into::into) }
+        }))
+    }
+}
+
+async fn run(model: &DynamicModel, mut inputs: Inputs) -> Result<Outputs> {
+    let name = inputs.text(OPERATION)?;
+    let missing = |input| operation::missing_input("model.input", &name, input);
+    let record: Option<Map> = take(&mut inputs, RECORD, "record")?;
+    let key = inputs.take(KEY).filter(|key| !key.is_null());
+    let key = key.or_else(|| record.as_ref()?.get_cloned(&model.schema().key)).ok_or_else(|| missing("key"));
+    let record = record.ok_or_else(|| missing("record"));
+    let filter = take(&mut inputs, FILTER, "filter")?.unwrap_or_default();
+    let outputs: [Option<Value>; 5] = match name.as_str() {
+        "create" => [Some(model.create(&record?).await?.into()), None, None, None, None],
+        "read" => {
+            let record = model.read(&key?).await?;
+            let found = record.is_some();
+            [Some(record.into()), Some(found.into()), None, None, None]
+        }
+        "update" => [Some(model.update(&key?, &record?).await?.into()), None, None, None, None],
+        "delete" => [None, Some(model.delete(&key?).await?.into()), None, None, None],
+        "query" => {
+            let query = ModelQuery {
+                filter,
+                order_by: take(&mut inputs, ORDER_BY, "order_by")?.unwrap_or_default(),
+                limit: take(&mut inputs, LIMIT, "limit")?,
+                offset: take(&mut inputs, OFFSET, "offset")?.unwrap_or_default(),
+            };
+            let outcome = model.query(&query).await?;
+            let count = outcome.found.len();
+            let records = outcome.found.into_iter().map(Value::from).collect();
+            [None, None, Some(records), Some(count.into()), Some(outcome.rejected.into())]
+        }
+        "count" => {
+            let outcome = model.count(&filter).await?;
+            [None, None, None, Some(outcome.found.into()), Some(outcome.rejected.into())]
+        }
+        _ => return Err(operation::unknown_operation("model.operation", &name, OPERATIONS)),
+    };
+    Ok(outputs.into_iter().collect())
+}
+
+/// Takes an optional input.
+fn take<T: serde::de::DeserializeOwned>(inputs: &mut Inputs, index: usize, name: &str) -> Result<Option<T>> {
+    from_value(&inputs.take(index).unwrap_or_default())
+        .map_err(|error| Error::invalid("model.input", error.message()).at(name))
+}

@@ -1,0 +1,26 @@
+//! What the families of node types share. This crate has no node type.
+//!
+//! A node reaches the world through [`policy`], which checks every path, address and secret before it is used. The
+//! other modules parse common settings, read fields of items, and read and replace files.
+//!
+//! Programs use `kailash_nodes`, which re-exports the stable part. The rest serves the families and may change.
+
+pub mod atomic;
+pub mod blocking;
+pub mod compare;
+pub mod field;
+pub mod files;
+pub mod fingerprint;
+pub mod operation;
+pub mod output_form;
+pub mod parameter;
+pub mod policy;
+pub mod python_settings;
+pub mod seconds;
+pub mod secret;
+pub mod temporary;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+#[cfg(feature = "tls")]
+pub mod tls;
+pub mod variables;

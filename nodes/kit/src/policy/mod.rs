@@ -1,0 +1,180 @@
+//! Confinement of nodes: the files, hosts, secrets and node types that documents may use.
+//!
+//! ```text
+//! PolicySettings ──> NodePolicy ──guard──> Registry   rejects forbidden config values at validation
+//!                        └─ServiceOptions─> Services  checks every path and address before it is used
+//! ```
+//! A program needs both. Custom node types consult [`NodePolicy::of`] before they open a file or a connection.
+
+mod addresses;
+#[cfg(feature = "sql")]
+pub mod database;
+mod documents;
+mod files;
+mod hosts;
+mod network;
+mod settings;
+
+use std::{
+    hash::{Hash, Hasher},
+    path::{Path, PathBuf},
+    process::Command,
+    sync::Arc,
+};
+
+use kailash_core::{Error, ErrorKind, Result, Services, path_text};
+
+pub use files::FileAccess;
+pub use network::is_loopback;
+pub use settings::{PolicySettings, PythonLimits};
+
+use self::hosts::HostPattern;
+use crate::{python_settings::PythonSettings, secret::SecretRef};
+
+/// The environment variable that passes a policy to a child process.
+const POLICY_ENV_VAR: &str = "KAILASH_NODE_POLICY";
+
+/// The service that decides which resources nodes may access. The default allows everything. Clones share the rules.
+///
+/// Every denial has the kind `Denied` and a code that starts with `policy.`.
+#[derive(Clone, Debug, Default)]
+pub struct NodePolicy(Option<Arc<PolicyRules>>);
+
+#[derive(Debug)]
+struct PolicyRules {
+    /// The settings, with all paths resolved.
+    settings: PolicySettings,
+    hosts: Vec<HostPattern>,
+    /// The resolved data folder, which no setting can make accessible.
+    data: Option<PathBuf>,
+}
+
+impl NodePolicy {
+    /// Creates the policy for `settings`. `data` is the data folder of a host, which is always inaccessible. Relative
+    /// paths are resolved against the working directory of the process. Blocks.
+    ///
+    /// # Errors
+    /// Kind `Invalid`, code `config.invalid`: a path that does not exist or is inside `data`, an invalid host or proxy,
+    /// or a limit of 0.
+    pub fn new(settings: &PolicySettings, data: Option<&Path>) -> Result<Self> {
+        let unresolved =
+            || invalid("host.data", "the links in the path of the data folder cannot be resolved");
+        let data = data.map(|data| files::resolve(data).ok_or_else(unresolved)).transpose()?;
+        let mut settings = settings.clone();
+        let PolicySettings { read, write, secret_files, .. } = &mut settings;
+        for (setting, paths) in
+            [("nodes.read", read), ("nodes.write", write), ("nodes.secret_files", secret_files)]
+        {
+            for path in paths {
+                *path = files::resolve_listed(path, setting, data.as_deref())?;
+            }
+        }
+        let hosts = settings.hosts.iter().map(|host| HostPattern::parse(host)).collect::<Result<_>>()?;
+        settings.proxy.as_deref().map(hosts::check_proxy).transpose()?;
+        let PythonLimits { max_processes, memory_mb, timeout_s } = settings.python;
+        if max_processes == 0 || memory_mb == 0 || timeout_s == 0 {
+            return Err(invalid("nodes.python", "a limit of Python processes is 0"));
+        }
+        Ok(Self(Some(Arc::new(PolicyRules { settings, hosts, data }))))
+    }
+
+    /// Returns the policy in `services`, or one that allows everything.
+    #[must_use]
+    pub fn of(services: &Services) -> Self {
+        services.get::<Self>().cloned().unwrap_or_default()
+    }
+
+    /// The settings, with all paths resolved; `None` if everything is allowed.
+    #[must_use]
+    pub fn settings(&self) -> Option<&PolicySettings> {
+        self.0.as_ref().map(|rules| &rules.settings)
+    }
+
+    /// Returns the settings of a Python pool that enforces this policy.
+    #[must_use]
+    pub fn python_settings(&self) -> PythonSettings {
+        let Some(rules) = &self.0 else { return PythonSettings::default() };
+        let closed = rules.data.iter().chain(&rules.settings.secret_files).cloned().collect();
+        PythonSettings { closed, ..rules.settings.python.pool_settings() }
+    }
+
+    /// Passes the policy to the process that `command` starts, where [`NodePolicy::inherited`] returns it.
+    pub fn pass_to(&self, command: &mut Command) {
+        match &self.0 {
+            // A policy that cannot be serialized becomes an empty string, which the child rejects.
+            Some(rules) => {
+                let data = rules.data.as_ref().map(path_text::encode);
+                command
+                    .env(POLICY_ENV_VAR, serde_json::to_string(&(&rules.settings, data)).unwrap_or_default())
+            }
+            None => command.env_remove(POLICY_ENV_VAR),
+        };
+    }
+
+    /// Returns the policy that the parent process passed, or one that allows everything. Blocks.
+    ///
+    /// # Errors
+    /// As [`NodePolicy::new`].
+    pub fn inherited() -> Result<Self> {
+        let Some(text) = std::env::var_os(POLICY_ENV_VAR) else { return Ok(Self::default()) };
+        let (settings, data): (PolicySettings, Option<String>) =
+            serde_json::from_slice(text.as_encoded_bytes()).map_err(|error| {
+                invalid(POLICY_ENV_VAR, format!("the policy of the parent process cannot be read: {error}"))
+            })?;
+        Self::new(&settings, data.as_deref().map(path_text::decode).as_deref())
+    }
+
+    /// Checks that a node may use `secret`.
+    ///
+    /// # Errors
+    /// Codes `policy.env` and `policy.file`.
+    pub fn check_secret(&self, secret: &SecretRef) -> Result<()> {
+        let Some(rules) = &self.0 else { return Ok(()) };
+        match secret {
+            SecretRef::File(path) => rules.check_path(path, files::AccessKind::Secret),
+            SecretRef::Env(name) => {
+                let matches = |pattern: &String| {
+                    pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start))
+                };
+                if rules.settings.env.iter().any(matches) {
+                    return Ok(());
+                }
+                Err(denied("policy.env", format!("the variable `{name}` is not listed in `nodes.env`")))
+            }
+        }
+    }
+
+    /// Checks that a node may run Python outside the sandbox.
+    #[doc(hidden)]
+    pub fn check_trusted_python(&self) -> Result<()> {
+        if self.settings().is_none_or(|settings| settings.trusted_python) {
+            return Ok(());
+        }
+        Err(denied("policy.python", "`sandbox_mode: trusted` needs `nodes.trusted_python = true`"))
+    }
+}
+
+/// A policy equals its clones: connections are shared only under the same one.
+impl PartialEq for NodePolicy {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.as_ref().map(Arc::as_ptr) == other.0.as_ref().map(Arc::as_ptr)
+    }
+}
+
+impl Eq for NodePolicy {}
+
+impl Hash for NodePolicy {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.as_ref().map(Arc::as_ptr).hash(state);
+    }
+}
+
+/// Creates a policy denial. The message names the resource and the setting.
+pub fn denied(code: &'static str, message: impl Into<String>) -> Error {
+    Error::new(ErrorKind::Denied, code, message)
+        .with_hint("the operator sets this in the section `[nodes]` of the config")
+}
+
+fn invalid(setting: &str, message: impl Into<String>) -> Error {
+    Error::invalid("config.invalid", message).at(setting)
+}

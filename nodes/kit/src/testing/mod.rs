@@ -1,0 +1,104 @@
+//! Test helpers shared by node families: contexts for calling bodies directly, certificates and a database server.
+
+#![allow(clippy::expect_used, clippy::unwrap_used, reason = "a test panics if its setup fails")]
+
+pub mod pgbouncer;
+pub mod postgres;
+
+use std::sync::Arc;
+
+use kailash_core::{
+    RunId, Step, UnitId,
+    event::EventKind,
+    exec::{Clock, SystemClock},
+    node::{Context, RunScope, UnitKey},
+};
+
+/// Returns a context for a single node of run `run`.
+pub fn context(run: u128) -> Context {
+    Context::new(
+        Arc::new(StandaloneRunScope { run, clock: SystemClock::default() }),
+        UnitKey::default(),
+        1,
+        None,
+    )
+}
+
+/// Creates the self-signed `NAME.pem` and `NAME.key` for 127.0.0.1, the way device manuals describe.
+pub fn certificate(folder: &std::path::Path, name: &str) {
+    let arguments = format!(
+        "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout {name}.key -out {name}.pem -days 3 \
+         -subj /CN=device -addext subjectAltName=IP:127.0.0.1"
+    );
+    let mut openssl = std::process::Command::new("openssl");
+    let output = openssl.args(arguments.split_whitespace()).current_dir(folder).output();
+    let output = output.expect("`openssl` is needed: install the package openssl");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+pub use flow_output::FlowOutput;
+
+mod flow_output {
+    use async_trait::async_trait;
+    use kailash_core::{
+        Error, Result, Value,
+        node::{Context, Emit, Item, Outputs, Progress, Source},
+    };
+
+    /// Collects what a source emits, and continues after a failed item as a flow does.
+    #[derive(Default)]
+    pub struct FlowOutput {
+        /// The emitted items.
+        pub items: Vec<Value>,
+        /// The failed items, each with its error code.
+        pub failed: Vec<(Value, String)>,
+    }
+
+    impl FlowOutput {
+        /// Pulls from `source` until it ends.
+        pub async fn drain(source: &mut dyn Source, cx: &Context) -> (Self, Outputs) {
+            let mut out = Self::default();
+            while source.pull(cx, &mut out).await.unwrap() == Progress::More {}
+            (out, source.finish(cx).await.unwrap())
+        }
+    }
+
+    #[async_trait]
+    impl Emit for FlowOutput {
+        async fn emit(&mut self, _: usize, items: Vec<Item>) -> Result<()> {
+            self.items.extend(Item::values(items));
+            Ok(())
+        }
+
+        async fn leave_out(&mut self, item: Item, error: Error) -> Result<()> {
+            self.failed.push((item.value, error.code().to_owned()));
+            Ok(())
+        }
+    }
+}
+
+struct StandaloneRunScope {
+    run: u128,
+    clock: SystemClock,
+}
+
+impl RunScope for StandaloneRunScope {
+    fn unit_id(&self, _: UnitKey) -> UnitId {
+        let path = vec![Step { node: "node".into(), iteration: 0, item: 0 }];
+        UnitId { run: RunId::from_u128(self.run), path }
+    }
+
+    fn is_cancelled(&self) -> bool {
+        false
+    }
+
+    fn clock(&self) -> &dyn Clock {
+        &self.clock
+    }
+
+    fn emit(&self, _: UnitKey, _: u32, _: EventKind) {}
+
+    fn spawn_blocking(&self, job: Box<dyn FnOnce() + Send>) {
+        drop(std::thread::spawn(job));
+    }
+}

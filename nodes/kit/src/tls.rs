@@ -1,0 +1,329 @@
+//! TLS client settings: trusts the platform's certificates, and self-signed device certificates.
+//!
+//! `openssl req -x509` marks its certificate as a CA certificate. webpki rejects such a certificate from a server, even
+//! if the user has added it to the trusted set. This module lets a server present exactly one of the trusted
+//! certificates. The name, the validity period and the proof of key possession are checked as usual.
+
+use std::{
+    collections::HashSet,
+    path::Path,
+    sync::{Arc, OnceLock},
+};
+
+use blake3::Hash;
+use kailash_core::{Error, ErrorKind, Result, Retry};
+use rustls_platform_verifier::Verifier;
+use tokio_rustls::rustls::{
+    self, CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
+    client::{
+        WebPkiServerVerifier,
+        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+        verify_server_name,
+    },
+    crypto::{
+        CryptoProvider, WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls12_signature, verify_tls13_signature,
+    },
+    pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject},
+    server::ParsedCertificate,
+};
+use x509_cert::{Certificate, der::Decode, ext::pkix::BasicConstraints};
+
+/// The certificates that a client trusts.
+pub enum TrustedRoots<'p> {
+    /// The platform's trust store, or the files that `SSL_CERT_FILE` and `SSL_CERT_DIR` name.
+    Platform,
+    /// Only the certificates in this PEM data.
+    Only(&'p [u8]),
+}
+
+/// Builds the TLS config of an HTTP client with the same trust as nodes: the certificates in `ca_file`, or else the
+/// platform's. `protocols` are the ALPN names of the HTTP versions. Reads files.
+///
+/// # Errors
+/// An I/O error if the file cannot be read; kind `Invalid`, code `tls.ca_file`, if it has no usable certificate.
+pub fn http_config(ca_file: Option<&Path>, protocols: &[&str]) -> Result<ClientConfig> {
+    const CODE: &str = "tls.ca_file";
+    let Some(file) = ca_file else { return optional_config(&TrustedRoots::Platform, protocols, CODE) };
+    let pem = std::fs::read(file).map_err(|error| Error::io(file, error))?;
+    client_config(&TrustedRoots::Only(&pem), protocols, CODE)
+        .map_err(|error| error.at(file.display().to_string()))
+}
+
+/// Like [`client_config`], for clients that also connect without TLS. On a platform without trusted certificates, only
+/// their TLS connections fail.
+pub fn optional_config(
+    trust: &TrustedRoots<'_>,
+    protocols: &[&str],
+    code: &'static str,
+) -> Result<ClientConfig> {
+    match client_config(trust, protocols, code) {
+        Err(error) if error.code() == PLATFORM_ERROR_CODE => {
+            let provider = provider();
+            let reason = format!("{}; {}", error.message(), error.hint().unwrap_or_default());
+            let verifier =
+                RejectAllVerifier(provider.signature_verification_algorithms, rustls::Error::General(reason));
+            with_verifier(provider, Arc::new(verifier), protocols)
+        }
+        config => config,
+    }
+}
+
+/// The error code for a platform without trusted certificates.
+const PLATFORM_ERROR_CODE: &str = "tls.platform";
+
+/// Builds a TLS client config. `protocols` are the ALPN protocol names. Reads files.
+///
+/// # Errors
+/// Kind `Invalid`, code `code`, for a file without a usable certificate; kind `Unavailable`, code `tls.platform`, for a
+/// platform without trusted certificates.
+pub fn client_config(
+    trust: &TrustedRoots<'_>,
+    protocols: &[&str],
+    code: &'static str,
+) -> Result<ClientConfig> {
+    let provider = provider();
+    let verifier = match trust {
+        TrustedRoots::Platform => {
+            let verifier = Verifier::new(Arc::clone(&provider)).map_err(|error| {
+                let message = "cannot read the trusted certificates of this machine";
+                Error::new(ErrorKind::Unavailable, PLATFORM_ERROR_CODE, message)
+                    .with_retry(Retry::Never)
+                    .with_hint("install `ca-certificates`, or set SSL_CERT_FILE to a certificate file")
+                    .with_source(error)
+            })?;
+            DeviceVerifier { authorities: Arc::new(verifier), trusted: OnceLock::new() }
+        }
+        TrustedRoots::Only(pem) => verifier_from_pem(pem, &provider, code)?,
+    };
+    with_verifier(provider, Arc::new(verifier), protocols)
+}
+
+fn provider() -> Arc<CryptoProvider> {
+    CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(aws_lc_rs::default_provider()))
+}
+
+fn with_verifier(
+    provider: Arc<CryptoProvider>,
+    verifier: Arc<dyn ServerCertVerifier>,
+    protocols: &[&str],
+) -> Result<ClientConfig> {
+    let internal = |error: rustls::Error| Error::internal(format!("cannot configure TLS: {error}"));
+    let config = ClientConfig::builder_with_provider(provider);
+    let config = config.with_safe_default_protocol_versions().map_err(internal)?;
+    let config = config.dangerous().with_custom_certificate_verifier(verifier);
+    let mut config = config.with_no_client_auth();
+    config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
+    Ok(config)
+}
+
+fn verifier_from_pem(
+    pem: &[u8],
+    provider: &Arc<CryptoProvider>,
+    code: &'static str,
+) -> Result<DeviceVerifier> {
+    let invalid = |message: String| {
+        Error::invalid(code, message).with_hint("`ca_file` must be a file of PEM certificates")
+    };
+    let certificates = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
+    let certificates = certificates.map_err(|error| invalid(error.to_string()))?;
+    if certificates.is_empty() {
+        return Err(invalid("the file contains no certificate".to_owned()));
+    }
+    let mut roots = RootCertStore::empty();
+    for certificate in certificates.iter().filter(|certificate| is_authority(certificate)) {
+        roots.add(certificate.clone()).map_err(|error| invalid(error.to_string()))?;
+    }
+    let authorities: Arc<dyn ServerCertVerifier> = if roots.is_empty() {
+        Arc::new(RejectAllVerifier(
+            provider.signature_verification_algorithms,
+            CertificateError::UnknownIssuer.into(),
+        ))
+    } else {
+        let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider));
+        verifier.build().map_err(|error| invalid(error.to_string()))?
+    };
+    Ok(DeviceVerifier { authorities, trusted: hashes(&certificates).into() })
+}
+
+/// Returns whether `certificate` may sign others. webpki treats every root as a CA, regardless of its basic
+/// constraints.
+fn is_authority(certificate: &CertificateDer<'_>) -> bool {
+    let parsed = Certificate::from_der(certificate);
+    let constraints = parsed.map(|parsed| parsed.tbs_certificate().get_extension::<BasicConstraints>());
+    matches!(constraints, Ok(Ok(Some((_, BasicConstraints { ca: true, .. })))))
+}
+
+/// Rejects every certificate with a fixed error. Used for files with only device certificates, and for platforms
+/// without a trust store.
+#[derive(Debug)]
+struct RejectAllVerifier(WebPkiSupportedAlgorithms, rustls::Error);
+
+impl ServerCertVerifier for RejectAllVerifier {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        Err(self.1.clone())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(message, certificate, signature, &self.0)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, certificate, signature, &self.0)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_schemes()
+    }
+}
+
+fn hashes(certificates: &[CertificateDer<'_>]) -> HashSet<Hash> {
+    certificates.iter().map(|certificate| blake3::hash(certificate)).collect()
+}
+
+/// Accepts certificates signed by a trusted CA, and self-signed certificates that are themselves trusted.
+#[derive(Debug)]
+struct DeviceVerifier {
+    authorities: Arc<dyn ServerCertVerifier>,
+    /// Hashes of all trusted certificates. The platform's are loaded when a server first presents a self-signed
+    /// certificate.
+    trusted: OnceLock<HashSet<Hash>>,
+}
+
+impl DeviceVerifier {
+    /// Returns whether `certificate` is itself trusted, is valid at `now`, and names the server.
+    fn accepts(&self, certificate: &CertificateDer<'_>, name: &ServerName<'_>, now: UnixTime) -> bool {
+        let Ok(parsed) = Certificate::from_der(certificate) else { return false };
+        let content = parsed.tbs_certificate();
+        if content.issuer() != content.subject() {
+            return false;
+        }
+        let trusted = self.trusted.get_or_init(|| hashes(&rustls_native_certs::load_native_certs().certs));
+        let [not_before, not_after] = [content.validity().not_before, content.validity().not_after]
+            .map(|time| time.to_unix_duration().as_secs());
+        trusted.contains(&blake3::hash(certificate))
+            && (not_before..=not_after).contains(&now.as_secs())
+            && ParsedCertificate::try_from(certificate)
+                .is_ok_and(|parsed| verify_server_name(&parsed, name).is_ok())
+    }
+}
+
+impl ServerCertVerifier for DeviceVerifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        if self.accepts(certificate, name, now) {
+            return Ok(ServerCertVerified::assertion());
+        }
+        self.authorities.verify_server_cert(certificate, intermediates, name, ocsp, now)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.authorities.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.authorities.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.authorities.supported_verify_schemes()
+    }
+}
+
+#[cfg(test)]
+mod needs_openssl {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::testing::certificate;
+
+    #[test]
+    fn trusted_certificate_is_checked_for_name_and_validity() {
+        let folder = tempfile::tempdir().unwrap();
+        certificate(folder.path(), "device");
+        let pem = std::fs::read(folder.path().join("device.pem")).unwrap();
+        let verifier =
+            verifier_from_pem(&pem, &Arc::new(aws_lc_rs::default_provider()), "test.ca_file").unwrap();
+        let certificate = CertificateDer::from_pem_slice(&pem).unwrap();
+        let check = |name: &'static str, days: u64| {
+            let now = UnixTime::now().as_secs() + days * 86_400;
+            let now = UnixTime::since_unix_epoch(Duration::from_secs(now));
+            let name = ServerName::try_from(name).unwrap();
+            verifier.verify_server_cert(&certificate, &[], &name, &[], now).is_ok()
+        };
+        assert!(check("127.0.0.1", 0) && check("127.0.0.1", 2));
+        assert!(!check("127.0.0.1", 4), "the certificate has expired");
+        assert!(!check("127.0.0.2", 0) && !check("device", 0), "the certificate is for another name");
+    }
+
+    #[test]
+    fn device_certificate_cannot_sign_other_certificates() {
+        let folder = tempfile::tempdir().unwrap();
+        let openssl = |arguments: &str| {
+            let mut openssl = std::process::Command::new("openssl");
+            let output =
+                openssl.args(arguments.split_whitespace()).current_dir(folder.path()).output().unwrap();
+            assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        };
+        let key = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 3 -subj /CN=device";
+        let name = "-addext subjectAltName=IP:127.0.0.1";
+        for (signer, may_sign) in [("device", false), ("authority", true)] {
+            let ca = if may_sign { "TRUE" } else { "FALSE" };
+            openssl(&format!(
+                "req -x509 {key} {name} -addext basicConstraints=critical,CA:{ca} -keyout {signer}.key -out {signer}.pem"
+            ));
+            std::fs::write(
+                folder.path().join("names"),
+                "subjectAltName=IP:127.0.0.1\nbasicConstraints=CA:FALSE\n",
+            )
+            .unwrap();
+            openssl(&format!("req -new {key} -keyout other.key -out other.csr").replace("-days 3 ", ""));
+            openssl(&format!(
+                "x509 -req -in other.csr -CA {signer}.pem -CAkey {signer}.key -set_serial 7 -days 2 -extfile names -out {signer}-other.pem"
+            ));
+            let read = |file: &str| std::fs::read(folder.path().join(file)).unwrap();
+            let provider = Arc::new(aws_lc_rs::default_provider());
+            let verifier =
+                verifier_from_pem(&read(&format!("{signer}.pem")), &provider, "test.ca_file").unwrap();
+            let accepts = |file: &str| {
+                let certificate = CertificateDer::from_pem_slice(&read(file)).unwrap();
+                let name = ServerName::try_from("127.0.0.1").unwrap();
+                verifier.verify_server_cert(&certificate, &[], &name, &[], UnixTime::now()).is_ok()
+            };
+            assert!(accepts(&format!("{signer}.pem")), "{signer}");
+            assert_eq!(accepts(&format!("{signer}-other.pem")), may_sign, "{signer}");
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! The authentication schemes of requests. Documents contain references to secrets, never the secrets themselves.
+
+use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+use kailash_core::{Error, Result, node::Context};
+use kailash_nodes_kit::secret::SecretRef;
+use reqwest::header::{AUTHORIZATION, HeaderName, HeaderValue};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::{ClientCredentials, executor::AuthHeader};
+
+/// The authentication scheme of a request.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum Auth {
+    /// A bearer token (RFC 6750).
+    Bearer(SecretRef),
+    /// A user name and a password (RFC 7617).
+    Basic {
+        /// The user name.
+        username: String,
+        /// The password, as `env:NAME` or `file:PATH`.
+        password: SecretRef,
+    },
+    /// An API key in a dedicated header.
+    ApiKey {
+        /// The name of the header.
+        #[serde(default = "api_key_header")]
+        header: String,
+        /// The key, as `env:NAME` or `file:PATH`.
+        value: SecretRef,
+    },
+    /// A bearer token obtained with the client credentials grant (RFC 6749, 4.4).
+    #[serde(rename = "oauth2")]
+    OAuth2(ClientCredentials),
+}
+
+fn api_key_header() -> String {
+    "X-API-Key".into()
+}
+
+impl Auth {
+    /// Validates the header name or the token URL.
+    pub(super) fn validate(&self) -> Result<()> {
+        match self {
+            Self::ApiKey { header, .. } => header_name(header).map(drop),
+            Self::OAuth2(grant) => grant.validate(),
+            Self::Bearer(_) | Self::Basic { .. } => Ok(()),
+        }
+    }
+
+    /// Returns the reference to the secret.
+    pub(super) fn secret_ref(&self) -> &SecretRef {
+        match self {
+            Self::Bearer(secret)
+            | Self::Basic { password: secret, .. }
+            | Self::ApiKey { value: secret, .. } => secret,
+            Self::OAuth2(grant) => &grant.client_secret,
+        }
+    }
+
+    /// Returns the header to send, marked as sensitive. Returns `None` for OAuth 2.0, whose tokens the host manages.
+    pub(super) async fn header(&self, cx: &Context) -> Result<Option<AuthHeader>> {
+        let (name, text) = match self {
+            Self::Bearer(token) => {
+                (AUTHORIZATION, format!("Bearer {}", token.read("http.secret", cx).await?))
+            }
+            Self::Basic { username, password } => {
+                let pair = format!("{username}:{}", password.read("http.secret", cx).await?);
+                (AUTHORIZATION, format!("Basic {}", BASE64.encode(pair)))
+            }
+            Self::ApiKey { header, value } => (header_name(header)?, value.read("http.secret", cx).await?),
+            Self::OAuth2(_) => return Ok(None),
+        };
+        Ok(Some((name, sensitive_value(text)?)))
+    }
+}
+
+/// Creates a header value that is marked as sensitive.
+pub(super) fn sensitive_value(text: String) -> Result<HeaderValue> {
+    let mut value = HeaderValue::try_from(text).map_err(|_| {
+        Error::invalid("http.secret", "the secret contains characters that are not allowed in a header")
+    })?;
+    value.set_sensitive(true);
+    Ok(value)
+}
+
+/// Parses a header name.
+pub(super) fn header_name(header: &str) -> Result<HeaderName> {
+    HeaderName::try_from(header)
+        .map_err(|_| Error::invalid("http.header", format!("`{header}` is not a valid header name")))
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::{from_value, value};
+
+    use super::*;
+
+    #[test]
+    fn literal_secret_is_rejected_and_not_shown() {
+        let error = from_value::<Auth>(&value!({"bearer": "hunter2"})).unwrap_err();
+        assert!(error.message().contains("env:NAME") && !error.to_string().contains("hunter2"), "{error}");
+    }
+
+    #[test]
+    fn secret_references_are_parsed() {
+        let auth: Auth = from_value(&value!({"api_key": {"value": "file:/run/secrets/key"}})).unwrap();
+        assert!(matches!(auth, Auth::ApiKey { header, value: SecretRef::File(_) } if header == "X-API-Key"));
+        let auth: Auth = from_value(&value!({"basic": {"username": "u", "password": "env:P"}})).unwrap();
+        assert!(matches!(auth, Auth::Basic { password: SecretRef::Env(name), .. } if name == "P"));
+    }
+}

@@ -1,0 +1,61 @@
+//! Client nodes for HTTP, REST, GraphQL and WebSocket.
+
+mod auth;
+mod charset;
+mod client;
+mod config;
+mod credentials;
+pub mod error;
+pub mod exchange;
+mod executor;
+mod form;
+mod graphql;
+mod input_auth;
+mod oauth;
+mod origin;
+mod pages;
+pub mod parts;
+mod policy_client;
+mod prepared_request;
+mod probe;
+mod rate;
+mod request;
+pub mod response;
+mod rest;
+mod sdk_config;
+mod sdk_outputs;
+mod send;
+mod status_check;
+#[cfg(test)]
+mod tests;
+pub mod throttling;
+mod websocket;
+
+pub use auth::Auth;
+pub use client::HttpClient;
+pub use graphql::{ConnectionPages, GraphQl};
+use kailash_core::{Registry, Result};
+pub use oauth::{ClientCredentials, CredentialsIn, OAuthTokens};
+#[cfg(feature = "gateway")]
+pub(crate) use policy_client::PolicyClient;
+pub use probe::{fetch_status, probe};
+pub use rate::{RateLimitedApi, RateLimits, Strategy};
+pub use request::HttpRequest;
+pub use response::ResponseFormat;
+pub use rest::{PageKind, Pagination, RestClient};
+pub use send::{MAX_REDIRECTS, next_url};
+pub use websocket::{MessageFormat, OnFull, WebSocket};
+
+pub use kailash_nodes_kit::secret::SecretRef;
+
+/// Registers the node types of this module.
+///
+/// # Errors
+/// Fails if a type name is already registered.
+pub fn register(registry: &mut Registry) -> Result<()> {
+    registry.register::<HttpRequest>()?;
+    registry.register::<RestClient>()?;
+    registry.register::<RateLimitedApi>()?;
+    registry.register::<GraphQl>()?;
+    registry.register::<WebSocket>()
+}

@@ -1,0 +1,164 @@
+//! `HTTPRequests`: a source that emits incoming HTTP requests while their callers wait.
+
+use std::{net::SocketAddr, sync::Arc};
+
+use async_trait::async_trait;
+use kailash_core::{
+    Kind, Result,
+    node::{
+        Backpressure, Body, BuildContext, Context, Effect, Emit, Inputs, NodeType, Output, Outputs, Progress,
+        Setup, Source, Spec,
+    },
+    validate::Issue,
+};
+use kailash_nodes_kit::{seconds::check_seconds, secret::SecretRef};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::listener::RequestListener;
+use crate::gateway::web::guard::{check_address, check_policy};
+
+/// Receives HTTP requests. An `HTTPReply` node downstream responds to them.
+///
+/// A request that yields no item, because a node drops it or fails on it, gets status 504 after the timeout. When the
+/// flow stops, new requests are rejected, and pending requests can still get their responses.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct HttpRequests {
+    /// The address to listen on. Port 0 selects a free port, which is logged.
+    pub(super) listen: SocketAddr,
+    /// The token that every request must present, as `env:NAME` or `file:PATH`. Required unless `listen` is a loopback
+    /// address (127.0.0.1).
+    pub(super) token: Option<SecretRef>,
+    /// The path to serve, including all paths below it. Other paths get status 404.
+    pub(super) path: String,
+    /// The timeout for a response in seconds, including the upload of the request body. After it, the caller gets
+    /// status 504.
+    pub(super) timeout_s: f64,
+    /// The maximum number of pending requests. Further requests get status 503. Each holds a connection, which counts
+    /// as an open file.
+    pub(super) max_waiting: u16,
+    /// The maximum size of a request body in bytes. Larger bodies get status 413.
+    pub(super) max_bytes: usize,
+}
+
+impl Default for HttpRequests {
+    fn default() -> Self {
+        Self {
+            listen: SocketAddr::from(([127, 0, 0, 1], 8091)),
+            token: None,
+            path: "/".into(),
+            timeout_s: 30.0,
+            max_waiting: 1000,
+            max_bytes: 1 << 20,
+        }
+    }
+}
+
+impl NodeType for HttpRequests {
+    fn spec() -> Spec {
+        let description = "Receives HTTP requests, whose callers wait until `HTTPReply` responds.";
+        Spec::new("HTTPRequests", "http", description)
+            .outputs([Output::new(
+                "requests",
+                Kind::List,
+                "Maps of method, path, query (a map) and body: parsed JSON for a JSON media type, else text, else \
+                 bytes; null if it is empty.",
+            )
+            .streaming()])
+            .effect(Effect::Idempotent)
+            .host_local()
+    }
+
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        check_address(setup, self.listen, self.token.as_ref());
+        check_seconds(setup, "timeout_s", self.timeout_s);
+        if !self.path.starts_with('/') {
+            let issue = Issue::error("requests.path", format!("`{}` does not start with `/`", self.path));
+            setup.issues.push(issue.at("config.path"));
+        }
+        if self.max_waiting == 0 {
+            let issue = Issue::warning(
+                "requests.max_waiting",
+                "`max_waiting` is 0, so every request gets status 503",
+            );
+            setup.issues.push(issue.at("config.max_waiting").hint("set it to at least 1"));
+        }
+        Ok(())
+    }
+
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        check_policy(cx, self.listen, self.token.as_ref())?;
+        let config = Arc::new(self.clone());
+        Ok(Body::source(move |_: Inputs, _: &Context| {
+            Ok(Box::new(RequestSource { config: Arc::clone(&config), listener: None }) as Box<dyn Source>)
+        }))
+    }
+}
+
+/// The source of `HTTPRequests`. It starts to listen on its first pull.
+struct RequestSource {
+    config: Arc<HttpRequests>,
+    listener: Option<RequestListener>,
+}
+
+#[async_trait]
+impl Source for RequestSource {
+    async fn pull(&mut self, _: &Context, out: &mut dyn Emit) -> Result<Progress> {
+        let Some(listener) = &mut self.listener else {
+            self.listener = Some(RequestListener::open(&self.config).await?);
+            return Ok(Progress::More);
+        };
+        let requests = listener.next().await?;
+        if !requests.is_empty() {
+            out.emit(0, requests).await?;
+        }
+        Ok(Progress::More)
+    }
+
+    async fn finish(&mut self, _: &Context) -> Result<Outputs> {
+        if let Some(listener) = &mut self.listener {
+            listener.close().await;
+        }
+        Ok(Outputs::default())
+    }
+
+    fn pressure(&self) -> Backpressure {
+        Backpressure::Lossy
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::{Registry, Services, testing::NodeTest, validate::Nesting, value};
+
+    use super::*;
+
+    #[test]
+    fn config_rejects_public_address_without_token_relative_path_and_zero_timeout() {
+        for (config, expected) in [
+            (value!({"listen": "0.0.0.0:0"}), "no token is set"),
+            (value!({"path": "orders"}), "does not start with `/`"),
+            (value!({"timeout_s": 0}), "timeout_s"),
+        ] {
+            let error = NodeTest::new::<HttpRequests>(config, &Services::default()).err().unwrap();
+            assert!(error.message().contains(expected), "{error}");
+        }
+        let config = value!({"listen": "0.0.0.0:0", "token": "env:TOKEN", "path": "/orders"});
+        assert!(NodeTest::new::<HttpRequests>(config, &Services::default()).is_ok());
+    }
+
+    #[test]
+    fn zero_max_waiting_is_accepted_with_a_warning() {
+        let mut registry = Registry::new();
+        registry.register::<HttpRequests>().unwrap();
+        for (max_waiting, expected) in [(0, vec!["requests.max_waiting"]), (1, vec![])] {
+            let config = value!({"max_waiting": max_waiting}).into_map().unwrap();
+            let node =
+                registry.get("HTTPRequests").unwrap().configure(&config, &registry, &Nesting::default());
+            let codes: Vec<String> =
+                node.unwrap().warnings.iter().map(|issue| issue.code.to_string()).collect();
+            assert_eq!(codes, expected);
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Validates the config fields that both MQTT node types share.
+
+use std::path::PathBuf;
+
+use kailash_core::{Result, Services, node::Setup, validate::Issue};
+use kailash_nodes_kit::{
+    policy::{NodePolicy, is_loopback},
+    secret::SecretRef,
+};
+
+use super::{address::BrokerAddress, message, settings::MqttSettings};
+
+/// The broker settings that both MQTT node types share.
+pub(super) struct MqttCommonConfig<'c> {
+    pub(super) broker: &'c str,
+    pub(super) client_id: &'c Option<String>,
+    pub(super) username: &'c Option<String>,
+    pub(super) password: &'c Option<SecretRef>,
+    pub(super) keep_alive_s: u16,
+    pub(super) ca_file: &'c Option<PathBuf>,
+    pub(super) qos: u8,
+}
+
+impl MqttCommonConfig<'_> {
+    /// Adds an issue to `setup` for each problem.
+    pub(super) fn validate(&self, setup: &mut Setup<'_>) {
+        match BrokerAddress::parse(self.broker) {
+            Err(error) => setup.issues.push(Issue::from_error(&error).at("config.broker")),
+            Ok(address) if self.password.is_some() && !address.tls && !is_loopback(&address.host) => {
+                let message = format!("the password is sent to {} without TLS", address.host);
+                let issue = Issue::warning("mqtt.cleartext", message).at("config.broker");
+                setup.issues.push(issue.hint("use mqtts://"));
+            }
+            Ok(_) => {}
+        }
+        if let Err(error) = message::parse_qos(Some(self.qos.into())) {
+            setup.issues.push(Issue::from_error(&error).at("config.qos"));
+        }
+        let is_valid_id = |id: &String| !id.is_empty() && id.len() <= 65_535 && !id.contains('\0');
+        if !self.client_id.as_ref().is_none_or(is_valid_id) {
+            let issue =
+                Issue::error("mqtt.client_id", "`client_id` must have 1 to 65535 bytes and no NUL character");
+            setup.issues.push(issue.at("config.client_id").hint("omit it to get a unique id"));
+        }
+        if self.ca_file.is_some() && !self.broker.trim().starts_with("mqtts://") {
+            let issue = Issue::error("mqtt.tls", "`ca_file` requires an mqtts:// broker");
+            setup.issues.push(issue.at("config.ca_file"));
+        }
+    }
+
+    /// Returns the connection settings.
+    pub(super) fn settings(&self, services: &Services) -> Result<MqttSettings> {
+        Ok(MqttSettings {
+            address: BrokerAddress::parse(self.broker)?,
+            client_id: self.client_id.clone(),
+            username: self.username.clone(),
+            password: self.password.clone(),
+            keep_alive: self.keep_alive_s,
+            ca_file: self.ca_file.clone(),
+            policy: NodePolicy::of(services),
+        })
+    }
+}

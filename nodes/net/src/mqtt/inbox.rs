@@ -1,0 +1,239 @@
+//! The topic filters of a subscription and its bounded queue of received messages.
+//!
+//! The Receive Maximum bounds messages of QoS 1 and 2. If a broker exceeds it, as Mosquitto 2.0.11 does under load,
+//! reading pauses until the queue drains. QoS 0 has no flow control: messages that do not fit are dropped and counted.
+
+use std::{
+    collections::VecDeque,
+    ops::Range,
+    sync::{Arc, Mutex},
+};
+
+use kailash_core::{Result, exec::Timestamp, locks::MutexExt, node::Context};
+use rumqttc::{Publish, QoS, RetainForwardRule, SubscribeFilter, SubscribeReasonCode};
+use tokio::sync::Notify;
+
+use super::{error, socket::SocketControl};
+
+/// How many messages a broker may leave unacknowledged, unless the node collects a longer list.
+pub(super) const RECEIVE_MAXIMUM: u16 = 256;
+/// The memory limit for queued QoS 0 messages: enough for a burst of about 50,000 small ones.
+const MAX_QOS_0_BYTES: usize = 16 << 20;
+/// The queue length that counts as a backlog.
+const BACKLOG_THRESHOLD: usize = 1024;
+
+/// A received message.
+#[derive(Debug)]
+pub(super) struct InboundMessage {
+    pub(super) message: Publish,
+    pub(super) received_at: Timestamp,
+    /// The number of the connection it arrived on, counted from 1. An acknowledgement is valid only on that connection.
+    pub(super) connection: u64,
+}
+
+/// The topic filters of a subscription and its queue of received messages.
+pub(super) struct SubscriptionInbox {
+    filters: Vec<String>,
+    qos: QoS,
+    receive_maximum: u16,
+    /// How long the connection waits between reads at a high message rate.
+    pub(super) linger_ms: u8,
+    socket: Arc<SocketControl>,
+    cx: Context,
+    state: Mutex<InboxState>,
+    changed: Notify,
+}
+
+#[derive(Default)]
+struct InboxState {
+    queue: VecDeque<InboundMessage>,
+    qos_0_count: usize,
+    qos_0_bytes: usize,
+    dropped: u64,
+    connection: u64,
+    /// The number of the connection on which the broker's session started.
+    session_start: u64,
+}
+
+impl SubscriptionInbox {
+    /// Creates an inbox for `filters` that allows `receive_maximum` unacknowledged messages. `cx` provides the clock.
+    pub(super) fn new(
+        filters: Vec<String>,
+        qos: QoS,
+        receive_maximum: u16,
+        socket: Arc<SocketControl>,
+        cx: Context,
+    ) -> Self {
+        let state = Mutex::default();
+        let changed = Notify::new();
+        Self { filters, qos, receive_maximum, linger_ms: 0, socket, cx, state, changed }
+    }
+
+    /// Returns the filters to subscribe with. The broker sends retained messages only for a new subscription.
+    pub(super) fn filters(&self) -> Vec<SubscribeFilter> {
+        let filter = |filter: &String| SubscribeFilter {
+            path: filter.clone(),
+            qos: self.qos,
+            nolocal: false,
+            preserve_retain: false,
+            retain_forward_rule: RetainForwardRule::OnNewSubscribe,
+        };
+        self.filters.iter().map(filter).collect()
+    }
+
+    /// Fails unless the broker granted every filter.
+    pub(super) fn check_suback(&self, reasons: &[SubscribeReasonCode]) -> Result<()> {
+        let rejected =
+            self.filters.iter().zip(reasons).find_map(|(filter, reason)| error::from_suback(*reason, filter));
+        rejected.map_or(Ok(()), Err)
+    }
+
+    /// Records a new connection. If the broker resumed the session, it redelivers the unacknowledged messages.
+    pub(super) fn on_connected(&self, session_present: bool) {
+        let mut state = self.state.locked();
+        state.connection += 1;
+        if session_present {
+            state.queue.retain(|inbound| inbound.message.qos == QoS::AtMostOnce);
+        }
+        if !session_present || state.connection == 1 {
+            state.session_start = state.connection;
+        }
+    }
+
+    /// Queues a received message.
+    pub(super) fn push(&self, message: Publish) {
+        let mut state = self.state.locked();
+        if message.qos == QoS::AtMostOnce {
+            let bytes = memory_of(&message);
+            if state.qos_0_count > 0 && state.qos_0_bytes + bytes > MAX_QOS_0_BYTES {
+                state.dropped += 1;
+                let dropped = state.dropped;
+                drop(state);
+                // An endless stream never returns its count.
+                if dropped.is_power_of_two() {
+                    tracing::warn!(
+                        target: "kailash::data", unit = %self.cx.unit(), dropped,
+                        "dropped a QoS 0 MQTT message: messages arrive faster than they are processed"
+                    );
+                }
+                return;
+            }
+            state.qos_0_count += 1;
+            state.qos_0_bytes += bytes;
+        } else if state.queue.len() - state.qos_0_count >= usize::from(self.receive_maximum) {
+            // Dropping it is not an option: the broker would redeliver it only on a new connection.
+            self.socket.pause();
+        }
+        let connection = state.connection;
+        state.queue.push_back(InboundMessage { message, received_at: self.cx.clock().now(), connection });
+        drop(state);
+        self.wake();
+    }
+
+    /// Removes and returns up to `max` queued messages.
+    pub(super) fn take(&self, max: usize) -> Vec<InboundMessage> {
+        let mut state = self.state.locked();
+        let count = state.queue.len().min(max);
+        let batch: Vec<InboundMessage> = state.queue.drain(..count).collect();
+        for inbound in batch.iter().filter(|inbound| inbound.message.qos == QoS::AtMostOnce) {
+            state.qos_0_count -= 1;
+            state.qos_0_bytes -= memory_of(&inbound.message);
+        }
+        if state.queue.len() - state.qos_0_count <= usize::from(self.receive_maximum) {
+            self.socket.resume();
+        }
+        if state.queue.is_empty() {
+            state.queue.shrink_to(BACKLOG_THRESHOLD);
+        }
+        batch
+    }
+
+    /// Returns whether the queue has reached [`BACKLOG_THRESHOLD`].
+    pub(super) fn is_backlogged(&self) -> bool {
+        self.state.locked().queue.len() >= BACKLOG_THRESHOLD
+    }
+
+    /// Returns the number of the current connection.
+    pub(super) fn connection(&self) -> u64 {
+        self.state.locked().connection
+    }
+
+    /// Returns the earlier connections of the broker's session. The broker redelivers their unacknowledged messages.
+    pub(super) fn redelivered_connections(&self) -> Range<u64> {
+        let state = self.state.locked();
+        state.session_start..state.connection
+    }
+
+    /// Returns how many messages were dropped because the queue was full.
+    pub(super) fn dropped(&self) -> u64 {
+        self.state.locked().dropped
+    }
+
+    /// Wakes the task that waits in [`SubscriptionInbox::changed`].
+    pub(super) fn wake(&self) {
+        self.changed.notify_one();
+    }
+
+    /// Waits until a message has arrived or the connection status has changed since the last call.
+    pub(super) async fn changed(&self) {
+        self.changed.notified().await;
+    }
+}
+
+/// Returns the memory that `message` uses in the queue.
+fn memory_of(message: &Publish) -> usize {
+    size_of::<InboundMessage>() + message.topic.len() + message.payload.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn inbox(receive_maximum: u16) -> SubscriptionInbox {
+        let cx = kailash_nodes_kit::testing::context(1);
+        SubscriptionInbox::new(vec!["a".into()], QoS::AtLeastOnce, receive_maximum, Arc::default(), cx)
+    }
+
+    fn message(qos: QoS) -> Publish {
+        Publish::new("a", qos, "x", None)
+    }
+
+    #[test]
+    fn only_a_resumed_session_redelivers_messages() {
+        let inbox = inbox(10);
+        inbox.on_connected(true);
+        assert!(inbox.redelivered_connections().is_empty(), "the first connection has no predecessor");
+        inbox.on_connected(true);
+        assert_eq!(inbox.redelivered_connections(), 1..2);
+        inbox.on_connected(true);
+        assert_eq!(inbox.redelivered_connections(), 1..3);
+        inbox.on_connected(false);
+        assert!(inbox.redelivered_connections().is_empty(), "the broker has lost the session");
+        inbox.on_connected(true);
+        assert_eq!(inbox.redelivered_connections(), 4..5);
+    }
+
+    #[test]
+    fn qos_0_messages_have_a_separate_limit() {
+        let inbox = inbox(2);
+        inbox.on_connected(false);
+        let capacity = MAX_QOS_0_BYTES / memory_of(&message(QoS::AtMostOnce));
+        assert!(capacity > 50_000);
+        for _ in 0..capacity + 3 {
+            inbox.push(message(QoS::AtMostOnce));
+        }
+        assert_eq!(inbox.dropped(), 3);
+        for _ in 0..3 {
+            inbox.push(message(QoS::AtLeastOnce));
+        }
+        assert!(inbox.socket.is_paused(), "one more than the Receive Maximum");
+        assert_eq!(inbox.take(usize::MAX).len(), capacity + 3);
+        assert!(!inbox.socket.is_paused());
+        inbox.push(message(QoS::AtMostOnce));
+        assert_eq!((inbox.take(10).len(), inbox.dropped()), (1, 3));
+        assert!(
+            inbox.state.locked().queue.capacity() <= 2 * BACKLOG_THRESHOLD,
+            "the memory of a burst is released"
+        );
+    }
+}

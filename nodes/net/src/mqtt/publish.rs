@@ -1,0 +1,248 @@
+//! `MQTTPublish`: publishes a message, a list or a stream of messages to an MQTT broker.
+
+use std::{path::PathBuf, sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use kailash_core::{
+    Kind, Result, Value,
+    node::{
+        Body, BuildContext, Context, Effect, Input, Inputs, Item, NodeType, Outcome, Output, Outputs, Setup,
+        Spec, Stage,
+    },
+    validate::Issue,
+};
+use kailash_nodes_kit::{
+    seconds::{check_seconds, seconds},
+    secret::SecretRef,
+};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use tokio::time::Instant;
+
+use super::{
+    MqttClients,
+    config::MqttCommonConfig,
+    delivery::publish,
+    message::{MqttMessage, MqttMessageDefaults, parse_qos},
+    payload, reply,
+    settings::MqttSettings,
+    topic,
+};
+use crate::messaging::{MessagePublisher, PublishStage, RejectedMessage, messages_from_inputs};
+
+/// Publishes messages to an MQTT broker (MQTT 5).
+///
+/// Nodes with equal settings share a connection, which closes 10 seconds after its last use. After a lost connection
+/// the node reconnects and resends QoS 1 messages, so they may arrive twice. A QoS 2 message arrives once, or the node
+/// fails with `mqtt.in_doubt` if the broker lost the session. The node is not retried once it has sent a QoS 2 message.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct MqttPublish {
+    /// The broker: `mqtt://host:port`, or `mqtts://host:port` for TLS. The default port is 1883, or 8883 with TLS.
+    broker: String,
+    /// The client id. Default: a unique id. A broker disconnects a client when another one connects with the same id.
+    #[serde(default)]
+    client_id: Option<String>,
+    /// The user name for the broker.
+    #[serde(default)]
+    username: Option<String>,
+    /// A reference to the password: `env:NAME` or `file:PATH`.
+    #[serde(default)]
+    password: Option<SecretRef>,
+    /// The quality of service: 0 at most once, 1 at least once, 2 exactly once. For QoS 1 and 2 the node returns when
+    /// the broker has acknowledged the messages. QoS 0 messages are only sent, and a rejection is not reported.
+    #[serde(default = "default_qos")]
+    qos: u8,
+    /// Whether the broker retains the last message of the topic for later subscribers.
+    #[serde(default)]
+    retain: bool,
+    /// Whether the items are responses. Each goes to the response topic of its request, with the request's correlation
+    /// data (MQTT 5.0, section 4.10). The items must derive from streamed messages of `MQTTSubscribe`; an item without
+    /// a request is reported as failed. Requesters choose the response topic, so use the broker's access rules to limit
+    /// where this node may publish.
+    #[serde(default)]
+    reply: bool,
+    /// Seconds allowed for connecting, reconnecting and delivering the messages to the broker. In a stream it applies
+    /// to each batch.
+    #[serde(default = "default_timeout_s")]
+    timeout_s: f64,
+    /// Seconds without traffic after which the client pings the broker. 0 disables pings.
+    #[serde(default = "default_keep_alive_s")]
+    keep_alive_s: u16,
+    /// The maximum size of a payload, in bytes.
+    #[serde(default = "default_max_payload_bytes")]
+    max_payload_bytes: usize,
+    /// A PEM file with the CA certificates that verify the broker. Default: the certificates that this machine trusts.
+    #[serde(default)]
+    ca_file: Option<PathBuf>,
+}
+
+fn default_qos() -> u8 {
+    1
+}
+
+fn default_timeout_s() -> f64 {
+    10.0
+}
+
+fn default_keep_alive_s() -> u16 {
+    30
+}
+
+fn default_max_payload_bytes() -> usize {
+    1 << 20
+}
+
+const TOPIC: usize = 0;
+const PAYLOAD: usize = 1;
+const MESSAGES: usize = 2;
+
+impl MqttPublish {
+    fn common(&self) -> MqttCommonConfig<'_> {
+        MqttCommonConfig {
+            broker: &self.broker,
+            client_id: &self.client_id,
+            username: &self.username,
+            password: &self.password,
+            keep_alive_s: self.keep_alive_s,
+            ca_file: &self.ca_file,
+            qos: self.qos,
+        }
+    }
+}
+
+impl NodeType for MqttPublish {
+    fn spec() -> Spec {
+        Spec::new("MQTTPublish", "messaging", "Publishes messages to an MQTT broker.")
+            .inputs([
+                Input::optional("topic", Kind::Text, "The default topic of the messages, without wildcards."),
+                Input::optional(
+                    "payload",
+                    Kind::Any,
+                    "The payload of a single message. Text and bytes are sent unchanged, anything else as JSON.",
+                ),
+                Input::optional(
+                    "messages",
+                    Kind::List,
+                    "Several messages, instead of `payload`: maps of payload and optionally topic, qos and retain. \
+                     Any other item is sent as a payload.",
+                )
+                .streaming(),
+            ])
+            .outputs([Output::new("published", Kind::Int, "The number of messages published.")])
+            .effect(Effect::Effectful)
+    }
+
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        self.common().validate(setup);
+        check_seconds(setup, "timeout_s", self.timeout_s);
+        if self.reply {
+            for name in ["topic", "payload"] {
+                if setup.config.get(name).is_some_and(|value| !value.is_null()) {
+                    let issue =
+                        Issue::error("mqtt.reply", format!("`{name}` cannot be combined with `reply`"));
+                    let issue = issue.hint(
+                        "responses are stream items, and each goes to the response topic of its request",
+                    );
+                    setup.issues.push(issue.at(format!("config.{name}")));
+                }
+            }
+            setup.ports.inputs = setup.ports.inputs.iter().filter(|input| input.streams).cloned().collect();
+        }
+        match setup.config.get("topic").and_then(Value::as_str) {
+            Some(topic) => topic::validate_name(topic).map_err(|error| error.at("topic")),
+            None => Ok(()),
+        }
+    }
+
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let publisher = Arc::new(MqttPublisher {
+            clients: cx.services.get::<MqttClients>().cloned().unwrap_or_default(),
+            settings: self.common().settings(cx.services)?,
+            defaults: MqttMessageDefaults {
+                topic: None,
+                qos: parse_qos(Some(self.qos.into()))?,
+                retain: self.retain,
+                reply: self.reply,
+                max_payload_bytes: self.max_payload_bytes,
+            },
+            timeout: seconds(self.timeout_s)?,
+        });
+        if self.reply {
+            // Only stream items carry a request, so there is no non-streaming body.
+            return Ok(Body::stage(move |_: Inputs, _: &Context| {
+                Ok(Box::new(PublishStage::new(Arc::clone(&publisher), publisher.defaults.clone()))
+                    as Box<dyn Stage>)
+            }));
+        }
+        let stage = Arc::clone(&publisher);
+        let body = Body::future(move |inputs, cx| {
+            let publisher = Arc::clone(&publisher);
+            async move { publisher.run(inputs, cx).await }
+        });
+        Ok(body.with_stage(move |inputs: Inputs, _: &Context| {
+            let defaults = stage.defaults(&inputs)?;
+            Ok(Box::new(PublishStage::new(Arc::clone(&stage), defaults)) as Box<dyn Stage>)
+        }))
+    }
+
+    fn overrides() -> &'static [(&'static str, &'static [&'static str])] {
+        &[("messages", &["payload", "topic"])]
+    }
+}
+
+/// The state that all executions of an `MQTTPublish` node share.
+struct MqttPublisher {
+    clients: MqttClients,
+    settings: MqttSettings,
+    defaults: MqttMessageDefaults,
+    timeout: Duration,
+}
+
+impl MqttPublisher {
+    fn defaults(&self, inputs: &Inputs) -> Result<MqttMessageDefaults> {
+        let topic = match inputs.get(TOPIC) {
+            Some(Value::Str(topic)) => Some(topic.clone()),
+            _ => None,
+        };
+        topic.as_deref().map_or(Ok(()), topic::validate_name)?;
+        Ok(MqttMessageDefaults { topic, ..self.defaults.clone() })
+    }
+
+    async fn run(&self, mut inputs: Inputs, cx: Context) -> Result<Outcome> {
+        let defaults = self.defaults(&inputs)?;
+        let messages = messages_from_inputs::<Self>(&defaults, &mut inputs, (PAYLOAD, "payload"), MESSAGES)?;
+        if let Some((_, error)) = self.publish(&messages, &cx).await?.into_iter().next() {
+            return Err(error);
+        }
+        Ok(Outputs::one(messages.len()).into())
+    }
+}
+
+#[async_trait]
+impl MessagePublisher for MqttPublisher {
+    type Defaults = MqttMessageDefaults;
+    type Message = MqttMessage;
+    const ERROR_CODE: &str = payload::ERROR_CODE;
+
+    fn from_content(defaults: &MqttMessageDefaults, content: Value) -> Result<MqttMessage> {
+        defaults.with_payload(&content)
+    }
+
+    fn from_value(defaults: &MqttMessageDefaults, item: &Value) -> Result<MqttMessage> {
+        defaults.message(item)
+    }
+
+    fn from_item(defaults: &MqttMessageDefaults, item: &Item) -> Result<MqttMessage> {
+        if defaults.reply { reply::response(defaults, item) } else { defaults.message(&item.value) }
+    }
+
+    async fn publish(&self, messages: &[MqttMessage], cx: &Context) -> Result<Vec<RejectedMessage>> {
+        if messages.is_empty() {
+            return Ok(Vec::new());
+        }
+        let deadline = Instant::now() + self.timeout;
+        let connection = self.clients.acquire(&self.settings, cx).await?;
+        publish(&connection, messages, deadline).await
+    }
+}

@@ -1,0 +1,137 @@
+//! MQTT connection settings, and their conversion to rumqttc options.
+
+use std::{io, path::PathBuf, sync::Arc, time::Duration};
+
+use kailash_core::{Error, ErrorKind, Result, RunId, node::Context};
+use kailash_nodes_kit::{
+    policy::NodePolicy,
+    secret::SecretRef,
+    tls::{TrustedRoots, client_config},
+};
+use rumqttc::{AckMode, Broker, MqttOptions, TlsConfiguration, Transport, default_socket_connect};
+
+use super::{
+    address::BrokerAddress,
+    socket::{CoalescingSocket, SocketControl},
+};
+
+/// How long a broker stores the session of a disconnected client by default.
+pub(super) const SESSION_EXPIRY: Duration = Duration::from_secs(60);
+
+/// The connection settings of an MQTT client. Nodes with equal settings can share a connection.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct MqttSettings {
+    pub(super) address: BrokerAddress,
+    /// `None` generates a unique id.
+    pub(super) client_id: Option<String>,
+    pub(super) username: Option<String>,
+    pub(super) password: Option<SecretRef>,
+    /// The keep-alive interval in seconds; 0 disables it.
+    pub(super) keep_alive: u16,
+    /// The CA certificates that verify the broker; `None` uses those that the machine trusts.
+    pub(super) ca_file: Option<PathBuf>,
+    pub(super) policy: NodePolicy,
+}
+
+/// The options of a new connection: [`MqttSettings`] with the secrets resolved.
+pub(super) struct ConnectOptions {
+    pub(super) options: MqttOptions,
+    pub(super) broker: String,
+    pub(super) socket: Arc<SocketControl>,
+}
+
+impl MqttSettings {
+    /// Builds the connection options, and reads the password and certificates.
+    ///
+    /// # Errors
+    /// Kind `Missing`, code `mqtt.secret`; a file that cannot be read; kind `Invalid`, code `mqtt.tls`.
+    pub(super) async fn connect_options(&self, cx: &Context) -> Result<ConnectOptions> {
+        let broker = self.address.to_string();
+        let id = self.client_id.clone().unwrap_or_else(unique_id);
+        let mut options = MqttOptions::new(id, Broker::tcp(self.address.host.clone(), self.address.port));
+        options.set_keep_alive(self.keep_alive);
+        options.set_ack_mode(AckMode::Manual);
+        options.set_connect_timeout(Duration::from_secs(10));
+        if self.policy.settings().is_some() {
+            self.check_policy().await?;
+        }
+        let socket = self.set_connector(&mut options);
+        match (&self.username, &self.password) {
+            (Some(name), Some(password)) => {
+                options.set_credentials(name.clone(), password.read("mqtt.secret", cx).await?);
+            }
+            (Some(name), None) => drop(options.set_username(name.clone())),
+            (None, Some(password)) => drop(options.set_password(password.read("mqtt.secret", cx).await?)),
+            (None, None) => {}
+        }
+        if self.address.tls {
+            let ca_file = self.ca_file.clone();
+            let location = broker.clone();
+            let tls = cx.blocking(move || tls_config(ca_file, &location)).await?;
+            options.set_transport(Transport::tls_with_config(tls));
+        }
+        Ok(ConnectOptions { options, broker, socket })
+    }
+
+    /// Checks the secret, the CA file and the broker address against the node policy.
+    async fn check_policy(&self) -> Result<()> {
+        let policy = &self.policy;
+        let BrokerAddress { host, port, .. } = &self.address;
+        self.password.iter().try_for_each(|password| policy.check_secret(password))?;
+        self.ca_file.iter().try_for_each(|file| policy.check_read(file))?;
+        // The connection retries a name that does not resolve now.
+        if let Err(error) = policy.resolve(host, *port).await
+            && error.kind() == ErrorKind::Denied
+        {
+            return Err(error);
+        }
+        Ok(())
+    }
+
+    /// Makes every connection attempt use a [`CoalescingSocket`] and an address that the policy allows.
+    fn set_connector(&self, options: &mut MqttOptions) -> Arc<SocketControl> {
+        let control = Arc::<SocketControl>::default();
+        let policy = self.policy.clone();
+        let shared = Arc::clone(&control);
+        options.set_socket_connector(move |endpoint, network| {
+            let policy = policy.clone();
+            let control = Arc::clone(&shared);
+            async move {
+                let stream = if policy.settings().is_some() {
+                    policy.connect(&endpoint, 0).await.map_err(io::Error::other)??
+                } else {
+                    default_socket_connect(endpoint, network).await?
+                };
+                CoalescingSocket::new(stream, control)
+            }
+        });
+        control
+    }
+}
+
+/// Generates a unique client id that is short enough for every broker.
+fn unique_id() -> String {
+    let id = RunId::generate().to_string().replace('-', "");
+    format!("kailash-{}", &id[id.len() - 15..])
+}
+
+/// Builds the TLS configuration. Blocks.
+fn tls_config(ca_file: Option<PathBuf>, broker: &str) -> Result<TlsConfiguration> {
+    let pem =
+        ca_file.map(|file| std::fs::read(&file).map_err(|error| Error::io(&file, error))).transpose()?;
+    let trust = pem.as_deref().map_or(TrustedRoots::Platform, TrustedRoots::Only);
+    client_config(&trust, &[], "mqtt.tls").map(Into::into).map_err(|error| error.at(broker))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::unique_id;
+
+    #[test]
+    fn generated_client_id_is_unique_and_short_enough_for_every_broker() {
+        let first = unique_id();
+        let second = unique_id();
+        assert_ne!(first, second);
+        assert!(first.len() <= 23 && first.chars().all(|c| c.is_ascii_alphanumeric() || c == '-'), "{first}");
+    }
+}

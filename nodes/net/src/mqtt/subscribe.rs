@@ -1,0 +1,262 @@
+//! `MQTTSubscribe`: receives messages from an MQTT broker, as a stream or as a list.
+
+use std::{path::PathBuf, sync::Arc, time::Duration};
+
+use kailash_core::{
+    Error, Kind, Result, Value,
+    node::{
+        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Setup, Source, Spec,
+    },
+    validate::Issue,
+};
+use kailash_nodes_kit::{
+    seconds::{check_seconds, seconds},
+    secret::SecretRef,
+};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::{
+    MessageFormat,
+    config::MqttCommonConfig,
+    connection::SessionOptions,
+    message::parse_qos,
+    settings::SESSION_EXPIRY,
+    source::{MqttSource, SubscriberSettings},
+    topic,
+};
+
+/// The default of `max_messages` when the node collects a list.
+const DEFAULT_MAX_MESSAGES: u64 = 1000;
+
+/// Receives messages from an MQTT broker (MQTT 5).
+///
+/// The node acknowledges QoS 1 and 2 messages only after it has emitted them. With a persistent session, messages lost
+/// in a crash are therefore redelivered. After a lost connection some may arrive twice.
+///
+/// A stream acknowledges after each batch. Without a stream connection, the node acknowledges just before it returns.
+/// It acknowledges earlier if it receives more messages, including skipped ones, than the broker may leave
+/// unacknowledged (`max_messages`, clamped to 256 to 65535). A broker with a lower limit delivers no more than that
+/// limit to such a node.
+///
+/// If downstream nodes are too slow, QoS 0 messages that do not fit in the buffer are dropped and counted.
+///
+/// In a stream, a message with a response topic is a request. A downstream `MQTTPublish` with `reply` sends the
+/// response.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct MqttSubscribe {
+    /// The broker: `mqtt://host:port`, or `mqtts://host:port` for TLS. The default port is 1883, or 8883 with TLS.
+    broker: String,
+    /// The client id. Default: a unique id. A broker disconnects a client when another one connects with the same id.
+    #[serde(default)]
+    client_id: Option<String>,
+    /// The user name for the broker.
+    #[serde(default)]
+    username: Option<String>,
+    /// A reference to the password: `env:NAME` or `file:PATH`.
+    #[serde(default)]
+    password: Option<SecretRef>,
+    /// The maximum quality of service: 0 at most once, 1 at least once, 2 exactly once unless the connection is lost.
+    #[serde(default = "default_qos")]
+    qos: u8,
+    /// How payloads are decoded.
+    #[serde(default)]
+    format: MessageFormat,
+    /// Whether a message that does not match `format` is only logged and counted in `skipped`. Otherwise it fails a
+    /// run. A flow applies `flow.on_error`, which by default counts the message as failed and continues.
+    #[serde(default)]
+    skip_invalid: bool,
+    /// The number of messages after which the node ends. Default: unlimited for a stream, otherwise 1000.
+    #[serde(default)]
+    max_messages: Option<u64>,
+    /// Seconds after the subscription is granted until the node ends. Default: unlimited for a stream.
+    #[serde(default)]
+    duration_s: Option<f64>,
+    /// Seconds allowed for the broker to grant the subscription. Without a stream connection, the node returns the
+    /// messages received so far `timeout_s` after it starts.
+    #[serde(default = "default_timeout_s", alias = "timeout")]
+    timeout_s: f64,
+    /// Whether the broker stores the subscription and its QoS 1 and 2 messages while the client is disconnected.
+    /// Requires `client_id`.
+    #[serde(default)]
+    persistent: bool,
+    /// Seconds for which the broker stores a persistent session.
+    #[serde(default = "default_session_expiry_s")]
+    session_expiry_s: u32,
+    /// Seconds without traffic after which the client pings the broker. 0 disables pings.
+    #[serde(default = "default_keep_alive_s")]
+    keep_alive_s: u16,
+    /// The maximum size of a message in bytes, including its topic and protocol overhead. The broker does not deliver
+    /// larger ones.
+    #[serde(default = "default_max_message_bytes")]
+    max_message_bytes: u32,
+    /// Milliseconds to wait between reads while more than 2,000 messages a second arrive, so that they are processed in
+    /// batches. This saves CPU time, and delays a message by up to this time plus one millisecond. 0 disables the wait.
+    #[serde(default = "default_linger_ms")]
+    linger_ms: u8,
+    /// A PEM file with the CA certificates that verify the broker. Default: the certificates that this machine trusts.
+    #[serde(default)]
+    ca_file: Option<PathBuf>,
+}
+
+fn default_qos() -> u8 {
+    1
+}
+
+fn default_linger_ms() -> u8 {
+    1
+}
+
+fn default_timeout_s() -> f64 {
+    30.0
+}
+
+fn default_session_expiry_s() -> u32 {
+    3600
+}
+
+fn default_keep_alive_s() -> u16 {
+    30
+}
+
+fn default_max_message_bytes() -> u32 {
+    1 << 20
+}
+
+const TOPICS: usize = 0;
+
+impl MqttSubscribe {
+    fn common(&self) -> MqttCommonConfig<'_> {
+        MqttCommonConfig {
+            broker: &self.broker,
+            client_id: &self.client_id,
+            username: &self.username,
+            password: &self.password,
+            keep_alive_s: self.keep_alive_s,
+            ca_file: &self.ca_file,
+            qos: self.qos,
+        }
+    }
+}
+
+impl NodeType for MqttSubscribe {
+    fn spec() -> Spec {
+        Spec::new("MQTTSubscribe", "messaging", "Receives messages from an MQTT broker.")
+            .inputs([Input::required(
+                "topics",
+                Kind::Any,
+                "The topic filters: a list, or a single filter. `+` matches one level, and a final `#` all remaining levels.",
+            )])
+            .outputs([
+                Output::new(
+                    "messages",
+                    Kind::List,
+                    "Maps of topic, payload, qos, retain (whether it is a retained message) and received_at (RFC 3339).",
+                )
+                .streaming(),
+                Output::new("count", Kind::Int, "The number of messages received."),
+                Output::new("dropped", Kind::Int, "The number of QoS 0 messages dropped because the buffer was full."),
+                Output::new("skipped", Kind::Int, "The number of messages skipped because of an invalid payload."),
+            ])
+            .effect(Effect::Idempotent)
+    }
+
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        self.common().validate(setup);
+        check_seconds(setup, "timeout_s", self.timeout_s);
+        if let Some(seconds) = self.duration_s {
+            check_seconds(setup, "duration_s", seconds);
+        }
+        if self.max_messages == Some(0) {
+            setup.issues.push(
+                Issue::error("mqtt.max_messages", "`max_messages` must be greater than 0")
+                    .at("config.max_messages"),
+            );
+        }
+        if self.max_message_bytes < 128 {
+            let issue = Issue::error("mqtt.max_message_bytes", "`max_message_bytes` must be at least 128");
+            setup.issues.push(issue.at("config.max_message_bytes"));
+        }
+        if self.persistent {
+            // Acknowledged messages are not redelivered.
+            setup.effect = Effect::Effectful;
+            if self.client_id.is_none() {
+                let issue = Issue::error("mqtt.client_id", "a persistent session needs a `client_id`");
+                setup.issues.push(
+                    issue.at("config.persistent").hint("the broker identifies the session by its client id"),
+                );
+            }
+        }
+        let Some(topics) = setup.config.get("topics") else {
+            // Topics from an input may include a shared subscription.
+            setup.effect = Effect::Effectful;
+            return Ok(());
+        };
+        if parse_filters(topics)
+            .map_err(|error| error.at("topics"))?
+            .iter()
+            .any(|filter| topic::is_shared(filter))
+        {
+            // A message that one member of the group acknowledges is not redelivered to any member.
+            setup.effect = Effect::Effectful;
+        }
+        Ok(())
+    }
+
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let request = SubscriberSettings {
+            settings: self.common().settings(cx.services)?,
+            qos: parse_qos(Some(self.qos.into()))?,
+            session: SessionOptions {
+                expiry: if self.persistent {
+                    Duration::from_secs(self.session_expiry_s.into())
+                } else {
+                    SESSION_EXPIRY
+                },
+                persistent: self.persistent,
+            },
+            format: self.format,
+            skip_invalid: self.skip_invalid,
+            max_messages: self.max_messages,
+            duration: self.duration_s.map(seconds).transpose()?,
+            timeout: seconds(self.timeout_s)?,
+            max_message_bytes: self.max_message_bytes,
+            linger_ms: self.linger_ms,
+        };
+        let request = Arc::new(request);
+        let streamed = Arc::clone(&request);
+        let collecting = SubscriberSettings {
+            max_messages: Some(self.max_messages.unwrap_or(DEFAULT_MAX_MESSAGES)),
+            ..(*request).clone()
+        };
+        let collecting = Arc::new(collecting);
+        let body = Body::future(move |inputs: Inputs, cx: Context| {
+            let source =
+                input_filters(&inputs).map(|filters| MqttSource::new(Arc::clone(&collecting), filters));
+            async move { source?.collect(&cx).await.map(Outcome::Done) }
+        });
+        Ok(body.with_source(move |inputs: Inputs, _: &Context| {
+            Ok(Box::new(MqttSource::new(Arc::clone(&streamed), input_filters(&inputs)?)) as Box<dyn Source>)
+        }))
+    }
+}
+
+fn input_filters(inputs: &Inputs) -> Result<Vec<String>> {
+    parse_filters(inputs.get(TOPICS).unwrap_or(&Value::Null))
+}
+
+/// Parses `topics`: a list of filters, or a single filter.
+fn parse_filters(topics: &Value) -> Result<Vec<String>> {
+    let items = topics.as_list().unwrap_or(std::slice::from_ref(topics));
+    if items.is_empty() {
+        return Err(Error::invalid("mqtt.topic", "there is no topic to subscribe to"));
+    }
+    let filters = items.iter().map(|filter| match filter {
+        Value::Str(filter) => topic::validate_filter(filter).map(|()| filter.as_str().to_owned()),
+        other => {
+            Err(Error::invalid("mqtt.topic", format!("a topic filter must be text, not {}", other.kind())))
+        }
+    });
+    filters.collect()
+}

@@ -1,0 +1,209 @@
+//! The supervisor thread that spawns, monitors and kills one worker process.
+//!
+//! Each worker needs a dedicated thread for two reasons. Landlock confines a thread and its children, so the thread
+//! that spawns a confined worker must do nothing else. Also, the kernel kills a worker when its spawning thread exits,
+//! so no worker outlives this process.
+
+use std::io::{self, Read};
+use std::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, Stdio};
+use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+
+use super::interpreter::Interpreter;
+use super::{PythonError, Sandbox, sandbox};
+
+/// The Python program of a worker. Its parts share one namespace.
+const HARNESS: &str = concat!(
+    include_str!("harness/values.py"),
+    "\n\n",
+    include_str!("harness/run.py"),
+    "\n\n",
+    include_str!("harness/environment.py"),
+    "\n\n",
+    include_str!("harness/failures.py"),
+    "\n\n",
+    include_str!("harness/seal.py"),
+    "\n\n",
+    include_str!("harness/main.py"),
+);
+
+/// The complete environment of a worker. It disables the thread pools of numeric libraries and the per-thread allocator
+/// arenas, which would count against the memory limit.
+const ENVIRONMENT: [(&str, &str); 6] = [
+    ("LANG", "C.UTF-8"),
+    ("PYTHONDONTWRITEBYTECODE", "1"),
+    ("OMP_NUM_THREADS", "1"),
+    ("OPENBLAS_NUM_THREADS", "1"),
+    ("MKL_NUM_THREADS", "1"),
+    ("MALLOC_ARENA_MAX", "2"),
+];
+
+/// The number and interval of polls for a worker that closed its pipe to exit. Waiting preserves its own exit status,
+/// which a kill would replace.
+const EXIT_POLLING: (u32, Duration) = (50, Duration::from_millis(2));
+/// The maximum size of the startup stderr output that is read.
+const MAX_STDERR_BYTES: u64 = 4096;
+
+/// A handle to a worker process. Dropping it kills and reaps the process.
+#[derive(Debug)]
+pub(super) struct ProcessSupervisor {
+    pid: u32,
+    commands: Sender<SupervisorCommand>,
+    exit_status: oneshot::Receiver<String>,
+}
+
+/// A spawned worker process and its pipes.
+pub(super) struct SpawnedProcess {
+    pub(super) supervisor: ProcessSupervisor,
+    pub(super) stdin: ChildStdin,
+    pub(super) stdout: ChildStdout,
+}
+
+enum SupervisorCommand {
+    Kill,
+    AwaitExit,
+}
+
+impl ProcessSupervisor {
+    /// Spawns a worker process, confined if `confinement` is restricted.
+    pub(super) async fn start(
+        interpreter: Arc<Interpreter>,
+        confinement: Sandbox,
+    ) -> Result<SpawnedProcess, PythonError> {
+        let (commands, command_rx) = mpsc::channel();
+        let (start_tx, started) = oneshot::channel();
+        let (exit_tx, exit_status) = oneshot::channel();
+        std::thread::Builder::new().name("kailash-python".into()).spawn(move || {
+            match start_process(&interpreter, confinement) {
+                Ok(mut child) => {
+                    let start = (child.id(), child.stdin.take(), child.stdout.take());
+                    if start_tx.send(Ok(start)).is_err() {
+                        tracing::debug!(target: "kailash_nodes::code::python::supervisor", "python worker start was cancelled");
+                    }
+                    let status = supervise(child, &command_rx);
+                    if exit_tx.send(status).is_err() {
+                        tracing::trace!(target: "kailash_nodes::code::python::supervisor", "python worker exit status was discarded");
+                    }
+                }
+                Err(error) => {
+                    if start_tx.send(Err(error)).is_err() {
+                        tracing::debug!(target: "kailash_nodes::code::python::supervisor", "python worker start was cancelled");
+                    }
+                }
+            }
+        })?;
+        let (pid, stdin, stdout) = started
+            .await
+            .map_err(|_| io::Error::other("the supervisor thread exited before the worker started"))??;
+        let supervisor = Self { pid, commands, exit_status };
+        match (stdin, stdout) {
+            (Some(stdin), Some(stdout)) => Ok(SpawnedProcess { supervisor, stdin, stdout }),
+            _ => Err(io::Error::other("the worker has no pipes").into()),
+        }
+    }
+
+    /// Returns the process id, which is not reused while the supervisor exists.
+    pub(super) fn pid(&self) -> u32 {
+        self.pid
+    }
+
+    /// Kills the process and waits for it to exit.
+    pub(super) async fn kill(self) {
+        self.send_command(SupervisorCommand::Kill).await;
+    }
+
+    /// Waits briefly for a process that closed its pipe to exit, then kills it. Returns its exit status.
+    pub(super) async fn await_exit(self) -> String {
+        self.send_command(SupervisorCommand::AwaitExit).await
+    }
+
+    async fn send_command(self, command: SupervisorCommand) -> String {
+        if self.commands.send(command).is_err() {
+            tracing::debug!(target: "kailash_nodes::code::python::supervisor", pid = self.pid, "python worker has already exited");
+        }
+        self.exit_status.await.unwrap_or_else(|_| "unknown exit status".to_owned())
+    }
+}
+
+fn start_process(interpreter: &Interpreter, confinement: Sandbox) -> Result<Child, PythonError> {
+    let mut command = Command::new(&interpreter.executable);
+    command
+        .args(["-I", "-B", "-X", "utf8", "-c", HARNESS])
+        .env_clear()
+        .envs(ENVIRONMENT)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    #[cfg(unix)]
+    {
+        use std::os::unix::process::CommandExt;
+        command.current_dir("/").process_group(0);
+    }
+    if confinement == Sandbox::Restricted {
+        sandbox::confine_this_thread(interpreter)?;
+    }
+    Ok(command.spawn()?)
+}
+
+/// Waits for a command, terminates the process and returns its exit status.
+fn supervise(mut child: Child, commands: &Receiver<SupervisorCommand>) -> String {
+    if let Ok(SupervisorCommand::AwaitExit) = commands.recv() {
+        for _ in 0..EXIT_POLLING.0 {
+            if has_exited(&mut child) {
+                break;
+            }
+            // No further command arrives, so this only sleeps.
+            if commands.recv_timeout(EXIT_POLLING.1).is_ok() {
+                break;
+            }
+        }
+    }
+    let stderr = child.stderr.take();
+    let status = match kill_and_reap(&mut child) {
+        Ok(status) => status.to_string(),
+        Err(error) => format!("unknown exit status: {error}"),
+    };
+    match stderr.map(last_line) {
+        Some(line) if !line.is_empty() => format!("{status}: {line}"),
+        _ => status,
+    }
+}
+
+/// Returns whether the process has exited. Does not reap it, so its id is not reused.
+#[cfg(unix)]
+fn has_exited(child: &mut Child) -> bool {
+    use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
+    let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    !matches!(waitid(WaitId::Pid(Pid::from_child(child)), options), Ok(None))
+}
+
+#[cfg(not(unix))]
+fn has_exited(child: &mut Child) -> bool {
+    !matches!(child.try_wait(), Ok(None))
+}
+
+/// Kills the process group and reaps the process.
+fn kill_and_reap(child: &mut Child) -> io::Result<std::process::ExitStatus> {
+    #[cfg(unix)]
+    {
+        use rustix::process::{Signal, kill_process_group};
+        // The group exists as long as the worker is not reaped, or has other members.
+        if let Err(error) = kill_process_group(rustix::process::Pid::from_child(child), Signal::KILL) {
+            tracing::trace!(target: "kailash_nodes::code::python::supervisor", %error, "cannot kill the process group of the python worker");
+        }
+    }
+    child.kill()?;
+    child.wait()
+}
+
+/// Returns the last stderr line that the worker wrote during startup. It closes the pipe once it is ready.
+fn last_line(stderr: ChildStderr) -> String {
+    let mut output = Vec::new();
+    if let Err(error) = stderr.take(MAX_STDERR_BYTES).read_to_end(&mut output) {
+        tracing::debug!(target: "kailash_nodes::code::python::supervisor", %error, "cannot read the stderr of the python worker");
+    }
+    String::from_utf8_lossy(&output).trim_end().lines().last().unwrap_or_default().to_owned()
+}

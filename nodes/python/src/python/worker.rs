@@ -1,0 +1,267 @@
+//! A single Python worker process: startup, calls and termination.
+
+use std::collections::hash_map::RandomState;
+use std::hash::{BuildHasher, Hasher};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kailash_nodes_kit::python_settings::PythonSettings;
+use serde::de::IgnoredAny;
+use tokio::io::BufReader;
+use tokio::process::{ChildStdin, ChildStdout};
+use tokio::runtime::Handle;
+use tokio::time::{Instant, timeout};
+
+use super::interpreter::Interpreter;
+use super::protocol::{
+    self, HarnessFailure, INIT, ReceiveError, ResponseLimits, WorkerRequest, WorkerResponse, WorkerState,
+};
+use super::supervisor::{ProcessSupervisor, SpawnedProcess};
+use super::{Call, PythonError, Reply, Sandbox, sandbox};
+
+/// The time limit for a worker to become ready.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A worker process. Dropping it kills the process, for example when a call is cancelled.
+#[derive(Debug)]
+pub(super) struct PythonWorker {
+    supervisor: ProcessSupervisor,
+    stdin: ChildStdin,
+    stdout: BufReader<ChildStdout>,
+    pub(super) confinement: Sandbox,
+    /// The number of calls it has served.
+    calls: u32,
+    /// When it last became idle.
+    pub(super) idle_since: Instant,
+    /// The executor that its pipes are registered with.
+    executor: tokio::runtime::Id,
+}
+
+/// The outcome of an executed call.
+pub(super) struct CallOutcome {
+    /// The worker, if it can serve more calls.
+    pub(super) worker: Option<PythonWorker>,
+    pub(super) result: Result<Reply, PythonError>,
+}
+
+/// The worker died while idle, so the call can be retried on another one.
+pub(super) struct StaleWorker;
+
+impl PythonWorker {
+    /// Spawns a process, sets its resource limits, installs the seccomp filter and verifies it.
+    pub(super) async fn start(
+        interpreter: Arc<Interpreter>,
+        settings: &PythonSettings,
+        confinement: Sandbox,
+    ) -> Result<Self, PythonError> {
+        let SpawnedProcess { supervisor, stdin, stdout } =
+            ProcessSupervisor::start(interpreter, confinement).await?;
+        let mut worker = Self {
+            supervisor,
+            stdin: ChildStdin::from_std(stdin)?,
+            stdout: BufReader::new(ChildStdout::from_std(stdout)?),
+            confinement,
+            calls: 0,
+            idle_since: Instant::now(),
+            executor: Handle::current().id(),
+        };
+        match timeout(START_TIMEOUT, worker.prepare(settings)).await {
+            Ok(Ok(())) => {
+                tracing::debug!(target: "kailash_nodes::code::python::worker", pid = worker.supervisor.pid(), ?confinement, "started a python worker");
+                Ok(worker)
+            }
+            Ok(Err(Some(error))) => {
+                worker.supervisor.kill().await;
+                Err(error)
+            }
+            Ok(Err(None)) => Err(PythonError::WorkerDied { status: worker.supervisor.await_exit().await }),
+            Err(_) => {
+                worker.supervisor.kill().await;
+                Err(PythonError::Timeout { after: START_TIMEOUT })
+            }
+        }
+    }
+
+    /// Initializes the worker. Fails with `None` if the process exited.
+    async fn prepare(&mut self, settings: &PythonSettings) -> Result<(), Option<PythonError>> {
+        let pid = self.supervisor.pid();
+        sandbox::limit(pid, self.confinement, settings).map_err(PythonError::Io)?;
+        let (number, program) = match self.confinement {
+            Sandbox::Restricted => sandbox::filter(pid)?,
+            Sandbox::Trusted => (0, Vec::new()),
+        };
+        let init_config = serde_json::json!({
+            "sandbox": self.confinement == Sandbox::Restricted,
+            "seccomp": number,
+            "memory": settings.memory,
+            "printed": settings.max_captured_output,
+        })
+        .to_string();
+        let request = WorkerRequest { id: new_id(), mode: INIT, code: &init_config, inputs: &program };
+        match self.exchange(request, limits(settings)).await {
+            Ok((WorkerResponse { body: Ok(_), .. }, true)) => {}
+            Ok((WorkerResponse { body: Err(HarnessFailure::Unavailable { missing }), .. }, _)) => {
+                return Err(Some(PythonError::SandboxUnavailable { missing }));
+            }
+            Ok((WorkerResponse { body: Err(HarnessFailure::Memory), .. }, _)) => {
+                return Err(Some(PythonError::MemoryLimit));
+            }
+            Ok(_) => return Err(Some(io::Error::other("the python worker did not become ready").into())),
+            Err(_) => return Err(None),
+        }
+        if self.confinement == Sandbox::Restricted {
+            sandbox::verify(pid)?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the worker was started on the current runtime. Its pipes only work on that runtime.
+    pub(super) fn is_on_current_runtime(&self) -> bool {
+        self.executor == Handle::current().id()
+    }
+
+    /// Runs one call.
+    pub(super) async fn call(
+        mut self,
+        call: &Call,
+        settings: &PythonSettings,
+    ) -> Result<CallOutcome, StaleWorker> {
+        let after = call.timeout.unwrap_or(settings.default_timeout);
+        let request =
+            WorkerRequest { id: new_id(), mode: call.mode.code(), code: &call.code, inputs: &call.inputs };
+        let used = self.calls > 0;
+        self.calls += 1;
+        let (response, fully_sent) = match timeout(after, self.exchange(request, limits(settings))).await {
+            Ok(Ok(received)) => received,
+            Ok(Err(ExchangeError::NotSent)) if used => return Err(StaleWorker),
+            Ok(Err(failure)) => {
+                return Ok(CallOutcome {
+                    worker: None,
+                    result: Err(self.terminate(failure, settings).await),
+                });
+            }
+            Err(_) => {
+                tracing::warn!(target: "kailash_nodes::code::python::worker", pid = self.supervisor.pid(), ?after, "killed a python worker after a timeout");
+                self.supervisor.kill().await;
+                return Ok(CallOutcome { worker: None, result: Err(PythonError::Timeout { after }) });
+            }
+        };
+        let result = match response.body {
+            Ok(value) => match serde_json::from_slice::<IgnoredAny>(&value) {
+                Ok(_) => Ok(Reply { value, printed: response.printed }),
+                Err(error) => Err(PythonError::NotJson { message: format!("result: {error}") }),
+            },
+            Err(failure) => Err(failure.into()),
+        };
+        let reusable = fully_sent
+            && !self.needs_replacement(response.state, settings)
+            && self.calls < settings.calls_per_worker
+            && !matches!(result, Err(PythonError::MemoryLimit));
+        if reusable {
+            self.idle_since = Instant::now();
+            return Ok(CallOutcome { worker: Some(self), result });
+        }
+        self.supervisor.kill().await;
+        Ok(CallOutcome { worker: None, result })
+    }
+
+    /// Returns whether the state after a call requires a new process.
+    fn needs_replacement(&self, state: WorkerState, settings: &PythonSettings) -> bool {
+        match state {
+            WorkerState::Clean => false,
+            WorkerState::Threads => true,
+            WorkerState::Large => {
+                sandbox::memory_in_use(self.supervisor.pid()).is_some_and(|used| used > settings.memory / 2)
+            }
+        }
+    }
+
+    /// Kills the process and waits for it to exit.
+    pub(super) async fn kill(self) {
+        self.supervisor.kill().await;
+    }
+
+    /// Sends a request and receives its response. The flag is `true` if the request was sent completely. A worker that
+    /// responds earlier has not understood the request and cannot be reused.
+    async fn exchange(
+        &mut self,
+        request: WorkerRequest<'_>,
+        limits: ResponseLimits,
+    ) -> Result<(WorkerResponse, bool), ExchangeError> {
+        let response = protocol::receive(&mut self.stdout, request.id, limits);
+        tokio::pin!(response);
+        tokio::select! {
+            biased;
+            sent = protocol::send(&mut self.stdin, request) => match sent {
+                Ok(()) => Ok((response.await?, true)),
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => match response.await {
+                    Ok(response) => Ok((response, false)),
+                    Err(_) => Err(ExchangeError::NotSent),
+                },
+                Err(error) => Err(ReceiveError::Io(error).into()),
+            },
+            early = &mut response => Ok((early?, false)),
+        }
+    }
+
+    /// Terminates the worker and converts the failure into an error.
+    async fn terminate(self, failure: ExchangeError, settings: &PythonSettings) -> PythonError {
+        let pid = self.supervisor.pid();
+        let error = match failure {
+            ExchangeError::NotSent | ExchangeError::Receive(ReceiveError::Closed) => {
+                PythonError::WorkerDied { status: self.supervisor.await_exit().await }
+            }
+            ExchangeError::Receive(receive_error) => {
+                self.supervisor.kill().await;
+                match receive_error {
+                    ReceiveError::TooLong => PythonError::OutputLimit { limit: settings.max_reply },
+                    ReceiveError::Malformed(reason) => PythonError::WorkerDied { status: reason.to_owned() },
+                    ReceiveError::Io(error) => error.into(),
+                    ReceiveError::Closed => {
+                        PythonError::WorkerDied { status: "it closed its pipe".to_owned() }
+                    }
+                }
+            }
+        };
+        tracing::warn!(target: "kailash_nodes::code::python::worker", pid, %error, "terminated a python worker");
+        error
+    }
+}
+
+/// The reason why a request got no response.
+enum ExchangeError {
+    /// The worker exited before it received the request.
+    NotSent,
+    Receive(ReceiveError),
+}
+
+impl From<ReceiveError> for ExchangeError {
+    fn from(receive_error: ReceiveError) -> Self {
+        Self::Receive(receive_error)
+    }
+}
+
+impl From<HarnessFailure> for PythonError {
+    fn from(failure: HarnessFailure) -> Self {
+        match failure {
+            HarnessFailure::Syntax { message, line } => Self::Syntax { message, line },
+            HarnessFailure::Raised { exception, message, line, traceback } => {
+                Self::Raised { exception, message, line, traceback }
+            }
+            HarnessFailure::NotJson { message } => Self::NotJson { message },
+            HarnessFailure::Unavailable { missing } => Self::SandboxUnavailable { missing },
+            HarnessFailure::NoResult => Self::NoResult,
+            HarnessFailure::Memory => Self::MemoryLimit,
+        }
+    }
+}
+
+fn limits(settings: &PythonSettings) -> ResponseLimits {
+    ResponseLimits { reply: settings.max_reply, printed: settings.max_captured_output }
+}
+
+/// Returns an unpredictable id, so that user code cannot forge the response to the next call.
+fn new_id() -> u64 {
+    RandomState::new().build_hasher().finish()
+}

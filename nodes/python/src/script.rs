@@ -1,0 +1,260 @@
+//! Shared code of the Python nodes: builds pool calls and converts their replies and errors.
+
+use std::{sync::Arc, time::Duration};
+
+use kailash_core::{
+    Error, ErrorKind, Kind, Map, Result, Retry, Services, Text, Value,
+    node::{Body, BuildContext, Context, Effect, Inputs, Output, Setup, Spec},
+    validate::Issue,
+};
+use kailash_nodes_kit::{policy::NodePolicy, variables};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    environment::ScriptEnvironment,
+    non_finite,
+    python::{Call, Mode, PythonError, PythonPool, Sandbox},
+};
+
+/// The name of the pool service in error messages.
+pub(crate) const POOL_SERVICE: &str = "python";
+
+/// Returns the spec shared by all node types that run Python statements.
+pub(crate) fn spec(name: &'static str, summary: &'static str) -> Spec {
+    let result = "The value of the variable `result` after the last statement.";
+    Spec::new(name, "code", summary)
+        .open_inputs()
+        .outputs([Output::new("result", Kind::Any, result)])
+        .requires::<PythonPool>(POOL_SERVICE)
+}
+
+/// The trust level of user code.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum SandboxMode {
+    /// The kernel denies the code access to files, sockets and processes.
+    #[default]
+    Restricted,
+    /// The code has the same permissions as this process.
+    Trusted,
+}
+
+impl SandboxMode {
+    /// Returns the effect of code in this mode: restricted code has no side effects.
+    pub(crate) fn effect(self) -> Effect {
+        match self {
+            Self::Restricted => Effect::Pure,
+            Self::Trusted => Effect::Effectful,
+        }
+    }
+
+    fn sandbox(self) -> Sandbox {
+        match self {
+            Self::Restricted => Sandbox::Restricted,
+            Self::Trusted => Sandbox::Trusted,
+        }
+    }
+
+    /// Returns the label of the worker process in the warmup report.
+    fn process_label(self) -> &'static str {
+        match self {
+            Self::Restricted => "1 Python process (restricted)",
+            Self::Trusted => "1 Python process (trusted)",
+        }
+    }
+
+    /// Ensures that `pool` has an idle worker for this mode.
+    async fn warm_up(self, pool: PythonPool, cx: Context) -> Result<()> {
+        let environment = ScriptEnvironment::default();
+        let noop =
+            Script { code: "result = 0".into(), mode: Mode::Exec, sandbox: self, timeout: None, environment };
+        noop.run(&pool, &Map::new(), &cx).await.map(drop)
+    }
+}
+
+/// Python source and its execution settings.
+#[derive(Clone)]
+pub struct Script {
+    /// The Python source.
+    pub code: Arc<str>,
+    /// How the code is run.
+    pub mode: Mode,
+    /// Whether the code is confined.
+    pub sandbox: SandboxMode,
+    /// The time limit of a call, if the node sets one.
+    pub timeout: Option<Duration>,
+    /// What the code finds when it starts.
+    pub environment: ScriptEnvironment,
+}
+
+impl Script {
+    /// Builds a node body that runs the script with all inputs that are present.
+    pub(crate) fn body(mut self, cx: &BuildContext<'_>) -> Result<Body> {
+        let policy = NodePolicy::of(cx.services);
+        if self.sandbox == SandboxMode::Trusted {
+            policy.check_trusted_python()?;
+        }
+        let limit = policy.settings().map(|settings| settings.python.timeout());
+        if let (Some(timeout), Some(limit)) = (&mut self.timeout, limit) {
+            *timeout = limit.min(*timeout);
+        }
+        let pool = pool(cx.services)?.clone();
+        let names: Arc<[Text]> = cx.inputs.into();
+        let idle = pool.clone();
+        let sandbox = self.sandbox;
+        let script = Arc::new(self);
+        let body = Body::future(move |inputs: Inputs, cx| {
+            let pool = pool.clone();
+            let names = Arc::clone(&names);
+            let script = Arc::clone(&script);
+            async move {
+                let globals = script.environment.worker_inputs(variables::from_inputs(&names, &inputs));
+                drop(inputs);
+                let value = script.run(&pool, &globals, &cx).await.map_err(|error| match error.code() {
+                    "python.timeout" if limit.is_some() => error.with_hint(
+                        "the node's `timeout` applies, up to `nodes.python.timeout_s` of the host",
+                    ),
+                    _ => error,
+                })?;
+                Ok(script.environment.outputs_of(value).into())
+            }
+        });
+        Ok(body.with_warmup(sandbox.process_label(), move |cx| sandbox.warm_up(idle.clone(), cx)))
+    }
+
+    /// Runs the script with `variables`.
+    ///
+    /// # Errors
+    /// Fails if the script or its worker fails.
+    pub async fn run(&self, pool: &PythonPool, variables: &Map, cx: &Context) -> Result<Value> {
+        cx.check()?;
+        let reply = pool.call(self.to_call(variables)?).await.map_err(|error| self.error(error))?;
+        if !reply.printed.is_empty() {
+            tracing::info!(target: "kailash::python", unit = %cx.unit(), "{}", reply.printed.trim_end());
+        }
+        let value = reply.to_value().map_err(|error| {
+            let message = format!("cannot convert the result to a value: {}", error.message());
+            Error::invalid("python.value", message).at("result")
+        })?;
+        let tagged = self.environment.objects && non_finite::has_tag(&reply.value);
+        Ok(if tagged { non_finite::untag(&value) } else { value })
+    }
+
+    fn to_call(&self, variables: &Map) -> Result<Call> {
+        let inputs = match serde_json::to_vec(variables) {
+            Err(_) if self.environment.objects => serde_json::to_vec(&non_finite::tag_fields(variables)),
+            encoded => encoded,
+        };
+        let inputs = inputs.map_err(|error| {
+            let unencodable = variables.iter().find(|(_, value)| value.to_json().is_err());
+            let error = Error::invalid("python.value", format!("cannot pass an input to python: {error}"));
+            match unencodable {
+                Some((name, _)) => error.at(format!("input {name}")),
+                None => error,
+            }
+        })?;
+        let code = Arc::clone(&self.code);
+        Ok(Call { code, mode: self.mode, inputs, sandbox: self.sandbox.sandbox(), timeout: self.timeout })
+    }
+
+    /// Converts a pool error into a node error.
+    fn error(&self, error: PythonError) -> Error {
+        let message = error.to_string();
+        let new = |kind, code| Error::new(kind, code, message.clone());
+        let permanent = |kind, code| new(kind, code).with_retry(Retry::Never);
+        let mapped = match &error {
+            PythonError::NoInterpreter { hint } => {
+                permanent(ErrorKind::Unavailable, "python.missing").with_hint(hint.clone())
+            }
+            PythonError::SandboxUnavailable { .. } => permanent(ErrorKind::Unavailable, "python.sandbox")
+                .with_hint(
+                    "set `sandbox_mode` to trusted if you trust the code, or run it on a newer Linux kernel",
+                ),
+            PythonError::Syntax { line, .. } => {
+                at_line(permanent(ErrorKind::Invalid, "python.syntax"), *line)
+            }
+            PythonError::Raised { exception, message, line, .. } => {
+                at_line(self.raised(exception, message, &new), *line)
+            }
+            PythonError::Timeout { .. } => new(ErrorKind::Timeout, "python.timeout")
+                .with_hint("increase the node's `timeout` (in seconds)"),
+            PythonError::MemoryLimit => permanent(ErrorKind::Limit, "python.memory"),
+            PythonError::OutputLimit { .. } => permanent(ErrorKind::Limit, "python.output"),
+            PythonError::NoResult => permanent(ErrorKind::Invalid, "python.no_result")
+                .with_hint("assign the node's output to the variable `result`"),
+            PythonError::NotJson { .. } => permanent(ErrorKind::Invalid, "python.value"),
+            PythonError::WorkerDied { .. } => new(ErrorKind::Node, "python.died"),
+            PythonError::Closed => permanent(ErrorKind::Unavailable, "python.closed"),
+            PythonError::Io(_) => new(ErrorKind::Unavailable, "python.io"),
+        };
+        mapped.with_source(error)
+    }
+
+    fn raised(
+        &self,
+        exception: &str,
+        message: &str,
+        new: &dyn Fn(ErrorKind, &'static str) -> Error,
+    ) -> Error {
+        match exception {
+            "PermissionError" if self.sandbox == SandboxMode::Restricted => {
+                new(ErrorKind::Denied, "python.denied")
+                    .with_retry(Retry::Never)
+                    .with_hint("the sandbox forbids it; set `sandbox_mode` to trusted if you trust the code")
+            }
+            "NameError" => {
+                let name = message.split('\'').nth(1).unwrap_or("it");
+                new(ErrorKind::Node, "python.raised")
+                    .with_retry(Retry::Never)
+                    .with_hint(format!("connect an input named `{name}`, or pass it as a run parameter"))
+            }
+            _ => new(ErrorKind::Node, "python.raised"),
+        }
+    }
+}
+
+fn at_line(error: Error, line: Option<u32>) -> Error {
+    match line {
+        Some(line) => error.at(format!("code line {line}")),
+        None => error,
+    }
+}
+
+fn pool(services: &Services) -> Result<&PythonPool> {
+    services.require::<PythonPool>(POOL_SERVICE)
+}
+
+/// Converts `seconds` to a timeout. Reports an invalid value as an issue of the parameter `timeout`.
+pub(crate) fn time_limit(seconds: Option<f64>, setup: &mut Setup<'_>) -> Option<Duration> {
+    let seconds = seconds?;
+    let limit = Duration::try_from_secs_f64(seconds).ok().filter(|limit| !limit.is_zero());
+    if limit.is_none() {
+        let message = format!("timeout is {seconds}, but must be a positive number of seconds");
+        setup.issues.push(Issue::error("config.timeout", message).at("config.timeout"));
+    }
+    limit
+}
+
+/// Replaces the output `result` with the outputs `names`.
+pub(crate) fn set_outputs(names: Option<&[String]>, setup: &mut Setup<'_>) {
+    let Some(names) = names else { return };
+    let output = |name: &String| Output::new(name, Kind::Any, "The value of the variable of this name.");
+    setup.ports.outputs = names.iter().map(output).collect();
+    if let Some(duplicate) = names.iter().enumerate().find(|(index, name)| names[..*index].contains(name)) {
+        let message = format!("output `{}` is listed twice", duplicate.1);
+        setup.issues.push(Issue::error("python.outputs", message).at("config.outputs"));
+    }
+}
+
+/// Reports source that is empty or longer than `max_lines`.
+pub(crate) fn check_source(code: &str, max_lines: Option<usize>, setup: &mut Setup<'_>) {
+    if code.trim().is_empty() {
+        setup.issues.push(Issue::error("python.empty", "the code is empty").at("config.code"));
+    }
+    let lines = code.lines().count();
+    if let Some(max_lines) = max_lines.filter(|max_lines| lines > *max_lines) {
+        let message = format!("the code has {lines} lines, more than `max_code_lines` = {max_lines}");
+        setup.issues.push(Issue::warning("python.long", message).at("config.code"));
+    }
+}

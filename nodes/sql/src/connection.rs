@@ -1,0 +1,240 @@
+//! Database targets and connections, with dispatch to SQLite or PostgreSQL.
+
+use std::{
+    net::IpAddr,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use futures_util::FutureExt;
+use kailash_core::{Error, ErrorKind, Result, SyncBox};
+use kailash_nodes_kit::policy::{
+    NodePolicy,
+    database::{DatabaseLocation, invalid_address, pin_addresses, server_options},
+};
+use sqlx::{
+    ConnectOptions,
+    postgres::{PgConnectOptions, PgSslMode},
+    sqlite::SqliteConnectOptions,
+};
+
+use crate::{
+    address::has_password,
+    error::SqlResult,
+    postgres,
+    row_batcher::RowBatcher,
+    sqlite,
+    statement::SqlStatement,
+    tokens::SqlDialect,
+    upsert::{RowGroup, UpsertTable},
+};
+
+/// How long SQLite waits for a lock that another connection holds.
+const SQLITE_BUSY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A database to connect to.
+pub(crate) enum DatabaseTarget {
+    /// A SQLite file or in-memory database.
+    Sqlite { options: SqliteConnectOptions, memory: bool, confined: bool },
+    /// A PostgreSQL server. Unless the address sets `sslmode`, TLS is used if the server offers it, and the certificate
+    /// is not verified.
+    Postgres(PgConnectOptions, NodePolicy),
+}
+
+impl DatabaseTarget {
+    /// Creates the target for `location`; `path` is the file of a SQLite database. Blocks, because the driver may read
+    /// its config files.
+    pub(crate) fn new(
+        location: &DatabaseLocation,
+        path: PathBuf,
+        read_only: bool,
+        policy: NodePolicy,
+    ) -> Result<Self> {
+        let confined = policy.settings().is_some();
+        Ok(match location {
+            DatabaseLocation::Memory => {
+                let options: SqliteConnectOptions =
+                    "sqlite::memory:".parse().map_err(|_| invalid_address())?;
+                Self::Sqlite {
+                    options: options.busy_timeout(SQLITE_BUSY_TIMEOUT).disable_statement_logging(),
+                    memory: true,
+                    confined,
+                }
+            }
+            DatabaseLocation::File(_) => {
+                let options = SqliteConnectOptions::new()
+                    .filename(path)
+                    .create_if_missing(!read_only)
+                    .read_only(read_only)
+                    .busy_timeout(SQLITE_BUSY_TIMEOUT);
+                Self::Sqlite { options: options.disable_statement_logging(), memory: false, confined }
+            }
+            DatabaseLocation::Server(text) => {
+                let options = server_options(text, &policy)?;
+                if has_password(text) && may_be_unencrypted(&options) {
+                    let host = options.get_host();
+                    tracing::warn!(
+                        target: "kailash_nodes::sql::connection",
+                        host,
+                        "a database password may be sent without TLS; set sslmode=verify-full"
+                    );
+                }
+                Self::Postgres(postgres::configure(options), policy)
+            }
+        })
+    }
+
+    /// Returns the SQL dialect of the database.
+    pub(crate) fn dialect(&self) -> SqlDialect {
+        match self {
+            Self::Sqlite { .. } => SqlDialect::Sqlite,
+            Self::Postgres(..) => SqlDialect::Postgres,
+        }
+    }
+
+    /// Returns the path, if the database is a file.
+    pub(crate) fn file(&self) -> Option<&Path> {
+        let Self::Sqlite { options, memory: false, .. } = self else { return None };
+        Some(options.get_filename())
+    }
+
+    /// Returns the address for display, without credentials.
+    pub(crate) fn display_name(&self) -> String {
+        match self {
+            Self::Sqlite { memory: true, .. } => "sqlite::memory:".into(),
+            Self::Sqlite { options, .. } => format!("sqlite:{}", options.get_filename().display()),
+            Self::Postgres(options, _) => {
+                let host = match options.get_socket() {
+                    Some(socket) => socket.display().to_string(),
+                    None => options.get_host().to_owned(),
+                };
+                let database = options.get_database().unwrap_or(options.get_username());
+                format!("postgres://{host}:{}/{database}", options.get_port())
+            }
+        }
+    }
+
+    /// Opens a connection.
+    ///
+    /// # Errors
+    /// Code `sql.connect` and others, with the database as their location.
+    pub(crate) async fn connect(&self) -> Result<SqlConnection> {
+        let result = match self {
+            Self::Sqlite { options, confined, .. } => sqlite::InterruptibleSqlite::open(options, *confined)
+                .boxed()
+                .await
+                .map(SyncBox::new)
+                .map(SqlConnection::Sqlite),
+            Self::Postgres(options, policy) => {
+                connect_server(options, policy).boxed().await.map(SyncBox::new).map(SqlConnection::Postgres)
+            }
+        };
+        result.map_err(|error| self.locate(error))
+    }
+
+    /// Sets the location of `error` to this database, unless it has one.
+    pub(crate) fn locate(&self, error: Error) -> Error {
+        if error.place().is_some() { error } else { error.at(self.display_name()) }
+    }
+}
+
+/// Connects to the first reachable server address that the policy allows.
+async fn connect_server(
+    options: &PgConnectOptions,
+    policy: &NodePolicy,
+) -> Result<postgres::PostgresConnection> {
+    let mut result = Err(invalid_address());
+    for options in pin_addresses(options, policy).await? {
+        result = postgres::PostgresConnection::open(&options).await;
+        if !result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unavailable) {
+            break;
+        }
+    }
+    result
+}
+
+/// Returns whether traffic may go to another machine without TLS.
+fn may_be_unencrypted(options: &PgConnectOptions) -> bool {
+    let host = options.get_host();
+    let is_local = options.get_socket().is_some()
+        || host.starts_with('/')
+        || host == "localhost"
+        || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+    !is_local && matches!(options.get_ssl_mode(), PgSslMode::Disable | PgSslMode::Allow | PgSslMode::Prefer)
+}
+
+/// A database connection. Dropping it cancels the running statement.
+pub(crate) enum SqlConnection {
+    /// A SQLite connection, which has a dedicated thread.
+    Sqlite(SyncBox<sqlite::InterruptibleSqlite>),
+    /// A PostgreSQL connection.
+    Postgres(SyncBox<postgres::PostgresConnection>),
+}
+
+impl SqlConnection {
+    /// Returns whether the connection is still usable.
+    pub(crate) async fn is_alive(&mut self) -> bool {
+        match self {
+            Self::Sqlite(_) => true,
+            Self::Postgres(connection) => connection.is_alive().boxed().await,
+        }
+    }
+
+    /// Runs `statement`, passes its rows to `batcher`, and returns the number of changed rows.
+    pub(crate) async fn run(
+        &mut self,
+        statement: &SqlStatement,
+        read_only: bool,
+        batcher: &mut RowBatcher<'_>,
+    ) -> SqlResult<u64> {
+        match self {
+            Self::Sqlite(connection) => connection.run(statement, batcher).boxed().await,
+            Self::Postgres(connection) => connection.run(statement, read_only, batcher).boxed().await,
+        }
+    }
+
+    /// Writes the rows of `group` to `table`, and returns the number of changed rows.
+    pub(crate) async fn insert(&mut self, table: &UpsertTable, group: RowGroup) -> SqlResult<u64> {
+        match self {
+            Self::Sqlite(connection) => connection.insert(table, group).boxed().await,
+            Self::Postgres(connection) => connection.insert(table, group).boxed().await,
+        }
+    }
+
+    /// Begins a write transaction.
+    pub(crate) async fn begin(&mut self) -> SqlResult<()> {
+        match self {
+            // Waits for other writers now instead of failing at its first change.
+            Self::Sqlite(connection) => connection.control("BEGIN IMMEDIATE").boxed().await,
+            Self::Postgres(connection) => connection.begin(false).boxed().await,
+        }
+    }
+
+    /// Ends a transaction.
+    pub(crate) async fn end(&mut self, sql: &'static str) -> SqlResult<()> {
+        match self {
+            Self::Sqlite(connection) => connection.control(sql).boxed().await,
+            Self::Postgres(connection) => connection.end(sql).boxed().await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn remote_server_without_required_tls_may_be_unencrypted() {
+        let unencrypted = |text: &str| may_be_unencrypted(&text.parse().unwrap());
+        assert!(unencrypted("postgres://app@db.example:5432/shop"));
+        assert!(unencrypted("postgres://app@10.0.0.7/shop?sslmode=allow"));
+        for text in [
+            "postgres://app@localhost/shop",
+            "postgres://app@127.0.0.1/shop",
+            "postgres://app@db.example/shop?sslmode=require",
+            "postgres://app@db.example/shop?sslmode=verify-full",
+        ] {
+            assert!(!unencrypted(text), "{text}");
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! PostgreSQL connections: prepares statements, binds parameters, reads rows, and ends abandoned statements.
+
+mod bind;
+mod bulk;
+mod decode;
+mod error;
+mod interval;
+mod numeric;
+mod pooler;
+mod rejected_row;
+mod time;
+
+use futures_util::TryStreamExt;
+use kailash_core::{Result, Text};
+use sqlx::{
+    AssertSqlSafe, Column, ConnectOptions, Connection as _, Either, Executor, PgConnection, Row, SqlSafeStr,
+    Statement as _,
+    postgres::{PgArguments, PgConnectOptions, PgTypeInfo},
+};
+
+use self::error::to_failure;
+use crate::{
+    error::{SqlFailure, SqlResult, from_connect, result_error},
+    row_batcher::RowBatcher,
+    statement::{RenderedSql, SqlStatement, write_dollar},
+};
+
+/// The first server version that can check during a statement whether its client is still connected.
+const MIN_CLIENT_CHECK_VERSION: u32 = 140_000;
+
+/// How many prepared statements a connection caches.
+const CACHED_STATEMENTS: usize = 100;
+
+/// Adds the settings that every connection needs to `options`.
+pub(crate) fn configure(options: PgConnectOptions) -> PgConnectOptions {
+    options
+        .application_name("kailash")
+        // PgBouncer refuses this startup parameter. Numbers are read in binary, so they lose no digits.
+        .extra_float_digits(None)
+        // Overrides the address: without a cache the driver never closes a prepared statement.
+        .statement_cache_capacity(CACHED_STATEMENTS)
+        .disable_statement_logging()
+}
+
+/// A connection to PostgreSQL.
+pub(crate) struct PostgresConnection {
+    connection: Box<PgConnection>,
+    /// The types of the parameters of the last statement that was prepared.
+    types: Vec<PgTypeInfo>,
+    /// Whether the connection goes through a pooler.
+    pooled: bool,
+    /// Whether the server can check during a statement that its client is still connected.
+    checks_client: bool,
+}
+
+impl PostgresConnection {
+    /// Connects to a server.
+    pub(crate) async fn open(options: &PgConnectOptions) -> Result<Self> {
+        let failed = |error| from_connect(error, error::translate_connect);
+        let mut connection = Box::new(PgConnection::connect_with(options).await.map_err(failed)?);
+        let pooled = pooler::is_pooled(&mut connection).await.map_err(failed)?;
+        // With this setting a statement ends within a second after its connection closes, instead of running to
+        // completion. Through a pooler the session is shared: the setting is only tested here, and each transaction
+        // sets it locally.
+        let check = format!("SELECT set_config('client_connection_check_interval', '1s', {pooled})");
+        let mut checks_client =
+            connection.server_version_num().is_some_and(|version| version >= MIN_CLIENT_CHECK_VERSION);
+        if checks_client && let Err(error) = connection.execute(AssertSqlSafe(check)).await {
+            tracing::debug!(target: "kailash_nodes::sql::postgres", %error, "the server does not support client connection checks");
+            checks_client = false;
+        }
+        Ok(Self { connection, types: Vec::new(), pooled, checks_client })
+    }
+
+    /// Returns whether the server still responds.
+    pub(crate) async fn is_alive(&mut self) -> bool {
+        self.connection.ping().await.is_ok()
+    }
+
+    /// Runs `statement`, passes its rows to `batcher`, and returns the number of changed rows.
+    pub(crate) async fn run(
+        &mut self,
+        statement: &SqlStatement,
+        read_only: bool,
+        batcher: &mut RowBatcher<'_>,
+    ) -> SqlResult<u64> {
+        let outcome = match self.run_once(statement, read_only, batcher).await {
+            Err(failure)
+                if failure.usable
+                    && (failure.stale || self.parameter_types_changed(&failure, statement).await) =>
+            {
+                self.run_once(statement, read_only, batcher).await
+            }
+            outcome => outcome,
+        };
+        if read_only { outcome.map_err(error::for_read_only_node) } else { outcome }
+    }
+
+    /// Returns whether `failure` may come from parameter types cached before a schema change. A failed statement has
+    /// had no effect.
+    async fn parameter_types_changed(&mut self, failure: &SqlFailure, statement: &SqlStatement) -> bool {
+        // No types are cached through a pooler.
+        if self.pooled || failure.error.code() != "sql.value" || statement.values.is_empty() {
+            return false;
+        }
+        let before = std::mem::take(&mut self.types);
+        self.prepare(statement).await.is_ok() && self.types != before
+    }
+
+    async fn run_once(
+        &mut self,
+        statement: &SqlStatement,
+        read_only: bool,
+        batcher: &mut RowBatcher<'_>,
+    ) -> SqlResult<u64> {
+        if self.pooled {
+            return self.run_pooled(statement, read_only, batcher).await;
+        }
+        if read_only {
+            self.begin(true).await?;
+        }
+        match self.fetch(statement, batcher).await {
+            Ok(changed) if read_only => self.end("COMMIT").await.map(|()| changed),
+            Ok(changed) => Ok(changed),
+            Err(mut failure) => {
+                if read_only {
+                    failure.usable = failure.usable && self.end("ROLLBACK").await.is_ok();
+                }
+                self.reset_statement_cache(&mut failure).await;
+                Err(failure)
+            }
+        }
+    }
+
+    /// Clears the driver's statement cache after `failure`, because tables and types may have changed.
+    async fn reset_statement_cache(&mut self, failure: &mut SqlFailure) {
+        if failure.usable && failure.error.code() != "sql.constraint" {
+            failure.usable = self.close_statements().await.is_ok();
+        }
+    }
+
+    /// Begins a transaction.
+    pub(crate) async fn begin(&mut self, read_only: bool) -> SqlResult<()> {
+        self.begin_with(if read_only { "BEGIN READ ONLY" } else { "BEGIN" }).await
+    }
+
+    /// Begins a transaction with the statement `begin`.
+    pub(crate) async fn begin_with(&mut self, begin: &str) -> SqlResult<()> {
+        let mut sql = String::from(begin);
+        if self.pooled && self.checks_client {
+            sql.push_str("; SET LOCAL client_connection_check_interval = '1s'");
+        }
+        self.connection.execute(AssertSqlSafe(sql)).await.map(drop).map_err(|error| to_failure(&error, None))
+    }
+
+    /// Ends a transaction with `sql`.
+    pub(crate) async fn end(&mut self, sql: &'static str) -> SqlResult<()> {
+        if self.pooled {
+            self.close_statements().await?;
+        }
+        self.connection.execute(sql).await.map(drop).map_err(|error| to_failure(&error, None))
+    }
+
+    /// Runs `statement` once, within the current transaction if there is one.
+    pub(crate) async fn fetch(
+        &mut self,
+        statement: &SqlStatement,
+        batcher: &mut RowBatcher<'_>,
+    ) -> SqlResult<u64> {
+        let (rendered, arguments) = self.prepare(statement).await?;
+        let query = sqlx::query_with(AssertSqlSafe(rendered.sql.clone()), arguments);
+        let mut changed = 0;
+        let mut events = self.connection.fetch_many(query);
+        let failed = |error: sqlx::Error| to_failure(&error, Some((statement, &rendered)));
+        while let Some(event) = events.try_next().await.map_err(failed)? {
+            match event {
+                Either::Left(result) if statement.changes_rows => changed += result.rows_affected(),
+                Either::Left(_) => {}
+                Either::Right(row) => {
+                    if batcher.needs_columns() {
+                        batcher.set_columns(row.columns().iter().map(|column| Text::from(column.name())));
+                    }
+                    let annotate = |error| result_error(error, statement.may_change);
+                    batcher.push_row(decode::decode_row(&row).map_err(annotate)?).await.map_err(annotate)?;
+                }
+            }
+        }
+        drop(events);
+        if batcher.needs_columns() {
+            // The driver has cached the statement, so this needs no round trip.
+            let sql = AssertSqlSafe(rendered.sql.clone()).into_sql_str();
+            let prepared = self.connection.prepare(sql).await.map_err(failed)?;
+            batcher.set_columns(prepared.columns().iter().map(|column| Text::from(column.name())));
+        }
+        Ok(changed)
+    }
+
+    /// Requests the parameter types from the server and encodes the values. A value without a binary encoding here is
+    /// sent as text for the server to parse.
+    async fn prepare(&mut self, statement: &SqlStatement) -> SqlResult<(RenderedSql, PgArguments)> {
+        let uncast = statement.render(write_dollar);
+        if statement.values.is_empty() {
+            return Ok((uncast, PgArguments::default()));
+        }
+        if statement.is_internal {
+            // The server would infer text for the parameters in a list of `VALUES`.
+            let types: Vec<_> = statement.values.iter().map(bind::type_of).collect();
+            return Ok((uncast, bind::arguments(bind::encode_parameters(&types, &statement.values)?)?));
+        }
+        let sql = AssertSqlSafe(uncast.sql.clone()).into_sql_str();
+        let prepared = self.connection.prepare(sql).await;
+        let prepared = prepared.map_err(|error| to_failure(&error, Some((statement, &uncast))))?;
+        let types = match prepared.parameters() {
+            Some(Either::Left(types)) => types,
+            _ => &[],
+        };
+        self.types = types.to_vec();
+        let parameters = bind::encode_parameters(types, &statement.values)?;
+        let rendered = if parameters.iter().any(bind::BoundParameter::is_text) {
+            statement.render(|index, sql| bind::write_placeholder(index, parameters.get(index), sql))
+        } else {
+            uncast
+        };
+        Ok((rendered, bind::arguments(parameters)?))
+    }
+}

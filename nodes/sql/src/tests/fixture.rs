@@ -1,0 +1,144 @@
+//! A private database for one test, and helpers that build nodes for it.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use async_trait::async_trait;
+use kailash_core::{
+    Map, Result, Services, Text, Value, from_value,
+    node::{BuildContext, Context, Emit, Inputs, Item, NodeType, Source, Stage, Streaming},
+    testing::NodeTest,
+    value,
+};
+use kailash_nodes_kit::{files::WorkDir, testing::postgres::TestServer};
+
+use crate::{SqlBulkUpsert, SqlDatabase, SqlPools};
+
+/// A database that only one test uses.
+pub(super) struct TestDatabase {
+    dir: tempfile::TempDir,
+    pub(super) services: Services,
+    address: String,
+    pub(super) is_server: bool,
+}
+
+impl TestDatabase {
+    /// Creates a SQLite file database.
+    pub(super) fn sqlite() -> Self {
+        Self::new("sqlite:test.db".into(), false)
+    }
+
+    /// Creates a database on the shared server.
+    pub(super) async fn postgres() -> Self {
+        Self::on_server(TestServer::shared()).await
+    }
+
+    /// Creates a database on `server`. Its address contains a password, so it is passed as a secret reference.
+    pub(super) async fn on_server(server: &TestServer) -> Self {
+        static COUNT: AtomicUsize = AtomicUsize::new(0);
+        let name = format!("test_{}", COUNT.fetch_add(1, Ordering::Relaxed));
+        let root = Self::with_secret(&server.address("postgres"));
+        root.sql(&format!("CREATE DATABASE {name}"), Value::Null).await.unwrap();
+        Self::with_secret(&server.address(&name))
+    }
+
+    /// Uses the database at `address`, which it stores in a secret file.
+    pub(super) fn with_secret(address: &str) -> Self {
+        let mut db = Self::new(String::new(), true);
+        let file = db.dir.path().join("secret");
+        std::fs::write(&file, address).unwrap();
+        db.address = format!("file:{}", file.display());
+        db
+    }
+
+    fn new(address: String, is_server: bool) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let services = Services::builder().with(WorkDir(dir.path().into())).unwrap();
+        let services = services.with(SqlPools::default()).unwrap().build();
+        Self { dir, services, address, is_server }
+    }
+
+    /// Builds a `SQLDatabase` node with additional config.
+    pub(super) fn node(&self, config: Value) -> NodeTest {
+        NodeTest::new::<SqlDatabase>(self.config(config), &self.services).unwrap()
+    }
+
+    /// Builds a `SQLBulkUpsert` node with additional config.
+    pub(super) fn bulk(&self, config: Value) -> NodeTest {
+        NodeTest::new::<SqlBulkUpsert>(self.config(config), &self.services).unwrap()
+    }
+
+    /// Adds the connection string of this database to a config.
+    pub(super) fn config(&self, overrides: Value) -> Value {
+        let mut config = overrides.into_map().unwrap();
+        config.insert("connection_string", self.address.as_str());
+        config.into()
+    }
+
+    /// Opens `SQLDatabase` as a source that has not been pulled yet.
+    pub(super) fn source(&self, config: Value, inputs: Inputs) -> Box<dyn Source> {
+        match self.streaming::<SqlDatabase>(config, &["query", "parameters"]) {
+            Streaming::Source(factory) => factory.open(inputs, &context()).unwrap(),
+            Streaming::Stage(_) => panic!("expected a source"),
+        }
+    }
+
+    /// Opens `SQLBulkUpsert` as a stage that has no rows yet.
+    pub(super) fn stage(&self, config: Value) -> Box<dyn Stage> {
+        match self.streaming::<SqlBulkUpsert>(config, &["rows"]) {
+            Streaming::Stage(factory) => factory.open(Inputs::new(), &context()).unwrap(),
+            Streaming::Source(_) => panic!("expected a stage"),
+        }
+    }
+
+    fn streaming<T: NodeType>(&self, config: Value, inputs: &[&str]) -> Streaming {
+        let node: T = from_value(&self.config(config)).unwrap();
+        let names: Vec<Text> = inputs.iter().map(|name| Text::from(*name)).collect();
+        let cx = BuildContext { services: &self.services, node: &"node".into(), inputs: &names };
+        node.build(&cx).unwrap().streaming.unwrap()
+    }
+
+    /// Runs a statement and returns its outputs.
+    pub(super) async fn sql(&self, query: &str, parameters: Value) -> Result<Map> {
+        self.node(value!({})).run(value!({"query": query, "parameters": parameters})).await
+    }
+
+    /// Runs a statement and returns its rows as lists.
+    pub(super) async fn rows(&self, query: &str, parameters: Value) -> Value {
+        let node = self.node(value!({"result_format": "list"}));
+        let outputs = node.run(value!({"query": query, "parameters": parameters})).await.unwrap();
+        outputs.get("data").cloned().unwrap()
+    }
+
+    /// Runs statements without parameters in order.
+    pub(super) async fn execute_all<const N: usize>(&self, queries: [&str; N]) {
+        for query in queries {
+            self.sql(query, Value::Null).await.unwrap();
+        }
+    }
+}
+
+/// Returns a SQLite and a PostgreSQL database.
+pub(super) async fn both_databases() -> [TestDatabase; 2] {
+    [TestDatabase::sqlite(), TestDatabase::postgres().await]
+}
+
+/// Counts the rows that a source emits, and records the largest batch.
+#[derive(Default)]
+pub(super) struct RowCounter {
+    pub(super) rows: usize,
+    pub(super) largest_batch: usize,
+}
+
+#[async_trait]
+impl Emit for RowCounter {
+    async fn emit(&mut self, _: usize, items: Vec<Item>) -> Result<()> {
+        self.rows += items.len();
+        self.largest_batch = self.largest_batch.max(items.len());
+        Ok(())
+    }
+}
+
+/// Returns the context of a run that never ends.
+pub(super) fn context() -> Context {
+    kailash_nodes_kit::testing::context(0)
+}

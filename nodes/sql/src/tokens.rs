@@ -1,0 +1,288 @@
+//! A SQL scanner that finds placeholders and keywords outside strings, comments and quoted names.
+
+use std::ops::Range;
+
+/// The SQL dialect of a database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SqlDialect {
+    /// SQLite.
+    Sqlite,
+    /// PostgreSQL.
+    Postgres,
+}
+
+impl SqlDialect {
+    /// Returns the maximum number of parameters in one statement.
+    pub(crate) fn max_parameters(self) -> usize {
+        match self {
+            Self::Sqlite => 32_766,
+            Self::Postgres => 65_535,
+        }
+    }
+}
+
+/// A token of a SQL statement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum SqlToken {
+    /// A bare word: a keyword or a name.
+    Word,
+    /// `?`
+    Question,
+    /// `$1` or `?1`
+    Numbered(usize),
+    /// `:name`; the name starts after the colon.
+    Named,
+    /// `;`
+    Semicolon,
+    /// `(`
+    Open,
+    /// `)`
+    Close,
+    /// Anything else except white space and comments.
+    Other,
+}
+
+/// Returns the tokens of `sql` with their byte ranges.
+pub(crate) fn scan(sql: &str, dialect: SqlDialect) -> Vec<(SqlToken, Range<usize>)> {
+    let mut scanner = SqlScanner { sql: sql.as_bytes(), position: 0, dialect, after_operand: false };
+    let mut tokens = Vec::new();
+    while scanner.position < sql.len() {
+        let start = scanner.position;
+        if let Some(token) = scanner.token() {
+            tokens.push((token, start..scanner.position));
+        }
+    }
+    tokens
+}
+
+struct SqlScanner<'a> {
+    sql: &'a [u8],
+    position: usize,
+    dialect: SqlDialect,
+    /// Whether a value or a name ends directly before this position, so that a colon belongs to a slice: `a[1:n]`.
+    after_operand: bool,
+}
+
+impl SqlScanner<'_> {
+    fn peek(&self, ahead: usize) -> u8 {
+        self.sql.get(self.position + ahead).copied().unwrap_or(0)
+    }
+
+    fn token(&mut self) -> Option<SqlToken> {
+        let after_operand = std::mem::replace(&mut self.after_operand, false);
+        let first = self.peek(0);
+        match (first, self.peek(1)) {
+            (b'-', b'-') => self.skip_line(),
+            (b'/', b'*') => self.skip_comment(),
+            _ if first.is_ascii_whitespace() => self.position += 1,
+            _ => return Some(self.significant_token(first, after_operand)),
+        }
+        None
+    }
+
+    fn significant_token(&mut self, first: u8, after_operand: bool) -> SqlToken {
+        let postgres = self.dialect == SqlDialect::Postgres;
+        self.after_operand = true;
+        match first {
+            b'\'' => self.quoted(b'\'', false),
+            b'"' => self.quoted(b'"', false),
+            b'`' if !postgres => self.quoted(b'`', false),
+            b'[' if !postgres => self.quoted(b']', false),
+            b'e' | b'E' if postgres && self.peek(1) == b'\'' => {
+                self.position += 1;
+                self.quoted(b'\'', true)
+            }
+            b'$' if postgres && !after_operand && self.dollar_quoted() => SqlToken::Other,
+            b'$' | b'?' if self.peek(1).is_ascii_digit() => {
+                self.position += 1;
+                SqlToken::Numbered(self.number())
+            }
+            b'?' => self.single(SqlToken::Question),
+            b':' if self.peek(1) == b':' => {
+                self.position += 2;
+                self.after_operand = false;
+                SqlToken::Other
+            }
+            b':' if !after_operand && starts_word(self.peek(1)) => {
+                self.position += 1;
+                self.word();
+                SqlToken::Named
+            }
+            b';' => self.separator(SqlToken::Semicolon),
+            b'(' => self.separator(SqlToken::Open),
+            b')' => self.single(SqlToken::Close),
+            b']' => self.single(SqlToken::Other),
+            _ if starts_word(first) || first.is_ascii_digit() => {
+                self.word();
+                SqlToken::Word
+            }
+            _ => self.separator(SqlToken::Other),
+        }
+    }
+
+    fn single(&mut self, token: SqlToken) -> SqlToken {
+        self.position += 1;
+        token
+    }
+
+    fn separator(&mut self, token: SqlToken) -> SqlToken {
+        self.after_operand = false;
+        self.single(token)
+    }
+
+    fn word(&mut self) {
+        while continues_word(self.peek(0)) {
+            self.position += 1;
+        }
+    }
+
+    fn number(&mut self) -> usize {
+        let mut number = 0_usize;
+        while self.peek(0).is_ascii_digit() {
+            number = number.saturating_mul(10).saturating_add(usize::from(self.peek(0) - b'0'));
+            self.position += 1;
+        }
+        number
+    }
+
+    /// Skips a quoted string or name. A doubled quote does not end it.
+    fn quoted(&mut self, end: u8, backslashes: bool) -> SqlToken {
+        self.position += 1;
+        while self.position < self.sql.len() {
+            let byte = self.peek(0);
+            self.position += 1;
+            if backslashes && byte == b'\\' {
+                self.position += 1;
+            } else if byte == end {
+                if self.peek(0) != end {
+                    break;
+                }
+                self.position += 1;
+            }
+        }
+        self.position = self.position.min(self.sql.len());
+        SqlToken::Other
+    }
+
+    /// Skips a string between `$tag$` and `$tag$`, and returns whether one starts here.
+    fn dollar_quoted(&mut self) -> bool {
+        let rest = &self.sql[self.position..];
+        let tag = 1 + rest[1..].iter().take_while(|byte| continues_word(**byte) && **byte != b'$').count();
+        if rest.get(tag) != Some(&b'$') || rest[1].is_ascii_digit() {
+            return false;
+        }
+        let (mark, body) = rest.split_at(tag + 1);
+        let length = body.windows(mark.len()).position(|window| window == mark);
+        self.position += mark.len() + length.map_or(body.len(), |length| length + mark.len());
+        true
+    }
+
+    fn skip_line(&mut self) {
+        while self.position < self.sql.len() && self.peek(0) != b'\n' {
+            self.position += 1;
+        }
+    }
+
+    /// Skips a block comment. PostgreSQL comments nest.
+    fn skip_comment(&mut self) {
+        let mut depth = 0_usize;
+        while self.position < self.sql.len() {
+            match (self.peek(0), self.peek(1)) {
+                (b'/', b'*') if depth == 0 || self.dialect == SqlDialect::Postgres => depth += 1,
+                (b'*', b'/') => depth -= 1,
+                _ => {
+                    self.position += 1;
+                    continue;
+                }
+            }
+            self.position += 2;
+            if depth == 0 {
+                break;
+            }
+        }
+        self.position = self.position.min(self.sql.len());
+    }
+}
+
+fn starts_word(byte: u8) -> bool {
+    byte.is_ascii_alphabetic() || byte == b'_' || byte >= 0x80
+}
+
+fn continues_word(byte: u8) -> bool {
+    starts_word(byte) || byte.is_ascii_digit() || byte == b'$'
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// Returns the text of each placeholder in `sql`.
+    fn placeholders(sql: &str, dialect: SqlDialect) -> Vec<&str> {
+        let is_placeholder =
+            |token: &SqlToken| matches!(token, SqlToken::Question | SqlToken::Numbered(_) | SqlToken::Named);
+        scan(sql, dialect)
+            .into_iter()
+            .filter(|(token, _)| is_placeholder(token))
+            .map(|(_, span)| &sql[span])
+            .collect()
+    }
+
+    #[test]
+    fn placeholders_are_found_in_every_style() {
+        for dialect in [SqlDialect::Sqlite, SqlDialect::Postgres] {
+            let sql = "select ?, $2, ?3, :name, (:a_1),:b from t where x=:c";
+            assert_eq!(placeholders(sql, dialect), ["?", "$2", "?3", ":name", ":a_1", ":b", ":c"]);
+        }
+    }
+
+    #[test]
+    fn nothing_is_found_in_strings_comments_and_quoted_names() {
+        let both = [
+            "select '? :a $1', 'it''s ?', \"a ? \"\" :b\"",
+            "select 1 -- ? :a $1\n, 2",
+            "select /* ? :a '*/ 1",
+            "select 'open ? :a",
+            "select /* open ? :a",
+        ];
+        for sql in both {
+            assert!(placeholders(sql, SqlDialect::Sqlite).is_empty(), "{sql}");
+            assert!(placeholders(sql, SqlDialect::Postgres).is_empty(), "{sql}");
+        }
+        for sql in [
+            "select $$ ? :a $1 $$, $f$ ? $$ :b $f$",
+            "select E'it\\'s ? :a'",
+            "select /* /* ? */ :a */ 1",
+            "select a::int, b[1:n], c[2:3], foo$1",
+        ] {
+            assert!(placeholders(sql, SqlDialect::Postgres).is_empty(), "{sql}");
+        }
+        for sql in ["select `? :a`", "select [? :a]"] {
+            assert!(placeholders(sql, SqlDialect::Sqlite).is_empty(), "{sql}");
+        }
+    }
+
+    #[test]
+    fn placeholders_after_strings_and_comments_are_found() {
+        assert_eq!(placeholders("select '\\', ?", SqlDialect::Postgres), ["?"]);
+        assert_eq!(placeholders("select e'\\'', ?", SqlDialect::Postgres), ["?"]);
+        assert_eq!(placeholders("select /* /* */ ? */ 1", SqlDialect::Sqlite), ["?"]);
+        assert_eq!(placeholders("select a[:n], x::int, $1::date", SqlDialect::Postgres), [":n", "$1"]);
+        assert_eq!(placeholders("select $a, $1", SqlDialect::Postgres), ["$1"]);
+    }
+
+    proptest! {
+        #[test]
+        fn any_text_is_scanned_to_its_end(sql in "[ -~\n'\"$?:/*é]{0,60}") {
+            for dialect in [SqlDialect::Sqlite, SqlDialect::Postgres] {
+                let mut end = 0;
+                for (_, at) in scan(&sql, dialect) {
+                    prop_assert!(at.start >= end && at.end > at.start && at.end <= sql.len());
+                    prop_assert!(sql.is_char_boundary(at.start) && sql.is_char_boundary(at.end));
+                    end = at.end;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! Values in the text form that PostgreSQL parses.
+
+use kailash_core::{Error, Result, Value};
+
+use crate::statement::write;
+
+/// Converts a value to text regardless of the target type. Lists and maps become JSON.
+///
+/// # Errors
+/// Kind `Invalid`, code `sql.parameters`, for a value that JSON cannot represent.
+pub(crate) fn to_text(value: &Value) -> Result<String> {
+    Ok(match value {
+        Value::Null => String::new(),
+        Value::Bool(flag) => flag.to_string(),
+        Value::Int(number) => number.to_string(),
+        Value::UInt(number) => number.to_string(),
+        Value::Float(number) if number.is_infinite() => {
+            if *number > 0.0 { "Infinity" } else { "-Infinity" }.into()
+        }
+        Value::Float(number) if number.is_nan() => "NaN".into(),
+        Value::Float(number) => number.to_string(),
+        Value::Str(text) => text.to_string(),
+        Value::Bytes(bytes) => {
+            let mut hex = String::with_capacity(bytes.len() * 2 + 2);
+            hex.push_str("\\x");
+            bytes.iter().for_each(|byte| write(&mut hex, format_args!("{byte:02x}")));
+            hex
+        }
+        Value::Array(_) | Value::List(_) | Value::Map(_) => json(value)?,
+    })
+}
+
+pub(crate) fn json(value: &Value) -> Result<String> {
+    value.to_json().map_err(|error| Error::invalid("sql.parameters", error.message().to_owned()))
+}

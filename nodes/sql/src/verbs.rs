@@ -1,0 +1,81 @@
+//! Classifies a SQL statement by its keywords.
+
+use std::ops::Range;
+
+use kailash_core::{Error, Result};
+
+use crate::tokens::SqlToken;
+
+/// Rejects an empty query, transaction control, and more than one statement.
+pub(crate) fn check_single(text: &str, tokens: &[(SqlToken, Range<usize>)]) -> Result<()> {
+    let words = || words(text, tokens);
+    let Some((first, _)) = tokens.iter().find(|(token, _)| *token != SqlToken::Semicolon) else {
+        return Err(Error::invalid("sql.empty", "the query is empty").at("query"));
+    };
+    let starts_with =
+        |word: &str| *first == SqlToken::Word && words().next().is_some_and(|w| w.eq_ignore_ascii_case(word));
+    let control = ["begin", "start", "commit", "end", "rollback", "abort", "savepoint", "release"];
+    if control.into_iter().any(starts_with) {
+        return Err(Error::invalid("sql.transaction", "a query cannot begin or end a transaction")
+            .at("query")
+            .with_hint(
+                "each query runs in its own transaction; use SQLBulkUpsert to write many rows in one",
+            ));
+    }
+    // The body of a trigger or function contains statements between BEGIN and END.
+    let creates = starts_with("create");
+    let mut depth = 0_usize;
+    let mut ended = false;
+    for (token, span) in tokens {
+        match token {
+            SqlToken::Semicolon => ended |= depth == 0 && span.start > 0,
+            _ if ended => {
+                return Err(Error::invalid("sql.statements", "the query has more than one statement")
+                    .at("query")
+                    .with_hint("use a separate node for each statement"));
+            }
+            SqlToken::Word if creates => match text[span.clone()].to_ascii_lowercase().as_str() {
+                "begin" | "case" => depth += 1,
+                "end" => depth = depth.saturating_sub(1),
+                _ => {}
+            },
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Returns the bare words of `text`.
+pub(crate) fn words<'a>(
+    text: &'a str,
+    tokens: &'a [(SqlToken, Range<usize>)],
+) -> impl Iterator<Item = &'a str> {
+    tokens.iter().filter(|(token, _)| *token == SqlToken::Word).map(move |(_, span)| &text[span.clone()])
+}
+
+/// Returns whether `word` starts an insert, update or delete wherever it occurs.
+pub(crate) fn is_write_verb(word: &str) -> bool {
+    ["insert", "update", "delete", "merge"].iter().any(|verb| word.eq_ignore_ascii_case(verb))
+}
+
+/// Returns whether the main verb inserts, updates or deletes rows.
+pub(crate) fn changes_rows(text: &str, tokens: &[(SqlToken, Range<usize>)]) -> bool {
+    let mut depth = 0_usize;
+    for (token, span) in tokens {
+        match token {
+            SqlToken::Open => depth += 1,
+            SqlToken::Close => depth = depth.saturating_sub(1),
+            SqlToken::Word if depth == 0 => match text[span.clone()].to_ascii_lowercase().as_str() {
+                "insert" | "update" | "delete" | "replace" | "merge" => return true,
+                "with" | "recursive" => {}
+                "select" | "values" | "create" | "drop" | "alter" | "explain" | "pragma" | "show"
+                | "table" => {
+                    return false;
+                }
+                _ => {}
+            },
+            _ => {}
+        }
+    }
+    false
+}
