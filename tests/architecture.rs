@@ -2,15 +2,20 @@
 
 #![expect(clippy::expect_used, reason = "a test panics if its setup fails")]
 
+mod imports;
+mod statements;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     process::Command,
 };
 
+use proc_macro2::TokenTree;
 use serde_json::Value;
 
-/// For each crate of the workspace, the crates of the workspace that it may depend on.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 12] = [
+/// For each crate of the workspace, the crates of the workspace that it may depend on. A layer also stands for the
+/// crates in its own row.
+const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("base2histogram", &[]),
     ("first-run", &["kailash"]),
     ("kailash-core", &[]),
@@ -21,7 +26,18 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 12] = [
     ("kailash-cluster", &["base2histogram", "kailash-core", "kailash-sync"]),
     ("kailash-insights", &["kailash-core"]),
     ("kailash-edge", &["kailash-cluster", "kailash-functions", "kailash-insights"]),
-    ("kailash-nodes", &["kailash-core", "kailash-edge", "kailash-functions"]),
+    ("kailash-nodes-kit", &["kailash-core"]),
+    ("kailash-nodes-data", &["kailash-nodes-kit"]),
+    ("kailash-nodes-net", &["kailash-nodes-kit"]),
+    ("kailash-nodes-python", &["kailash-nodes-kit"]),
+    ("kailash-nodes-sql", &["kailash-nodes-kit"]),
+    ("kailash-nodes-ai", &["kailash-nodes-net"]),
+    ("kailash-nodes-pipeline", &["kailash-nodes-ai"]),
+    ("kailash-nodes-edge", &["kailash-edge", "kailash-nodes-python", "kailash-nodes-sql"]),
+    (
+        "kailash-nodes",
+        &["kailash-functions", "kailash-nodes-data", "kailash-nodes-edge", "kailash-nodes-pipeline"],
+    ),
     (
         "kailash",
         &[
@@ -35,6 +51,9 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 12] = [
     ),
 ];
 
+/// The folders whose crates are layers.
+const LAYERED_TREES: [&str; 1] = ["nodes"];
+
 /// Crates that the core must never depend on: it has no executor and no network access.
 const FORBIDDEN_IN_CORE: [&str; 8] =
     ["tokio", "reqwest", "hyper", "axum", "rayon", "socket2", "mio", "async-std"];
@@ -46,10 +65,35 @@ const EDGE_SOURCES: [&str; 3] =
 fn sources(tree: &str) -> Vec<(String, String)> {
     walkdir::WalkDir::new(format!("{}/{tree}", env!("CARGO_MANIFEST_DIR")))
         .into_iter()
+        .filter_entry(|entry| entry.file_name() != "target")
         .map(|entry| entry.expect("the source tree can be walked").into_path())
         .filter(|path| path.extension().is_some_and(|extension| extension == "rs"))
         .map(|path| (path.display().to_string(), std::fs::read_to_string(&path).expect("a source file")))
         .collect()
+}
+
+/// Returns the folder of each crate that is a layer.
+fn layered_crates() -> Vec<String> {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
+    let manifest: toml::Table = std::fs::read_to_string(path).expect("a file").parse().expect("valid TOML");
+    let members = manifest["workspace"]["members"].as_array().expect("members");
+    let is_layer = |folder: &&str| LAYERED_TREES.iter().any(|tree| folder.starts_with(tree));
+    members.iter().filter_map(toml::Value::as_str).filter(is_layer).map(str::to_owned).collect()
+}
+
+fn may_depend_on(name: &str, dependency: &str) -> bool {
+    let is_layer = |name: &str| LAYERED_TREES.iter().any(|tree| name.starts_with(&format!("kailash-{tree}")));
+    let row = ALLOWED_DEPENDENCIES.iter().filter(|(row, _)| *row == name);
+    row.flat_map(|(_, allowed)| *allowed)
+        .any(|allowed| *allowed == dependency || (is_layer(allowed) && may_depend_on(allowed, dependency)))
+}
+
+fn is_word(token: &TokenTree, word: &str) -> bool {
+    matches!(token, TokenTree::Ident(ident) if ident == word)
+}
+
+fn is_punct(token: &TokenTree, mark: char) -> bool {
+    matches!(token, TokenTree::Punct(punct) if punct.as_char() == mark)
 }
 
 /// Returns the versions of each crate that `package` links with only `features`, itself included.
@@ -72,8 +116,8 @@ fn crates_of(package: &str, features: &str) -> BTreeMap<String, BTreeSet<String>
     crates
 }
 
-/// Returns the normal dependencies of each crate of the workspace.
-fn dependencies() -> BTreeMap<String, Vec<String>> {
+/// Returns the dependencies of each crate of the workspace. The `kind` of normal ones is `None`.
+fn dependencies(kind: Option<&str>) -> BTreeMap<String, Vec<String>> {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let output = Command::new(cargo)
         .args(["metadata", "--format-version", "1", "--no-deps", "--offline"])
@@ -83,29 +127,35 @@ fn dependencies() -> BTreeMap<String, Vec<String>> {
     let metadata: Value = serde_json::from_slice(&output.stdout).expect("cargo metadata is JSON");
     let packages = metadata["packages"].as_array().expect("packages");
     let name = |value: &Value| value["name"].as_str().unwrap_or_default().to_owned();
-    let normal_dependencies = |package: &Value| {
+    let of_kind = |package: &Value| {
         let listed = package["dependencies"].as_array().cloned().unwrap_or_default();
-        listed.iter().filter(|dependency| dependency["kind"].is_null()).map(name).collect()
+        listed.iter().filter(|dependency| dependency["kind"].as_str() == kind).map(name).collect()
     };
-    packages.iter().map(|package| (name(package), normal_dependencies(package))).collect()
+    packages.iter().map(|package| (name(package), of_kind(package))).collect()
 }
 
 #[test]
 fn crates_have_only_allowed_workspace_dependencies() {
-    let dependencies = dependencies();
+    let dependencies = dependencies(None);
     assert_eq!(
         dependencies.len(),
         ALLOWED_DEPENDENCIES.len(),
         "a new crate needs a row in the table of allowed dependencies: {dependencies:?}"
     );
-    for (name, allowed) in ALLOWED_DEPENDENCIES {
-        let used = &dependencies[name];
-        for other in ALLOWED_DEPENDENCIES
-            .map(|(other, _)| other)
-            .iter()
-            .filter(|other| used.iter().any(|u| u == *other))
-        {
-            assert!(allowed.contains(other), "{name} must not depend on {other}");
+    for (name, _) in ALLOWED_DEPENDENCIES {
+        for used in dependencies[*name].iter().filter(|used| dependencies.contains_key(*used)) {
+            assert!(may_depend_on(name, used), "{name} must not depend on {used}");
+        }
+    }
+}
+
+#[test]
+fn tests_of_a_layer_build_nothing_above_it() {
+    let dependencies = dependencies(Some("dev"));
+    for folder in layered_crates() {
+        let name = format!("kailash-{}", folder.replace('/', "-"));
+        for used in dependencies[&name].iter().filter(|used| dependencies.contains_key(*used)) {
+            assert!(may_depend_on(&name, used), "the tests of {name} must not depend on {used}");
         }
     }
 }
@@ -139,21 +189,32 @@ fn source_files_have_a_module_doc_and_at_most_600_lines() {
 }
 
 /// Log filters such as `kailash_edge=debug` match by target, which would otherwise start with the name of the subcrate.
-#[test]
-fn edge_subcrates_log_under_the_kailash_edge_target() {
+fn assert_log_targets(files: impl Iterator<Item = (String, String)>, prefixes: &[&str]) {
     let mut calls = 0;
-    for (path, text) in EDGE_SOURCES.into_iter().flat_map(sources) {
+    for (path, text) in files {
         assert!(!text.contains("use tracing"), "{path}: call the macros by their full path");
         for call in text.split("tracing::").skip(1) {
             let arguments = call.split_once('(').map_or("", |(_, arguments)| arguments.trim_start());
+            let target = arguments.strip_prefix("target: \"").unwrap_or_default();
             assert!(
-                arguments.starts_with("target: \"kailash_edge::"),
-                "{path}: a log call without that target"
+                prefixes.iter().any(|prefix| target.starts_with(prefix)),
+                "{path}: a log call needs a target in {prefixes:?}"
             );
             calls += 1;
         }
     }
     assert!(calls > 0);
+}
+
+#[test]
+fn edge_subcrates_log_under_the_kailash_edge_target() {
+    assert_log_targets(EDGE_SOURCES.into_iter().flat_map(sources), &["kailash_edge::"]);
+}
+
+#[test]
+fn node_families_log_under_the_target_of_the_catalog() {
+    let families = layered_crates().into_iter().filter(|folder| folder.starts_with("nodes/"));
+    assert_log_targets(families.flat_map(|folder| sources(&folder)), &["kailash_nodes::", "kailash::"]);
 }
 
 #[test]
@@ -194,7 +255,17 @@ fn each_test_belongs_to_exactly_one_tier() {
 #[test]
 fn first_command_compiles_no_host_or_protocol() {
     let crates = crates_of("first-run", "");
-    for forbidden in ["aws-lc-sys", "clap", "hyper", "kailash-edge", "redis", "sqlx", "wasmtime"] {
+    for forbidden in [
+        "aws-lc-sys",
+        "clap",
+        "hyper",
+        "kailash-edge",
+        "kailash-nodes-net",
+        "redis",
+        "rustls",
+        "sqlx",
+        "wasmtime",
+    ] {
         assert!(!crates.contains_key(forbidden), "first-run pulls in {forbidden}");
     }
 }
