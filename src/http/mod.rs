@@ -1,8 +1,10 @@
 //! The HTTP API of a host.
 //!
 //! ```text
-//! connection ──> server (connection and header limits) ──> guard (authentication, rate limits) ──> handler ──> host
+//! connection ──> server (limits) ──> guard (authentication, audit) ──> route (scope, visibility) ──> handler ──> host
 //! ```
+//! Each topic declares its routes beside their handlers. `app` lists the topics, and builds the router and the OpenAPI
+//! document from them.
 
 mod access;
 mod admission;
@@ -30,6 +32,8 @@ pub(crate) mod migrations;
 pub(crate) mod monitor;
 mod nodes;
 mod openapi;
+#[cfg(feature = "cli")]
+mod owner;
 mod page;
 mod path;
 pub(crate) mod placement;
@@ -53,5 +57,5 @@ mod workflows;
 #[cfg(feature = "cli")]
 pub(crate) use artifacts::{ContentRange, read_signature, signature_headers};
 #[cfg(feature = "cli")]
-pub(crate) use device::{ControlSocket, OwnerApi, SocketPath};
+pub(crate) use owner::{ControlSocket, OwnerApi, SocketPath};
 pub use server::{Listener, Socket};

@@ -3,10 +3,11 @@
 use std::{
     collections::HashMap,
     net::SocketAddr,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, OnceLock},
 };
 
 use kailash_core::SyncBox;
+use serde_json::Value as Json;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -25,6 +26,8 @@ pub(super) struct AppState {
     pub(super) guard: RequestGuard,
     pub(super) streams: Mutex<StreamCounts>,
     pub(super) render_limiter: RenderLimiter,
+    /// The part of the OpenAPI document that never changes, built at its first request.
+    pub(super) openapi: OnceLock<Json>,
     /// Cancelled when the server shuts down, which ends all open streams.
     pub(super) stopping: CancellationToken,
 }
@@ -49,6 +52,7 @@ impl App {
             guard,
             streams: Mutex::default(),
             render_limiter: RenderLimiter::default(),
+            openapi: OnceLock::new(),
             stopping,
         })))
     }

@@ -7,8 +7,6 @@
 
 mod entries;
 mod execute;
-#[cfg(feature = "cli")]
-mod owner;
 mod pipelines;
 mod problem;
 mod results;
@@ -18,8 +16,6 @@ mod status;
 use kailash_core::{Error, Result};
 use kailash_runtime::task;
 
-#[cfg(feature = "cli")]
-pub(crate) use self::owner::{ControlSocket, OwnerApi, SocketPath};
 pub(super) use self::{
     execute::execute_body,
     results::run_status,

@@ -1,172 +1,225 @@
-//! A builder for OpenAPI operations, and helpers for schemas and parameters.
+//! Describes one route as an OpenAPI operation.
 
+use schemars::{JsonSchema, SchemaGenerator, generate::Contract};
 use serde_json::{Value as Json, json};
 
-use crate::host::keys::Scope;
+use super::components::{Components, SchemaSource, forbid_null, reference, remove};
+use crate::host::config::FailedRunStatus;
 
-/// Builds one operation: its parameters, request body and responses.
-pub(super) struct OperationBuilder(Json);
+const JSON: &str = "application/json";
+const PROBLEM: &str = "application/problem+json";
 
-impl OperationBuilder {
-    /// Creates an operation that needs no key, with the error responses that the guard can return on any route.
-    pub(super) fn unauthenticated(id: &str, tag: &str, summary: &str) -> Self {
-        let response = |name: &str| json!({ "$ref": format!("#/components/responses/{name}") });
-        Self(json!({
-            "operationId": id, "tags": [tag], "summary": summary, "security": [], "parameters": [],
-            "responses": {
-                "401": response("Unauthorized"), "403": response("Forbidden"), "429": response("TooMany"),
-                "500": response("Defect"), "503": response("Unavailable"),
-            },
-        }))
+/// The properties of a host on which its OpenAPI document depends.
+#[derive(Clone, Copy)]
+pub(in crate::http) struct HostProfile {
+    pub(in crate::http) is_device: bool,
+    pub(in crate::http) failed_run_status: FailedRunStatus,
+}
+
+/// The parameters, the request body and the responses of a route. A later call overrides an earlier one.
+pub(in crate::http) struct Operation {
+    /// The operation object.
+    pub(in crate::http) json: Json,
+    pub(in crate::http) components: Components,
+    pub(in crate::http) host: HostProfile,
+}
+
+impl Operation {
+    /// Sets the operation id and the summary.
+    pub(in crate::http) fn named(mut self, id: &str, summary: &str) -> Self {
+        self.json["operationId"] = id.into();
+        self.json["summary"] = summary.into();
+        self
     }
 
-    /// Creates an operation that needs a scope.
-    pub(super) fn new(scope: Scope, id: &str, tag: &str, summary: &str) -> Self {
-        let Self(mut json) = Self::unauthenticated(id, tag, summary);
-        let scope = scope.as_str();
-        json["security"] = json!([{ "bearer": [scope] }, { "key": [scope] }]);
-        json["description"] = format!("Scope: `{scope}`.").into();
-        Self(json)
+    /// Adds a paragraph at the start of the description.
+    pub(in crate::http) fn description(mut self, text: &str) -> Self {
+        let rest = self.json["description"].as_str().map(|rest| format!("\n\n{rest}")).unwrap_or_default();
+        self.json["description"] = format!("{text}{rest}").into();
+        self
     }
 
-    /// Marks the operation as served under any load and with any key, by removing 401 and 429.
-    pub(super) fn always_served(mut self) -> Self {
-        if let Some(responses) = self.0["responses"].as_object_mut() {
-            responses.retain(|status, _| !matches!(status.as_str(), "401" | "429"));
+    /// Adds a path parameter of the type `T`.
+    pub(in crate::http) fn path<T: JsonSchema>(mut self, name: &str, description: &str) -> Self {
+        let schema = self.request_schema::<T>();
+        self.parameter("path", name, description, schema)
+    }
+
+    /// Adds the fields of `T`, which has no title, as query parameters.
+    pub(in crate::http) fn query<T: JsonSchema>(self) -> Self {
+        self.query_from(SchemaGenerator::subschema_for::<T>)
+    }
+
+    fn query_from(mut self, source: SchemaSource) -> Self {
+        let query = self.components.derive(source, Contract::Deserialize);
+        for (name, mut schema) in query["properties"].as_object().cloned().unwrap_or_default() {
+            forbid_null(&mut schema);
+            let description = remove(&mut schema, "description").unwrap_or_else(|| "".into());
+            let mut parameter =
+                json!({ "name": name, "in": "query", "description": description, "schema": schema });
+            if query["required"].as_array().is_some_and(|names| names.contains(&parameter["name"])) {
+                parameter["required"] = true.into();
+            }
+            self = self.add_parameter(parameter);
         }
         self
     }
 
-    /// Sets the description, in front of the note on the scope.
-    pub(super) fn description(mut self, text: &str) -> Self {
-        let scope = self.0["description"].as_str().map(|scope| format!("\n\n{scope}")).unwrap_or_default();
-        self.0["description"] = format!("{text}{scope}").into();
+    /// Adds a parameter in the `path`, the `query` or a `header`.
+    pub(in crate::http) fn parameter(self, place: &str, name: &str, description: &str, schema: Json) -> Self {
+        let mut parameter = json!({ "name": name, "in": place, "description": description });
+        parameter["schema"] = schema;
+        if place == "path" {
+            parameter["required"] = true.into();
+        }
+        self.add_parameter(parameter)
+    }
+
+    fn add_parameter(mut self, parameter: Json) -> Self {
+        if let Some(list) = self.json["parameters"].as_array_mut() {
+            list.retain(|other| other["name"] != parameter["name"] || other["in"] != parameter["in"]);
+            list.push(parameter);
+        }
+        self.error(422, "A path or query parameter is invalid.")
+    }
+
+    /// Sets a JSON request body of the type `T`.
+    pub(in crate::http) fn body<T: JsonSchema>(mut self) -> Self {
+        let schema = self.request_schema::<T>();
+        self.body_as(JSON, schema)
+    }
+
+    /// Adds a media type to the request body, with the errors that a body can cause.
+    pub(in crate::http) fn body_as(mut self, media_type: &str, schema: Json) -> Self {
+        self.json["requestBody"]["required"] = true.into();
+        self.json["requestBody"]["content"][media_type]["schema"] = schema;
+        self.error(408, "The request body did not arrive in time: `http.body_timeout_s`, 30 s by default.")
+            .error(413, "The request body is too large: `http.max_body_bytes`, 4 MiB by default.")
+            .error(415, "The media type of the request body is not supported.")
+            .error(422, "The request body is invalid; `place` or `issues` give the location.")
+    }
+
+    /// Allows a request to omit the body.
+    pub(in crate::http) fn body_optional(mut self) -> Self {
+        self.json["requestBody"]["required"] = false.into();
         self
     }
 
-    /// Adds parameters and a 422 response. Path parameters may be invalid UTF-8, and query parameters unknown or
-    /// malformed.
-    pub(super) fn parameters(mut self, parameters: impl IntoIterator<Item = Json>) -> Self {
-        if let Some(list) = self.0["parameters"].as_array_mut() {
-            list.extend(parameters);
+    /// Sets the example of the request body.
+    pub(in crate::http) fn example(mut self, example: &Json) -> Self {
+        for (_, content) in self.json["requestBody"]["content"].as_object_mut().into_iter().flatten() {
+            content["example"] = example.clone();
         }
-        self.error_response(422, "A path or query parameter is invalid.")
+        self
     }
 
-    /// Sets the request body, by media type, and adds the error responses that a body can cause.
-    pub(super) fn body(mut self, content: Json) -> Self {
-        self.0["requestBody"] = json!({ "required": true });
-        self.0["requestBody"]["content"] = content;
-        self.error_response(
-            408,
-            "The request body did not arrive in time: `http.body_timeout_s`, 30 s by default.",
-        )
-        .error_response(413, "The request body is too large: `http.max_body_bytes`, 4 MiB by default.")
-        .error_response(415, "The media type of the request body is not supported.")
-        .error_response(422, "The request body is invalid; `place` or `issues` give the location.")
+    /// Adds a JSON response of the type `T`.
+    pub(in crate::http) fn returns<T: JsonSchema>(mut self, status: u16, description: &str) -> Self {
+        let schema = self.response_schema::<T>();
+        self.returns_as(status, description, JSON, schema)
     }
 
-    /// Sets a request body that may be omitted.
-    pub(super) fn optional_body(self, content: Json) -> Self {
-        let Self(mut json) = self.body(content);
-        json["requestBody"]["required"] = false.into();
-        Self(json)
+    /// Adds a media type to a response.
+    pub(in crate::http) fn returns_as(
+        self,
+        status: u16,
+        description: &str,
+        media_type: &str,
+        schema: Json,
+    ) -> Self {
+        let mut operation = self.returns_empty(status, description);
+        operation.response(status)["content"][media_type]["schema"] = schema;
+        operation
     }
 
     /// Adds a response without a body.
-    pub(super) fn empty_response(mut self, status: u16, description: &str) -> Self {
-        self.0["responses"][status.to_string()] = json!({ "description": description });
-        self
-    }
-
-    /// Adds a response with content by media type. An error status can also return a problem.
-    pub(super) fn response(mut self, status: u16, description: &str, mut content: Json) -> Self {
-        let response = &mut self.0["responses"][status.to_string()];
-        if status >= 400 {
-            content["application/problem+json"] = json!({ "schema": reference("Problem") });
-        }
-        *response = json!({ "description": description, "content": content });
+    pub(in crate::http) fn returns_empty(mut self, status: u16, description: &str) -> Self {
+        let response = self.response(status);
+        remove(response, "$ref");
+        response["description"] = description.into();
         self
     }
 
     /// Adds a problem response.
-    pub(super) fn error_response(self, status: u16, description: &str) -> Self {
-        self.error_response_with(status, description, "Problem")
+    pub(in crate::http) fn error(self, status: u16, description: &str) -> Self {
+        self.error_as(status, description, reference("Problem"))
     }
 
-    /// Adds a problem response with the given schema.
-    pub(super) fn error_response_with(mut self, status: u16, description: &str, schema: &str) -> Self {
-        self.0["responses"][status.to_string()] = json!({
-            "description": description,
-            "content": { "application/problem+json": { "schema": reference(schema) } },
-        });
+    /// Adds a problem response with further members.
+    pub(in crate::http) fn error_as(self, status: u16, description: &str, schema: Json) -> Self {
+        let mut operation = self.returns_as(status, description, PROBLEM, schema);
         if matches!(status, 429 | 503) {
-            return self.header(status, "Retry-After", false, retry_after());
+            operation.response(status)["headers"]["Retry-After"] = retry_after();
+        }
+        operation
+    }
+
+    /// Adds a text header that the response with `status` always has.
+    pub(in crate::http) fn header(mut self, status: u16, name: &str, description: &str) -> Self {
+        self.response(status)["headers"][name] =
+            json!({ "description": description, "required": true, "schema": { "type": "string" } });
+        self
+    }
+
+    /// Adds a header that the response with `status` may have.
+    pub(in crate::http) fn optional_header(
+        mut self,
+        status: u16,
+        name: &str,
+        description: &str,
+        schema: Json,
+    ) -> Self {
+        let header = &mut self.response(status)["headers"][name];
+        header["description"] = description.into();
+        header["schema"] = schema;
+        self
+    }
+
+    /// Links the response with `status` to `operations`, whose `parameter` is taken from the expression `from`.
+    pub(in crate::http) fn links(
+        mut self,
+        status: u16,
+        operations: &[&str],
+        parameter: &str,
+        from: &str,
+    ) -> Self {
+        for id in operations {
+            let link = &mut self.response(status)["links"][id];
+            link["operationId"] = (*id).into();
+            link["parameters"][parameter] = from.into();
         }
         self
     }
 
-    /// Adds a header to the response with `status`.
-    pub(super) fn header(mut self, status: u16, name: &str, required: bool, mut header: Json) -> Self {
-        header["required"] = required.into();
-        self.0["responses"][status.to_string()]["headers"][name] = header;
-        self
+    /// Applies a description that several routes share.
+    pub(in crate::http) fn with(self, describe: fn(Self) -> Self) -> Self {
+        describe(self)
     }
 
-    /// Links the response with `status` to `operation`, whose `parameter` is taken from the expression `from`.
-    pub(super) fn link(mut self, status: u16, operation: &str, parameter: &str, from: &str) -> Self {
-        self.0["responses"][status.to_string()]["links"][operation] =
-            json!({ "operationId": operation, "parameters": { parameter: from } });
-        self
+    /// Returns the schema with which `T` is read.
+    pub(in crate::http) fn request_schema<T: JsonSchema>(&mut self) -> Json {
+        self.components.derive(SchemaGenerator::subschema_for::<T>, Contract::Deserialize)
     }
-}
 
-impl From<OperationBuilder> for Json {
-    fn from(operation: OperationBuilder) -> Self {
-        operation.0
+    /// Returns the schema with which `T` is written.
+    pub(in crate::http) fn response_schema<T: JsonSchema>(&mut self) -> Json {
+        self.components.derive(SchemaGenerator::subschema_for::<T>, Contract::Serialize)
     }
-}
 
-/// Returns a reference to a component schema.
-pub(super) fn reference(name: &str) -> Json {
-    json!({ "$ref": format!("#/components/schemas/{name}") })
-}
-
-/// Returns JSON content with a component schema.
-pub(super) fn json_content(name: &str) -> Json {
-    json!({ "application/json": { "schema": reference(name) } })
-}
-
-/// Returns an object schema in which all properties but the `optional` ones are required.
-pub(super) fn object(description: &str, properties: &Json, optional: &[&str]) -> Json {
-    let names = properties.as_object().into_iter().flat_map(|properties| properties.keys());
-    let required: Vec<&String> = names.filter(|name| !optional.contains(&name.as_str())).collect();
-    let mut object = json!({ "type": "object", "properties": properties, "required": required });
-    if !description.is_empty() {
-        object["description"] = description.into();
+    /// Adds a component that no type describes, and returns a reference to it.
+    pub(in crate::http) fn define(&mut self, name: &str, schema: Json) -> Json {
+        self.components.0.insert(name.to_owned(), schema);
+        reference(name)
     }
-    object
-}
 
-/// Returns an array schema.
-pub(super) fn list_of(description: &str, items: &Json) -> Json {
-    json!({ "type": "array", "description": description, "items": items })
-}
+    /// Returns a copy of a component that is already defined.
+    pub(in crate::http) fn component(&self, name: &str) -> Json {
+        self.components.0.get(name).cloned().unwrap_or_default()
+    }
 
-/// Extends a schema of one type so that it also allows null.
-pub(super) fn nullable(mut schema: Json) -> Json {
-    schema["type"] = json!([schema["type"], "null"]);
-    schema
-}
-
-/// Returns a path parameter.
-pub(super) fn in_path(name: &str, description: &str, schema: &Json) -> Json {
-    json!({ "name": name, "in": "path", "required": true, "description": description, "schema": schema })
-}
-
-/// Returns a query parameter.
-pub(super) fn in_query(name: &str, description: &str, schema: &Json) -> Json {
-    json!({ "name": name, "in": "query", "description": description, "schema": schema })
+    fn response(&mut self, status: u16) -> &mut Json {
+        &mut self.json["responses"][status.to_string()]
+    }
 }
 
 /// Returns the `Retry-After` header.

@@ -1,16 +1,17 @@
 //! Shared OpenAPI components: problems, workflow documents, names and ids.
 
-use kailash_core::format;
-use schemars::{Schema, SchemaGenerator, json_schema};
+use kailash_core::{ErrorKind, format, validate::Issue};
+use schemars::{Schema, SchemaGenerator, generate::Contract, json_schema};
 use serde_json::{Map as JsonMap, Value as Json, json};
 
 use super::{
     Operation,
-    operation::{object, reference, retry_after},
+    components::{Components, reference},
+    operation::retry_after,
 };
 
 /// Returns the error responses that all operations share.
-pub(super) fn responses() -> Json {
+pub(in crate::http) fn shared_responses() -> Json {
     let content = json!({ "application/problem+json": { "schema": reference("Problem") } });
     let retry_headers = json!({ "Retry-After": retry_after() });
     json!({
@@ -32,26 +33,11 @@ pub(super) fn responses() -> Json {
     })
 }
 
-pub(super) fn schemas() -> Json {
-    let mut schemas = json!({
-        "Problem": object("A problem (RFC 9457). Fields may be added.", &problem_properties(), &OPTIONAL_PROBLEM_FIELDS),
-        "Issue": object("A validation issue of a document.", &json!({
-            "code": { "type": "string" },
-            "message": { "type": "string" },
-            "node": { "type": ["string", "null"] },
-            "place": { "type": ["string", "null"], "examples": ["nodes.sum.config.expression"] },
-            "hint": { "type": ["string", "null"] },
-            "severity": { "enum": ["error", "warning"] },
-        }), &[]),
-        "ErrorKind": {
-            "description": "The class of a failure.",
-            "enum": [
-                "invalid", "missing", "denied", "unavailable", "timeout", "cancelled", "limit", "conflict", "node",
-                "internal",
-            ],
-        },
+/// Returns the schemas that any operation may refer to by name.
+pub(in crate::http) fn shared_components() -> Components {
+    let schemas = json!({
+        "Problem": problem_schema(),
         "Retry": { "description": "Whether a retry can succeed.", "enum": ["never", "now", "after"] },
-        "RunId": { "type": "string", "format": "uuid" },
         "Name": {
             "type": "string", "description": "The name of a registered workflow.",
             "pattern": "^[A-Za-z0-9][A-Za-z0-9._-]*$", "minLength": 1, "maxLength": 100, "examples": ["add"],
@@ -69,18 +55,16 @@ pub(super) fn schemas() -> Json {
             "anyOf": [reference("Document"), reference("SDKDocument")],
         },
     });
-    if let (Json::Object(schemas), Json::Object(document_parts)) = (&mut schemas, document_schemas()) {
-        schemas.extend(document_parts);
-    }
-    schemas
+    let mut components = Components(document_schemas());
+    components.0.extend(schemas.as_object().cloned().unwrap_or_default());
+    components.derive(SchemaGenerator::subschema_for::<Issue>, Contract::Serialize);
+    components.derive(SchemaGenerator::subschema_for::<ErrorKind>, Contract::Serialize);
+    components
 }
 
-/// The fields of a problem that may be absent.
-pub(super) const OPTIONAL_PROBLEM_FIELDS: [&str; 3] = ["place", "hint", "issues"];
-
-/// Returns the properties of the problem schema.
-pub(super) fn problem_properties() -> Json {
-    json!({
+/// Returns the schema of a problem, to which a route may add members.
+pub(in crate::http) fn problem_schema() -> Json {
+    let properties = json!({
         "type": { "type": "string", "format": "uri", "examples": ["urn:kailash:error:workflow.unknown"] },
         "title": { "type": "string", "description": "A short description of `kind`." },
         "status": { "type": "integer", "minimum": 400, "maximum": 599 },
@@ -91,11 +75,15 @@ pub(super) fn problem_properties() -> Json {
         "place": { "type": "string", "description": "The location of the error." },
         "hint": { "type": "string", "description": "How to fix the error.", "examples": ["did you mean `add`?"] },
         "issues": { "type": "array", "description": "All validation issues of a document.", "items": reference("Issue") },
+    });
+    json!({
+        "type": "object", "description": "A problem (RFC 9457). Fields may be added.", "properties": properties,
+        "required": ["type", "title", "status", "detail", "kind", "code", "retry"],
     })
 }
 
 /// Returns the schema of workflow documents, with its definitions as separate components.
-fn document_schemas() -> Json {
+fn document_schemas() -> JsonMap<String, Json> {
     let mut root = format::schema();
     let mut schemas = JsonMap::new();
     if let Some(fields) = root.as_object_mut() {
@@ -106,8 +94,7 @@ fn document_schemas() -> Json {
     }
     root["examples"] = json!([example_document()]);
     schemas.insert("Document".to_owned(), root);
-    let mut schemas = Json::Object(schemas);
-    rewrite_references(&mut schemas);
+    schemas.values_mut().for_each(rewrite_references);
     schemas
 }
 
@@ -136,16 +123,6 @@ pub(in crate::http) fn example_document() -> Json {
     })
 }
 
-/// Returns the schema of a timestamp.
-pub(super) fn time(description: &str) -> Json {
-    json!({ "type": "string", "format": "date-time", "description": description })
-}
-
-/// Returns the schema of a non-negative integer.
-pub(super) fn count(description: &str) -> Json {
-    json!({ "type": "integer", "minimum": 0, "description": description })
-}
-
 /// Describes the status 409 of a route that changes a workflow.
 pub(in crate::http) const ROLLED_OUT: &str = "A rollout owns the name (`workflow.rolled_out`).";
 
@@ -167,9 +144,4 @@ pub(in crate::http) fn any_document(_: &mut SchemaGenerator) -> Schema {
 /// Returns the schema of a field with optional placement rules by node.
 pub(in crate::http) fn place_section(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": ["object", "null"], "additionalProperties": reference("DocumentPlaceRules") })
-}
-
-/// Returns the schema of a problem, to which a route may add members.
-pub(in crate::http) fn problem_schema() -> Json {
-    schemas()["Problem"].take()
 }

@@ -2,10 +2,9 @@
 
 use serde_json::{Value as Json, json};
 
-use super::operation::reference;
 use crate::{
     host::workflows::Workflows,
-    http::{caller::Caller, workflows::subschema},
+    http::{caller::Caller, openapi::reference, workflows::subschema},
 };
 
 /// The maximum number of workflows that get their own operation.

@@ -79,7 +79,10 @@ impl OwnerApi {
         drop(socket);
         self.stopping.cancel();
         if tokio::time::timeout(drain_timeout, self.connections.closed()).await.is_err() {
-            tracing::warn!("closed connections of commands with requests still in flight");
+            tracing::warn!(
+                target: "kailash::http::device::owner",
+                "closed connections of commands with requests still in flight"
+            );
         }
     }
 

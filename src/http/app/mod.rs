@@ -1,5 +1,10 @@
 //! The topics of the API and the router that serves them.
 
+mod document;
+#[cfg(test)]
+mod tests;
+mod workflow_operations;
+
 use std::{collections::HashMap, sync::Arc};
 
 use axum::{
@@ -40,11 +45,12 @@ const TOPICS: &[Topic] = &[
     super::cluster::TOPIC,
     super::nodes::TOPIC,
     super::system::TOPIC,
-    super::openapi::TOPIC,
+    document::TOPIC,
 ];
 
-pub(super) fn topics(is_device: bool) -> impl Iterator<Item = Topic> {
-    TOPICS.iter().copied().chain(is_device.then_some(super::device::TOPIC))
+/// The routes of a device come first, because the descriptions of others build on their schemas.
+fn topics(is_device: bool) -> impl Iterator<Item = Topic> {
+    is_device.then_some(super::device::TOPIC).into_iter().chain(TOPICS.iter().copied())
 }
 
 /// Builds the router for the API and the web UI.
