@@ -186,7 +186,7 @@ impl Host {
         startup.add(functions.clone()).await;
         let key_rates = KeyRates::new(config.http.rate_per_s);
         let scheduler = Scheduler::new(&config, &identity.id, &cluster, &runs, &workflows, &functions);
-        let schedules = Schedules::new(scheduler, &config, &keys, &key_rates, &metrics)?;
+        let schedules = Schedules::new(scheduler, &config, &keys, &key_rates)?;
 
         // Measurements.
         startup.add(MonitorSampler::new(&config, &monitoring, &flows, webhook)).await;

@@ -50,12 +50,6 @@ struct Inner {
     node_seconds: Histogram,
     requests: Family<RequestLabels, Counter>,
     request_seconds: Histogram,
-    schedule_skips: Family<ScheduleLabel, Counter>,
-}
-
-#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct ScheduleLabel {
-    schedule: LabelText,
 }
 
 /// A label value that is cheap to clone.
@@ -92,7 +86,6 @@ impl Default for Metrics {
             node_seconds: seconds(),
             requests: Family::default(),
             request_seconds: seconds(),
-            schedule_skips: Family::default(),
         };
         let mut registry = Registry::with_prefix("kailash");
         registry.register("nodes", "Node attempts, by outcome", inner.nodes.clone());
@@ -106,8 +99,6 @@ impl Default for Metrics {
             Unit::Seconds,
             histogram,
         );
-        let help = "Scheduled runs that were skipped because the previous run had not ended";
-        registry.register("schedule_skipped", help, inner.schedule_skips.clone());
         *inner.registry.locked() = registry;
         Self(Arc::new(SyncBox::new(inner)))
     }
@@ -133,11 +124,6 @@ impl Metrics {
             EventKind::NodeSkipped => drop(skipped.inc()),
             _ => {}
         })
-    }
-
-    /// Returns the counter of skipped runs for the schedule `name`.
-    pub(super) fn schedule_skips(&self, name: &str) -> Counter {
-        self.0.schedule_skips.get_or_create_owned(&ScheduleLabel { schedule: LabelText(name.into()) })
     }
 
     /// Counts a completed HTTP request.

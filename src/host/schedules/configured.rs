@@ -9,7 +9,10 @@ use async_trait::async_trait;
 use futures_util::future::join_all;
 use jiff::Timestamp;
 use kailash_core::{Result, RunId};
-use prometheus_client::metrics::counter::Counter;
+use prometheus_client::{
+    encoding::EncodeLabelSet,
+    metrics::{counter::Counter, family::Family},
+};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -21,12 +24,17 @@ use super::{
 };
 use crate::host::{
     config::{Config, ScheduleSection},
-    metrics::Metrics,
+    metrics::LabelText,
     runs::{Request, Runs, SubmitKey, SubmittedRun},
 };
 
 /// How long a stopping host tries to release the locks of its schedules.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+pub(super) struct ScheduleLabel {
+    schedule: LabelText,
+}
 
 /// An entry of `[schedules]`.
 pub(super) struct ConfigEntry {
@@ -39,7 +47,7 @@ pub(super) struct ConfigEntry {
 }
 
 impl ConfigEntry {
-    pub(super) fn all(config: &Config, metrics: &Metrics) -> Result<Arc<[Self]>> {
+    pub(super) fn all(config: &Config, skips: &Family<ScheduleLabel, Counter>) -> Result<Arc<[Self]>> {
         let entry = |(name, section): (&String, &ScheduleSection)| {
             let (cron, zone) = section.times()?;
             Ok(Self {
@@ -54,7 +62,8 @@ impl ConfigEntry {
                 workflow: section.workflow.clone(),
                 timetable: Timetable::new(cron, zone),
                 overlap: config.overlapping_schedules.contains(name),
-                skipped: metrics.schedule_skips(name),
+                skipped: skips
+                    .get_or_create_owned(&ScheduleLabel { schedule: LabelText(name.as_str().into()) }),
             })
         };
         config.schedules.iter().map(entry).collect()

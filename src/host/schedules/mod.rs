@@ -15,7 +15,6 @@ mod handover;
 pub(crate) mod machine;
 mod record;
 mod scheduler;
-mod service;
 mod store;
 mod stored;
 mod timetable;

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use kailash_core::{Error, ErrorKind, Result, Retry, SyncBox, Text, exec::Timestamp};
 use kailash_edge::desired::{DesiredState, RecordKey, is_stale_write};
+use prometheus_client::metrics::{counter::Counter, family::Family};
 
 use super::{
-    configured::{ConfigEntry, run_configured},
+    configured::{ConfigEntry, ScheduleLabel, run_configured},
     driver::RecordDriver,
     machine::{ScheduleProgress, invalid},
     record::{KIND, ScheduleDefinition, ScheduleOwner, ScheduleRecord},
@@ -18,7 +20,8 @@ use crate::host::{
     config::Config,
     keys::{Key, KeyRates, Keys, Scope},
     metrics::Metrics,
-    supervisor::{FailurePolicy, Supervisor},
+    service::{HostPurpose, HostService, Startup},
+    supervisor::FailurePolicy,
     workflows::check_name,
 };
 
@@ -34,6 +37,7 @@ struct SchedulesShared {
     scheduler: Arc<Scheduler>,
     store: Arc<ScheduleStore>,
     configured: Arc<[ConfigEntry]>,
+    skips: Family<ScheduleLabel, Counter>,
     driver: RecordDriver,
 }
 
@@ -62,31 +66,18 @@ impl Schedules {
         config: &Config,
         keys: &Keys,
         key_rates: &KeyRates,
-        metrics: &Metrics,
     ) -> Result<Self> {
         let scheduler = Arc::new(scheduler);
         let store = Arc::new(ScheduleStore::new(&config.host.data, scheduler.coordinator.clone()));
-        let configured = ConfigEntry::all(config, metrics)?;
+        let skips = Family::default();
+        let configured = ConfigEntry::all(config, &skips)?;
         let driver = RecordDriver {
             scheduler: Arc::clone(&scheduler),
             store: Arc::clone(&store),
             keys: keys.clone(),
             key_rates: key_rates.clone(),
         };
-        Ok(Self(Arc::new(SyncBox::new(SchedulesShared { scheduler, store, configured, driver }))))
-    }
-
-    /// Starts the tasks of both sources. Call it when the host serves its functions, which may be due at once.
-    pub(super) fn spawn(&self, supervisor: &mut Supervisor) {
-        // Two tasks, so that a damaged store does not stop the schedules of the config.
-        let shared = Arc::clone(&self.0);
-        supervisor.start("schedules", FailurePolicy::Restart, move |stop| {
-            run_configured(Arc::clone(&shared.scheduler), Arc::clone(&shared.configured), stop)
-        });
-        let shared = Arc::clone(&self.0);
-        supervisor.start("stored schedules", FailurePolicy::Restart, move |stop| {
-            shared.driver.clone().run(Arc::clone(&shared.configured), stop)
-        });
+        Ok(Self(Arc::new(SyncBox::new(SchedulesShared { scheduler, store, configured, skips, driver }))))
     }
 
     /// Returns the schedules that `key` may see, by name. An entry of the config hides a record with its name.
@@ -227,6 +218,29 @@ impl Schedules {
         let message = format!("the schedule `{name}` comes from the config of the host");
         let error = Error::new(ErrorKind::Conflict, "schedule.read_only", message).with_retry(Retry::Never);
         Err(error.with_hint("change the config and restart the host, or use another name"))
+    }
+}
+
+#[async_trait]
+impl HostService for Schedules {
+    fn register_metrics(&self, metrics: &Metrics) {
+        let help = "Scheduled runs that were skipped because the previous run had not ended";
+        metrics.registry().register("schedule_skipped", help, self.0.skips.clone());
+    }
+
+    async fn start(&self, startup: &mut Startup<'_>) {
+        if startup.purpose != HostPurpose::Serve {
+            return;
+        }
+        // Two tasks, so that a damaged store does not stop the schedules of the config.
+        let shared = Arc::clone(&self.0);
+        startup.tasks.start("schedules", FailurePolicy::Restart, move |stop| {
+            run_configured(Arc::clone(&shared.scheduler), Arc::clone(&shared.configured), stop)
+        });
+        let shared = Arc::clone(&self.0);
+        startup.tasks.start("stored schedules", FailurePolicy::Restart, move |stop| {
+            shared.driver.clone().run(Arc::clone(&shared.configured), stop)
+        });
     }
 }
 
