@@ -7,6 +7,8 @@ use kailash_core::{Result, Services};
 use kailash_edge::{
     coordination::Coordination, monitor::Monitoring, resources::Allocation, warming::Warming,
 };
+#[cfg(feature = "http")]
+use kailash_nodes_kit::policy::FileAccess;
 use kailash_nodes_kit::{files::WorkDir, policy::NodePolicy};
 
 use crate::ops;
@@ -35,7 +37,7 @@ pub struct ServiceOptions {
     pub warming: Option<Warming>,
     /// The model files. Defaults to `kailash/models` in the user's cache directory, which the first download creates.
     #[cfg(feature = "http")]
-    pub model_cache: Option<kailash_nodes_ai::llm::files::ModelCache>,
+    pub model_cache: Option<crate::llm::files::ModelCache>,
     /// The sandbox of WebAssembly modules. Defaults to one without a cache on disk.
     #[cfg(feature = "wasm")]
     pub sandbox: Option<kailash_functions::sandbox::Sandbox>,
@@ -75,7 +77,7 @@ pub fn services(options: ServiceOptions) -> Result<Services> {
     #[cfg(feature = "http")]
     let services = {
         let dir = WorkDir(options.folder.clone().unwrap_or_default());
-        let files = kailash_nodes_kit::policy::FileAccess { dir, policy: options.policy.clone() };
+        let files = FileAccess { dir, policy: options.policy.clone() };
         kailash_nodes_ai::add_services(services, options.model_cache, &files)?
     };
     #[cfg(feature = "pipelines")]

@@ -52,6 +52,7 @@ pub(crate) fn declare(registry: &mut Registry) {
 #[cfg(test)]
 mod tests {
     use kailash_core::Registry;
+    use kailash_nodes_python::python::PythonPool;
 
     #[test]
     fn types_are_registered_or_reported_as_not_built() {
@@ -124,6 +125,6 @@ mod tests {
     #[test]
     fn default_services_include_the_python_pool() {
         let services = crate::default_services().unwrap();
-        assert!(services.get::<kailash_nodes_python::python::PythonPool>().is_some());
+        assert!(services.get::<PythonPool>().is_some());
     }
 }

@@ -131,10 +131,20 @@ fn sweep(folder: &Path, is_wanted: fn(&FileType) -> bool, remove: fn(&Path) -> i
             let bytes = file.metadata().map_or(0, |metadata| metadata.size());
             match remove(&path) {
                 Ok(()) => {
-                    tracing::info!(target: "kailash_nodes::data::temporary", path = %path.display(), bytes, "removed an abandoned temporary file");
+                    tracing::info!(
+                        target: "kailash_nodes::data::temporary",
+                        path = %path.display(),
+                        bytes,
+                        "removed an abandoned temporary file"
+                    );
                 }
                 Err(error) => {
-                    tracing::debug!(target: "kailash_nodes::data::temporary", path = %path.display(), %error, "cannot remove a temporary file");
+                    tracing::debug!(
+                        target: "kailash_nodes::data::temporary",
+                        path = %path.display(),
+                        %error,
+                        "cannot remove a temporary file"
+                    );
                 }
             }
         }

@@ -40,7 +40,7 @@ pub(super) fn spec() -> Spec {
 
 pub(super) fn build(cx: &BuildContext<'_>) -> Result<Body> {
     #[cfg(feature = "http")]
-    let client = kailash_nodes_net::http::HttpClient::from_services(cx.services);
+    let client = crate::http::HttpClient::from_services(cx.services);
     #[cfg(not(feature = "http"))]
     let client = cx.node.clone();
     let policy = NodePolicy::of(cx.services);
@@ -99,7 +99,7 @@ fn is_healthy(result: &Value) -> bool {
 struct ServiceProber {
     policy: NodePolicy,
     #[cfg(feature = "http")]
-    client: kailash_nodes_net::http::HttpClient,
+    client: crate::http::HttpClient,
     #[cfg(not(feature = "http"))]
     #[expect(dead_code, reason = "this build has no HTTP support")]
     client: kailash_core::Text,

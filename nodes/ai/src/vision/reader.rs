@@ -135,7 +135,11 @@ fn resume(path: &Path, byte: u64, fingerprint: Option<Fingerprint>) -> Result<Av
     if let Some(fingerprint) = fingerprint
         && !avi.matches(&fingerprint)?
     {
-        tracing::warn!(target: "kailash_nodes::vision::reader", path = %path.display(), "video file was replaced; restarting from its first frame");
+        tracing::warn!(
+            target: "kailash_nodes::vision::reader",
+            path = %path.display(),
+            "video file was replaced; restarting from its first frame"
+        );
         avi.rewind();
     }
     Ok(avi)

@@ -166,6 +166,7 @@ impl Stage for CounterStage {
 #[cfg(test)]
 mod tests {
     use kailash_core::{Services, from_value, testing::NodeTest, value};
+    use kailash_nodes_kit::testing;
 
     use super::*;
 
@@ -225,7 +226,7 @@ mod tests {
 
     #[tokio::test]
     async fn counter_without_a_key_numbers_all_items_and_keeps_their_metadata() {
-        let cx = kailash_nodes_kit::testing::context(1);
+        let cx = testing::context(1);
         let mut sink = RecordingSink::default();
         let item = Item::from("a").with_meta("topic", "t");
         stage(&value!({})).process(0, vec![item.clone(), Item::from("b")], &cx, &mut sink).await.unwrap();
@@ -235,7 +236,7 @@ mod tests {
 
     #[tokio::test]
     async fn counter_continues_from_its_saved_state_and_saves_only_changed_keys() {
-        let cx = kailash_nodes_kit::testing::context(1);
+        let cx = testing::context(1);
         let mut sink = RecordingSink::default();
         let mut first = stage(&value!({"key": "k"}));
         let mut second = stage(&value!({"key": "k"}));
@@ -250,7 +251,7 @@ mod tests {
 
     #[tokio::test]
     async fn counter_at_its_limit_rejects_new_keys_and_counts_the_others() {
-        let cx = kailash_nodes_kit::testing::context(1);
+        let cx = testing::context(1);
         let mut sink = RecordingSink::default();
         let mut counter = stage(&value!({"key": "k", "max_keys": 2}));
         counter.process(0, keyed(&["a", "b", "c", "a"]), &cx, &mut sink).await.unwrap();

@@ -54,7 +54,11 @@ impl CutLines {
             .and_then(|_| copy.sync_all())
             .inspect_err(|_| drop(fs::remove_file(&path)))?;
         sync_parent(log)?;
-        tracing::warn!(target: "kailash::data", path = %path.display(), "lines after the last checkpoint are set aside until they come again");
+        tracing::warn!(
+            target: "kailash::data",
+            path = %path.display(),
+            "lines after the last checkpoint are set aside until they come again"
+        );
         self.track(path, io::empty())
     }
 

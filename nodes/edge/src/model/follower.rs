@@ -55,7 +55,11 @@ impl ModelService {
                 }
                 Err(error) => {
                     if failures.is_new(&error) {
-                        tracing::warn!(target: "kailash_nodes::model::follower", %error, "cannot check the tables of models; retrying");
+                        tracing::warn!(
+                            target: "kailash_nodes::model::follower",
+                            %error,
+                            "cannot check the tables of models; retrying"
+                        );
                     }
                     failures.wait().await;
                 }
@@ -84,7 +88,11 @@ impl ModelService {
             match boxed(self.catch_up(&name)).await {
                 Ok(Some((store, head))) => {
                     if std::mem::take(&mut failures).last.is_some() {
-                        tracing::info!(target: "kailash_nodes::model::follower", model = %name, "the table of a model is current again");
+                        tracing::info!(
+                            target: "kailash_nodes::model::follower",
+                            model = %name,
+                            "the table of a model is current again"
+                        );
                     }
                     tokio::select! {
                         () = store.wait_until(|| store.replica().head() != head) => {}
@@ -94,7 +102,12 @@ impl ModelService {
                 Ok(None) => next_change(&mut changes).await,
                 Err(error) => {
                     if failures.is_new(&error) {
-                        tracing::warn!(target: "kailash_nodes::model::follower", model = %name, %error, "cannot update the table of a model; retrying");
+                        tracing::warn!(
+                            target: "kailash_nodes::model::follower",
+                            model = %name,
+                            %error,
+                            "cannot update the table of a model; retrying"
+                        );
                     }
                     failures.wait().await;
                 }

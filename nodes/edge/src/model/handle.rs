@@ -201,7 +201,12 @@ impl DynamicModel {
             let mut page = boxed(self.data.conflicts(&model.collection(), &range)).await?;
             let count = page.unreadable.len();
             if count > 0 {
-                tracing::warn!(target: "kailash_nodes::model::handle", collection = %model.collection(), count, "conflicts cannot be read; see `kailash data conflicts`");
+                tracing::warn!(
+                    target: "kailash_nodes::model::handle",
+                    collection = %model.collection(),
+                    count,
+                    "conflicts cannot be read; see `kailash data conflicts`"
+                );
             }
             // The caller takes an empty page for the last one.
             match page.next.take() {

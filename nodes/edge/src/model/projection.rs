@@ -197,7 +197,12 @@ async fn project(
         return Ok(());
     }
     // Keys and values stay out of the log, which may leave their zone.
-    tracing::warn!(target: "kailash_nodes::model::projection", model = %table.name, count, "records do not fit their model; see {REJECTED}");
+    tracing::warn!(
+        target: "kailash_nodes::model::projection",
+        model = %table.name,
+        count,
+        "records do not fit their model; see {REJECTED}"
+    );
     let tuples = join(0..count, |_| "(?, ?, ?, ?)".into());
     let mut values = Vec::new();
     for (key, error) in &rejected {

@@ -83,7 +83,12 @@ impl ReplicatedModel<'_> {
             Err(error) if error.kind() == ErrorKind::Missing => self.create_collection().await?,
             Err(error) => {
                 if let Err(error) = boxed(projection::erase(data, self.database, name)).await {
-                    tracing::warn!(target: "kailash_nodes::model::replicated", model = %name, %error, "cannot erase the table of a model");
+                    tracing::warn!(
+                        target: "kailash_nodes::model::replicated",
+                        model = %name,
+                        %error,
+                        "cannot erase the table of a model"
+                    );
                 }
                 return Err(error);
             }
@@ -97,7 +102,12 @@ impl ReplicatedModel<'_> {
             if let Ok(Err(error)) =
                 timeout(PEER_TIMEOUT, boxed(data.sync(&collection.name, PEER_TIMEOUT))).await
             {
-                tracing::debug!(target: "kailash_nodes::model::replicated", model = %name, %error, "cannot sync before a change of the model");
+                tracing::debug!(
+                    target: "kailash_nodes::model::replicated",
+                    model = %name,
+                    %error,
+                    "cannot sync before a change of the model"
+                );
             }
             collection = projection::accessible(data, name)?;
             (old, definition) = self.evolve(&collection)?;
@@ -134,7 +144,12 @@ impl ReplicatedModel<'_> {
             table.finish(state).await?;
             // The rows of a dropped model of this name would otherwise stay until the next query.
             if let Err(error) = boxed(projection::erase(self.data, self.database, &self.schema.name)).await {
-                tracing::warn!(target: "kailash_nodes::model::replicated", model = %self.schema.name, %error, "cannot erase the table of a model");
+                tracing::warn!(
+                    target: "kailash_nodes::model::replicated",
+                    model = %self.schema.name,
+                    %error,
+                    "cannot erase the table of a model"
+                );
             }
             Ok::<_, Error>(())
         };
@@ -182,7 +197,12 @@ impl ReplicatedModel<'_> {
             _ => {
                 let model = &self.schema.name;
                 let version = new.version;
-                tracing::warn!(target: "kailash_nodes::model::replicated", %model, version, "no majority is reachable; only this host knows the version of the model");
+                tracing::warn!(
+                    target: "kailash_nodes::model::replicated",
+                    %model,
+                    version,
+                    "no majority is reachable; only this host knows the version of the model"
+                );
                 Ok(false)
             }
         }

@@ -41,7 +41,13 @@ impl InterfaceTask {
             let result = AssertUnwindSafe(run_interface(interface, receiver)).catch_unwind().await;
             let result = result.unwrap_or_else(|panic| Err(Error::panicked(&*panic)));
             if let Err(error) = &result {
-                tracing::warn!(target: "kailash_nodes::gateway::interface_task", %node, interface = %name, %error, "gateway interface failed and is disabled");
+                tracing::warn!(
+                    target: "kailash_nodes::gateway::interface_task",
+                    %node,
+                    interface = %name,
+                    %error,
+                    "gateway interface failed and is disabled"
+                );
             }
             result.is_ok()
         });

@@ -6,6 +6,7 @@ use kailash_core::{Result, Services, Value, node::Setup, secrets, validate::Issu
 use kailash_nodes_kit::{
     files::WorkDir,
     policy::{NodePolicy, is_loopback},
+    seconds,
 };
 use reqwest::Url;
 
@@ -238,7 +239,7 @@ pub(super) fn check_seconds(setup: &mut Setup<'_>, name: &str, seconds: f64, min
 /// Converts validated seconds, including 0, to a duration. The result is capped at one year, so adding it to a time
 /// cannot overflow.
 pub(super) fn duration(seconds: f64) -> Result<Duration> {
-    if seconds == 0.0 { Ok(Duration::ZERO) } else { kailash_nodes_kit::seconds::seconds(seconds) }
+    if seconds == 0.0 { Ok(Duration::ZERO) } else { seconds::seconds(seconds) }
 }
 
 /// Reports an issue if the `url` in the config is not an http or https URL.

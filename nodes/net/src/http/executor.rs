@@ -44,10 +44,25 @@ impl RequestExecutor {
             Ok(response) => {
                 let status = response.status.as_u16();
                 let elapsed = response.elapsed;
-                tracing::info!(target: "kailash_nodes::http::executor", unit = %cx.unit(), %method, url = location, status, ?elapsed, "HTTP request completed");
+                tracing::info!(
+                    target: "kailash_nodes::http::executor",
+                    unit = %cx.unit(),
+                    %method,
+                    url = location,
+                    status,
+                    ?elapsed,
+                    "HTTP request completed"
+                );
             }
             Err(error) => {
-                tracing::info!(target: "kailash_nodes::http::executor", unit = %cx.unit(), %method, url = location, error = error.code(), "HTTP request failed");
+                tracing::info!(
+                    target: "kailash_nodes::http::executor",
+                    unit = %cx.unit(),
+                    %method,
+                    url = location,
+                    error = error.code(),
+                    "HTTP request failed"
+                );
             }
         }
         response

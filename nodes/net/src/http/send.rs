@@ -79,7 +79,13 @@ impl RequestSender {
                 return outcome.map(|response| BufferedResponse { waited, ..response });
             }
             attempt += 1;
-            tracing::debug!(target: "kailash_nodes::http::send", url = redacted_url(&request.url), attempt, ?wait, "retrying HTTP request");
+            tracing::debug!(
+                target: "kailash_nodes::http::send",
+                url = redacted_url(&request.url),
+                attempt,
+                ?wait,
+                "retrying HTTP request"
+            );
             tokio::time::sleep(wait).await;
         }
     }

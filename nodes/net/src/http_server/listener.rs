@@ -60,7 +60,11 @@ impl RequestListener {
     pub(super) async fn open(config: &Arc<HttpRequests>) -> Result<Self> {
         let guard = RequestGuard::new(config.token.clone()).await?;
         let (address, listener) = server::bind(config.listen)?;
-        tracing::info!(target: "kailash_nodes::http_server::listener", url = %format_args!("http://{address}{}", config.path), "HTTPRequests is listening");
+        tracing::info!(
+            target: "kailash_nodes::http_server::listener",
+            url = %format_args!("http://{address}{}", config.path),
+            "HTTPRequests is listening"
+        );
         let max_waiting = usize::from(config.max_waiting);
         let pending = Arc::new(PendingRequests::new(max_waiting));
         let shutdown = CancellationToken::new();

@@ -155,7 +155,12 @@ async fn send(client: &PolicyClient, status: u16, item: &Item) -> Result<bool> {
         Ok(response) => Err(error::status(response.status(), response.headers(), &url, None, true, false)),
         Err(error) if is_connection_refused(&error) => {
             let hint = "the flow has stopped, or `HTTPRequests` runs on another machine";
-            tracing::debug!(target: "kailash_nodes::http_server::reply", address, hint, "reply URL refused the connection");
+            tracing::debug!(
+                target: "kailash_nodes::http_server::reply",
+                address,
+                hint,
+                "reply URL refused the connection"
+            );
             Ok(false)
         }
         Err(error) => Err(error::from_reqwest(error, &url, true)),

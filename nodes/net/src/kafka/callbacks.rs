@@ -143,13 +143,21 @@ impl ConsumerContext for ClientCallbacks {
             }
         };
         if let Err(error) = result {
-            tracing::warn!(target: "kailash_nodes::kafka::callbacks", %error, "cannot apply a rebalance of a Kafka consumer group");
+            tracing::warn!(
+                target: "kailash_nodes::kafka::callbacks",
+                %error,
+                "cannot apply a rebalance of a Kafka consumer group"
+            );
         }
     }
 
     fn commit_callback(&self, result: KafkaResult<()>, _: &TopicPartitionList) {
         if let Err(error) = result {
-            tracing::warn!(target: "kailash_nodes::kafka::callbacks", %error, "cannot commit Kafka offsets; messages may be redelivered");
+            tracing::warn!(
+                target: "kailash_nodes::kafka::callbacks",
+                %error,
+                "cannot commit Kafka offsets; messages may be redelivered"
+            );
         }
     }
 }

@@ -3,7 +3,11 @@
 use std::time::Duration;
 
 use kailash_core::{Result, Services, node::Setup, validate::Issue};
-use kailash_nodes_kit::{policy::NodePolicy, seconds::check_seconds, secret::SecretRef};
+use kailash_nodes_kit::{
+    policy::NodePolicy,
+    seconds::{self, check_seconds},
+    secret::SecretRef,
+};
 
 use super::settings::{Brokers, KafkaSettings};
 
@@ -63,5 +67,5 @@ impl KafkaCommonConfig<'_> {
 /// Kind `Invalid`, code `config.seconds`.
 pub(super) fn seconds(seconds: f64) -> Result<Duration> {
     const MAX_DURATION: Duration = Duration::from_secs(10 * 86_400);
-    kailash_nodes_kit::seconds::seconds(seconds).map(|time| time.min(MAX_DURATION))
+    seconds::seconds(seconds).map(|time| time.min(MAX_DURATION))
 }

@@ -67,7 +67,11 @@ impl GroupMember {
         let member = Arc::clone(self);
         match cx.blocking(move || member.assign().map_err(|error| error::from_kafka(&error))).await {
             Err(error) if error::is_transient(&error) => {
-                tracing::warn!(target: "kailash_nodes::kafka::member", %error, "cannot determine the start offsets of Kafka partitions yet");
+                tracing::warn!(
+                    target: "kailash_nodes::kafka::member",
+                    %error,
+                    "cannot determine the start offsets of Kafka partitions yet"
+                );
                 self.callbacks.record(error);
                 sleep(RETRY_DELAY).await;
                 Ok(())
@@ -164,7 +168,11 @@ impl Drop for GroupMember {
         if self.callbacks.close()
             && let Err(error) = self.consumer.assign(&TopicPartitionList::new())
         {
-            tracing::warn!(target: "kailash_nodes::kafka::member", %error, "cannot decline an assignment of Kafka partitions");
+            tracing::warn!(
+                target: "kailash_nodes::kafka::member",
+                %error,
+                "cannot decline an assignment of Kafka partitions"
+            );
         }
     }
 }

@@ -51,7 +51,11 @@ impl Drop for SharedProducer {
         let Some(inner) = self.inner.take() else { return };
         let spawned = std::thread::Builder::new().name("kafka-end".into()).spawn(move || drop(inner));
         if let Err(error) = spawned {
-            tracing::warn!(target: "kailash_nodes::kafka::producers", %error, "cannot spawn a thread to close a Kafka producer; closing it on the current thread");
+            tracing::warn!(
+                target: "kailash_nodes::kafka::producers",
+                %error,
+                "cannot spawn a thread to close a Kafka producer; closing it on the current thread"
+            );
         }
     }
 }

@@ -53,7 +53,11 @@ impl Drop for ConsumerSession {
         let Some(member) = self.member.take() else { return };
         let spawned = std::thread::Builder::new().name("kafka-leave".into()).spawn(move || drop(member));
         if let Err(error) = spawned {
-            tracing::warn!(target: "kailash_nodes::kafka::source", %error, "cannot spawn a thread to close a Kafka consumer; closing it on the current thread");
+            tracing::warn!(
+                target: "kailash_nodes::kafka::source",
+                %error,
+                "cannot spawn a thread to close a Kafka consumer; closing it on the current thread"
+            );
         }
     }
 }
@@ -215,7 +219,11 @@ impl KafkaSource {
                 drop(member);
                 match committed {
                     Err(error) if error::is_reassigned(&error) => {
-                        tracing::warn!(target: "kailash_nodes::kafka::source", %error, "cannot commit Kafka offsets; messages may be redelivered");
+                        tracing::warn!(
+                            target: "kailash_nodes::kafka::source",
+                            %error,
+                            "cannot commit Kafka offsets; messages may be redelivered"
+                        );
                         Ok(())
                     }
                     committed => committed.map_err(|error| error::from_kafka(&error)),

@@ -158,7 +158,11 @@ impl MqttConnection {
         if let Some(task) = self.task.take()
             && let Ok(Err(error)) = timeout(DISCONNECT_TIMEOUT * 2, task).await
         {
-            tracing::debug!(target: "kailash_nodes::mqtt::connection", %error, "the task of an MQTT connection ended early");
+            tracing::debug!(
+                target: "kailash_nodes::mqtt::connection",
+                %error,
+                "the task of an MQTT connection ended early"
+            );
         }
     }
 }

@@ -147,9 +147,19 @@ impl ConnectionTask {
                 let broker = &self.broker;
                 let session_present = ack.session_present;
                 if self.attempts > 0 {
-                    tracing::info!(target: "kailash_nodes::mqtt::connection_task", broker, session_present, "reconnected to an MQTT broker");
+                    tracing::info!(
+                        target: "kailash_nodes::mqtt::connection_task",
+                        broker,
+                        session_present,
+                        "reconnected to an MQTT broker"
+                    );
                 } else {
-                    tracing::debug!(target: "kailash_nodes::mqtt::connection_task", broker, session_present, "connected to an MQTT broker");
+                    tracing::debug!(
+                        target: "kailash_nodes::mqtt::connection_task",
+                        broker,
+                        session_present,
+                        "connected to an MQTT broker"
+                    );
                 }
                 match subscription {
                     Some(subscription) => {
@@ -203,7 +213,14 @@ impl ConnectionTask {
         if uptime.is_some() || self.attempts.is_power_of_two() {
             let client_id = self.events.options.client_id();
             let hint = error.hint();
-            tracing::warn!(target: "kailash_nodes::mqtt::connection_task", client_id, %error, hint, ?wait, "not connected to an MQTT broker; retrying");
+            tracing::warn!(
+                target: "kailash_nodes::mqtt::connection_task",
+                client_id,
+                %error,
+                hint,
+                ?wait,
+                "not connected to an MQTT broker; retrying"
+            );
         }
         self.pending_capabilities = None;
         self.socket.resume();

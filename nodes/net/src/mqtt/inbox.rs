@@ -187,10 +187,12 @@ fn memory_of(message: &Publish) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use kailash_nodes_kit::testing;
+
     use super::*;
 
     fn inbox(receive_maximum: u16) -> SubscriptionInbox {
-        let cx = kailash_nodes_kit::testing::context(1);
+        let cx = testing::context(1);
         SubscriptionInbox::new(vec!["a".into()], QoS::AtLeastOnce, receive_maximum, Arc::default(), cx)
     }
 

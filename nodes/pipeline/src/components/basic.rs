@@ -77,7 +77,13 @@ pub(super) fn write_log(level: &str, message: &str, details: Option<&str>, cx: &
     let clip = |text: &str| mask_urls(text.chars().take(MAX_LOGGED_CHARS).collect::<String>());
     macro_rules! log {
         ($level:ident) => {
-            tracing::$level!(target: "kailash_nodes::pipeline::components::basic", unit = %cx.unit(), text = ?clip(message), details = details.map(clip), "pipeline message")
+            tracing::$level!(
+                target: "kailash_nodes::pipeline::components::basic",
+                unit = %cx.unit(),
+                text = ?clip(message),
+                details = details.map(clip),
+                "pipeline message"
+            )
         };
     }
     match level {

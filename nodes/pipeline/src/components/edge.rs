@@ -107,7 +107,12 @@ fn filter(setup: &StageSetup<'_>) -> Result<Arc<dyn Component>> {
         };
         let verdicts = condition.test_each(&items, &call.inputs)?;
         if !items.is_empty() && verdicts.iter().all(Option::is_none) {
-            tracing::warn!(target: "kailash_nodes::pipeline::components::edge", unit = %cx.unit(), condition = ?source, "a condition failed for every item");
+            tracing::warn!(
+                target: "kailash_nodes::pipeline::components::edge",
+                unit = %cx.unit(),
+                condition = ?source,
+                "a condition failed for every item"
+            );
         }
         Ok(items
             .iter()

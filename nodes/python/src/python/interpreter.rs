@@ -76,11 +76,19 @@ pub(super) async fn find(settings: &PythonSettings) -> Result<Interpreter, Pytho
         let resolved = path.canonicalize().unwrap_or_else(|_| path.clone());
         let holds_closed = settings.closed.iter().any(|closed| closed.starts_with(&resolved));
         if holds_closed {
-            tracing::warn!(target: "kailash_nodes::code::python::interpreter", path = %path.display(), "restricted Python cannot import from a folder that contains protected files");
+            tracing::warn!(
+                target: "kailash_nodes::code::python::interpreter",
+                path = %path.display(),
+                "restricted Python cannot import from a folder that contains protected files"
+            );
         }
         !holds_closed
     });
-    tracing::debug!(target: "kailash_nodes::code::python::interpreter", executable = %interpreter.executable.display(), "found the python interpreter");
+    tracing::debug!(
+        target: "kailash_nodes::code::python::interpreter",
+        executable = %interpreter.executable.display(),
+        "found the python interpreter"
+    );
     Ok(interpreter)
 }
 

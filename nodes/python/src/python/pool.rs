@@ -97,7 +97,10 @@ impl PythonPool {
                     return result.map(|reply| (reply, startup));
                 }
                 Err(StaleWorker) => {
-                    tracing::debug!(target: "kailash_nodes::code::python::pool", "idle python worker had died; retrying with another")
+                    tracing::debug!(
+                        target: "kailash_nodes::code::python::pool",
+                        "idle python worker had died; retrying with another"
+                    )
                 }
             }
         }

@@ -81,16 +81,25 @@ impl ProcessSupervisor {
                 Ok(mut child) => {
                     let start = (child.id(), child.stdin.take(), child.stdout.take());
                     if start_tx.send(Ok(start)).is_err() {
-                        tracing::debug!(target: "kailash_nodes::code::python::supervisor", "python worker start was cancelled");
+                        tracing::debug!(
+                            target: "kailash_nodes::code::python::supervisor",
+                            "python worker start was cancelled"
+                        );
                     }
                     let status = supervise(child, &command_rx);
                     if exit_tx.send(status).is_err() {
-                        tracing::trace!(target: "kailash_nodes::code::python::supervisor", "python worker exit status was discarded");
+                        tracing::trace!(
+                            target: "kailash_nodes::code::python::supervisor",
+                            "python worker exit status was discarded"
+                        );
                     }
                 }
                 Err(error) => {
                     if start_tx.send(Err(error)).is_err() {
-                        tracing::debug!(target: "kailash_nodes::code::python::supervisor", "python worker start was cancelled");
+                        tracing::debug!(
+                            target: "kailash_nodes::code::python::supervisor",
+                            "python worker start was cancelled"
+                        );
                     }
                 }
             }
@@ -122,7 +131,11 @@ impl ProcessSupervisor {
 
     async fn send_command(self, command: SupervisorCommand) -> String {
         if self.commands.send(command).is_err() {
-            tracing::debug!(target: "kailash_nodes::code::python::supervisor", pid = self.pid, "python worker has already exited");
+            tracing::debug!(
+                target: "kailash_nodes::code::python::supervisor",
+                pid = self.pid,
+                "python worker has already exited"
+            );
         }
         self.exit_status.await.unwrap_or_else(|_| "unknown exit status".to_owned())
     }
@@ -192,7 +205,11 @@ fn kill_and_reap(child: &mut Child) -> io::Result<std::process::ExitStatus> {
         use rustix::process::{Signal, kill_process_group};
         // The group exists as long as the worker is not reaped, or has other members.
         if let Err(error) = kill_process_group(rustix::process::Pid::from_child(child), Signal::KILL) {
-            tracing::trace!(target: "kailash_nodes::code::python::supervisor", %error, "cannot kill the process group of the python worker");
+            tracing::trace!(
+                target: "kailash_nodes::code::python::supervisor",
+                %error,
+                "cannot kill the process group of the python worker"
+            );
         }
     }
     child.kill()?;
@@ -203,7 +220,11 @@ fn kill_and_reap(child: &mut Child) -> io::Result<std::process::ExitStatus> {
 fn last_line(stderr: ChildStderr) -> String {
     let mut output = Vec::new();
     if let Err(error) = stderr.take(MAX_STDERR_BYTES).read_to_end(&mut output) {
-        tracing::debug!(target: "kailash_nodes::code::python::supervisor", %error, "cannot read the stderr of the python worker");
+        tracing::debug!(
+            target: "kailash_nodes::code::python::supervisor",
+            %error,
+            "cannot read the stderr of the python worker"
+        );
     }
     String::from_utf8_lossy(&output).trim_end().lines().last().unwrap_or_default().to_owned()
 }

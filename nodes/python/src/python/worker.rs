@@ -68,7 +68,12 @@ impl PythonWorker {
         };
         match timeout(START_TIMEOUT, worker.prepare(settings)).await {
             Ok(Ok(())) => {
-                tracing::debug!(target: "kailash_nodes::code::python::worker", pid = worker.supervisor.pid(), ?confinement, "started a python worker");
+                tracing::debug!(
+                    target: "kailash_nodes::code::python::worker",
+                    pid = worker.supervisor.pid(),
+                    ?confinement,
+                    "started a python worker"
+                );
                 Ok(worker)
             }
             Ok(Err(Some(error))) => {
@@ -142,7 +147,12 @@ impl PythonWorker {
                 });
             }
             Err(_) => {
-                tracing::warn!(target: "kailash_nodes::code::python::worker", pid = self.supervisor.pid(), ?after, "killed a python worker after a timeout");
+                tracing::warn!(
+                    target: "kailash_nodes::code::python::worker",
+                    pid = self.supervisor.pid(),
+                    ?after,
+                    "killed a python worker after a timeout"
+                );
                 self.supervisor.kill().await;
                 return Ok(CallOutcome { worker: None, result: Err(PythonError::Timeout { after }) });
             }

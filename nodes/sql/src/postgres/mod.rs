@@ -66,7 +66,11 @@ impl PostgresConnection {
         let mut checks_client =
             connection.server_version_num().is_some_and(|version| version >= MIN_CLIENT_CHECK_VERSION);
         if checks_client && let Err(error) = connection.execute(AssertSqlSafe(check)).await {
-            tracing::debug!(target: "kailash_nodes::sql::postgres", %error, "the server does not support client connection checks");
+            tracing::debug!(
+                target: "kailash_nodes::sql::postgres",
+                %error,
+                "the server does not support client connection checks"
+            );
             checks_client = false;
         }
         Ok(Self { connection, types: Vec::new(), pooled, checks_client })

@@ -9,7 +9,10 @@ use kailash_core::{
     testing::NodeTest,
     value,
 };
-use kailash_nodes_kit::{files::WorkDir, testing::postgres::TestServer};
+use kailash_nodes_kit::{
+    files::WorkDir,
+    testing::{self, postgres::TestServer},
+};
 
 use crate::{SqlBulkUpsert, SqlDatabase, SqlPools};
 
@@ -140,5 +143,5 @@ impl Emit for RowCounter {
 
 /// Returns the context of a run that never ends.
 pub(super) fn context() -> Context {
-    kailash_nodes_kit::testing::context(0)
+    testing::context(0)
 }

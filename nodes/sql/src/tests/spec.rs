@@ -1,6 +1,7 @@
 //! Tests of config validation and of the effects that the SQL nodes declare.
 
 use kailash_core::{Registry, Value, node::Effect, value};
+use kailash_nodes_kit::seconds;
 
 use crate::register;
 
@@ -34,10 +35,7 @@ fn nodes_are_idempotent_where_the_database_guarantees_it() {
 fn huge_timeout_is_capped_at_one_year() {
     let config = value!({"connection_string": "sqlite:a.db", "timeout_s": 1e19});
     assert!(configure("SQLDatabase", &config).is_ok());
-    assert_eq!(
-        kailash_nodes_kit::seconds::seconds(1e19).unwrap(),
-        std::time::Duration::from_secs(365 * 86_400)
-    );
+    assert_eq!(seconds::seconds(1e19).unwrap(), std::time::Duration::from_secs(365 * 86_400));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use kailash_core::{
     testing::NodeTest,
     value,
 };
-use kailash_nodes_kit::files::WorkDir;
+use kailash_nodes_kit::{files::WorkDir, testing};
 
 use super::{AuditLog, AuditLogs, service::MAX_OPEN_LOGS};
 
@@ -26,7 +26,7 @@ async fn run(dir: &Path, logs: &AuditLogs, number: u128, config: Value, inputs: 
         .map(|input| inputs.get(&input.name).cloned().or(input.default.clone()))
         .collect();
     let Some(Whole::Future(body)) = body.whole else { panic!("expected an async body") };
-    let Outcome::Done(outputs) = body.run(inputs, kailash_nodes_kit::testing::context(number)).await? else {
+    let Outcome::Done(outputs) = body.run(inputs, testing::context(number)).await? else {
         panic!("the node must not suspend")
     };
     let names = AuditLog::spec().ports.outputs.iter().map(|output| output.name.clone()).collect::<Vec<_>>();

@@ -92,7 +92,7 @@ impl NodeType for HealthCheck {
         let prober = HealthProber {
             policy: NodePolicy::of(cx.services),
             #[cfg(feature = "http")]
-            http: kailash_nodes_net::http::HttpClient::from_services(cx.services),
+            http: crate::http::HttpClient::from_services(cx.services),
         };
         let body = Arc::new(HealthCheckBody {
             prober,

@@ -13,7 +13,7 @@ use super::target::{HealthProbe, PidSource};
 pub(super) struct HealthProber {
     pub(super) policy: NodePolicy,
     #[cfg(feature = "http")]
-    pub(super) http: kailash_nodes_net::http::HttpClient,
+    pub(super) http: crate::http::HttpClient,
 }
 
 impl HealthProber {

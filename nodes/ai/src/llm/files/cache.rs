@@ -7,7 +7,7 @@ use std::{
 };
 
 use kailash_core::{Error, ErrorKind, Result, Retry, Services};
-use kailash_nodes_kit::{blocking::blocking, policy::NodePolicy};
+use kailash_nodes_kit::{blocking::blocking, files::user_cache_folder, policy::NodePolicy};
 
 use super::{
     CachedModel, DownloadProgress, ModelDownload,
@@ -62,10 +62,7 @@ impl ModelCache {
     /// Returns the cache `kailash/models` in the user's cache directory.
     #[doc(hidden)]
     pub fn of_user() -> Self {
-        let folder = CacheFolder::new(
-            kailash_nodes_kit::files::user_cache_folder().join("models"),
-            Self::DEFAULT_MAX_BYTES,
-        );
+        let folder = CacheFolder::new(user_cache_folder().join("models"), Self::DEFAULT_MAX_BYTES);
         Self { folder: Arc::new(folder), hub: HubClient::default() }
     }
 

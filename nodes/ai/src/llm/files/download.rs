@@ -82,7 +82,11 @@ fn incoming_file(request: &ModelDownload, url: &Url, metadata: FileMetadata) -> 
     }
     let checksum = required.or(metadata.checksum);
     if checksum.is_none() {
-        tracing::warn!(target: "kailash_nodes::llm::files::download", url = redacted_url(url), "the hub announces no checksum, so only the size is checked");
+        tracing::warn!(
+            target: "kailash_nodes::llm::files::download",
+            url = redacted_url(url),
+            "the hub announces no checksum, so only the size is checked"
+        );
     }
     let label = ModelLabel {
         name: request.cached_name(),

@@ -174,7 +174,11 @@ impl CacheFolder {
                 Evictable::Part(path) => remove_part(&path)?,
                 Evictable::Artifact(hash) => {
                     for record in records.iter().filter(|record| record.content.artifact() == Some(hash)) {
-                        tracing::warn!(target: "kailash_nodes::llm::files::folder", model = record.label.name, "evicting a model from the cache");
+                        tracing::warn!(
+                            target: "kailash_nodes::llm::files::folder",
+                            model = record.label.name,
+                            "evicting a model from the cache"
+                        );
                         self.index.remove(&record.label.name)?;
                     }
                     store.remove(&hash)?;

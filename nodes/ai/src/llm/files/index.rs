@@ -125,7 +125,11 @@ impl ModelIndex {
         let record = serde_json::from_slice::<ModelRecord>(&json).ok();
         let record = record.filter(|record| self.path(&record.label.name) == path);
         if record.is_none() {
-            tracing::warn!(target: "kailash_nodes::llm::files::index", file = %path.display(), "skipping a damaged record of the model cache");
+            tracing::warn!(
+                target: "kailash_nodes::llm::files::index",
+                file = %path.display(),
+                "skipping a damaged record of the model cache"
+            );
         }
         Ok(record.map(|record| ModelRecord { last_used, ..record }))
     }
@@ -152,7 +156,12 @@ impl ModelIndex {
         if let Err(error) =
             File::open(self.path(&record.label.name)).and_then(|file| file.set_modified(last_used))
         {
-            tracing::debug!(target: "kailash_nodes::llm::files::index", model = record.label.name, %error, "cannot record the use of a model");
+            tracing::debug!(
+                target: "kailash_nodes::llm::files::index",
+                model = record.label.name,
+                %error,
+                "cannot record the use of a model"
+            );
         }
         ModelRecord { last_used, ..record }
     }

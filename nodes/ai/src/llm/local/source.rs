@@ -94,7 +94,14 @@ async fn ensure(
     let on_progress = |DownloadProgress { received_bytes, total_bytes }| {
         let tenths = received_bytes.saturating_mul(10) / total_bytes.max(1);
         if logged_tenths.replace(tenths) != Some(tenths) {
-            tracing::info!(target: "kailash_nodes::llm::local::source", model = repository, file, received_bytes, total_bytes, "downloading a model");
+            tracing::info!(
+                target: "kailash_nodes::llm::local::source",
+                model = repository,
+                file,
+                received_bytes,
+                total_bytes,
+                "downloading a model"
+            );
         }
         let status = format!("downloading {file}");
         listener(PullProgress { status, completed_bytes: received_bytes, total_bytes: Some(total_bytes) });

@@ -39,7 +39,12 @@ impl TableRowReader {
         let table = Table::open(path, settings)?;
         let format = table.format().to_string();
         if !format.is_empty() {
-            tracing::info!(target: "kailash_nodes::data::csv::rows", path = %path.display(), format, "detected table format");
+            tracing::info!(
+                target: "kailash_nodes::data::csv::rows",
+                path = %path.display(),
+                format,
+                "detected table format"
+            );
         }
         Ok(Self { table, batch: None, next: 0, memory_left: None })
     }

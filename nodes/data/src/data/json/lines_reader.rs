@@ -125,7 +125,11 @@ impl RowReader for JsonRowReader {
                 Ok(value) => Ok(Some(value)),
                 Err(error) if !self.lines.lacks_line_break() => Err(error),
                 Err(error) if self.is_rotated => {
-                    tracing::warn!(target: "kailash_nodes::data::json::lines_reader", %error, "skipped the truncated last line of a rotated file");
+                    tracing::warn!(
+                        target: "kailash_nodes::data::json::lines_reader",
+                        %error,
+                        "skipped the truncated last line of a rotated file"
+                    );
                     Ok(None)
                 }
                 Err(error) => Err(error

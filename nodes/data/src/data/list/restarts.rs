@@ -7,6 +7,7 @@ use kailash_core::{
     Error, Result, Text, Value,
     node::{Emit, Item, Outputs, Stage},
 };
+use kailash_nodes_kit::testing;
 
 /// The results of a stage over all batches.
 #[derive(Debug, Default)]
@@ -38,7 +39,7 @@ pub(super) fn with_restarts(
     values: &[Value],
     batch: usize,
 ) -> Result<StageRecording> {
-    let cx = kailash_nodes_kit::testing::context(1);
+    let cx = testing::context(1);
     let mut recording = StageRecording::default();
     let mut stored = HashMap::<Text, Value>::new();
     tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {

@@ -117,7 +117,8 @@ impl<R: RowReader> RotationCursor<R> {
             target: "kailash_nodes::data::rotation::cursor",
             path = %live.path.display(),
             rows_read = self.position.rows,
-            "file was replaced or truncated and no rotated copy was found; reading from the start, and unread rows of the old content are lost"
+            "file was replaced or truncated and no rotated copy was found; reading from the start, \
+             and unread rows of the old content are lost"
         );
         Ok((!live.is_empty()).then(|| (live, ReadPosition::default())))
     }
@@ -164,7 +165,12 @@ impl<R: RowReader> RotationCursor<R> {
             return Ok(());
         }
         if segment.is_rotated {
-            tracing::info!(target: "kailash_nodes::data::rotation::cursor", %path, after_rows = position.rows, "reading a rotated file");
+            tracing::info!(
+                target: "kailash_nodes::data::rotation::cursor",
+                %path,
+                after_rows = position.rows,
+                "reading a rotated file"
+            );
         }
         (self.current, self.position) = (Some(current), ReadPosition { rows: position.rows, fingerprint });
         Ok(())

@@ -192,7 +192,8 @@ impl SegmentFinder {
             tracing::warn!(
                 target: "kailash_nodes::data::rotation::segments",
                 path = %self.path.display(),
-                "rotated files with higher numbers are newer but are treated as older, so rows may be skipped or repeated; configure the rotation to give the newest file the number 1"
+                "rotated files with higher numbers are newer but are treated as older, so rows may \
+                 be skipped or repeated; configure the rotation to give the newest file the number 1"
             );
         }
         siblings

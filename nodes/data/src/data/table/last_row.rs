@@ -35,7 +35,11 @@ impl LastRowCheck {
         if let Some(min) = self.min_cells.filter(|min| lacks_line_break && count < *min) {
             let location = format!("{} line {}", path.display(), cells.line(0));
             if self.skip_truncated {
-                tracing::warn!(target: "kailash_nodes::data::table::last_row", location, "skipped the truncated last row of a rotated file");
+                tracing::warn!(
+                    target: "kailash_nodes::data::table::last_row",
+                    location,
+                    "skipped the truncated last row of a rotated file"
+                );
                 cells.pop_row();
                 return Ok(());
             }

@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, io::Read, path::Path, sync::Arc};
 
 use kailash_core::{Error, Result};
-use kailash_nodes_kit::files::MAX_RECORD_BYTES;
+use kailash_nodes_kit::files::{self, MAX_RECORD_BYTES};
 
 use super::{
     batch::Batch,
@@ -42,7 +42,7 @@ impl Table {
             && needs_inference(&settings)
             && std::fs::metadata(path).is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir());
         if must_buffer {
-            let mut file = kailash_nodes_kit::files::open(path)?;
+            let mut file = files::open(path)?;
             return Self::read(&mut file, path, settings);
         }
         Self::new(TableInput::File(path.to_owned()), settings)

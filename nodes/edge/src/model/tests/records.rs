@@ -1,6 +1,7 @@
 //! Records, filters and hostile input give the same results in both databases, with and without replication.
 
 use kailash_core::{Map, Value, from_value, testing::NodeTest, value};
+use kailash_nodes_kit::policy::NodePolicy;
 
 use super::{ModelFixture, ids, map, records};
 use crate::model::{EdgeModelNode, MAX_ROWS, ModelQuery, ModelSchema};
@@ -127,7 +128,7 @@ async fn node_runs_each_operation_on_the_pool_of_the_sql_nodes() {
 #[tokio::test]
 async fn node_policy_confines_the_database() {
     let folder = tempfile::tempdir().unwrap();
-    let policy = kailash_nodes_kit::policy::NodePolicy::new(&Default::default(), None).unwrap();
+    let policy = NodePolicy::new(&Default::default(), None).unwrap();
     let services = super::services_in(folder.path()).with(policy).unwrap().build();
     let mut fixture = ModelFixture::sqlite();
     let service = crate::model::ModelService::of(&services).unwrap();

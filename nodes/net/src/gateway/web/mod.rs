@@ -48,7 +48,11 @@ impl WebInterface {
     /// As [`server::bind`].
     pub(super) fn open(gateway: &Gateway) -> Result<Self> {
         let (address, listener) = server::bind(gateway.listen)?;
-        tracing::info!(target: "kailash_nodes::gateway::web", url = %format_args!("http://{address}/"), "gateway is listening");
+        tracing::info!(
+            target: "kailash_nodes::gateway::web",
+            url = %format_args!("http://{address}/"),
+            "gateway is listening"
+        );
         let channels = gateway.streams.iter().cloned().map(StreamChannel::new).collect();
         Ok(Self { listener, token: gateway.token.clone(), channels })
     }

@@ -151,7 +151,12 @@ impl RateLimits {
         state.rejections = state.rejections.saturating_add(1);
         let pause = retry_after.unwrap_or_else(|| default_pause(state.rejections)).min(MAX_PAUSE);
         state.paused_until = state.paused_until.max(self.now().after(pause));
-        tracing::debug!(target: "kailash_nodes::http::rate::limits", key = name, ?pause, "server is throttling requests");
+        tracing::debug!(
+            target: "kailash_nodes::http::rate::limits",
+            key = name,
+            ?pause,
+            "server is throttling requests"
+        );
     }
 }
 

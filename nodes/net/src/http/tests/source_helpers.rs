@@ -5,10 +5,11 @@ use kailash_core::{
     node::{BuildContext, Context, Inputs, NodeType, Source, Streaming},
     validate::Nesting,
 };
+use kailash_nodes_kit::testing;
 
 /// Creates the context of a run with one node.
 pub(in crate::http) fn context() -> Context {
-    kailash_nodes_kit::testing::context(7)
+    testing::context(7)
 }
 
 /// Opens the source of a node of type `T`, with all inputs taken from `config`.

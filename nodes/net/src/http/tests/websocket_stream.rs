@@ -13,6 +13,7 @@ use kailash_core::{
     testing::{NodeTest, StreamOutput},
     value,
 };
+use kailash_nodes_kit::testing::FlowOutput;
 use tokio::{
     net::TcpStream,
     sync::{Notify, mpsc},
@@ -180,7 +181,7 @@ async fn flow_reports_an_invalid_message_and_keeps_the_connection() {
     let config = value!({"url": (url), "message_format": "json", "max_messages": 2});
     let cx = context();
     let mut source = source::<WebSocket>(&config, &cx).unwrap();
-    let (out, _) = kailash_nodes_kit::testing::FlowOutput::drain(&mut *source, &cx).await;
+    let (out, _) = FlowOutput::drain(&mut *source, &cx).await;
     assert_eq!(out.items, [value!(1), value!(2)]);
     assert_eq!(
         out.failed,

@@ -190,10 +190,17 @@ impl WebSocketSession {
         match timeout(CLOSE_TIMEOUT, flushed).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                tracing::debug!(target: "kailash_nodes::http::websocket::session", %error, "WebSocket connection lost before the close reply was sent");
+                tracing::debug!(
+                    target: "kailash_nodes::http::websocket::session",
+                    %error,
+                    "WebSocket connection lost before the close reply was sent"
+                );
             }
             Err(_) => {
-                tracing::debug!(target: "kailash_nodes::http::websocket::session", "timed out sending the WebSocket close reply")
+                tracing::debug!(
+                    target: "kailash_nodes::http::websocket::session",
+                    "timed out sending the WebSocket close reply"
+                )
             }
         }
     }

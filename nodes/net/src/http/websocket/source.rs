@@ -154,7 +154,13 @@ impl WebSocketSource {
             return Ok(());
         }
         self.reconnects = self.reconnects.saturating_add(1);
-        tracing::debug!(target: "kailash_nodes::http::websocket::source", url = self.inputs.display_url(), ?delay, %error, "reconnecting WebSocket");
+        tracing::debug!(
+            target: "kailash_nodes::http::websocket::source",
+            url = self.inputs.display_url(),
+            ?delay,
+            %error,
+            "reconnecting WebSocket"
+        );
         sleep(delay).await;
         Ok(())
     }

@@ -7,7 +7,7 @@ use kailash_core::{
     Error, Text,
     node::{BuildContext, Emit, Inputs, Item, NodeType as _, Streaming},
 };
-use kailash_nodes_kit::testing::context;
+use kailash_nodes_kit::testing::{FlowOutput, context};
 
 use super::*;
 
@@ -176,7 +176,7 @@ async fn a_flow_reports_an_unreadable_message_and_commits_it() {
     };
     let cx = context(1);
     let mut source = factory.open([Some(value!("t"))].into_iter().collect(), &cx).unwrap();
-    let (out, outputs) = kailash_nodes_kit::testing::FlowOutput::drain(&mut *source, &cx).await;
+    let (out, outputs) = FlowOutput::drain(&mut *source, &cx).await;
     assert_eq!((values(&out.items), outputs.get(2)), (numbers(1..3), Some(&value!(1))));
     let invalid = value!({"topic": "t", "partition": 0, "offset": 1, "value": "no {json"});
     assert_eq!(out.failed, [(invalid, "kafka.value".to_owned())]);

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use kailash_core::ErrorKind;
+use kailash_nodes_kit::{policy::NodePolicy, testing};
 use rdkafka::{
     ClientContext,
     error::KafkaError,
@@ -105,18 +106,13 @@ async fn denied_producer_is_not_reused() {
     mock.fill(numbers(0..1)).await;
     let brokers = Brokers::One(mock.cluster.bootstrap_servers());
     let config = ProducerConfig {
-        settings: KafkaSettings {
-            brokers,
-            username: None,
-            password: None,
-            policy: kailash_nodes_kit::policy::NodePolicy::default(),
-        },
+        settings: KafkaSettings { brokers, username: None, password: None, policy: NodePolicy::default() },
         timeout: Duration::from_secs(30),
         max_message_bytes: 1 << 20,
         compression: Compression::None,
         idempotence: true,
     };
-    let shared = mock.producers.acquire(&config, &kailash_nodes_kit::testing::context(1)).await.unwrap();
+    let shared = mock.producers.acquire(&config, &testing::context(1)).await.unwrap();
     assert_eq!(mock.producers.count(), 1, "the producer is shared with the node");
     shared.callbacks.error(KafkaError::Global(RDKafkaErrorCode::Authentication), "wrong password");
     let inputs = value!({"topic": "t", "value": 1});

@@ -11,6 +11,7 @@ mod publish;
 use std::time::Duration;
 
 use kailash_core::{Map, Result, Services, Value, node::NodeType, testing::NodeTest, value};
+use kailash_nodes_kit::policy::NodePolicy;
 use rdkafka::{
     ClientConfig, Offset, TopicPartitionList,
     consumer::{BaseConsumer, Consumer},
@@ -31,7 +32,7 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Returns the settings of a member of group `g` that reads JSON from the earliest offset.
 pub(super) fn consumer_settings(brokers: String) -> ConsumerSettings {
     let brokers = Brokers::One(brokers);
-    let policy = kailash_nodes_kit::policy::NodePolicy::default();
+    let policy = NodePolicy::default();
     ConsumerSettings {
         settings: KafkaSettings { brokers, username: None, password: None, policy },
         group_id: "g".into(),

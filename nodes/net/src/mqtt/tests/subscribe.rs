@@ -29,6 +29,8 @@ async fn unreachable_broker_fails_within_the_timeout() {
 }
 
 mod needs_mosquitto {
+    use kailash_nodes_kit::testing::{self, FlowOutput};
+
     use super::*;
 
     #[tokio::test]
@@ -150,7 +152,7 @@ mod needs_mosquitto {
         let Streaming::Source(source) = streaming::<MqttSubscribe>(&broker, config(20.0)) else {
             panic!("expected a source")
         };
-        let cx = kailash_nodes_kit::testing::context(1);
+        let cx = testing::context(1);
         let mut source = source.open([Some(value!("k"))].into_iter().collect(), &cx).unwrap();
         let error = source.pull(&cx, &mut FailingSink).await.unwrap_err();
         assert_eq!(error.code(), "test");
@@ -198,9 +200,9 @@ mod needs_mosquitto {
         let Streaming::Source(source) = streaming::<MqttSubscribe>(&broker, config(2, 20.0)) else {
             panic!("expected a source")
         };
-        let cx = kailash_nodes_kit::testing::context(1);
+        let cx = testing::context(1);
         let mut source = source.open([Some(value!("k"))].into_iter().collect(), &cx).unwrap();
-        let (out, outputs) = kailash_nodes_kit::testing::FlowOutput::drain(&mut *source, &cx).await;
+        let (out, outputs) = FlowOutput::drain(&mut *source, &cx).await;
         let read: Vec<_> = out.items.iter().filter_map(|message| message.get("payload")).collect();
         assert_eq!((read, outputs.get(3)), (vec![&value!(1), &value!(2)], Some(&value!(1))));
         let [(message, code)] = &out.failed[..] else { panic!("{:?}", out.failed) };
@@ -217,14 +219,14 @@ mod needs_mosquitto {
         let Streaming::Source(source) = streaming::<MqttSubscribe>(&broker, config) else {
             panic!("expected a source")
         };
-        let cx = kailash_nodes_kit::testing::context(1);
+        let cx = testing::context(1);
         let mut source = source.open([Some(value!("k"))].into_iter().collect(), &cx).unwrap();
         publish(&broker, value!({"retain": true}), value!({"topic": "k", "payload": "first"})).await.unwrap();
-        source.pull(&cx, &mut kailash_nodes_kit::testing::FlowOutput::default()).await.unwrap();
+        source.pull(&cx, &mut FlowOutput::default()).await.unwrap();
         let burst = value!({"topic": "k", "messages": (vec![value!("x"); BURST])});
         publish(&broker, value!({"qos": 0}), burst).await.unwrap();
         broker.wait_for_new_log("Sending PUBLISH to busy", BURST).await;
-        let (_, outputs) = kailash_nodes_kit::testing::FlowOutput::drain(&mut *source, &cx).await;
+        let (_, outputs) = FlowOutput::drain(&mut *source, &cx).await;
         assert_eq!((outputs.get(1), outputs.get(2)), (Some(&value!(BURST + 1)), Some(&value!(0))));
     }
 

@@ -126,7 +126,11 @@ impl ModelStage {
         override_sampling(&mut request.config, &call.settings)?;
         // Pipelines from the Studio name cloud providers, which a device replaces with its own model.
         let choice = if self.choice.provider.is_some() && models.backend(&self.choice).is_err() {
-            tracing::warn!(target: "kailash_nodes::pipeline::components::llm", provider = ?self.choice.provider, "the provider of a stage is not configured; using the default");
+            tracing::warn!(
+                target: "kailash_nodes::pipeline::components::llm",
+                provider = ?self.choice.provider,
+                "the provider of a stage is not configured; using the default"
+            );
             ModelChoice::default()
         } else {
             self.choice.clone()
