@@ -11,9 +11,9 @@ use super::{
     args::{CacheArgs, ClearArgs},
     client::{DeviceClient, decode},
     output::{EdgeOutput, counted},
-    pipeline_file::{CachedPipelineList, PipelineFile, includes_value, pipeline_path},
+    pipeline_file::{PipelineFile, includes_value, pipeline_path},
 };
-use crate::{cli::term::format_bytes, host::device::CachedPipeline};
+use crate::{cli::term::format_bytes, host::device::CachedPipeline, http::device::CachedPipelineList};
 
 pub(super) async fn add(args: &CacheArgs, device: &DeviceClient, output: EdgeOutput) -> Result<ExitCode> {
     let file = PipelineFile::read(&args.file, device).await?;

@@ -3,9 +3,10 @@
 use std::process::ExitCode;
 
 use anyhow::Result;
-use kailash_core::{Map, RunId, RunStatus, Value, exec::Timestamp, value};
+use kailash_core::{Map, Value, value};
 use kailash_edge::sync::Conflict;
 use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::json;
 
 use super::{
     args::ListArgs,
@@ -18,11 +19,13 @@ use crate::{
         term::{aligned, format_bytes, one_line},
     },
     host::device::{CachedPipeline, DeadLetter, DeviceStatus, PipelineOrigin},
+    http::device::ResultResponse,
 };
 
 /// The width at which a message in a cell is cut off.
 const MESSAGE_WIDTH: usize = 80;
 
+/// A model file, which a device may list even if this build has no model cache.
 #[derive(Deserialize)]
 struct ModelRow {
     name: String,
@@ -30,16 +33,6 @@ struct ModelRow {
     family: String,
     quantization: Option<String>,
     path: String,
-}
-
-#[derive(Deserialize)]
-struct ResultRow {
-    run_id: RunId,
-    pipeline_name: String,
-    status: RunStatus,
-    completed_at: Timestamp,
-    delivery: String,
-    error: Option<String>,
 }
 
 /// The sections that were fetched, in both forms.
@@ -149,11 +142,13 @@ fn model_row(model: ModelRow) -> [String; 5] {
     [model.name, size, model.family, model.quantization.unwrap_or_default(), model.path]
 }
 
-fn result_row(result: ResultRow) -> [String; 6] {
-    let status = result.status.as_str().to_owned();
-    let ended = time_text(result.completed_at);
+fn result_row(result: ResultResponse<'static>) -> [String; 6] {
+    let [pipeline, ended, delivery] = result.details.map_or_else(Default::default, |details| {
+        let delivery = json!(details.delivery).as_str().unwrap_or_default().to_owned();
+        [details.pipeline_name.to_string(), time_text(details.completed_at), delivery]
+    });
     let error = one_line(&result.error.unwrap_or_default(), MESSAGE_WIDTH);
-    [result.run_id.to_string(), result.pipeline_name, status, ended, result.delivery, error]
+    [result.run_id.to_string(), pipeline, result.status.as_str().to_owned(), ended, delivery, error]
 }
 
 fn dead_letter_row(letter: DeadLetter) -> [String; 5] {

@@ -9,12 +9,12 @@ use kailash_core::{
     workflow::Dialect,
 };
 use kailash_nodes::pipeline::{self, FolderSource, Includes, PipelineSource};
-use serde::Deserialize;
 
 use super::client::{DeviceClient, decode};
 use crate::{
     cli::{refusal::Refusal, remote::encode_segment, source::SourceText},
     host::device::CachedPipeline,
+    http::device::CachedPipelineList,
 };
 
 /// A pipeline or a workflow document, in the form in which a device takes it.
@@ -23,12 +23,6 @@ pub(super) struct PipelineFile {
     /// What it needs from its folder. The device adds what it has cached.
     pub(super) includes: Includes,
     source: SourceText,
-}
-
-/// The response of `GET /pipelines`.
-#[derive(Deserialize)]
-pub(super) struct CachedPipelineList {
-    pub(super) pipelines: Vec<CachedPipeline>,
 }
 
 /// Finds pipelines in a folder first, and then among those of a device.

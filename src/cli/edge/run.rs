@@ -3,9 +3,8 @@
 use std::{io::Write, pin::pin, process::ExitCode, time::Duration};
 
 use anyhow::Result;
-use kailash_core::{Error, Map, RunId, RunStatus, Value, validate::Issues};
+use kailash_core::{Error, Map, RunStatus, Value, validate::Issues};
 use reqwest::Method;
-use serde::Deserialize;
 
 use super::{
     args::RunArgs,
@@ -24,19 +23,11 @@ use crate::{
         term::{TermPainter, err, sanitize},
     },
     host::random_hex,
+    http::device::ResultResponse,
 };
 
 /// How often the status of a run is read while it waits for a timer or a signal.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The members of a result that this command acts on.
-#[derive(Deserialize)]
-struct RunState {
-    run_id: RunId,
-    status: RunStatus,
-    error: Option<String>,
-    failed_stage: Option<String>,
-}
 
 pub(super) async fn main(args: &RunArgs, device: &DeviceClient, output: EdgeOutput) -> Result<ExitCode> {
     let mut request = Map::new();
@@ -58,7 +49,8 @@ pub(super) async fn main(args: &RunArgs, device: &DeviceClient, output: EdgeOutp
         (Err(refusal), Some(file)) => return Err(file.locate(refusal).into()),
         (Err(refusal), None) => return Err(refusal.into()),
     };
-    let RunState { status, error, failed_stage, .. } = decode(&result)?;
+    let ResultResponse { status, error, details, .. } = decode(&result)?;
+    let failed_stage = details.and_then(|details| details.failed_stage);
     if let Some(message) = error.filter(|_| !output.is_json) {
         let stage = failed_stage.map(|stage| format!("stage `{stage}`: ")).unwrap_or_default();
         writeln!(err(), "{}: {}", TermPainter::stderr().red("error"), sanitize(&(stage + &message)))?;
@@ -103,7 +95,7 @@ async fn execute(device: &DeviceClient, request: Map) -> Result<Value, Refusal> 
 async fn wait_for_result(device: &DeviceClient, request: Map, key: &str) -> Result<Value, Refusal> {
     let mut response = device.send(Method::POST, "/execute", Some(&request.into()), Some(key)).await?;
     loop {
-        let RunState { run_id, status, .. } = decode(&response)?;
+        let ResultResponse { run_id, status, .. } = decode(&response)?;
         if status.is_end() {
             return Ok(response);
         }
@@ -116,7 +108,7 @@ async fn wait_for_result(device: &DeviceClient, request: Map, key: &str) -> Resu
 async fn cancel(device: &DeviceClient, mut request: Map, key: &str) {
     request.insert("mode", "async");
     let repeated = device.send(Method::POST, "/execute", Some(&request.into()), Some(key)).await;
-    if let Ok(RunState { run_id, .. }) = repeated.and_then(|response| decode(&response)) {
+    if let Ok(ResultResponse { run_id, .. }) = repeated.and_then(|response| decode(&response)) {
         // The run may have just ended. Its result shows what happened in either case.
         drop(device.send(Method::POST, &format!("/runs/{run_id}/cancel"), None, None).await);
     }

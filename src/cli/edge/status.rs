@@ -4,7 +4,6 @@ use std::{process::ExitCode, time::Duration};
 
 use anyhow::Result;
 use kailash_core::{Value, path_text};
-use serde::Deserialize;
 
 use super::{
     client::{DeviceClient, decode},
@@ -13,19 +12,12 @@ use super::{
 use crate::{
     cli::term::{aligned, format_bytes},
     host::device::{DeviceStatus, HubConnection, SyncPhase, SyncState},
+    http::device::StatusResponse,
 };
-
-/// The members of `GET /status` that are not in [`DeviceStatus`].
-#[derive(Deserialize)]
-struct ModelStatus {
-    llm_available: bool,
-    cached_models: usize,
-}
 
 pub(super) async fn main(device: &DeviceClient, output: EdgeOutput) -> Result<ExitCode> {
     let response = device.get("/status").await?;
-    let status: DeviceStatus = decode(&response)?;
-    let models: ModelStatus = decode(&response)?;
+    let StatusResponse { device: status, llm_available, cached_models, .. } = decode(&response)?;
     let data = path_text::encode(&device.config.host.data).into_owned();
     let mut json = response.into_map().unwrap_or_default();
     json.insert("data_dir", data.as_str());
@@ -38,12 +30,12 @@ pub(super) async fn main(device: &DeviceClient, output: EdgeOutput) -> Result<Ex
         json.insert("uptime_seconds", 0);
         "not running".to_owned()
     };
-    let server = if models.llm_available { "answers" } else { "does not answer" };
+    let server = if llm_available { "answers" } else { "does not answer" };
     let mut rows = vec![
         ("device", process),
         ("data", data),
         ("pipelines", status.cached_pipelines.to_string()),
-        ("models", format!("{}; the model server {server}", counted(models.cached_models, "file"))),
+        ("models", format!("{}; the model server {server}", counted(cached_models, "file"))),
     ];
     rows.extend(result_rows(&status));
     rows.extend(hub_rows(status.sync.as_ref(), device.is_running()));

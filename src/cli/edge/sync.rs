@@ -1,11 +1,10 @@
 //! `kailash edge sync` and `enrol`: the commands that contact the hub.
 
-use std::{collections::BTreeMap, process::ExitCode};
+use std::process::ExitCode;
 
 use anyhow::Result;
 use kailash_core::validate::Issue;
 use reqwest::Method;
-use serde::Deserialize;
 use serde_json::json;
 
 use super::{
@@ -17,29 +16,8 @@ use super::{
 use crate::{
     cli::{entry::exit_with, refusal::Refusal, warning::warn},
     host::{config::Endpoint, device, exposure::is_plain_and_remote},
+    http::device::SyncResponse,
 };
-
-/// The response of `POST /sync`.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct SyncResponse {
-    results: ResultCounts,
-    /// Whether the device can run each pipeline from the hub.
-    pipelines: BTreeMap<String, bool>,
-    changed_pipelines: Vec<String>,
-    conflicts: u64,
-    error: Option<String>,
-    code: String,
-    detail: Option<String>,
-    hint: Option<String>,
-}
-
-#[derive(Default, Deserialize)]
-struct ResultCounts {
-    synced: u64,
-    failed: u64,
-    pending: u64,
-}
 
 pub(super) async fn main(args: &SyncArgs, device: &DeviceClient, output: EdgeOutput) -> Result<ExitCode> {
     if args.retry_rejected {
@@ -47,29 +25,32 @@ pub(super) async fn main(args: &SyncArgs, device: &DeviceClient, output: EdgeOut
     }
     let response = device.send(Method::POST, "/sync", None, None).await?;
     let sync: SyncResponse = decode(&response)?;
-    if let Some(error) = sync.error {
-        let kept = format!("the outbox keeps {}", counted(sync.results.pending, "result"));
-        let issue = Issue::error(&sync.code, sync.detail.unwrap_or(error)).hint(sync.hint.unwrap_or(kept));
+    let results = sync.results.unwrap_or_default();
+    if let Some(failure) = sync.failure {
+        let kept = format!("the outbox keeps {}", counted(results.pending, "result"));
+        let issue = Issue::error(&failure.code, failure.detail.unwrap_or(failure.error))
+            .hint(failure.hint.unwrap_or(kept));
         output.print(&response, [])?;
         return Err(Refusal::from_issue(issue).into());
     }
-    let mut lines = vec![format!("sent {}", counted(sync.results.synced, "result"))];
-    if sync.results.failed > 0 {
-        let rejected = counted(sync.results.failed, "result");
+    let mut lines = vec![format!("sent {}", counted(results.synced, "result"))];
+    if results.failed > 0 {
+        let rejected = counted(results.failed, "result");
         lines.push(format!("the hub has rejected {rejected}: see `kailash edge list --dead-letters`"));
     }
-    if !sync.changed_pipelines.is_empty() {
-        lines.push(format!("changed pipelines: {}", sync.changed_pipelines.join(", ")));
+    if let Some(changed) = sync.changed_pipelines.filter(|changed| !changed.is_empty()) {
+        lines.push(format!("changed pipelines: {}", changed.join(", ")));
     }
-    if sync.conflicts > 0 {
-        lines.push(format!("{}: see `kailash edge list --conflicts`", counted(sync.conflicts, "conflict")));
+    if let Some(conflicts @ 1..) = sync.conflicts {
+        lines.push(format!("{}: see `kailash edge list --conflicts`", counted(conflicts, "conflict")));
     }
-    lines.extend(args.pipelines.iter().map(|name| match sync.pipelines.get(name) {
+    let pipelines = sync.pipelines.unwrap_or_default();
+    lines.extend(args.pipelines.iter().map(|name| match pipelines.get(name) {
         Some(true) => format!("{name}: ready"),
         Some(false) => format!("{name}: this device cannot run it; see `kailash edge list --pipelines`"),
         None => format!("{name}: the hub has not assigned it to this device"),
     }));
-    let has_all = args.pipelines.iter().all(|name| sync.pipelines.get(name) == Some(&true));
+    let has_all = args.pipelines.iter().all(|name| pipelines.get(name) == Some(&true));
     exit_with(
         output.print(&response, lines).map(drop),
         if has_all { ExitCode::SUCCESS } else { ExitCode::FAILURE },

@@ -10,6 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use kailash_core::{Error, ErrorKind, Result, Retry, RunId, Text, exec::Timestamp, locks::MutexExt};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{blocking, result_log::ResultLog};
@@ -30,7 +31,7 @@ const MAX_LETTERS: usize = 10_000;
 const MAX_REASON_CHARS: usize = 1000;
 
 /// A record that the hub has rejected.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct DeadLetter {
     /// The id of the record; for a result, that of its run.

@@ -12,6 +12,7 @@ use kailash_core::{
 };
 use kailash_edge::sync::{Change, Entry, Store, Write};
 use kailash_nodes::pipeline::{self, Environment, Includes, PipelineSource};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{DeviceParts, entries, recorder, result_log::ResultLog};
@@ -24,7 +25,7 @@ use crate::host::{
 const MAX_VERSION_CHARS: usize = 100;
 
 /// A pipeline that the device has.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct CachedPipeline {
     /// The name.
@@ -48,7 +49,7 @@ pub struct CachedPipeline {
 }
 
 /// Where a pipeline came from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum PipelineOrigin {

@@ -7,6 +7,7 @@ use std::{
 };
 
 use kailash_core::{Result, RunId, RunStatus, Text, Value, exec::Timestamp, locks::MutexExt};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -51,7 +52,7 @@ pub struct StoredResult {
 }
 
 /// Whether the hub has a result.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum DeliveryState {

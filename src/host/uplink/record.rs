@@ -6,6 +6,7 @@
 //! The prefix has a fixed layout, so that a record can be found, counted and expired without being decoded.
 
 use kailash_core::{Error, Result, RunId, RunStatus, Text, Value, exec::Timestamp};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::codec::{encode_error, from_msgpack, malformed};
@@ -41,7 +42,7 @@ pub enum RecordContent {
 }
 
 /// The kind of a record's content.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum RecordKind {

@@ -48,9 +48,8 @@ const TOPICS: &[Topic] = &[
     document::TOPIC,
 ];
 
-/// The routes of a device come first, because the descriptions of others build on their schemas.
 fn topics(is_device: bool) -> impl Iterator<Item = Topic> {
-    is_device.then_some(super::device::TOPIC).into_iter().chain(TOPICS.iter().copied())
+    TOPICS.iter().copied().chain(is_device.then_some(super::device::TOPIC))
 }
 
 /// Builds the router for the API and the web UI.

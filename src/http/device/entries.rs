@@ -7,11 +7,17 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use kailash_core::{Error, Value, json::Lenient};
+use kailash_core::{Error, Text, Value, exec::Timestamp, json::Lenient};
 use kailash_edge::sync::{Change, Entry};
-use serde_json::{Value as Json, json};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value as Json;
 
-use super::{detached, device_of, problem::DeviceProblem, results::members_of};
+use super::{
+    detached, device_of,
+    problem::{DeviceProblem, MALFORMED},
+    results::{members_of, serialize_leniently},
+};
 use crate::{
     host::{
         keys::Scope::{Execute, Manage, Read},
@@ -22,11 +28,9 @@ use crate::{
         audit::Audit,
         body::RequestBody,
         caller::Caller,
-        data::{
-            reads::{conflict_value, entry_map},
-            writes::parse_resolution,
-        },
+        data::{reads::conflict_value, writes::parse_resolution},
         masking::mask_entry,
+        openapi::{Operation, reference},
         path::PathParams,
         problem::Problem,
         route::Route,
@@ -37,19 +41,100 @@ use crate::{
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/settings", list::<SettingEntries>).access(Read, Entries),
-        Route::get("/settings/{key}", get::<SettingEntries>).access(Read, Entries),
-        Route::put("/settings/{key}", put::<SettingEntries>).access(Manage, WholeHost),
-        Route::delete("/settings/{key}", delete::<SettingEntries>).access(Manage, WholeHost),
-        Route::get("/state", list::<StateEntries>).access(Read, Entries),
-        Route::get("/state/{key}", get::<StateEntries>).access(Read, Entries),
-        Route::put("/state/{key}", put::<StateEntries>).access(Execute, WholeHost).audit(Audit::Activity),
+        Route::get("/settings", list::<SettingEntries>).access(Read, Entries).describe(|api| {
+            api.named("listSettingEntries", "List the settings, which pipelines read as `{{env.KEY}}`")
+                .returns::<SharedEntryList>(200, "The entries, by key.")
+        }),
+        Route::get("/settings/{key}", get::<SettingEntries>)
+            .access(Read, Entries)
+            .describe(|api| api.named("getSetting", "Get a setting").with(gets_entry)),
+        Route::put("/settings/{key}", put::<SettingEntries>)
+            .access(Manage, WholeHost)
+            .describe(|api| api.named("setSetting", "Set a setting").with(sets_entry)),
+        Route::delete("/settings/{key}", delete::<SettingEntries>)
+            .access(Manage, WholeHost)
+            .describe(|api| api.named("deleteSetting", "Delete a setting").with(deletes_entry)),
+        Route::get("/state", list::<StateEntries>).access(Read, Entries).describe(|api| {
+            api.named("listSharedStateEntries", "List the state that the device shares with its hub")
+                .returns::<SharedEntryList>(200, "The entries, by key.")
+        }),
+        Route::get("/state/{key}", get::<StateEntries>)
+            .access(Read, Entries)
+            .describe(|api| api.named("getSharedState", "Get an entry of the shared state").with(gets_entry)),
+        Route::put("/state/{key}", put::<StateEntries>)
+            .access(Execute, WholeHost)
+            .audit(Audit::Activity)
+            .describe(|api| api.named("setSharedState", "Set an entry of the shared state").with(sets_entry)),
         Route::delete("/state/{key}", delete::<StateEntries>)
             .access(Execute, WholeHost)
-            .audit(Audit::Activity),
-        Route::get("/conflicts", conflicts).access(Read, Entries),
-        Route::post("/conflicts/{*key}", resolve).access(Manage, WholeHost),
+            .audit(Audit::Activity)
+            .describe(|api| {
+                api.named("deleteSharedState", "Delete an entry of the shared state").with(deletes_entry)
+            }),
+        Route::get("/conflicts", conflicts).access(Read, Entries).describe(|api| {
+            api.named("listSharedConflicts", "List the entries that conflict with the hub's")
+                .description("The hub's version applies until a conflict is settled on either side.")
+                .returns::<SharedConflictList>(200, "The conflicts.")
+        }),
+        Route::post("/conflicts/{*key}", resolve).access(Manage, WholeHost).describe(|api| {
+            api.named("resolveSharedConflict", "Settle a conflict")
+                .path::<String>("key", "`pipelines/NAME`, `settings/KEY` or `state/KEY`.")
+                .body_as("application/json", reference("DataResolution"))
+                .returns_empty(204, "The conflict is settled. The hub gets the outcome at the next sync.")
+                .error(400, MALFORMED)
+                .error(404, "There is no such conflict or version.")
+                .error(409, "The conflict has changed since its `id` was read.")
+        }),
     ]
+}
+
+fn gets_entry(api: Operation) -> Operation {
+    api.path::<String>("key", "The key.")
+        .returns::<SharedEntry>(200, "The entry.")
+        .error(404, "There is no such entry.")
+}
+
+fn sets_entry(api: Operation) -> Operation {
+    api.path::<String>("key", "The key.")
+        .body::<Value>()
+        .returns_empty(204, "The value is stored. The hub gets it at the next sync.")
+        .error(400, MALFORMED)
+}
+
+fn deletes_entry(api: Operation) -> Operation {
+    api.path::<String>("key", "The key.").returns_empty(204, "The entry is deleted, or did not exist.")
+}
+
+/// The settings, or the shared state.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "SharedEntries")]
+struct SharedEntryList {
+    entries: Vec<SharedEntry>,
+}
+
+/// A setting, or an entry of the shared state.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "SharedEntry")]
+struct SharedEntry {
+    key: Text,
+    /// Secrets in a setting are masked unless the key has the scope `manage`.
+    #[serde(serialize_with = "serialize_leniently")]
+    value: Value,
+    version: u64,
+    /// When it was written, by the clock of its writer.
+    timestamp: Timestamp,
+    /// Its writer: `device` or `hub`.
+    host: Text,
+    /// Whether both have changed it at the same time.
+    has_conflict: bool,
+}
+
+/// The entries that both the device and the hub have changed.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "SharedConflicts")]
+struct SharedConflictList {
+    #[schemars(extend("items" = reference("DataConflict")))]
+    conflicts: Vec<Json>,
 }
 
 /// The entries with one prefix.
@@ -73,8 +158,8 @@ impl EntryFamily for StateEntries {
 
 async fn list<F: EntryFamily>(caller: Caller, State(app): State<App>) -> Result<Response, DeviceProblem> {
     let entries = device_of(&app)?.list_shared(F::PREFIX)?.into_iter();
-    let entries = entries.map(|entry| entry_json::<F>(entry, &caller));
-    Ok(json_response(StatusCode::OK, &json!({ "entries": entries.collect::<Result<Vec<_>, _>>()? }))?)
+    let entries = entries.map(|entry| shared_entry::<F>(entry, &caller)).collect();
+    Ok(json_response(StatusCode::OK, &SharedEntryList { entries })?)
 }
 
 async fn get<F: EntryFamily>(
@@ -85,7 +170,7 @@ async fn get<F: EntryFamily>(
     let key = format!("{}{key}", F::PREFIX);
     let entry = device_of(&app)?.shared(&key)?;
     let entry = entry.ok_or_else(|| Error::missing("sync.missing", format!("there is no entry {key:?}")))?;
-    Ok(json_response(StatusCode::OK, &entry_json::<F>(entry, &caller)?)?)
+    Ok(json_response(StatusCode::OK, &shared_entry::<F>(entry, &caller))?)
 }
 
 async fn put<F: EntryFamily>(
@@ -118,7 +203,7 @@ async fn conflicts(caller: Caller, State(app): State<App>) -> Result<Response, D
         }
         conflicts.push(lenient_json(&conflict_value(conflict))?);
     }
-    Ok(json_response(StatusCode::OK, &json!({ "conflicts": conflicts }))?)
+    Ok(json_response(StatusCode::OK, &SharedConflictList { conflicts })?)
 }
 
 /// It needs `manage`, because the value may be a pipeline.
@@ -135,14 +220,13 @@ async fn resolve(
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-fn entry_json<F: EntryFamily>(mut entry: Entry, caller: &Caller) -> Result<Json, Problem> {
+fn shared_entry<F: EntryFamily>(mut entry: Entry, caller: &Caller) -> SharedEntry {
     if is_masked(&entry.key, caller) {
         mask_entry(&entry.key, &mut entry.value);
     }
-    let key = entry.key.clone();
-    let mut json = lenient_json(&entry_map(entry).into())?;
-    json["key"] = key.strip_prefix(F::PREFIX).into();
-    Ok(json)
+    let Entry { key, value, version, timestamp, host, has_conflict, .. } = entry;
+    let key = key.strip_prefix(F::PREFIX).unwrap_or(&key).into();
+    SharedEntry { key, value, version, timestamp, host, has_conflict }
 }
 
 fn lenient_json(object: &Value) -> Result<Json, Problem> {

@@ -10,53 +10,90 @@ use axum::{
 use futures_util::FutureExt;
 use kailash_core::{Error, Map, RunId, RunStatus, Value, Workflow, exec::Priority};
 use kailash_nodes::pipeline::Includes;
+use schemars::JsonSchema;
 use serde::{Deserialize, de::IgnoredAny};
-use serde_json::json;
 
-use super::{device_of, problem::DeviceProblem, results::ResultResponse};
+use super::{
+    device_of,
+    pipelines::pipeline_in_path,
+    problem::{DeviceProblem, MALFORMED},
+    results::ResultResponse,
+};
 use crate::{
     host::{
         caller_params,
         device::PipelineRun,
         keys::Scope::{self, Execute},
-        runs::{Request, RunOutcome, SubmittedRun, Submitter},
+        runs::{Request, RunOutcome, SubmittedRun},
     },
     http::{
         access::Visibility::ByWorkflow,
         audit::{Audit, RunStarted},
         body::RequestBody,
         caller::Caller,
+        openapi::{Operation, remove},
         path::PathParams,
         problem::Problem,
         route::Route,
         run_response::{json_response, mark_replayed, with_status_location},
         state::App,
-        submit::{ExecuteHeaders, submit_key},
+        submit::{ExecuteHeaders, idempotency_key, submit_key},
     },
 };
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::post("/execute/{name}", execute_named).access(Execute, ByWorkflow).audit(Audit::Run),
-        Route::post("/run/{name}", run_named).access(Execute, ByWorkflow).audit(Audit::Run),
+        Route::post("/execute/{name}", execute_named)
+            .access(Execute, ByWorkflow)
+            .audit(Audit::Run)
+            .describe(|api| api.named("executePipeline", "Run a cached pipeline").with(runs_pipeline)),
+        Route::post("/run/{name}", execute_named).access(Execute, ByWorkflow).audit(Audit::Run).describe(
+            |api| {
+                api.named("runPipeline", "Run a cached pipeline, as `/execute/{name}` does")
+                    .with(runs_pipeline)
+            },
+        ),
     ]
 }
 
+fn runs_pipeline(mut api: Operation) -> Operation {
+    let mut request = api.request_schema::<PipelineRequest>();
+    remove(&mut request["properties"], "pipeline");
+    remove(&mut request["properties"], "includes");
+    let request = api.define("ExecutePipeline", request);
+    let description = "The result is stored and sent to the hub, also if the run fails, times out or is cancelled. \
+                       Each of these is a 200 with its `status`.";
+    api.description(description)
+        .with(pipeline_in_path)
+        .with(idempotency_key)
+        .body_as("application/json", request)
+        .body_optional()
+        .returns::<ResultResponse<'_>>(200, "The run has ended, and its result is stored.")
+        .returns::<ResultResponse<'_>>(202, "The run is recorded and in progress; see `Location`.")
+        .error(400, MALFORMED)
+        .error(409, "The idempotency key belongs to another request.")
+}
+
 /// The body of a request that runs a pipeline.
-#[derive(Default, Deserialize)]
+#[derive(Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-struct PipelineRequest {
-    /// The name of a cached pipeline, or a pipeline.
+pub(super) struct PipelineRequest {
+    /// The name of a cached pipeline, or a pipeline, which also needs the scope `manage`. The response is that of
+    /// `/execute/{name}`.
+    #[schemars(extend("type" = ["string", "object"]))]
     pipeline: Option<Value>,
-    /// What an inline pipeline extends, calls or composes, besides the cached pipelines.
+    /// What an inline pipeline extends, calls or composes, by `NAME` or `NAME@VERSION`, besides the cached pipelines.
+    #[schemars(extend("additionalProperties" = { "type": "object" }))]
     includes: Includes,
+    /// The inputs of the pipeline.
     inputs: Option<Map>,
     mode: ResponseMode,
     priority: Priority,
 }
 
-#[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(extend("default" = "sync"))]
 enum ResponseMode {
     /// Respond when the result is stored.
     #[default]
@@ -75,7 +112,6 @@ struct PipelineMember {
 struct PipelineCall<'a> {
     app: &'a App,
     caller: &'a Caller,
-    route: &'static str,
     headers: ExecuteHeaders,
 }
 
@@ -86,18 +122,7 @@ async fn execute_named(
     headers: ExecuteHeaders,
     content: RequestBody,
 ) -> Result<Response, DeviceProblem> {
-    let call = PipelineCall { app: &app, caller: &caller, route: "POST /execute/{name}", headers };
-    Ok(call.with_name(&name, &content).await?)
-}
-
-async fn run_named(
-    caller: Caller,
-    State(app): State<App>,
-    PathParams(name): PathParams<String>,
-    headers: ExecuteHeaders,
-    content: RequestBody,
-) -> Result<Response, DeviceProblem> {
-    let call = PipelineCall { app: &app, caller: &caller, route: "POST /run/{name}", headers };
+    let call = PipelineCall { app: &app, caller: &caller, headers };
     Ok(call.with_name(&name, &content).await?)
 }
 
@@ -114,7 +139,7 @@ pub(in crate::http) async fn execute_body(
     if app.0.host.device.is_none() || lacks_pipeline() {
         return Err(rejection);
     }
-    let call = PipelineCall { app, caller, route: "POST /execute", headers };
+    let call = PipelineCall { app, caller, headers };
     Ok(call.with_body(content).await.unwrap_or_else(|problem| DeviceProblem::from(problem).into_response()))
 }
 
@@ -162,15 +187,14 @@ impl PipelineCall<'_> {
         (workflow, version): (Workflow, u32),
         body: PipelineRequest,
     ) -> Result<Response, Problem> {
-        let Self { app, caller, route, headers: ExecuteHeaders { key, parent } } = self;
+        let Self { app, caller, headers: ExecuteHeaders { key, parent } } = self;
         let inputs = body.inputs.unwrap_or_default();
         let key = key.map(|key| submit_key(caller, &workflow, version, &inputs, &key)).transpose()?;
         let params = caller_params::params(&workflow, inputs, caller.input_rights(&app.0.config))?;
         let priority = body.priority;
         let request =
             Request { workflow: workflow.clone(), version, params, priority, key, listened: false, parent };
-        let address = Some(caller.connection.address());
-        let submitter = Submitter { key: caller.key.clone(), address, route: route.into() };
+        let submitter = caller.submitter();
         let runs = &app.0.host.runs;
         let mut response = if body.mode == ResponseMode::Sync && key.is_none() {
             outcome_response(&workflow, runs.execute_as(request, submitter).await?.ended)?
@@ -221,6 +245,6 @@ fn outcome_response(workflow: &Workflow, outcome: Arc<RunOutcome>) -> Result<Res
 }
 
 fn accepted_response(run: RunId, status: RunStatus) -> Result<Response, Problem> {
-    let body = json!({ "run_id": run, "status": status, "duration_ms": null, "output": null, "error": null });
+    let body = ResultResponse::unfinished(run, status);
     Ok(with_status_location(run, json_response(StatusCode::ACCEPTED, &body)?))
 }

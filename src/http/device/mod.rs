@@ -21,6 +21,12 @@ pub(super) use self::{
     results::run_status,
     shared_routes::{extend_execute, extend_status},
 };
+#[cfg(feature = "cli")]
+pub(crate) use self::{
+    pipelines::CachedPipelineList,
+    results::ResultResponse,
+    status::{StatusResponse, SyncResponse},
+};
 use super::{problem::Problem, route::Topic, state::App};
 use crate::host::device::Device;
 

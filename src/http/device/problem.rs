@@ -32,3 +32,6 @@ impl IntoResponse for DeviceProblem {
         problem.with("error", detail).into_response()
     }
 }
+
+/// Describes the status 400.
+pub(super) const MALFORMED: &str = "The request body is no valid JSON, or has an unknown or wrong member.";

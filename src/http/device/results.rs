@@ -1,6 +1,6 @@
 //! Handlers that read the stored results of a device, and its dead letters.
 
-use std::cell::Cell;
+use std::{borrow::Cow, cell::Cell};
 
 use axum::{
     extract::{Query, State, rejection::QueryRejection},
@@ -8,19 +8,20 @@ use axum::{
     response::Response,
 };
 use kailash_core::{Error, RunId, RunStatus, Text, Value, exec::Timestamp, json::Lenient};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
-use serde_json::{Map as JsonMap, Value as Json, json};
+use serde_json::{Map as JsonMap, Value as Json};
 
 use super::{device_of, problem::DeviceProblem};
 use crate::{
     host::{
-        device::{DeliveryState, ResultFilter, StoredResult},
+        device::{DeadLetter, DeliveryState, ResultFilter, StoredResult},
         keys::Scope::{Execute, Read},
     },
     http::{
         access::Visibility::{ByWorkflow, WholeHost},
         caller::Caller,
-        path::{PathParams, parse_query, resolve_run},
+        path::{PathParams, page_limit, parse_query, resolve_run},
         problem::Problem,
         route::Route,
         run_response::{REDACTED_MESSAGE, json_response, status_response, with_status},
@@ -30,80 +31,139 @@ use crate::{
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/results", list).access(Read, ByWorkflow),
-        Route::get("/dead-letters", dead_letters).access(Read, WholeHost),
-        Route::post("/dead-letters/retry", retry_dead_letters).access(Execute, WholeHost),
+        Route::get("/results", list).access(Read, ByWorkflow).describe(|api| {
+            api.named("listStoredResults", "List the stored results, newest first")
+                .query::<ListResultsQuery>()
+                .returns::<ResultListResponse<'_>>(200, "A page of results.")
+        }),
+        Route::get("/dead-letters", dead_letters).access(Read, WholeHost).describe(|api| {
+            api.named("listRejectedRecords", "List the records that the hub has rejected")
+                .returns::<DeadLetterList>(200, "The records, oldest first.")
+        }),
+        Route::post("/dead-letters/retry", retry_dead_letters).access(Execute, WholeHost).describe(|api| {
+            api.named("retryRejectedRecords", "Put the rejected records back into the outbox")
+                .returns::<RetryResponse>(200, "The next sync sends them.")
+        }),
     ]
 }
 
 const MAX_PAGE_RESULTS: usize = 10_000;
 
-/// A result as the API returns it. The first five members are FlowMason's.
-#[derive(Serialize)]
-pub(super) struct ResultResponse<'a> {
-    run_id: RunId,
-    status: RunStatus,
-    /// Whole milliseconds, because FlowMason's clients may read it into an integer.
-    duration_ms: u64,
+/// A run of a pipeline. The required members are FlowMason's; the others are present once it has ended.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "PipelineResult")]
+pub(crate) struct ResultResponse<'a> {
+    /// The id of the run.
+    pub(crate) run_id: RunId,
+    /// The status.
+    pub(crate) status: RunStatus,
+    /// The duration of the run, once it has ended. FlowMason's clients may read it into an integer.
+    duration_ms: Option<u64>,
+    /// The output of the pipeline; null unless the run has completed.
     #[serde(serialize_with = "serialize_leniently")]
-    output: &'a Value,
-    error: Option<&'a str>,
-    error_code: Option<&'a str>,
-    failed_stage: Option<&'a str>,
-    pipeline_name: &'a str,
-    pipeline_version: &'a str,
+    output: Cow<'a, Value>,
+    /// Why the run did not complete.
+    pub(crate) error: Option<String>,
+    /// `None` until the result is stored.
+    #[serde(flatten)]
+    pub(crate) details: Option<ResultDetails>,
+}
+
+/// What is known about a run of a pipeline once it has ended.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub(crate) struct ResultDetails {
+    /// The code of the error.
+    #[schemars(extend("type" = ["null", "string"]))]
+    error_code: Option<Text>,
+    /// The stage that failed.
+    #[schemars(extend("type" = ["null", "string"]))]
+    pub(crate) failed_stage: Option<Text>,
+    /// The name of the pipeline.
+    pub(crate) pipeline_name: Text,
+    /// Its version; empty if it has none.
+    pipeline_version: Text,
+    /// When the run started.
     started_at: Timestamp,
-    completed_at: Timestamp,
-    delivery: DeliveryState,
+    /// When it ended.
+    pub(crate) completed_at: Timestamp,
+    /// Whether the hub has the result.
+    pub(crate) delivery: DeliveryState,
 }
 
 impl<'a> ResultResponse<'a> {
     pub(super) fn of(result: &'a StoredResult) -> Self {
         let error = result.error.as_ref();
-        Self {
-            run_id: result.run_id,
-            status: result.status,
-            duration_ms: result.duration_ms.round() as u64,
-            output: &result.output,
-            error: error.map(|error| error.message.as_str()),
-            error_code: error.map(|error| error.code.as_str()),
-            failed_stage: error.and_then(|error| error.stage.as_deref()),
-            pipeline_name: &result.pipeline_name,
-            pipeline_version: &result.pipeline_version,
+        let details = ResultDetails {
+            error_code: error.map(|error| error.code.as_str().into()),
+            failed_stage: error.and_then(|error| error.stage.as_deref()).map(Text::from),
+            pipeline_name: result.pipeline_name.clone(),
+            pipeline_version: result.pipeline_version.clone(),
             started_at: result.started_at,
             completed_at: result.completed_at,
             delivery: result.delivery,
+        };
+        Self {
+            run_id: result.run_id,
+            status: result.status,
+            duration_ms: Some(result.duration_ms.round() as u64),
+            output: Cow::Borrowed(&result.output),
+            error: error.map(|error| error.message.as_str().into()),
+            details: Some(details),
         }
+    }
+
+    pub(super) fn unfinished(run_id: RunId, status: RunStatus) -> Self {
+        Self { run_id, status, duration_ms: None, output: Cow::default(), error: None, details: None }
     }
 
     /// Removes the output, and the message that may quote values, unless `caller` may read them.
     fn visible_to(self, caller: &Caller) -> Self {
-        static NO_OUTPUT: Value = Value::Null;
         if caller.can_see_outputs() {
             return self;
         }
-        Self { output: &NO_OUTPUT, error: self.error.and(Some(REDACTED_MESSAGE)), ..self }
+        Self { output: Cow::default(), error: self.error.map(|_| REDACTED_MESSAGE.into()), ..self }
     }
 }
 
 /// Nodes can return NaN, which JSON lacks.
-fn serialize_leniently<S: Serializer>(value: &Value, serializer: S) -> Result<S::Ok, S::Error> {
+pub(super) fn serialize_leniently<S: Serializer>(value: &Value, serializer: S) -> Result<S::Ok, S::Error> {
     Lenient(value, &Cell::new(0)).serialize(serializer)
 }
 
 /// The query parameters of `GET /results`.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct ListResultsQuery {
+struct ListResultsQuery {
+    /// Only results of this pipeline.
     pipeline: Option<String>,
+    /// `next` of the previous page.
     before: Option<u64>,
+    /// The maximum number of results in the page.
+    #[schemars(range(min = 1, max = MAX_PAGE_RESULTS), extend("default" = ResultFilter::default().limit))]
     limit: Option<usize>,
 }
 
-#[derive(Serialize)]
+/// A page of results.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "PipelineResults")]
 struct ResultListResponse<'a> {
     results: Vec<ResultResponse<'a>>,
+    /// The `before` of the next page, or null on the last. A page may be empty and still have one.
     next: Option<u64>,
+}
+
+/// The records that the hub has rejected.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "RejectedRecords")]
+struct DeadLetterList {
+    dead_letters: Vec<DeadLetter>,
+}
+
+/// The number of records that are back in the outbox.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "RetriedRecords")]
+struct RetryResponse {
+    retried: usize,
 }
 
 async fn list(
@@ -112,11 +172,7 @@ async fn list(
     params: Result<Query<ListResultsQuery>, QueryRejection>,
 ) -> Result<Response, DeviceProblem> {
     let ListResultsQuery { pipeline, before, limit } = parse_query(params)?;
-    let limit = limit.unwrap_or(ResultFilter::default().limit);
-    if !(1..=MAX_PAGE_RESULTS).contains(&limit) {
-        let message = format!("the page size must be from 1 to {MAX_PAGE_RESULTS}");
-        return Err(Error::invalid("http.query", message).at("limit").into());
-    }
+    let limit = page_limit(limit, ResultFilter::default().limit, MAX_PAGE_RESULTS)?;
     let page =
         device_of(&app)?.results(ResultFilter { pipeline: pipeline.map(Text::from), before, limit }).await?;
     let visible = page.results.iter().filter(|result| caller.can_see_workflow(&result.pipeline_name));
@@ -160,11 +216,11 @@ pub(super) fn members_of(object: &impl Serialize) -> Result<JsonMap<String, Json
 }
 
 async fn dead_letters(State(app): State<App>) -> Result<Response, DeviceProblem> {
-    let letters = device_of(&app)?.dead_letters().await?;
-    Ok(json_response(StatusCode::OK, &json!({ "dead_letters": letters }))?)
+    let dead_letters = device_of(&app)?.dead_letters().await?;
+    Ok(json_response(StatusCode::OK, &DeadLetterList { dead_letters })?)
 }
 
 async fn retry_dead_letters(State(app): State<App>) -> Result<Response, DeviceProblem> {
     let retried = device_of(&app)?.retry_dead_letters().await?;
-    Ok(json_response(StatusCode::OK, &json!({ "retried": retried }))?)
+    Ok(json_response(StatusCode::OK, &RetryResponse { retried })?)
 }

@@ -1,14 +1,17 @@
 //! Handlers for the status of a device, its model files and its sync.
 
+use std::collections::BTreeMap;
+
 use axum::{extract::State, http::StatusCode, response::Response};
 use kailash_core::Error;
-use serde_json::{Map as JsonMap, Value as Json, json};
+use schemars::{JsonSchema, Schema};
+use serde::{Deserialize, Serialize};
 
 use super::{device_of, problem::DeviceProblem, results::members_of};
 use crate::{
     edge_runtime::RuntimeStatus,
     host::{
-        device::{Device, PipelineOrigin, SyncReport},
+        device::{Device, DeviceStatus, PipelineOrigin, SyncReport},
         keys::Scope::{Execute, Read},
     },
     http::{
@@ -18,40 +21,140 @@ use crate::{
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/status", status).access(Read, WholeHost),
-        Route::get("/models", models).access(Read, WholeHost),
-        Route::post("/sync", sync).access(Execute, WholeHost).audit(Audit::Activity),
+        Route::get("/status", status).access(Read, WholeHost).describe(|api| {
+            api.named("getDeviceStatus", "Get the status of the device")
+                .description("Waits at most half a second for the model server, and never for the hub.")
+                .returns::<StatusResponse>(200, "The status.")
+        }),
+        Route::get("/models", models).access(Read, WholeHost).describe(|api| {
+            api.named("listModelFiles", "List the model files")
+                .returns::<ModelFileList>(200, "The files, by name.")
+        }),
+        Route::post("/sync", sync).access(Execute, WholeHost).audit(Audit::Activity).describe(|api| {
+            api.named("syncDevice", "Sync with the hub now")
+                .description("Sends the outbox, and exchanges pipelines, settings and state.")
+                .returns::<SyncResponse>(200, "What the sync has done, or its `error`.")
+        }),
     ]
 }
 
+/// The status of a device.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "DeviceStatus", transform = whole_uptime)]
+pub(crate) struct StatusResponse {
+    /// The pipelines, the results and the sync.
+    #[serde(flatten)]
+    pub(crate) device: DeviceStatus,
+    /// Whether the host is up and not shutting down.
+    running: bool,
+    /// Whether a run could start and end now.
+    executor_ready: bool,
+    /// Whether the model server answers.
+    pub(crate) llm_available: bool,
+    /// The number of model files.
+    pub(crate) cached_models: usize,
+}
+
+fn whole_uptime(schema: &mut Schema) {
+    let uptime = &mut schema.ensure_object()["properties"]["uptime_seconds"];
+    uptime["type"] = "integer".into();
+    uptime["minimum"] = 0.into();
+}
+
 async fn status(State(app): State<App>) -> Result<Response, DeviceProblem> {
-    let status = RuntimeStatus::of(&app.0.host, device_of(&app)?).await?;
-    let mut body = Json::from(members_of(&status.device)?);
-    body["running"] = status.running.into();
-    body["executor_ready"] = status.executor_ready.into();
-    body["llm_available"] = status.llm_available.into();
-    body["cached_models"] = status.cached_models.into();
+    let RuntimeStatus { device, running, executor_ready, llm_available, cached_models, .. } =
+        RuntimeStatus::of(&app.0.host, device_of(&app)?).await?;
+    let status = StatusResponse { device, running, executor_ready, llm_available, cached_models };
+    let mut body = members_of(&status)?;
     // FlowMason's clients may read it into an integer.
-    body["uptime_seconds"] = (status.device.uptime_seconds as u64).into();
+    body.insert("uptime_seconds".into(), (status.device.uptime_seconds as u64).into());
     Ok(json_response(StatusCode::OK, &body)?)
 }
 
-/// `GET /models`
-#[cfg(feature = "http")]
-async fn models(State(app): State<App>) -> Result<Response, DeviceProblem> {
-    let mut models = Vec::new();
-    for model in crate::edge_runtime::cached_models(&app.0.host).await? {
-        let mut members = members_of(&model)?;
-        members.insert("size_gb".into(), (model.size_bytes as f64 / 1e9).into());
-        models.push(members);
-    }
-    Ok(json_response(StatusCode::OK, &json!({ "models": models }))?)
+/// The model files of a device.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "ModelFiles")]
+struct ModelFileList {
+    models: Vec<ModelFile>,
 }
 
-/// `GET /models`: this build has no model cache.
+/// A model file.
+#[cfg(feature = "http")]
+#[derive(Serialize, JsonSchema)]
+struct ModelFile {
+    #[serde(flatten)]
+    model: kailash_nodes::llm::files::CachedModel,
+    /// The size in gigabytes.
+    size_gb: f64,
+}
+
+#[cfg(feature = "http")]
+async fn models(State(app): State<App>) -> Result<Response, DeviceProblem> {
+    let models = crate::edge_runtime::cached_models(&app.0.host).await?.into_iter();
+    let models = models.map(|model| ModelFile { size_gb: model.size_bytes as f64 / 1e9, model }).collect();
+    Ok(json_response(StatusCode::OK, &ModelFileList { models })?)
+}
+
+/// This build has no model cache.
+#[cfg(not(feature = "http"))]
+type ModelFile = kailash_core::Map;
+
 #[cfg(not(feature = "http"))]
 async fn models() -> Result<Response, DeviceProblem> {
-    Ok(json_response(StatusCode::OK, &json!({ "models": [] }))?)
+    Ok(json_response(StatusCode::OK, &ModelFileList { models: Vec::new() })?)
+}
+
+/// The outcome of a sync.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "DeviceSync")]
+pub(crate) struct SyncResponse {
+    /// Absent if the device has no hub.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) results: Option<ResultCounts>,
+    /// Whether the device can run each pipeline from the hub, by name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) pipelines: Option<BTreeMap<String, bool>>,
+    /// The pipelines that this sync has added, changed or removed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) changed_pipelines: Option<Vec<String>>,
+    /// The number of entries with a conflict.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) conflicts: Option<usize>,
+    /// Why the sync failed, if it did.
+    #[serde(flatten)]
+    pub(crate) failure: Option<SyncFailure>,
+}
+
+/// The error of a sync.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub(crate) struct SyncFailure {
+    /// Why the sync failed; `Sync not configured` if the device has no hub or no key.
+    pub(crate) error: String,
+    /// The code of that error.
+    pub(crate) code: String,
+    /// What is not configured.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) detail: Option<String>,
+    /// How to fix the error.
+    #[schemars(extend("type" = ["null", "string"]))]
+    pub(crate) hint: Option<String>,
+}
+
+/// What a sync has done with the outbox.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct ResultCounts {
+    /// The number of results that the hub has acknowledged. A sync that fails counts none.
+    pub(crate) synced: u64,
+    /// The number that it has rejected, which are in the dead letters.
+    pub(crate) failed: u64,
+    /// The number that remain in the outbox.
+    pub(crate) pending: u64,
+    /// Whether the sync failed because the hub could not be reached.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    offline: Option<bool>,
+    /// Why the sync failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
 }
 
 /// As in FlowMason, a sync that fails is a 200 that has an `error`.
@@ -64,27 +167,36 @@ async fn sync(State(app): State<App>) -> Result<Response, DeviceProblem> {
     Ok(json_response(StatusCode::OK, &body)?)
 }
 
-fn completed_sync(device: &Device, report: &SyncReport) -> Json {
+fn completed_sync(device: &Device, report: &SyncReport) -> SyncResponse {
     let from_hub = device.pipelines().into_iter().filter(|pipeline| pipeline.source == PipelineOrigin::Cloud);
-    let pipelines: JsonMap<_, _> =
-        from_hub.map(|pipeline| (pipeline.name.to_string(), pipeline.problem.is_none().into())).collect();
-    json!({
-        "results": { "synced": report.synced, "failed": report.rejected, "pending": device.status().pending_results },
-        "pipelines": pipelines, "changed_pipelines": report.pipelines, "conflicts": report.conflicts,
-    })
+    let pipelines = from_hub.map(|pipeline| (pipeline.name.to_string(), pipeline.problem.is_none()));
+    let pending = device.status().pending_results;
+    let results =
+        ResultCounts { synced: report.synced, failed: report.rejected, pending, offline: None, error: None };
+    SyncResponse {
+        results: Some(results),
+        pipelines: Some(pipelines.collect()),
+        changed_pipelines: Some(report.pipelines.iter().map(ToString::to_string).collect()),
+        conflicts: Some(report.conflicts),
+        failure: None,
+    }
 }
 
-fn failed_sync(device: &Device, error: &Error) -> Json {
-    let mut body = json!({ "error": error.message(), "code": error.code(), "hint": error.hint() });
+fn failed_sync(device: &Device, error: &Error) -> SyncResponse {
+    let message = error.message().to_owned();
+    let hint = error.hint().map(str::to_owned);
+    let mut failure = SyncFailure { error: message.clone(), code: error.code().into(), detail: None, hint };
+    let mut response = SyncResponse::default();
     if error.code() == "device.no_hub" {
         // FlowMason's clients compare this text.
-        (body["error"], body["detail"]) = ("Sync not configured".into(), error.message().into());
-        return body;
+        failure.error = "Sync not configured".into();
+        failure.detail = Some(message);
+    } else {
+        let pending = device.status().pending_results;
+        let offline = Some(error.code() == "hub.unreachable");
+        response.results =
+            Some(ResultCounts { synced: 0, failed: 0, pending, offline, error: Some(message) });
+        response.pipelines = Some(BTreeMap::new());
     }
-    body["results"] = json!({
-        "synced": 0, "failed": 0, "pending": device.status().pending_results,
-        "offline": error.code() == "hub.unreachable", "error": error.message(),
-    });
-    body["pipelines"] = json!({});
-    body
+    SyncResponse { failure: Some(failure), ..response }
 }

@@ -140,7 +140,7 @@ fn declare_variant_properties(schema: &mut Json) {
     }
 }
 
-/// A member that a response may omit is omitted instead of null.
+/// A member that a response may omit is omitted instead of null, unless its `type` lists null first.
 fn forbid_null_where_absent(schema: &mut Json) {
     let required = schema["required"].as_array().cloned().unwrap_or_default();
     for (name, member) in schema.get_mut("properties").and_then(Json::as_object_mut).into_iter().flatten() {

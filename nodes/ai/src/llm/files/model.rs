@@ -3,12 +3,13 @@
 use std::path::PathBuf;
 
 use kailash_core::{artifact::ArtifactHash, exec::Timestamp, path_text};
+use schemars::JsonSchema;
 use serde::Serialize;
 
 const FAMILIES: [&str; 8] = ["llama", "mistral", "mixtral", "phi", "gemma", "qwen", "yi", "falcon"];
 
 /// A file in a [`ModelCache`](super::ModelCache).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[non_exhaustive]
 pub struct CachedModel {
     /// The name in the cache.
