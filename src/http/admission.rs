@@ -6,9 +6,10 @@ use std::{
     sync::Arc,
 };
 
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode};
 use governor::{DefaultKeyedRateLimiter, Quota};
 use kailash_core::{Error, ErrorKind};
+use kailash_nodes_kit::server::origin::{is_allowed_host, is_cross_origin};
 use kailash_runtime::task;
 use tokio::sync::Semaphore;
 
@@ -90,32 +91,16 @@ impl RequestGuard {
         caller.key.as_ref().map_or_else(|| !self.key_needed(keys), |key| keys.is_valid(key))
     }
 
-    /// Returns whether the Host header names this host. Any other name may be DNS rebinding by a foreign website.
-    fn is_allowed_host(&self, host: &str) -> bool {
-        let name = match host.rsplit_once(':') {
-            Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
-            _ => host,
-        };
-        let address = name.trim_start_matches('[').trim_end_matches(']');
-        address.parse::<IpAddr>().is_ok()
-            || name.eq_ignore_ascii_case("localhost")
-            || self.allowed_hosts.iter().any(|allowed| allowed.eq_ignore_ascii_case(name))
-    }
-
     pub(super) fn check_host_and_origin(&self, headers: &HeaderMap) -> Result<(), Problem> {
-        let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or_default());
-        let host = text(header::HOST).unwrap_or_default();
-        if !self.is_allowed_host(host) {
+        if !is_allowed_host(headers, &self.allowed_hosts) {
             let error = Error::new(ErrorKind::Denied, "http.host", "the Host header does not name this host");
             return Err(error.with_hint("use its address, or add the name to `http.allowed_hosts`").into());
         }
-        match text(header::ORIGIN) {
-            Some(origin) if origin.split_once("://").map(|(_, rest)| rest) != Some(host) => {
-                Err(Error::new(ErrorKind::Denied, "http.origin", "cross-origin requests are not allowed")
-                    .into())
-            }
-            _ => Ok(()),
+        if is_cross_origin(headers) {
+            let error = Error::new(ErrorKind::Denied, "http.origin", "cross-origin requests are not allowed");
+            return Err(error.into());
         }
+        Ok(())
     }
 
     /// Identifies the caller. Returns `None` if a key is required and the request has none; only open routes serve such
@@ -133,7 +118,7 @@ impl RequestGuard {
         };
         self.check_rate(key.as_deref(), connection.address())?;
         match &key {
-            Some(key) => connection.set_key(key),
+            Some(key) => connection.set_key(&key.id),
             None if self.key_needed(keys) => return Ok(None),
             None => {}
         }

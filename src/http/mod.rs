@@ -14,7 +14,6 @@ mod audit;
 mod body;
 mod caller;
 pub(crate) mod cluster;
-mod connections;
 pub(crate) mod data;
 pub(crate) mod device;
 #[cfg(feature = "sql")]
@@ -56,6 +55,7 @@ mod workflows;
 
 #[cfg(feature = "cli")]
 pub(crate) use artifacts::{ContentRange, read_signature, signature_headers};
+use kailash_nodes_kit::server::connections;
 #[cfg(feature = "cli")]
 pub(crate) use owner::{ControlSocket, OwnerApi, SocketPath};
 pub use server::{Listener, Socket};

@@ -13,12 +13,11 @@ use std::{
 };
 
 use axum::{
-    Router,
     body::{Body, Bytes, to_bytes},
     http::{Request, StatusCode},
 };
-use hyper_util::service::TowerToHyperService;
 use kailash_core::{Error, Result};
+use kailash_nodes_kit::server::{ACCEPT_RETRY_DELAY, HttpServer, LogTarget};
 use kailash_runtime::task;
 use rustix::process::geteuid;
 use tokio::net::{UnixListener, UnixStream};
@@ -27,12 +26,7 @@ use tower::ServiceExt;
 
 use crate::{
     host::{Host, config::HttpSection},
-    http::{
-        app,
-        connections::{ClientConnection, ConnectionTracker},
-        server::{ACCEPT_RETRY_DELAY, serve_connection},
-        state::App,
-    },
+    http::{app, connections::ClientConnection, server::limits, state::App},
 };
 
 /// The limit on a request, which may hold a pipeline with its includes and inputs.
@@ -40,29 +34,25 @@ const MAX_BODY_BYTES: usize = 64 << 20;
 
 /// The routes of a host, without keys and rate limits.
 pub(crate) struct OwnerApi {
-    router: Router,
-    connections: Arc<ConnectionTracker>,
-    head_timeout: Duration,
-    stopping: CancellationToken,
+    server: HttpServer,
 }
 
 impl OwnerApi {
     pub(crate) fn new(host: Arc<Host>) -> Self {
         let section =
             HttpSection { trust_loopback: true, max_body_bytes: MAX_BODY_BYTES, ..HttpSection::default() };
-        let connections = ConnectionTracker::new(&section);
+        let limits = limits(&section);
         let stopping = CancellationToken::new();
-        let head_timeout = Duration::from_secs(section.head_timeout_s);
         let app =
             App::with_section(host, section, SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), stopping.clone());
-        Self { router: app::router(app), connections, head_timeout, stopping }
+        Self { server: HttpServer::new(app::router(app), limits, stopping, LogTarget::Host) }
     }
 
     /// Handles a request in this process, and returns the status and the body of the response.
     pub(crate) async fn call(&self, mut request: Request<Vec<u8>>) -> Result<(StatusCode, Bytes)> {
         let connection = self.connect().ok_or_else(|| Error::internal("all connections are in use"))?;
         request.extensions_mut().insert(connection);
-        let Ok(response) = self.router.clone().oneshot(request.map(Body::from)).await;
+        let Ok(response) = self.server.router.clone().oneshot(request.map(Body::from)).await;
         let status = response.status();
         let body = to_bytes(response.into_body(), usize::MAX).await;
         Ok((status, body.map_err(|error| Error::internal(format!("cannot read a response: {error}")))?))
@@ -77,8 +67,7 @@ impl OwnerApi {
             }
         }
         drop(socket);
-        self.stopping.cancel();
-        if tokio::time::timeout(drain_timeout, self.connections.closed()).await.is_err() {
+        if !self.server.drain(drain_timeout).await {
             tracing::warn!(
                 target: "kailash::http::device::owner",
                 "closed connections of commands with requests still in flight"
@@ -90,17 +79,11 @@ impl OwnerApi {
         // The socket has wider permissions for a moment after it is bound.
         let is_owner = stream.peer_cred().is_ok_and(|peer| [0, geteuid().as_raw()].contains(&peer.uid()));
         let Some(connection) = is_owner.then(|| self.connect()).flatten() else { return };
-        let request_connection = connection.clone();
-        let service = self.router.clone().map_request(move |mut request: Request<_>| {
-            request.extensions_mut().insert(request_connection.clone());
-            request.map(Body::new)
-        });
-        let service = TowerToHyperService::new(service);
-        task::spawn(serve_connection(stream, service, self.head_timeout, self.stopping.clone(), connection));
+        task::spawn(self.server.clone().serve(stream, connection));
     }
 
     fn connect(&self) -> Option<ClientConnection> {
-        self.connections.try_add(Ipv4Addr::LOCALHOST.into())
+        self.server.try_add(Ipv4Addr::LOCALHOST.into())
     }
 }
 

@@ -1,36 +1,32 @@
-//! Error responses as problem details (RFC 9457). The status derives from the kind of the error.
+//! The problem details of the API, which add a title, the kind, retry advice, the place and issues.
 
 use std::time::Duration;
 
 use crate::host::runs::SubmitError;
 use axum::{
-    http::{HeaderValue, StatusCode, header},
+    Extension,
+    http::StatusCode,
     response::{IntoResponse, Response},
 };
 use kailash_core::{
     Error, ErrorKind, Retry,
     validate::{Issue, Issues},
 };
+use kailash_nodes_kit::server::problem::HttpProblem;
 use kailash_runtime::RunError;
-use serde_json::{Map as JsonMap, Value as Json, json};
+use serde_json::{Value as Json, json};
 
 /// The longest text of a member, in bytes. Messages quote names and values of the request.
 const MAX_TEXT_BYTES: usize = 8000;
 
 /// An error response.
 #[derive(Clone, Debug)]
-pub(super) struct Problem {
-    status: StatusCode,
-    retry: Retry,
-    body: JsonMap<String, Json>,
-}
+pub(super) struct Problem(HttpProblem);
 
 impl Problem {
     /// Overrides the status, for cases in which the error kind is not specific enough.
-    pub(super) fn with_status(mut self, status: StatusCode) -> Self {
-        self.status = status;
-        self.body.insert("status".into(), status.as_u16().into());
-        self
+    pub(super) fn with_status(self, status: StatusCode) -> Self {
+        Self(self.0.with_status(status))
     }
 
     /// Creates the problem for a limit that is temporarily reached. The client may retry in a second.
@@ -40,17 +36,24 @@ impl Problem {
 
     /// Returns the body as JSON.
     pub(super) fn into_json(self) -> Json {
-        self.body.into()
+        self.0.body
     }
 
     /// Returns the member `name` of the body; empty unless it is text.
     pub(super) fn text(&self, name: &str) -> &str {
-        self.body.get(name).and_then(Json::as_str).unwrap_or_default()
+        self.0.body[name].as_str().unwrap_or_default()
     }
 
     /// Adds a member to the body.
     pub(super) fn with(mut self, name: &str, value: impl Into<Json>) -> Self {
-        self.body.insert(name.into(), value.into());
+        self.0.body[name] = value.into();
+        self
+    }
+
+    fn without(mut self, name: &str) -> Self {
+        if let Json::Object(body) = &mut self.0.body {
+            body.remove(name);
+        }
         self
     }
 }
@@ -63,22 +66,18 @@ impl From<Error> for Problem {
 
 impl From<&Error> for Problem {
     fn from(error: &Error) -> Self {
-        let status = StatusCode::from_u16(error.kind().http_status());
-        let status = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        let body = json!({
-            "type": format!("urn:kailash:error:{}", error.code()),
-            "title": title(error.kind()),
-            "status": status.as_u16(),
-            "detail": shorten(error.message()),
-            "kind": error.kind().as_str(),
-            "code": error.code(),
-            "retry": error.retry().as_str(),
-        });
-        let Json::Object(mut body) = body else { unreachable!("the literal is an object") };
+        let mut problem = Self(error.clone().into())
+            .with("title", title(error.kind()))
+            .with("detail", shorten(error.message()))
+            .with("kind", error.kind().as_str())
+            .with("retry", error.retry().as_str());
         for (name, text) in [("place", error.place()), ("hint", error.hint())] {
-            body.extend(text.map(|text| (name.to_owned(), shorten(text))));
+            problem = match text {
+                Some(text) => problem.with(name, shorten(text)),
+                None => problem.without(name),
+            };
         }
-        Self { status, retry: error.retry(), body }
+        problem
     }
 }
 
@@ -134,9 +133,8 @@ fn shorten(text: &str) -> Json {
 /// Removes the hint of a 404 that suggests another name, for a caller who may not see all names.
 pub(super) fn without_suggestion(mut response: Response) -> Response {
     match response.extensions_mut().remove::<Problem>() {
-        Some(mut problem) if problem.text("hint").starts_with("did you mean") => {
-            problem.body.remove("hint");
-            problem.into_response()
+        Some(problem) if problem.text("hint").starts_with("did you mean") => {
+            problem.without("hint").into_response()
         }
         _ => response,
     }
@@ -159,38 +157,7 @@ fn title(kind: ErrorKind) -> &'static str {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let content = serde_json::to_vec(&self.body).unwrap_or_default();
-        let mut response = (self.status, content).into_response();
-        let headers = response.headers_mut();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
-        if self.status == StatusCode::UNAUTHORIZED {
-            headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
-        }
-        if let (Retry::After(delay), StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) =
-            (self.retry, self.status)
-        {
-            headers.insert(header::RETRY_AFTER, HeaderValue::from(retry_after_seconds(delay)));
-        }
-        if self.status == StatusCode::NOT_FOUND {
-            response.extensions_mut().insert(self);
-        }
-        response
-    }
-}
-
-/// Rounds a delay up to whole seconds for `Retry-After`, with a minimum of one.
-fn retry_after_seconds(delay: Duration) -> u64 {
-    (delay.as_secs() + u64::from(delay.subsec_nanos() > 0)).max(1)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn retry_after_is_rounded_up_to_at_least_one_second() {
-        let rounded =
-            [0, 1, 1000, 1001, 59_900].map(|millis| retry_after_seconds(Duration::from_millis(millis)));
-        assert_eq!(rounded, [1, 1, 1, 2, 60]);
+        let not_found = (self.0.status == StatusCode::NOT_FOUND).then(|| Extension(self.clone()));
+        (not_found, self.0).into_response()
     }
 }

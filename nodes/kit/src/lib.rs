@@ -18,6 +18,8 @@ pub mod policy;
 pub mod python_settings;
 pub mod seconds;
 pub mod secret;
+#[cfg(feature = "server")]
+pub mod server;
 pub mod temporary;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -80,7 +80,7 @@ impl RequestListener {
         let server_task = OwnedTask::spawn(async move {
             // Dropping the listener drops this guard, which ends the pending requests.
             let _shutdown_guard = shutdown.clone().drop_guard();
-            server::serve(&listener, &routes, &shutdown, max_waiting + SPARE_CONNECTIONS).await;
+            server::serve(&listener, routes, shutdown, max_waiting + SPARE_CONNECTIONS).await;
             true
         });
         Ok(Self { address: local_address(address), pending, queue, server_task })

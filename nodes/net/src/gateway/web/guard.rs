@@ -1,13 +1,12 @@
 //! Access control: a token if one is configured, otherwise checks of the `Host` and `Origin` headers.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 use axum::{
     extract::{Query, Request, State},
     http::{
         HeaderMap, HeaderValue, StatusCode,
-        header::{AUTHORIZATION, CACHE_CONTROL, HOST, ORIGIN, X_CONTENT_TYPE_OPTIONS},
-        uri::Authority,
+        header::{AUTHORIZATION, CACHE_CONTROL, X_CONTENT_TYPE_OPTIONS},
     },
     middleware::Next,
     response::{IntoResponse, Response},
@@ -18,7 +17,12 @@ use kailash_core::{
     node::{BuildContext, Setup},
     validate::Issue,
 };
-use kailash_nodes_kit::{blocking::blocking, policy::NodePolicy, secret::SecretRef};
+use kailash_nodes_kit::{
+    blocking::blocking,
+    policy::NodePolicy,
+    secret::SecretRef,
+    server::origin::{is_allowed_host, is_cross_origin},
+};
 use serde::Deserialize;
 
 use super::problem::HttpProblem;
@@ -103,20 +107,12 @@ fn request_token(request: &Request) -> Option<String> {
 
 /// Rejects requests from pages of other origins, including those whose name resolves to this machine (DNS rebinding).
 fn check_host_and_origin(headers: &HeaderMap) -> Result<()> {
-    let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or_default());
-    let host = text(HOST).unwrap_or_default();
-    let is_allowed_host = host.parse::<Authority>().is_ok_and(|authority| {
-        let name = authority.host().trim_matches(['[', ']']);
-        name.eq_ignore_ascii_case("localhost") || name.parse::<IpAddr>().is_ok()
-    });
-    if !is_allowed_host {
+    if !is_allowed_host(headers, &[]) {
         let error = Error::new(ErrorKind::Denied, "gateway.host", "the Host header does not name this host");
         return Err(error.with_hint("use an IP address or `localhost`, or set `token` in the node's config"));
     }
-    match text(ORIGIN) {
-        Some(origin) if origin.split_once("://").is_none_or(|(_, from)| from != host) => {
-            Err(Error::new(ErrorKind::Denied, "gateway.origin", "cross-origin requests are not allowed"))
-        }
-        _ => Ok(()),
+    if is_cross_origin(headers) {
+        return Err(Error::new(ErrorKind::Denied, "gateway.origin", "cross-origin requests are not allowed"));
     }
+    Ok(())
 }

@@ -12,7 +12,6 @@ pub(crate) mod guard;
 mod image;
 mod json;
 mod page;
-pub(crate) mod problem;
 mod rate_meter;
 mod routes;
 pub(crate) mod server;
@@ -25,13 +24,14 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kailash_core::{Result, node::Item};
 use kailash_nodes_kit::secret::SecretRef;
+pub(crate) use kailash_nodes_kit::server::problem;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use self::{channel::StreamChannel, guard::RequestGuard, routes::WebState};
 use super::{interface::Interface, node::Gateway};
 
-/// The maximum number of concurrent connections. Further connections wait.
+/// The maximum number of concurrent connections. A further one evicts an idle connection, or waits.
 const MAX_CONNECTIONS: usize = 256;
 
 /// The `web` interface with its listening socket.
@@ -73,7 +73,7 @@ impl Interface for WebInterface {
         // Dropping the gateway drops this guard, which ends the streams of all viewers.
         let _shutdown_guard = shutdown.clone().drop_guard();
         let routes = routes::routes(WebState::new(Arc::clone(&self.channels), shutdown.clone()), guard);
-        server::serve(&self.listener, &routes, &shutdown, MAX_CONNECTIONS).await;
+        server::serve(&self.listener, routes, shutdown, MAX_CONNECTIONS).await;
         Ok(())
     }
 }

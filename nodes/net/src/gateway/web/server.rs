@@ -1,32 +1,19 @@
-//! The accept loop. It serves each connection until the client disconnects, or until shortly after the gateway ends.
+//! Binds the address of a node, and serves it with the limits of the node types.
 
-use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
+use std::{net::SocketAddr, time::Duration};
 
-use axum::Router;
-use hyper::server::conn::http1;
-use hyper_util::{
-    rt::{TokioIo, TokioTimer},
-    service::TowerToHyperService,
+use axum::{
+    Router,
+    body::{Body, HttpBody},
+    extract::Request,
+    middleware::{Next, from_fn},
+    response::Response,
 };
+use futures_util::{FutureExt, StreamExt};
 use kailash_core::{Error, ErrorKind, Result, Retry};
-use tokio::{
-    net::{TcpListener, TcpStream},
-    sync::Semaphore,
-    time::{sleep, timeout},
-};
+use kailash_nodes_kit::server::{HttpServer, LogTarget, ServerLimits, connections::ClientConnection};
+use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
-
-/// How long a client may take to send its request headers.
-const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The maximum number of bytes buffered for a slow client, not counting the image that is being sent.
-const MAX_BUFFER_BYTES: usize = 64 << 10;
-
-/// How long responses in flight may take after the gateway has ended.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The delay after a failed accept. The usual cause is too many open files.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Binds `listen`. Also returns the bound address, which differs for port 0.
 ///
@@ -45,50 +32,26 @@ pub(crate) fn bind(listen: SocketAddr) -> Result<(SocketAddr, TcpListener)> {
     })
 }
 
-/// Serves up to `max_connections` connections at a time. Further connections wait.
-pub(crate) async fn serve(
-    listener: &TcpListener,
-    routes: &Router,
-    shutdown: &CancellationToken,
-    max_connections: usize,
-) {
-    // The semaphore is never closed, so the loop runs until the future is dropped.
-    let permits = Arc::new(Semaphore::new(max_connections));
-    while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
-        match listener.accept().await {
-            Ok((stream, _)) => {
-                let routes = routes.clone();
-                let shutdown = shutdown.clone();
-                tokio::spawn(async move {
-                    serve_connection(stream, routes, shutdown).await;
-                    drop(permit);
-                });
-            }
-            Err(error) => {
-                tracing::warn!(target: "kailash_nodes::gateway::web::server", %error, "cannot accept a connection");
-                sleep(ACCEPT_RETRY_DELAY).await;
-            }
-        }
-    }
+/// Serves up to `max_open` connections at a time, until the future is dropped.
+pub(crate) async fn serve(listener: &TcpListener, routes: Router, stop: CancellationToken, max_open: usize) {
+    let limits = ServerLimits {
+        max_open,
+        max_in_use: max_open,
+        max_idle_per_client: max_open,
+        head_timeout: Duration::from_secs(10),
+        shutdown_timeout: Duration::from_secs(5),
+    };
+    let server = HttpServer::new(routes.layer(from_fn(hold_connection)), limits, stop, LogTarget::Gateway);
+    server.accept(listener, &|stream, connection| server.clone().serve(stream, connection).boxed()).await;
 }
 
-/// Serves the requests of one connection.
-async fn serve_connection(stream: TcpStream, routes: Router, shutdown: CancellationToken) {
-    // Events are small and should be sent without delay.
-    if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(target: "kailash_nodes::gateway::web::server", %error, "cannot set TCP_NODELAY");
-    }
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT).max_buf_size(MAX_BUFFER_BYTES);
-    let mut connection = pin!(http.serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes)));
-    let result = tokio::select! {
-        result = &mut connection => result,
-        () = shutdown.cancelled() => {
-            connection.as_mut().graceful_shutdown();
-            timeout(SHUTDOWN_TIMEOUT, connection).await.unwrap_or(Ok(()))
-        }
-    };
-    if let Err(error) = result {
-        tracing::debug!(target: "kailash_nodes::gateway::web::server", %error, "connection ended with an error");
-    }
+/// Protects a connection from eviction until its response is ready or, for a stream, has ended.
+async fn hold_connection(request: Request, next: Next) -> Response {
+    let in_use = request.extensions().get().map(ClientConnection::hold);
+    next.run(request).await.map(|body| match body.size_hint().exact() {
+        Some(_) => body,
+        None => Body::from_stream(body.into_data_stream().inspect(move |_| {
+            let _held = &in_use;
+        })),
+    })
 }

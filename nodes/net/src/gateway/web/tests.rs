@@ -10,7 +10,7 @@ use tokio::{
     task::JoinHandle,
 };
 
-use super::{WebInterface, channel::MAX_QUEUED_EVENTS};
+use super::{MAX_CONNECTIONS, WebInterface, channel::MAX_QUEUED_EVENTS};
 use crate::gateway::{Gateway, Interface};
 
 const LOCAL_HOST_HEADER: &str = "Host: localhost";
@@ -157,4 +157,19 @@ async fn reader_receives_queued_events_after_the_gateway_ends() {
     let mut body = String::new();
     events.read_to_string(&mut body).await.unwrap();
     assert!(body.contains("\"value\":\"last\""), "{body}");
+}
+
+#[tokio::test]
+async fn full_gateway_evicts_an_idle_connection_and_keeps_its_viewer() {
+    let gateway = TestGateway::new(None);
+    let (.., mut events) = gateway.get("/events", LOCAL_HOST_HEADER).await;
+    let mut idle = Vec::new();
+    for _ in 0..MAX_CONNECTIONS {
+        idle.push(TcpStream::connect(gateway.web.listener.local_addr().unwrap()).await.unwrap());
+    }
+    // Sooner than the timeout for the head of a request would close it.
+    let closed = tokio::time::timeout(std::time::Duration::from_secs(5), idle[0].read_u8()).await;
+    assert!(closed.unwrap().is_err());
+    gateway.publish("kept").await;
+    assert!(read_block(&mut events).await.contains("kept"));
 }

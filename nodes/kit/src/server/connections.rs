@@ -1,7 +1,4 @@
 //! Tracks the open connections of a listener and evicts idle ones to free capacity.
-//!
-//! At most `max_connections` are in use by a request or a stream. [`SPARE_CONNECTIONS`] more may be open, so some are
-//! always idle. Evicting one of those admits a health check under any load.
 
 use std::{
     cmp::Reverse,
@@ -17,14 +14,12 @@ use std::{
 };
 
 use futures_util::task::AtomicWaker;
-use kailash_core::locks::MutexExt;
+use kailash_core::{Text, locks::MutexExt};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
-use crate::host::{config::HttpSection, keys::Key};
+use super::ServerLimits;
 
-/// The number of connections that may be open beyond `max_connections`.
-const SPARE_CONNECTIONS: usize = 64;
 /// How long a new connection is safe from eviction, so that its first request can be read.
 const FIRST_REQUEST_GRACE: Duration = Duration::from_millis(250);
 /// How long a connection is unused before it counts against the idle limit of its client.
@@ -32,8 +27,7 @@ pub(super) const IDLE_AFTER: Duration = Duration::from_secs(1);
 
 /// The connections of a listener.
 pub(super) struct ConnectionTracker {
-    max_in_use: usize,
-    max_idle_per_client: usize,
+    pub(super) limits: ServerLimits,
     in_use: AtomicUsize,
     open: Mutex<OpenConnections>,
     /// Permits for evicted connections that are still sending their last response.
@@ -64,13 +58,13 @@ struct ConnectionUsage {
     users: usize,
     is_new: bool,
     idle_since: Instant,
-    /// The key of the last request.
-    key: Option<Arc<Key>>,
+    /// The id of the API key of the last request.
+    key: Option<Text>,
 }
 
 /// An open connection. Clones share it, and it counts as open until the last is dropped.
 #[derive(Clone)]
-pub(super) struct ClientConnection(Arc<ConnectionRegistration>);
+pub struct ClientConnection(Arc<ConnectionRegistration>);
 
 struct ConnectionRegistration {
     entry: Arc<ConnectionEntry>,
@@ -79,23 +73,22 @@ struct ConnectionRegistration {
 }
 
 /// Keeps a connection from counting as idle.
-pub(super) struct InUseGuard(ClientConnection);
+pub struct InUseGuard(ClientConnection);
 
 impl ConnectionTracker {
-    pub(super) fn new(section: &HttpSection) -> Arc<Self> {
+    pub(super) fn new(limits: ServerLimits) -> Arc<Self> {
         Arc::new(Self {
-            max_in_use: section.max_connections,
-            max_idle_per_client: section.max_idle_per_client,
+            limits,
             in_use: AtomicUsize::new(0),
             open: Mutex::default(),
-            lingering: Semaphore::new(section.max_connections),
+            lingering: Semaphore::new(limits.max_in_use),
             tasks: TaskTracker::new(),
         })
     }
 
     /// Registers a connection. Returns `None` if the limit is reached and no idle connection can be evicted yet.
     pub(super) fn try_add(self: &Arc<Self>, address: IpAddr) -> Option<ClientConnection> {
-        let is_full = self.open.locked().by_id.len() >= self.max_in_use + SPARE_CONNECTIONS;
+        let is_full = self.open.locked().by_id.len() >= self.limits.max_open;
         if is_full && !self.close_one_idle() {
             return None;
         }
@@ -134,7 +127,7 @@ impl ConnectionTracker {
     /// Closes the oldest idle connections of each address and key that has more than its limit.
     pub(super) fn close_surplus_idle(&self) {
         self.close_surplus_by(|entry, _| Some(entry.address));
-        self.close_surplus_by(|_, usage| usage.key.as_ref().map(|key| key.id.clone()));
+        self.close_surplus_by(|_, usage| usage.key.clone());
     }
 
     /// Waits until all connections are closed.
@@ -154,7 +147,7 @@ impl ConnectionTracker {
             let Some(client) = client_of(entry, usage) else { continue };
             let count = counts.entry(client).or_default();
             *count += 1;
-            if *count > self.max_idle_per_client {
+            if *count > self.limits.max_idle_per_client {
                 self.close(entry);
             }
         }
@@ -179,19 +172,20 @@ impl ConnectionTracker {
 }
 
 impl ClientConnection {
-    pub(super) fn address(&self) -> IpAddr {
+    /// Returns the address of the client.
+    pub fn address(&self) -> IpAddr {
         self.0.entry.address
     }
 
-    /// Marks the connection as in use for a request. Returns `None` if `max_connections` others are in use.
-    pub(super) fn begin_request(&self) -> Option<InUseGuard> {
+    /// Marks the connection as in use for a request. Returns `None` if `max_in_use` others are in use.
+    pub fn begin_request(&self) -> Option<InUseGuard> {
         let in_use = self.hold();
         let connections = &self.0.connections;
-        (connections.in_use.load(Ordering::Relaxed) <= connections.max_in_use).then_some(in_use)
+        (connections.in_use.load(Ordering::Relaxed) <= connections.limits.max_in_use).then_some(in_use)
     }
 
     /// Keeps the connection of a request in use beyond its response, for a stream.
-    pub(super) fn hold(&self) -> InUseGuard {
+    pub fn hold(&self) -> InUseGuard {
         let mut usage = self.0.entry.usage.locked();
         if usage.users == 0 {
             self.0.connections.in_use.fetch_add(1, Ordering::Relaxed);
@@ -201,8 +195,8 @@ impl ClientConnection {
     }
 
     /// Counts the connection against the idle limit of `key` from now on.
-    pub(super) fn set_key(&self, key: &Arc<Key>) {
-        self.0.entry.usage.locked().key = Some(Arc::clone(key));
+    pub fn set_key(&self, key: &str) {
+        self.0.entry.usage.locked().key = Some(key.into());
     }
 
     /// Returns a permit for an evicted connection to finish its response. Returns `None` if it cannot be sending one,
@@ -214,13 +208,13 @@ impl ClientConnection {
     }
 
     /// Closes the connection without sending what is buffered.
-    pub(super) fn abort(&self) {
+    pub fn abort(&self) {
         self.0.entry.is_aborted.store(true, Ordering::Release);
         self.0.connections.close(&self.0.entry);
     }
 
     /// Waits until the connection is evicted. Only the task of the connection may call this.
-    pub(super) async fn evicted(&self) {
+    pub async fn evicted(&self) {
         let entry = &self.0.entry;
         std::future::poll_fn(|task| {
             entry.waker.register(task.waker());
