@@ -1,52 +1,15 @@
 //! Formats the response of `POST /placement`: the host of each part, and the verdict on every host.
 
-use serde::{Deserialize, Serialize};
+use kailash_edge::placement::ScorePart;
 
-use crate::cli::term::aligned;
+use crate::{
+    cli::term::aligned,
+    http::placement::{PartPlacement, PlacementResponse},
+};
 
-/// The placement of one flow.
-#[derive(Deserialize, Serialize)]
-pub(super) struct PlacementResponse {
-    name: String,
-    parts: Vec<PartPlacement>,
-}
-
-#[derive(Deserialize, Serialize)]
-struct PartPlacement {
-    name: String,
-    /// The host that runs the part of a deployed flow.
-    host: Option<String>,
-    chosen: Option<String>,
-    hosts: Vec<VerdictResponse>,
-}
-
-#[derive(Deserialize, Serialize)]
-struct VerdictResponse {
-    host: String,
-    score: Option<f64>,
-    scores: Vec<ScoreResponse>,
-    rejections: Vec<RejectionResponse>,
-}
-
-#[derive(Deserialize, Serialize)]
-struct ScoreResponse {
-    name: String,
-    score: f64,
-    weight: f64,
-    reason: String,
-}
-
-#[derive(Deserialize, Serialize)]
-struct RejectionResponse {
-    rule: String,
-    reason: String,
-}
-
-impl PlacementResponse {
-    /// Returns whether some host is eligible for every part.
-    pub(super) fn is_complete(&self) -> bool {
-        self.parts.iter().all(|part| part.chosen.is_some())
-    }
+/// Returns whether some host is eligible for every part.
+pub(super) fn is_complete(placement: &PlacementResponse) -> bool {
+    placement.parts.iter().all(|part| part.chosen.is_some())
 }
 
 /// Returns a line for each part. The verdicts follow it with `explains`, and always if no host is eligible.
@@ -68,7 +31,7 @@ fn choice(part: &PartPlacement) -> String {
     match (&part.host, &part.chosen) {
         (Some(host), Some(best)) if host != best => format!("{host} ({best} ranks best now)"),
         (Some(host), None) => format!("{host} (no host is eligible now)"),
-        (_, Some(host)) => host.clone(),
+        (_, Some(host)) => host.to_string(),
         (None, None) => "no host is eligible".to_owned(),
     }
 }
@@ -80,12 +43,16 @@ fn verdicts(part: &PartPlacement) -> Vec<String> {
         let summary =
             verdict.score.map_or_else(|| "rejected".to_owned(), |score| format!("{word}, score {score:.2}"));
         lines.extend(aligned([[format!("  {}: {summary}", verdict.host)]]));
-        let rejections =
-            verdict.rejections.iter().map(|broken| [format!("    {}", broken.rule), broken.reason.clone()]);
+        let rejections = verdict
+            .rejections
+            .iter()
+            .map(|broken| [format!("    {}", broken.rule), broken.reason.to_string()]);
         lines.extend(aligned(rejections));
-        lines.extend(aligned(verdict.scores.iter().map(|ScoreResponse { name, score, weight, reason }| {
-            [format!("    {name}"), format!("{score:.2} × {weight:.2}"), reason.clone()]
-        })));
+        lines.extend(aligned(verdict.scores.iter().map(
+            |ScorePart { name, score, weight, reason, .. }| {
+                [format!("    {name}"), format!("{score:.2} × {weight:.2}"), reason.to_string()]
+            },
+        )));
     }
     lines
 }
@@ -125,7 +92,7 @@ mod tests {
             "    zones  not in\\u{1b}[2J gdpr",
         ];
         assert_eq!(lines(&[placement()], false), expected);
-        assert!(!placement().is_complete());
+        assert!(!is_complete(&placement()));
     }
 
     #[test]

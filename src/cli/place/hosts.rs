@@ -1,16 +1,18 @@
 //! `kailash place hosts`: lists the directory of hosts.
 
-use std::{collections::BTreeMap, io::Write, process::ExitCode};
+use std::{io::Write, process::ExitCode};
 
-use anyhow::{Context, Result};
-use serde::Deserialize;
+use anyhow::Result;
 use serde_json::Value as Json;
 
-use crate::cli::{
-    journal::block_on,
-    refusal::Refusal,
-    remote::HostOptions,
-    term::{aligned, out},
+use crate::{
+    cli::{
+        journal::block_on,
+        refusal::Refusal,
+        remote::HostOptions,
+        term::{aligned, out},
+    },
+    http::placement::{HostList, HostResponse},
 };
 
 const HEADERS: [&str; 9] =
@@ -26,43 +28,16 @@ pub(super) struct Args {
     json: bool,
 }
 
-#[derive(Deserialize)]
-struct HostListResponse {
-    hosts: Json,
-}
-
-#[derive(Deserialize)]
-struct HostResponse {
-    id: String,
-    unavailable: Option<String>,
-    member: bool,
-    maintenance: bool,
-    region: Option<String>,
-    zones: Vec<String>,
-    labels: BTreeMap<String, String>,
-    capacity: BTreeMap<String, f64>,
-    reserved: BTreeMap<String, f64>,
-    workloads: Vec<String>,
-    load: LoadResponse,
-}
-
-#[derive(Deserialize)]
-struct LoadResponse {
-    cpu: Option<f64>,
-    memory: Option<f64>,
-}
-
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let client = args.host.client()?;
-    let HostListResponse { hosts } = block_on(client.get_json("hosts", &[]))?.map_err(Refusal::from)?;
+    let listing: Json = block_on(client.get_json("hosts", &[]))?.map_err(Refusal::from)?;
     let mut out = out();
     if args.json {
-        writeln!(out, "{hosts}")?;
+        writeln!(out, "{}", listing["hosts"])?;
     } else {
-        let hosts: Vec<HostResponse> =
-            serde_json::from_value(hosts).context("cannot read the list of hosts")?;
-        for line in aligned([HEADERS.map(str::to_owned)].into_iter().chain(hosts.into_iter().map(row))) {
+        let HostList { hosts } = client.decode(&listing)?;
+        for line in aligned([HEADERS.map(str::to_owned)].into_iter().chain(hosts.iter().map(row))) {
             writeln!(out, "{line}")?;
         }
     }
@@ -70,7 +45,7 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn row(host: HostResponse) -> [String; 9] {
+fn row(host: &HostResponse) -> [String; 9] {
     let percent =
         |share: Option<f64>| share.map(|share| format!("{:.0}%", share * 100.0)).unwrap_or_default();
     // Sums of fractions have rounding errors.
@@ -85,12 +60,12 @@ fn row(host: HostResponse) -> [String; 9] {
         (true, false) => "available",
     };
     [
-        host.id,
-        host.unavailable.unwrap_or_else(|| state.to_owned()),
+        host.id.to_string(),
+        host.unavailable.as_deref().unwrap_or(state).to_owned(),
         host.workloads.len().to_string(),
         percent(host.load.cpu),
         percent(host.load.memory),
-        host.region.unwrap_or_default(),
+        host.region.as_deref().unwrap_or_default().to_owned(),
         host.zones.join(","),
         reserved.collect::<Vec<_>>().join(", "),
         labels.collect::<Vec<_>>().join(","),

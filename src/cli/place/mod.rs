@@ -14,10 +14,8 @@ use anyhow::Result;
 use clap::Subcommand;
 use kailash_core::validate::Issue;
 use reqwest::Method;
-use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
-use self::explanation::PlacementResponse;
 pub(super) use self::rules::parse_rules;
 use super::{
     entry::exit_with,
@@ -28,6 +26,7 @@ use super::{
     remote::{ClientError, HostClient, HostOptions},
     term::{err, out},
 };
+use crate::http::{flows::FlowList, placement::PlacementResponse};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -90,7 +89,7 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
         None => block_on(explain_all(&client))?,
     };
     let placements = placements.map_err(Refusal::from)?;
-    let is_complete = placements.iter().all(PlacementResponse::is_complete);
+    let is_complete = placements.iter().all(explanation::is_complete);
     exit_with(print(args, &placements), if is_complete { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -117,17 +116,7 @@ async fn explain_name(client: &HostClient, name: &str) -> Result<PlacementRespon
 }
 
 async fn explain_all(client: &HostClient) -> Result<Vec<PlacementResponse>, ClientError> {
-    #[derive(Deserialize)]
-    struct FlowNames {
-        flows: Vec<FlowName>,
-    }
-    #[derive(Deserialize)]
-    struct FlowName {
-        name: String,
-        #[serde(default)]
-        placed: bool,
-    }
-    let FlowNames { flows } = client.get_json("flows", &[]).await?;
+    let FlowList { flows } = client.get_json("flows", &[]).await?;
     let mut placements = Vec::new();
     for flow in flows.iter().filter(|flow| flow.placed) {
         match explain(client, &json!({ "flow": flow.name })).await {

@@ -6,6 +6,7 @@ use kailash_core::{
     Text,
     workflow::{Coordinates, ResourceAmounts},
 };
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// What a host publishes about itself. It changes only with the host's config.
@@ -40,9 +41,10 @@ pub struct HostProfile {
 }
 
 /// Recent measurements of a host. Shares are from 0 to 1.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[non_exhaustive]
+#[schemars(title = "HostLoad")]
 pub struct HostLoad {
     /// The share of the CPU time that is in use.
     pub cpu: Option<f64>,

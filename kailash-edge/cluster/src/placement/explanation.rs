@@ -1,6 +1,7 @@
 //! The result of a placement: the chosen host, and the verdict on each candidate.
 
 use kailash_core::{Error, ErrorKind, Result, Text};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The most hosts that an error message lists.
@@ -33,7 +34,7 @@ pub struct HostVerdict {
 }
 
 /// A hard rule that a host breaks.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Rejection {
     /// The rule, such as `zones` or `capacity`.
@@ -43,7 +44,7 @@ pub struct Rejection {
 }
 
 /// One part of a host's score.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ScorePart {
     /// The name, such as `latency` or `cost`.

@@ -1,21 +1,23 @@
 //! Handlers that list the hosts of the cluster and explain where the nodes of a flow would run.
 
-use std::{collections::BTreeMap, sync::Arc};
+mod response;
+
+use std::sync::Arc;
 
 use axum::{extract::State, http::StatusCode, response::Response};
 use kailash_core::{Error, Map, Text, Value, Workflow, format::document_of, workflow::PlaceSection};
-use kailash_edge::{
-    orchestration::{PartId, candidates, explain_leniently, part_request},
-    placement::{Candidate, Explanation, HostVerdict},
-};
+use kailash_edge::orchestration::{ClusterView, PartId, candidates, explain_leniently, part_request};
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::Deserialize;
-use serde_json::{Value as Json, json};
+use serde_json::json;
 
+pub(crate) use self::response::{HostList, HostResponse, PartPlacement, PlacementResponse};
 use super::{
     access::Visibility::{ByWorkflow, WholeHost},
     audit::Audit,
     body::RequestBody,
     caller::Caller,
+    openapi::{place_section, reference, workflow_name},
     problem::Problem,
     route::{Route, Topic},
     run_response::json_response,
@@ -32,36 +34,74 @@ pub(super) const TOPIC: Topic = Topic {
 
 fn routes() -> Vec<Route> {
     vec![
-        Route::get("/hosts", hosts).access(Read, WholeHost),
-        Route::post("/placement", explain).access(Read, ByWorkflow).audit(Audit::Activity),
+        Route::get("/hosts", hosts).access(Read, WholeHost).describe(|api| {
+            api.named("listHosts", "List the hosts that placement chooses from, ordered by id")
+                .description(
+                    "These are the members of the cluster and the hosts that discovery has found. A host \
+                     without a cluster lists itself.",
+                )
+                .returns::<HostList>(200, "The hosts.")
+        }),
+        Route::post("/placement", explain).access(Read, ByWorkflow).audit(Audit::Activity).describe(|api| {
+            api.named("explainPlacement", "Explain where the nodes of a flow would run")
+                .description(
+                    "Nothing is deployed or moved. A document or `parameters` also need the scope \
+                     `manage`.",
+                )
+                .body::<ExplainRequest>()
+                .example(&json!({ "workflow": "add", "place": { "*": { "zones": ["gdpr"] } } }))
+                .returns::<PlacementResponse>(200, "The verdict on each host for each part.")
+                .error(404, "There is no such workflow, version or placed flow.")
+                .error(409, &format!("{NO_CLUSTER} Or the workflow cannot run as a flow."))
+        }),
     ]
 }
 
-/// The body of `POST /placement`.
-#[derive(Deserialize)]
+/// Describes the status 409 of a route that needs a cluster.
+pub(super) const NO_CLUSTER: &str = "The host has no `[cluster]` section (`place.no_cluster`).";
+
+/// What to place: a workflow as if it were deployed now, or the parts of a placed flow.
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(title = "PlacementQuestion", extend("oneOf" = [
+    { "required": ["workflow"], "not": { "required": ["flow"] } },
+    { "required": ["flow"], "maxProperties": 1 },
+]))]
 struct ExplainRequest {
     /// The name of a placed flow. It excludes all other fields.
+    #[serde(default)]
+    #[schemars(schema_with = "workflow_name")]
     flow: Option<Text>,
     /// The name of a registered workflow, or a document.
+    #[serde(default)]
+    #[schemars(schema_with = "name_or_document")]
     workflow: Option<Value>,
+    /// The version of a registered workflow; the latest by default.
     #[serde(default, deserialize_with = "deserialize_version")]
+    #[schemars(range(min = 1, max = u32::MAX))]
     version: Option<u32>,
+    /// Input values, as in a deployment.
     parameters: Option<Map>,
-    /// Rules that override those of the document.
+    /// Rules by node or `*`, which override those of the document.
+    #[serde(default)]
+    #[schemars(schema_with = "place_section")]
     place: Option<PlaceSection>,
+}
+
+fn name_or_document(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({ "anyOf": [reference("Name"), reference("AnyDocument")] })
 }
 
 async fn hosts(State(app): State<App>) -> Result<Response, Problem> {
     let orchestrator = app.0.host.placement.orchestrator();
     let mut hosts = orchestrator.candidates().await?;
-    let view = match orchestrator.view(false).await {
+    let view: Arc<ClusterView> = match orchestrator.view(false).await {
         Err(error) if error.code() == "place.no_cluster" => Arc::default(),
         view => view?,
     };
     hosts.sort_by(|a, b| a.profile.id.cmp(&b.profile.id));
-    let hosts = hosts.iter().map(|host| host_json(host, view.hosts.contains_key(&host.profile.id)));
-    json_response(StatusCode::OK, &json!({ "hosts": hosts.collect::<Vec<_>>() }))
+    let hosts = hosts.into_iter().map(|host| HostResponse::new(host, &view)).collect();
+    json_response(StatusCode::OK, &HostList { hosts })
 }
 
 /// Changes nothing.
@@ -80,8 +120,8 @@ async fn explain(caller: Caller, State(app): State<App>, content: RequestBody) -
             let workflow = select_workflow(&app, &caller, &workflow, version)?;
             let parts =
                 app.0.host.placement.explain(&workflow, parameters, place.unwrap_or_default()).await?;
-            let parts: Vec<Json> = parts.iter().map(|(name, part)| part_json(name, None, part)).collect();
-            json!({ "name": workflow.name(), "parts": parts })
+            let parts = parts.into_iter().map(|(name, part)| PartPlacement::new(name, None, part)).collect();
+            PlacementResponse { name: workflow.name().clone(), parts }
         }
         _ => {
             let error = Error::invalid("http.json", "the request needs either `workflow`, or `flow` alone");
@@ -119,7 +159,7 @@ fn select_workflow(
 }
 
 /// Ranks the hosts for each part of a placed flow, while its other parts stay where they are.
-async fn explain_deployed(app: &App, name: &Text) -> Result<Json, Problem> {
+async fn explain_deployed(app: &App, name: &Text) -> Result<PlacementResponse, Problem> {
     let view = app.0.host.placement.orchestrator().view(true).await?;
     let flow = view.flows.get(name).ok_or_else(|| {
         Error::missing("flow.unknown", format!("there is no placed flow `{name}`"))
@@ -129,47 +169,11 @@ async fn explain_deployed(app: &App, name: &Text) -> Result<Json, Problem> {
     let parts = flow.value.parts.keys().filter_map(|part| {
         let id = PartId { flow: name.clone(), deployment: flow.value.id, part: part.clone() };
         let owner = view.parts.get(&id).map(|assignment| &assignment.value.owner);
-        Some(part_json(part, owner, &explain_leniently(&hosts, &part_request(&view, &id)?)))
+        Some(PartPlacement::new(
+            part.clone(),
+            owner.cloned(),
+            explain_leniently(&hosts, &part_request(&view, &id)?),
+        ))
     });
-    Ok(json!({ "name": name, "parts": parts.collect::<Vec<_>>() }))
-}
-
-fn part_json(name: &Text, owner: Option<&Text>, explanation: &Explanation) -> Json {
-    let hosts: Vec<Json> = explanation.hosts.iter().map(verdict_json).collect();
-    json!({ "name": name, "host": owner, "chosen": explanation.chosen, "hosts": hosts })
-}
-
-fn verdict_json(verdict: &HostVerdict) -> Json {
-    let rejections = verdict
-        .rejections
-        .iter()
-        .map(|rejection| json!({ "rule": rejection.rule, "reason": rejection.reason }));
-    let scores = verdict.parts.iter().map(
-        |part| json!({ "name": part.name, "score": part.score, "weight": part.weight, "reason": part.reason }),
-    );
-    json!({
-        "host": verdict.host, "score": verdict.score, "scores": scores.collect::<Vec<_>>(),
-        "rejections": rejections.collect::<Vec<_>>(),
-    })
-}
-
-fn host_json(host: &Candidate, is_member: bool) -> Json {
-    let profile = &host.profile;
-    let load = &host.load;
-    let mut reserved = BTreeMap::<&Text, f64>::new();
-    for (resource, amount) in host.workloads.values().flatten() {
-        *reserved.entry(resource).or_default() += amount;
-    }
-    json!({
-        "id": profile.id, "url": profile.url, "member": is_member,
-        "unavailable": host.unavailable, "maintenance": profile.maintenance,
-        "labels": profile.labels, "region": profile.region, "location": profile.location, "zones": profile.zones,
-        "capabilities": profile.capabilities, "capacity": profile.capacity, "reserved": reserved,
-        "gpu_type": profile.gpu_type, "cost_per_hour": profile.cost_per_hour,
-        "workloads": host.workloads.keys().collect::<Vec<_>>(),
-        "load": {
-            "cpu": load.cpu, "memory": load.memory, "error_rate": load.error_rate, "failed_checks": load.failed_checks,
-            "free_disk_bytes": load.free_disk_bytes, "round_trips_ms": load.round_trips_ms,
-        },
-    })
+    Ok(PlacementResponse { name: name.clone(), parts: parts.collect() })
 }
