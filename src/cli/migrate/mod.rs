@@ -5,9 +5,9 @@
 //!                                    └──GET──> progress on stderr ──> the result on stdout
 //! ```
 
+mod phase;
 mod progress;
 mod report;
-mod response;
 
 use std::{io::Write, process::ExitCode};
 
@@ -20,7 +20,6 @@ use kailash_edge::orchestration::MigrationStrategy;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
-use self::response::{MigrationListResponse, MigrationResponse};
 use super::{
     entry::exit_with,
     journal::block_on,
@@ -29,6 +28,7 @@ use super::{
     signals::StopSignals,
     term::{err, sanitize},
 };
+use crate::http::migrations::{MigrationList, MigrationResponse};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -208,42 +208,43 @@ async fn run(client: &HostClient, call: &MigrationCall, prints_json: bool) -> Re
             None => client.get_json(&call.path, &[]).await,
         }
     };
-    let mut migration: MigrationResponse = tokio::select! {
+    let mut body: Json = tokio::select! {
         response = request => response.map_err(Refusal::from)?,
         () = signals.forced() => return Ok(ExitCode::FAILURE),
     };
+    let mut migration: MigrationResponse = client.decode(&body)?;
     if !prints_json {
         writeln!(err(), "{}", report::plan(&migration))?;
     }
-    if call.waits && migration.is_active() {
+    if call.waits && phase::is_active(&migration) {
         let id = sanitize(&migration.id).into_owned();
         let ways_on = format!(
             "follow it with `kailash migrate status {id} --follow`, or undo it with `kailash migrate rollback {id}`"
         );
         let ended = tokio::select! {
-            ended = progress::follow(client, migration, !prints_json) => Some(ended),
+            ended = progress::follow(client, body, !prints_json) => Some(ended),
             () = signals.any() => None,
         };
-        migration = match ended {
+        body = match ended {
             Some(ended) => ended.with_context(|| format!("the migration may still be running; {ways_on}"))?,
             None => {
                 writeln!(err(), "the migration continues; {ways_on}")?;
                 return Ok(ExitCode::FAILURE);
             }
         };
+        migration = client.decode(&body)?;
     }
-    let is_success = !migration.has_failed() || call.wants_rollback && migration.rolled_back;
-    let printed =
-        if prints_json { report::print_json(&migration) } else { report::print(&migration, is_success) };
+    let is_success = !phase::has_failed(&migration) || call.wants_rollback && migration.rolled_back;
+    let printed = if prints_json { report::print_json(&body) } else { report::print(&migration, is_success) };
     exit_with(printed, if is_success { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn list(options: &ClientOptions) -> Result<ExitCode> {
     let client = options.host.client()?;
-    let MigrationListResponse { migrations } =
-        block_on(client.get_json("migrations", &[]))?.map_err(Refusal::from)?;
+    let listing: Json = block_on(client.get_json("migrations", &[]))?.map_err(Refusal::from)?;
+    let MigrationList { migrations, .. } = client.decode(&listing)?;
     if options.json {
-        report::print_json(&migrations)?;
+        report::print_json(&listing["migrations"])?;
     } else if migrations.is_empty() {
         writeln!(
             err(),

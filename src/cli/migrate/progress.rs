@@ -8,11 +8,15 @@ use std::{
 
 use anyhow::{Result, bail};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use serde_json::Value as Json;
 
-use super::{report, response::MigrationResponse};
-use crate::cli::{
-    remote::{HostClient, encode_segment},
-    term::{err, format_bytes, sanitize},
+use super::{phase, report};
+use crate::{
+    cli::{
+        remote::{HostClient, encode_segment},
+        term::{err, format_bytes, sanitize},
+    },
+    http::migrations::MigrationResponse,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -28,27 +32,28 @@ const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
 const TEMPLATE: &str = "{spinner} [{bar:24}] {percent:>3}% {elapsed}  {wide_msg}";
 
-/// Polls the migration until it has ended.
-pub(super) async fn follow(
-    client: &HostClient,
-    mut migration: MigrationResponse,
-    shows_progress: bool,
-) -> Result<MigrationResponse> {
+/// Polls the migration in `body` until it has ended. Returns the last response.
+pub(super) async fn follow(client: &HostClient, mut body: Json, shows_progress: bool) -> Result<Json> {
+    let mut migration: MigrationResponse = client.decode(&body)?;
     let path = format!("migrations/{}", encode_segment(&migration.id));
     let mut display = shows_progress.then(ProgressDisplay::new);
     let mut answered_at = Instant::now();
-    while !migration.has_ended() {
+    while !phase::has_ended(&migration) {
         if let Some(display) = &mut display {
             display.show(&migration)?;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         match client.get_json(&path, &[]).await {
-            Ok(current) => (migration, answered_at) = (current, Instant::now()),
+            Ok(current) => {
+                body = current;
+                migration = client.decode(&body)?;
+                answered_at = Instant::now();
+            }
             Err(error) if error.transient && answered_at.elapsed() < MAX_OUTAGE => {}
             Err(error) => bail!("{}", sanitize(&error.issue.message)),
         }
     }
-    Ok(migration)
+    Ok(body)
 }
 
 /// Shows progress on stderr. Dropping it clears the bar.
@@ -73,7 +78,7 @@ impl ProgressDisplay {
 
     fn show(&mut self, migration: &MigrationResponse) -> std::io::Result<()> {
         let now = Instant::now();
-        let state = migration.state();
+        let state = phase::describe(migration);
         let rate = self.rate.update(now, migration.transferred_bytes);
         let rate = rate.map(|rate| format!(", {}/s", format_bytes(rate))).unwrap_or_default();
         let line = format!("{}{rate}", report::progress(migration));

@@ -5,8 +5,11 @@ use std::io::Write;
 use anyhow::Result;
 use serde::Serialize;
 
-use super::response::MigrationResponse;
-use crate::cli::term::{TermPainter, aligned, err, format_bytes, one_line, out, sanitize};
+use super::phase;
+use crate::{
+    cli::term::{TermPainter, aligned, err, format_bytes, one_line, out, sanitize},
+    http::migrations::MigrationResponse,
+};
 
 /// The width at which a list of workloads is cut off.
 const WORKLOADS_WIDTH: usize = 60;
@@ -28,16 +31,16 @@ pub(super) fn progress(migration: &MigrationResponse) -> String {
     // A workload that runs grows beyond its estimate.
     let sent = migration.transferred_bytes;
     let total = migration.size_estimate.max(migration.transferred_bytes);
-    format!("{}: {} of {}", sanitize(&migration.state()), size(sent), size(total))
+    format!("{}: {} of {}", sanitize(&phase::describe(migration)), size(sent), size(total))
 }
 
 /// Returns the lines that say what the migration has done.
 fn outcome(migration: &MigrationResponse) -> Vec<String> {
     let MigrationResponse { id, source, target, workloads, .. } = migration;
-    if migration.is_active() {
+    if phase::is_active(migration) {
         return vec![format!("{:.0}%  {}", migration.percent, progress(migration))];
     }
-    if !migration.has_ended() {
+    if !phase::has_ended(migration) {
         return vec![format!("planned; start it with `kailash migrate execute {id}`")];
     }
     let took = migration.ended_at.zip(migration.started_at).map(|(end, start)| end.saturating_since(start));
@@ -48,7 +51,7 @@ fn outcome(migration: &MigrationResponse) -> Vec<String> {
     );
     let line = |workload: &String| {
         let cut_over = migration.moved.iter().find(|moved| moved.workload == *workload);
-        if cut_over.is_none() && migration.has_failed() {
+        if cut_over.is_none() && phase::has_failed(migration) {
             return migration.rolled_back.then(|| format!("rolled back: {workload} is on {source}"));
         }
         let pause = cut_over.and_then(|moved| moved.pause_ms).map(|ms| format!("paused {ms:.1} ms"));
@@ -58,7 +61,7 @@ fn outcome(migration: &MigrationResponse) -> Vec<String> {
         let separator = if facts.is_empty() { "" } else { ": " };
         Some(format!("moved {workload} from {source} to {target}{separator}{}", facts.join(", ")))
     };
-    let summary = (workloads.len() > 1 && !migration.has_failed()).then(|| format!("in total {total}"));
+    let summary = (workloads.len() > 1 && !phase::has_failed(migration)).then(|| format!("in total {total}"));
     workloads.iter().filter_map(line).chain(summary).collect()
 }
 
@@ -99,11 +102,11 @@ pub(super) fn print_list(migrations: &[MigrationResponse]) -> Result<()> {
         let pauses = migration.moved.iter().filter_map(|moved| moved.pause_ms);
         let note = match (&migration.error, pauses.reduce(f64::max)) {
             (Some(error), _) => error.code.clone(),
-            _ if migration.is_active() => format!("{:.0}%", migration.percent),
+            _ if phase::is_active(migration) => format!("{:.0}%", migration.percent),
             (None, pause) => pause.map(|ms| format!("paused {ms:.1} ms")).unwrap_or_default(),
         };
         let MigrationResponse { id, source, target, .. } = migration;
-        [id.clone(), workloads(migration), source.clone(), target.clone(), migration.state(), note]
+        [id.clone(), workloads(migration), source.clone(), target.clone(), phase::describe(migration), note]
     };
     let header = ["id", "workloads", "from", "to", "state", ""].map(str::to_owned);
     let mut out = out();
@@ -138,6 +141,7 @@ mod tests {
             "phase": "completed", "control": "run", "percent": 100, "size_estimate": 12_000_000,
             "estimated_duration_s": 0.05, "transferred_bytes": 12_400_000, "rolled_back": false,
             "moved": [{ "workload": "counter/count", "pause_ms": 3.12 }],
+            "priority": 5, "wire_bytes": 0, "checkpoints": [], "created_at": "2026-01-01T00:00:00Z",
             "started_at": "2026-01-01T00:00:00Z", "ended_at": "2026-01-01T00:00:00.2Z",
         });
         fields.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());

@@ -10,9 +10,10 @@ use super::Workload;
 const MAX_WORKLOADS: usize = 256;
 
 /// How a migration moves its workloads.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
+#[schemars(title = "MigrationStrategy")]
 pub enum MigrationStrategy {
     /// Copies while the workloads run, and makes them wait for the target before the cut-over. The pause is shortest.
     #[default]
@@ -29,9 +30,10 @@ pub enum MigrationStrategy {
 }
 
 /// The phase of a migration.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
+#[schemars(title = "MigrationPhase")]
 pub enum MigrationPhase {
     /// The migration is planned or queued.
     Planning,
@@ -54,7 +56,7 @@ pub enum MigrationPhase {
 }
 
 /// What a user wants a migration to do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum MigrationControl {

@@ -1,8 +1,9 @@
 //! The things that a migration can move.
 
-use std::{fmt, str::FromStr};
+use std::{borrow::Cow, fmt, str::FromStr};
 
 use kailash_core::{Error, Result, RunId, Text};
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 /// Something that lives on one host and can move to another.
@@ -78,6 +79,19 @@ impl fmt::Display for Workload {
             Self::DataSet(name) => write!(f, "data:{name}"),
             Self::Model(name) => write!(f, "model:{name}"),
         }
+    }
+}
+
+impl JsonSchema for Workload {
+    fn schema_name() -> Cow<'static, str> {
+        "Workload".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({
+            "title": "Workload", "type": "string", "minLength": 1, "examples": ["counter/count"],
+            "description": "`FLOW/NODE` or `FLOW` for nodes of a placed flow, `run:ID`, `data:NAME` or `model:NAME`.",
+        })
     }
 }
 

@@ -1,5 +1,7 @@
 //! Handlers for migrations, which move nodes of flows, runs, data sets and models to another host.
 
+mod response;
+
 use std::{cmp::Reverse, time::Duration};
 
 use axum::{
@@ -10,16 +12,21 @@ use axum::{
 use futures_util::future::join_all;
 use kailash_core::{Error, Map, Text};
 use kailash_edge::orchestration::{
-    Migration, MigrationCommand, MigrationProgress, MigrationRequest, MigrationStrategy,
+    Migration, MigrationCommand, MigrationProgress, MigrationRequest, MigrationStrategy, TransferOptions,
+    Workload,
 };
+use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::{Value as Json, json};
+use serde_json::json;
 
+pub(crate) use self::response::{MigrationList, MigrationResponse};
 use super::{
     access::Visibility::ByWorkflow,
     body::RequestBody,
     caller::Caller,
+    openapi::Operation,
     path::{PathParams, parse_query},
+    placement::NO_CLUSTER,
     problem::Problem,
     route::{Route, Topic},
     run_response::json_response,
@@ -35,36 +42,115 @@ pub(super) const TOPIC: Topic = Topic {
 
 fn routes() -> Vec<Route> {
     vec![
-        Route::get("/migrations", list).access(Read, ByWorkflow),
-        Route::post("/migrations", create).access(Manage, ByWorkflow),
-        Route::get("/migrations/{id}", get).access(Read, ByWorkflow),
-        Route::post("/migrations/{id}/execute", execute).access(Manage, ByWorkflow),
-        Route::post("/migrations/{id}/pause", pause).access(Manage, ByWorkflow),
-        Route::post("/migrations/{id}/resume", resume).access(Manage, ByWorkflow),
-        Route::post("/migrations/{id}/rollback", rollback).access(Manage, ByWorkflow),
+        Route::get("/migrations", list).access(Read, ByWorkflow).describe(|api| {
+            api.named("listMigrations", "List planned, active and recent migrations, newest first")
+                .description(
+                    "A key that lists its workflows sees a migration only if all its workloads belong to \
+                     them.",
+                )
+                .returns::<MigrationList>(200, "The migrations.")
+                .error(409, NO_CLUSTER)
+        }),
+        Route::post("/migrations", create).access(Manage, ByWorkflow).describe(|api| {
+            api.named("createMigration", "Plan a migration and start it")
+                .description(
+                    "The host responds before the workloads have moved. They keep running on the source \
+                     if the plan is refused or the migration fails.",
+                )
+                .body::<CreateMigrationRequest>()
+                .example(&json!({ "workloads": ["counter/count"], "target": "edge-2" }))
+                .returns::<MigrationResponse>(
+                    201,
+                    "The migration was planned, and started unless `execute` is false.",
+                )
+                .header(201, "Location", "The path of the migration.")
+                .links(201, &["getMigration"], "id", "$response.body#/id")
+                .error(404, "There is no such workload or host.")
+                .error(409, &format!("{NO_CLUSTER} {REFUSED_PLAN}"))
+        }),
+        Route::get("/migrations/{id}", get).access(Read, ByWorkflow).describe(|api| {
+            api.named("getMigration", "Get the progress of a migration")
+                .with(migration_in_path)
+                .query::<WaitQuery>()
+                .returns::<MigrationResponse>(200, "The migration.")
+                .error(409, NO_CLUSTER)
+        }),
+        Route::post("/migrations/{id}/execute", execute)
+            .access(Manage, ByWorkflow)
+            .describe(|api| api.named("executeMigration", "Start a planned migration").with(stores_command)),
+        Route::post("/migrations/{id}/pause", pause).access(Manage, ByWorkflow).describe(|api| {
+            api.named("pauseMigration", "Interrupt a migration while its workloads keep running")
+                .with(stores_command)
+        }),
+        Route::post("/migrations/{id}/resume", resume)
+            .access(Manage, ByWorkflow)
+            .describe(|api| api.named("resumeMigration", "Continue a paused migration").with(stores_command)),
+        Route::post("/migrations/{id}/rollback", rollback).access(Manage, ByWorkflow).describe(|api| {
+            api.named("rollBackMigration", "Undo a migration, in any phase or after its end")
+                .with(stores_command)
+                .body::<RollbackRequest>()
+                .body_optional()
+                .error(404, "There is no such migration or checkpoint.")
+        }),
     ]
+}
+
+const REFUSED_PLAN: &str = "Or the plan is refused: the target breaks a rule or lacks space, the source does not \
+                            have the workload, or another migration moves it.";
+
+fn migration_in_path(api: Operation) -> Operation {
+    let schema = json!({ "type": "string", "minLength": 1 });
+    api.parameter("path", "id", "The id of the migration.", schema).error(404, "There is no such migration.")
+}
+
+fn stores_command(api: Operation) -> Operation {
+    let refused = "Or the phase does not allow the command, or another migration moves a workload.";
+    api.with(migration_in_path)
+        .returns::<MigrationResponse>(
+            200,
+            "The command was stored. The migration follows it in the background.",
+        )
+        .error(409, &format!("{NO_CLUSTER} {refused}"))
 }
 
 /// The longest wait of `?wait=true`. It is below the idle timeouts of common proxies.
 const MAX_WAIT: Duration = Duration::from_secs(20);
 
-/// The body of `POST /migrations`.
-#[derive(Deserialize)]
+/// What to move, where to, and how.
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(title = "WantedMigration")]
 struct CreateMigrationRequest {
+    /// The workloads.
+    #[schemars(with = "Vec<Workload>", length(min = 1, max = 256))]
     workloads: Vec<String>,
+    /// The host that has the workloads. By default, the plan finds it.
     source: Option<Text>,
+    /// The host that gets them. By default, placement chooses it.
     target: Option<Text>,
+    /// How the workloads move.
     #[serde(default)]
     strategy: MigrationStrategy,
+    /// Placement rules for the target, and `max_duration_s`.
     #[serde(default)]
     constraints: Map,
+    /// Of the migrations that wait for each other, the highest starts first.
+    #[schemars(range(min = 1, max = 10), extend("default" = 5))]
     priority: Option<u8>,
+    /// The limit in megabits per second; none by default.
+    #[schemars(range(min = 0.01, max = 1e7))]
     bandwidth_limit_mbps: Option<f64>,
+    /// Whether the bytes are compressed on the way.
+    #[schemars(extend("default" = TransferOptions::default().enable_compression))]
     enable_compression: Option<bool>,
+    /// The backlog in records at which an incremental migration cuts over.
+    #[schemars(range(min = 1), extend("default" = TransferOptions::default().sync_batch_size))]
     sync_batch_size: Option<u64>,
+    /// The seconds between the checkpoints of a long transfer.
+    #[schemars(range(min = 1), extend("default" = TransferOptions::default().checkpoint_interval))]
     checkpoint_interval: Option<u64>,
-    /// Whether the migration starts at once, which is the default.
+    /// Whether the migration starts at once.
+    #[schemars(extend("default" = true))]
     execute: Option<bool>,
 }
 
@@ -89,17 +175,20 @@ impl CreateMigrationRequest {
     }
 }
 
-/// The optional body of `POST /migrations/{id}/rollback`.
-#[derive(Default, Deserialize)]
+/// How far a migration is undone.
+#[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(title = "MigrationRollback")]
 struct RollbackRequest {
+    /// The id of the checkpoint to return to. Workloads that had finished by then stay on the target.
     checkpoint: Option<Text>,
 }
 
 /// The query parameter of `GET /migrations/{id}`.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct WaitQuery {
+struct WaitQuery {
+    /// Whether to wait up to 20 s until the migration ends or is paused.
     #[serde(default)]
     wait: bool,
 }
@@ -111,9 +200,9 @@ async fn list(caller: Caller, State(app): State<App>) -> Result<Response, Proble
         stored.filter(|migration| is_visible(&app, &caller, migration)).cloned().collect();
     visible.sort_by_key(|migration| Reverse(migration.created_at));
     let current = join_all(visible.into_iter().map(|migration| with_progress(&app, migration))).await;
-    let migrations: Vec<Json> = current.iter().map(|progress| migration_json(progress, &caller)).collect();
+    let migrations = current.iter().map(|progress| MigrationResponse::new(progress, &caller)).collect();
     let may_manage = caller.allows(Manage);
-    json_response(StatusCode::OK, &json!({ "migrations": migrations, "may_manage": may_manage }))
+    json_response(StatusCode::OK, &MigrationList { migrations, may_manage })
 }
 
 async fn get(
@@ -140,7 +229,7 @@ async fn get(
             () = app.0.stopping.cancelled() => progress,
         };
     }
-    json_response(StatusCode::OK, &migration_json(&progress, &caller))
+    json_response(StatusCode::OK, &MigrationResponse::new(&progress, &caller))
 }
 
 /// A key with the scope `manage` has no list of workflows, so it may move every workload.
@@ -153,7 +242,7 @@ async fn create(caller: Caller, State(app): State<App>, content: RequestBody) ->
     };
     let location = HeaderValue::try_from(format!("/migrations/{}", migration.id));
     let progress = with_progress(&app, migration).await;
-    let mut response = json_response(StatusCode::CREATED, &migration_json(&progress, &caller))?;
+    let mut response = json_response(StatusCode::CREATED, &MigrationResponse::new(&progress, &caller))?;
     response.headers_mut().extend(location.ok().map(|location| (header::LOCATION, location)));
     Ok(response)
 }
@@ -195,7 +284,7 @@ async fn rollback(
 
 async fn apply(app: &App, caller: &Caller, id: &str, command: MigrationCommand) -> Result<Response, Problem> {
     let migration = app.0.host.placement.orchestrator().command(id, command).await?;
-    json_response(StatusCode::OK, &migration_json(&with_progress(app, migration).await, caller))
+    json_response(StatusCode::OK, &MigrationResponse::new(&with_progress(app, migration).await, caller))
 }
 
 /// Adds the current progress to an active migration. If that is unavailable, the stored state is still true.
@@ -210,30 +299,4 @@ async fn with_progress(app: &App, migration: Migration) -> MigrationProgress {
 
 fn is_visible(app: &App, caller: &Caller, migration: &Migration) -> bool {
     migration.request.workloads.iter().all(|workload| caller.can_see_workload(&app.0.host, workload))
-}
-
-fn migration_json(progress: &MigrationProgress, caller: &Caller) -> Json {
-    let migration = &progress.migration;
-    let request = &progress.migration.request;
-    let moved = migration.moved.iter().map(
-        |moved| json!({ "workload": moved.workload, "pause_ms": moved.pause_ms, "content_hash": moved.content_hash }),
-    );
-    let checkpoints = migration.checkpoints.iter().map(|checkpoint| {
-        json!({ "id": migration.checkpoint_id(checkpoint), "phase": checkpoint.phase, "at": checkpoint.at })
-    });
-    // The error of a node that does not start on the target may quote values.
-    let error = migration.failure.as_ref().map(|failure| match caller.can_see_outputs() {
-        true => json!({ "code": failure.code, "message": failure.message, "hint": failure.hint }),
-        false => json!({ "code": failure.code, "message": "the API key hides error messages", "hint": null }),
-    });
-    json!({
-        "id": migration.id, "source": request.source, "target": request.target, "workloads": request.workloads,
-        "strategy": request.strategy, "priority": request.priority, "phase": migration.phase,
-        "control": migration.control, "percent": progress.percent(), "size_estimate": migration.size_estimate,
-        "estimated_duration_s": migration.estimated_duration_s, "transferred_bytes": migration.transferred_bytes,
-        "wire_bytes": migration.wire_bytes, "waits_for": progress.waits_for, "moved": moved.collect::<Vec<_>>(),
-        "checkpoints": checkpoints.collect::<Vec<_>>(), "rolled_back": migration.is_rolled_back, "error": error,
-        "cause": migration.cause, "created_at": migration.created_at, "started_at": migration.started_at,
-        "ended_at": migration.ended_at,
-    })
 }
