@@ -13,16 +13,20 @@ use serde_json::{Value as Json, json};
 use super::{
     RolloutFlags,
     progress::{follow, path_of},
-    report::RolloutReport,
+    report,
 };
-use crate::cli::{
-    journal::block_on,
-    load::HostDocument,
-    params::ParamArgs,
-    refusal::Refusal,
-    remote::{HostClient, HostOptions},
-    term::{aligned, err, out, sanitize},
-    warning::warn_of_unreadable,
+use crate::{
+    cli::{
+        journal::block_on,
+        load::HostDocument,
+        params::ParamArgs,
+        refusal::Refusal,
+        remote::{HostClient, HostOptions},
+        term::{aligned, err, out, sanitize},
+        warning::warn_of_unreadable,
+    },
+    host::rollouts::{RolloutState, RolloutStatus},
+    http::rollouts::{PlacedFlowVersion, RolloutList},
 };
 
 const EXAMPLES: &str = "\
@@ -143,11 +147,11 @@ pub(in crate::cli) fn main(args: &Args) -> Result<ExitCode> {
         RolloutCommand::Status { rollout: Some((kind, name)), output } => {
             let client = output.host.client()?;
             let status = block_on(client.get_json(&path_of(kind, name), &[]))?.map_err(Refusal::from)?;
-            show(&client, status, output, &["completed"])
+            show(&client, status, output, &[RolloutState::Completed])
         }
-        RolloutCommand::Pause(args) => steer(args, "pause", &["paused"]),
-        RolloutCommand::Resume(args) => steer(args, "resume", &["completed"]),
-        RolloutCommand::Undo(args) => steer(args, "undo", &["rolled_back"]),
+        RolloutCommand::Pause(args) => steer(args, "pause", &[RolloutState::Paused]),
+        RolloutCommand::Resume(args) => steer(args, "resume", &[RolloutState::Completed]),
+        RolloutCommand::Undo(args) => steer(args, "undo", &[RolloutState::RolledBack]),
         RolloutCommand::Remove { rollout: (kind, name), host } => {
             let client = host.client()?;
             block_on(client.send_empty(Method::DELETE, &path_of(kind, name)))?.map_err(Refusal::from)?;
@@ -176,10 +180,10 @@ fn start(args: &StartRolloutArgs) -> Result<ExitCode> {
     }
     let client = args.output.host.client()?;
     let status = block_on(client.send_json(Method::POST, "rollouts", &request))?.map_err(Refusal::from)?;
-    show(&client, status, &args.output, &["completed"])
+    show(&client, status, &args.output, &[RolloutState::Completed])
 }
 
-fn steer(args: &TargetArgs, action: &str, goals: &[&str]) -> Result<ExitCode> {
+fn steer(args: &TargetArgs, action: &str, goals: &[RolloutState]) -> Result<ExitCode> {
     let client = args.output.host.client()?;
     let (kind, name) = &args.rollout;
     let path = format!("{}/{action}", path_of(kind, name));
@@ -188,15 +192,20 @@ fn steer(args: &TargetArgs, action: &str, goals: &[&str]) -> Result<ExitCode> {
 }
 
 /// Prints a rollout. With `--wait`, follows it first, and fails unless it ends in one of the states `goals`.
-fn show(client: &HostClient, mut status: Json, output: &OutputFlags, goals: &[&str]) -> Result<ExitCode> {
-    let mut report: RolloutReport = serde_json::from_value(status.clone())?;
+fn show(
+    client: &HostClient,
+    mut status: Json,
+    output: &OutputFlags,
+    goals: &[RolloutState],
+) -> Result<ExitCode> {
+    let mut rollout: RolloutStatus = client.decode(&status)?;
     if output.wait {
-        (report, status) = block_on(follow(client, &report.kind, &report.name))??;
+        (rollout, status) = block_on(follow(client, &rollout.kind, &rollout.name))??;
     }
     // The progress has ended with the heading.
-    let heading = (!output.wait).then(|| report.progress());
-    print(output, &status, heading.into_iter().chain(report.details()))?;
-    let has_failed = output.wait && !goals.contains(&report.state.as_str());
+    let heading = (!output.wait).then(|| report::progress(&rollout));
+    print(output, &status, heading.into_iter().chain(report::details(&rollout)))?;
+    let has_failed = output.wait && !goals.contains(&rollout.state);
     Ok(if has_failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
@@ -206,12 +215,12 @@ fn list(output: &OutputFlags) -> Result<ExitCode> {
     }
     let client = output.host.client()?;
     let listing: Json = block_on(client.get_json("rollouts", &[]))?.map_err(Refusal::from)?;
-    warn_of_unreadable(&serde_json::from_value(listing["unreadable"].clone()).unwrap_or_default())?;
-    let rollouts: Vec<RolloutReport> = serde_json::from_value(listing["rollouts"].clone())?;
-    let mut lines = if rollouts.is_empty() { Vec::new() } else { RolloutReport::table(&rollouts) };
-    if let Some(placed) = listing["placed_flows"].as_array().filter(|placed| !placed.is_empty()) {
+    let RolloutList { rollouts, placed_flows, unreadable } = client.decode(&listing)?;
+    warn_of_unreadable(&unreadable)?;
+    let mut lines = if rollouts.is_empty() { Vec::new() } else { report::table(&rollouts) };
+    if !placed_flows.is_empty() {
         lines.extend((!lines.is_empty()).then(String::new));
-        lines.extend(placed_table(placed));
+        lines.extend(placed_table(placed_flows));
     }
     if lines.is_empty() && !output.json {
         writeln!(err(), "there are no rollouts: start one with `kailash rollout start KIND FILE`")?;
@@ -220,12 +229,10 @@ fn list(output: &OutputFlags) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn placed_table(flows: &[Json]) -> Vec<String> {
+fn placed_table(flows: Vec<PlacedFlowVersion>) -> Vec<String> {
     let header = ["PLACED FLOW", "STATUS", "VERSION", "PARTS"].map(str::to_owned);
-    let rows = flows.iter().map(|flow| {
-        let text = |field: &str| flow[field].as_str().unwrap_or_default().to_owned();
-        let parts = format!("{}/{}", flow["updated_parts"], flow["parts"]);
-        [text("name"), text("status"), flow["version"].to_string(), parts]
+    let rows = flows.into_iter().map(|flow| {
+        [flow.name, flow.status, flow.version.to_string(), format!("{}/{}", flow.updated_parts, flow.parts)]
     });
     aligned([header].into_iter().chain(rows))
 }

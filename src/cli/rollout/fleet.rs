@@ -16,6 +16,7 @@ use crate::{
         term::{aligned, err, one_line, out, sanitize},
     },
     host::rollouts::{FleetHost, FunctionMove},
+    http::rollouts::fleet::FleetMoves,
 };
 
 const EXAMPLES: &str = "\
@@ -66,6 +67,7 @@ struct DrainArgs {
     host: HostOptions,
 }
 
+/// The columns of a `FleetMember`, whose advice arrives as a sentence and cannot be read back.
 #[derive(Deserialize)]
 struct FleetRow {
     #[serde(flatten)]
@@ -140,7 +142,7 @@ fn host_lines(response: &Json) -> Result<Vec<String>> {
 }
 
 fn move_lines(response: &Json) -> Result<Vec<String>> {
-    let moves = Vec::<FunctionMove>::deserialize(&response["moves"])?;
+    let moves = FleetMoves::deserialize(response)?.moves;
     if moves.is_empty() {
         writeln!(err(), "nothing moves: no overloaded host has a replica that another host can take")?;
     }

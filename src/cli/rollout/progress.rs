@@ -9,11 +9,14 @@ use std::{
 use anyhow::{Result, bail};
 use serde_json::Value as Json;
 
-use super::report::RolloutReport;
-use crate::cli::{
-    refusal::Refusal,
-    remote::{HostClient, encode_segment},
-    term::{err, sanitize},
+use super::report;
+use crate::{
+    cli::{
+        refusal::Refusal,
+        remote::{HostClient, encode_segment},
+        term::{err, sanitize},
+    },
+    host::rollouts::{RolloutState, RolloutStatus},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -23,27 +26,27 @@ const MAX_OUTAGE: Duration = Duration::from_secs(30);
 
 /// Reports the progress of a rollout on stderr until it has ended or is paused. Succeeds if it has completed.
 pub(in crate::cli) async fn wait(client: &HostClient, kind: &str, name: &str) -> Result<ExitCode> {
-    let (report, _) = follow(client, kind, name).await?;
-    report.details().iter().try_for_each(|line| writeln!(err(), "{line}"))?;
-    Ok(if report.state == "completed" { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let (rollout, _) = follow(client, kind, name).await?;
+    report::details(&rollout).iter().try_for_each(|line| writeln!(err(), "{line}"))?;
+    Ok(if rollout.state == RolloutState::Completed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Polls a rollout until it has ended or is paused. Returns its last status, also as the host wrote it.
-pub(super) async fn follow(client: &HostClient, kind: &str, name: &str) -> Result<(RolloutReport, Json)> {
+pub(super) async fn follow(client: &HostClient, kind: &str, name: &str) -> Result<(RolloutStatus, Json)> {
     let path = path_of(kind, name);
     let started = Instant::now();
     let mut status: Json = client.get_json(&path, &[]).await.map_err(Refusal::from)?;
     let mut shown = String::new();
     let mut answered_at = Instant::now();
     loop {
-        let report: RolloutReport = serde_json::from_value(status.clone())?;
-        let line = report.progress();
+        let rollout: RolloutStatus = client.decode(&status)?;
+        let line = report::progress(&rollout);
         if line != shown {
             writeln!(err(), "{:5.1} s  {line}", started.elapsed().as_secs_f64())?;
             shown = line;
         }
-        if report.is_settled() {
-            return Ok((report, status));
+        if report::is_settled(&rollout) {
+            return Ok((rollout, status));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         match client.get_json(&path, &[]).await {

@@ -18,6 +18,7 @@ use kailash_edge::{
     },
     lifecycle::State,
 };
+use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -38,7 +39,7 @@ const FLAPPING_PERIOD: Duration = Duration::from_secs(600);
 const MOVE_MEMORY: Duration = Duration::from_secs(3600);
 
 /// A host with its load and its health.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, JsonSchema)]
 #[non_exhaustive]
 pub struct FleetMember {
     /// What the host offers and serves. Its `functions` also has the other kinds, as `KIND/NAME`.
@@ -47,6 +48,7 @@ pub struct FleetMember {
     /// The URL of its API.
     pub url: Option<Text>,
     /// Its load, which is empty if it does not answer.
+    #[schemars(with = "kailash_core::Map")]
     pub load: HostLoad,
     /// The health of the machine according to its own monitor.
     pub monitor: Option<Text>,
@@ -57,6 +59,7 @@ pub struct FleetMember {
     /// Whether its health has changed at least three times in the last ten minutes.
     pub is_flapping: bool,
     /// What an operator should do.
+    #[schemars(with = "String")]
     pub advice: HealthAdvice,
 }
 

@@ -25,6 +25,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The latest rollout of a workflow, function, flow or pipeline.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
+#[schemars(title = "Rollout")]
 pub struct RolloutStatus {
     /// What is rolled out, such as `function`.
     pub kind: Text,

@@ -5,27 +5,64 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use crate::{
-    host::keys::Scope::{Manage, Read},
+    host::{
+        keys::Scope::{Manage, Read},
+        rollouts::{FleetMember, FunctionMove},
+    },
     http::{
-        access::Visibility::WholeHost, path::PathParams, problem::Problem, route::Route,
+        access::Visibility::WholeHost, openapi::Operation, path::PathParams, problem::Problem, route::Route,
         run_response::json_response, state::App,
     },
 };
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/fleet", list).access(Read, WholeHost),
-        Route::put("/fleet/{host}/drain", drain).access(Manage, WholeHost),
-        Route::delete("/fleet/{host}/drain", undrain).access(Manage, WholeHost),
-        Route::post("/fleet/rebalance", rebalance).access(Manage, WholeHost),
+        Route::get("/fleet", list).access(Read, WholeHost).describe(|api| {
+            api.named("listFleet", "List the hosts with their status, load and health")
+                .returns::<FleetList>(200, "The hosts, ordered by id.")
+        }),
+        Route::put("/fleet/{host}/drain", drain).access(Manage, WholeHost).describe(|api| {
+            api.named("drainHost", "Give a host nothing new, and move its replicas to other hosts")
+                .with(changes_host)
+        }),
+        Route::delete("/fleet/{host}/drain", undrain)
+            .access(Manage, WholeHost)
+            .describe(|api| api.named("undrainHost", "Give a drained host work again").with(changes_host)),
+        Route::post("/fleet/rebalance", rebalance).access(Manage, WholeHost).describe(|api| {
+            api.named("rebalanceFleet", "Move replicas off overloaded hosts")
+                .returns::<FleetMoves>(200, "The moves that have started.")
+        }),
     ]
 }
 
+fn changes_host(api: Operation) -> Operation {
+    api.path::<String>("host", "The id of the host.")
+        .returns_empty(204, "The change is stored.")
+        .error(404, "There is no such host.")
+}
+
+/// The fleet.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "FleetHosts")]
+struct FleetList {
+    /// The hosts.
+    hosts: Vec<FleetMember>,
+}
+
+/// The result of rebalancing.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "FleetMoves")]
+pub(crate) struct FleetMoves {
+    /// The moves.
+    pub(crate) moves: Vec<FunctionMove>,
+}
+
 async fn list(State(app): State<App>) -> Result<Response, Problem> {
-    json_response(StatusCode::OK, &json!({ "hosts": app.0.host.rollouts.hosts().await? }))
+    json_response(StatusCode::OK, &FleetList { hosts: app.0.host.rollouts.hosts().await? })
 }
 
 async fn drain(State(app): State<App>, PathParams(host): PathParams<String>) -> Result<Response, Problem> {
@@ -39,5 +76,5 @@ async fn undrain(State(app): State<App>, PathParams(host): PathParams<String>) -
 }
 
 async fn rebalance(State(app): State<App>) -> Result<Response, Problem> {
-    json_response(StatusCode::OK, &json!({ "moves": app.0.host.rollouts.rebalance().await? }))
+    json_response(StatusCode::OK, &FleetMoves { moves: app.0.host.rollouts.rebalance().await? })
 }

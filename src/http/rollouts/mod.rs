@@ -1,6 +1,6 @@
 //! Handlers that start, show and steer rollouts, and those of the fleet. No response contains a payload.
 
-mod fleet;
+pub(crate) mod fleet;
 mod start;
 
 use axum::{
@@ -9,12 +9,15 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use kailash_core::{Error, ErrorKind};
-use serde_json::{Value as Json, json};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::{
     access::Visibility::ByWorkflow,
     caller::Caller,
-    listing::listing_response,
+    listing::Unreadable,
+    openapi::{Operation, workflow_name},
     path::PathParams,
     problem::Problem,
     route::{Route, Topic},
@@ -35,13 +38,76 @@ pub(super) const TOPIC: Topic = Topic {
 
 fn routes() -> Vec<Route> {
     vec![
-        Route::get("/rollouts", list).access(Read, ByWorkflow),
-        Route::get("/rollouts/{kind}/{name}", get).access(Read, ByWorkflow),
-        Route::delete("/rollouts/{kind}/{name}", remove).access(Manage, ByWorkflow),
-        Route::post("/rollouts/{kind}/{name}/pause", pause).access(Manage, ByWorkflow),
-        Route::post("/rollouts/{kind}/{name}/resume", resume).access(Manage, ByWorkflow),
-        Route::post("/rollouts/{kind}/{name}/undo", undo).access(Manage, ByWorkflow),
+        Route::get("/rollouts", list).access(Read, ByWorkflow).describe(|api| {
+            api.named("listRollouts", "List the latest rollout of each name")
+                .returns::<RolloutList>(200, "The rollouts, and the versions of placed flows.")
+        }),
+        Route::get("/rollouts/{kind}/{name}", get).access(Read, ByWorkflow).describe(|api| {
+            api.named("getRollout", "Get the status of a rollout and its hosts").with(returns_status)
+        }),
+        Route::delete("/rollouts/{kind}/{name}", remove).access(Manage, ByWorkflow).describe(|api| {
+            api.named("removeRollout", "Delete a rollout, and its versions on all hosts")
+                .description(
+                    "Each host returns to what it had under the name before the first rollout, if \
+                     anything.",
+                )
+                .with(rollout_in_path)
+                .returns_empty(204, "The rollout was deleted.")
+        }),
+        Route::post("/rollouts/{kind}/{name}/pause", pause).access(Manage, ByWorkflow).describe(|api| {
+            api.named("pauseRollout", "Stop further hosts from switching").with(returns_status)
+        }),
+        Route::post("/rollouts/{kind}/{name}/resume", resume).access(Manage, ByWorkflow).describe(|api| {
+            api.named("resumeRollout", "Continue a paused or failed rollout").with(returns_status)
+        }),
+        Route::post("/rollouts/{kind}/{name}/undo", undo).access(Manage, ByWorkflow).describe(|api| {
+            api.named("undoRollout", "Return all hosts to the previous version").with(returns_status)
+        }),
     ]
+}
+
+fn rollout_in_path(api: Operation) -> Operation {
+    let kinds = json!({ "enum": ["workflow", "flow", "pipeline", "function"] });
+    api.parameter("path", "kind", "What is rolled out.", kinds)
+        .path::<String>("name", "Its name.")
+        .error(404, "There is no such rollout.")
+}
+
+fn returns_status(mut api: Operation) -> Operation {
+    // A status repeats the options of its request, and this form of the schema has their defaults.
+    let status = api.request_schema::<RolloutStatus>();
+    api.with(rollout_in_path)
+        .returns_as(200, "The status of the rollout.", "application/json", status)
+        .error(409, "The state of the rollout does not allow this, or this release cannot read it.")
+}
+
+/// All rollouts.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "Rollouts")]
+pub(crate) struct RolloutList {
+    /// Ordered by kind and name.
+    pub(crate) rollouts: Vec<RolloutStatus>,
+    /// The placed flows, which `PUT /flows/{name}` updates part by part.
+    pub(crate) placed_flows: Vec<PlacedFlowVersion>,
+    /// The rollouts that cannot be read, by kind and name, if there are any.
+    #[serde(default, skip_serializing_if = "Unreadable::is_empty")]
+    pub(crate) unreadable: Unreadable,
+}
+
+/// How far the update of a placed flow has come.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub(crate) struct PlacedFlowVersion {
+    /// The name of the flow.
+    #[schemars(schema_with = "workflow_name")]
+    pub(crate) name: String,
+    /// Its status.
+    pub(crate) status: String,
+    /// Its newest version.
+    pub(crate) version: u32,
+    /// The number of its parts.
+    pub(crate) parts: usize,
+    /// The number of parts that run that version.
+    pub(crate) updated_parts: usize,
 }
 
 /// The kind and the name in a path.
@@ -53,9 +119,10 @@ async fn list(caller: Caller, State(app): State<App>) -> Result<Response, Proble
     let visible = rollouts?.into_iter().filter(|status| can_see(&caller, &status.kind, &status.name));
     let rollouts: Vec<_> = visible.map(|status| redact(status, &caller)).collect();
     let placed = placed.iter().filter(|placed| caller.can_see_workflow(&placed.flow.name));
-    let placed: Vec<_> = placed.map(placed_json).collect();
+    let placed_flows = placed.map(placed_version).collect();
     let unreadable = host.rollouts.unreadable(|kind, name| can_see(&caller, kind, name));
-    listing_response(json!({ "rollouts": rollouts, "placed_flows": placed }), &unreadable)
+    let unreadable = unreadable.into_iter().map(|(name, error)| (name, (&error).into())).collect();
+    json_response(StatusCode::OK, &RolloutList { rollouts, placed_flows, unreadable })
 }
 
 async fn get(
@@ -121,10 +188,12 @@ fn redact(mut status: RolloutStatus, caller: &Caller) -> RolloutStatus {
     status
 }
 
-fn placed_json(PlacedFlow { flow, parts, .. }: &PlacedFlow) -> Json {
-    let updated = parts.iter().filter(|part| part.version == Some(flow.version)).count();
-    json!({
-        "name": flow.name, "status": flow.standing.as_str(), "version": flow.version,
-        "parts": parts.len(), "updated_parts": updated,
-    })
+fn placed_version(PlacedFlow { flow, parts, .. }: &PlacedFlow) -> PlacedFlowVersion {
+    PlacedFlowVersion {
+        name: flow.name.to_string(),
+        status: flow.standing.as_str().to_owned(),
+        version: flow.version,
+        parts: parts.len(),
+        updated_parts: parts.iter().filter(|part| part.version == Some(flow.version)).count(),
+    }
 }

@@ -6,7 +6,9 @@ use axum::{
     response::Response,
 };
 use kailash_core::{Error, Map, Text, Value};
+use schemars::JsonSchema;
 use serde::Deserialize;
+use serde_json::json;
 
 use super::redact;
 use crate::{
@@ -14,31 +16,68 @@ use crate::{
         keys::Scope::Manage,
         object_only,
         rollout_subjects::DocumentVersions,
-        rollouts::{DocumentKind, HostSelector, RolloutOptions, RolloutRequest, SubjectVersion},
+        rollouts::{
+            DocumentKind, HostSelector, RolloutOptions, RolloutRequest, RolloutStatus, SubjectVersion,
+        },
     },
     http::{
         access::Visibility::ByWorkflow, body::RequestBody, caller::Caller, flows::placement_conflict,
-        problem::Problem, route::Route, run_response::json_response, state::App,
+        openapi::workflow_name, problem::Problem, route::Route, run_response::json_response, state::App,
     },
 };
 
 pub(super) fn routes() -> Vec<Route> {
-    vec![Route::post("/rollouts", start).access(Manage, ByWorkflow)]
+    vec![Route::post("/rollouts", start).access(Manage, ByWorkflow).describe(|api| {
+        let sum = json!({ "type": "Expression", "config": { "expression": "40 + 2" } });
+        let example = json!({
+            "kind": "workflow", "name": "answer", "version": "2",
+            "document": { "format": "1.0", "nodes": { "sum": sum } },
+            "options": { "strategy": "canary", "min_calls": 100 },
+        });
+        api.named("startRollout", "Start the rollout of a workflow, a flow or a pipeline")
+            .description(
+                "The document is checked as for `PUT /workflows/{name}`. Repeating the request of a \
+                 running or completed rollout changes nothing. `PUT /functions/{name}` starts the \
+                 rollout of a function.",
+            )
+            .body::<StartRolloutRequest>()
+            .example(&example)
+            .returns::<RolloutStatus>(202, "The rollout has started.")
+            .header(202, "Location", "The path of the rollout.")
+            .error(404, "The selector names an unknown host.")
+            .error(
+                409,
+                "Another rollout of the name has not ended, something else owns the name, or no host \
+                 matches.",
+            )
+    })]
 }
 
 /// The number of digits of its hash that name a version by default.
 const DEFAULT_VERSION_DIGITS: usize = 12;
 
-#[derive(Deserialize)]
+/// The request to roll out a document.
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(title = "RolloutRequest")]
 struct StartRolloutRequest {
+    /// What the hosts do with the document.
+    #[schemars(extend("enum" = ["workflow", "flow", "pipeline"]))]
     kind: Text,
+    /// The name under which they serve it.
+    #[schemars(schema_with = "workflow_name")]
     name: Text,
+    /// The name of the version; the start of its hash by default.
     version: Option<Text>,
+    /// A workflow document or a FlowMason pipeline.
+    #[schemars(with = "Map")]
     document: Value,
+    /// The input values of a flow.
     parameters: Option<Map>,
+    /// The hosts that get it; all by default.
     #[serde(default, deserialize_with = "object_only")]
     selector: HostSelector,
+    /// The strategy and the gates.
     #[serde(default, deserialize_with = "object_only")]
     options: RolloutOptions,
 }

@@ -6,6 +6,7 @@ use std::{
 };
 
 use kailash_core::Text;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::directory::{HostLoad, HostProfile};
@@ -19,7 +20,7 @@ pub fn is_overloaded(cpu_percent: f64, memory_percent: f64) -> bool {
 }
 
 /// The status of a host in a fleet.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum FleetHostStatus {
     /// The host works normally.
@@ -66,7 +67,7 @@ impl fmt::Display for FleetHostStatus {
 }
 
 /// What a host offers and what it serves.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct FleetHost {
     /// The id of the host.
@@ -79,7 +80,7 @@ pub struct FleetHost {
     pub status: FleetHostStatus,
     /// Whether the host takes nothing new.
     pub is_draining: bool,
-    /// Whether its CPU or memory is nearly used up; see [`is_overloaded`].
+    /// Whether more than 90 % of its CPU or memory is in use.
     pub is_overloaded: bool,
     /// The names of the functions that it serves. Their number is its load.
     pub functions: BTreeSet<Text>,

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use kailash_core::Text;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{FleetHost, HostSelector};
 
 /// The move of a function from one host to another.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FunctionMove {
     /// The name of the function.
     pub function: Text,
