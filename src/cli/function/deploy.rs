@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use kailash_core::{Error, Text, artifact::ArtifactHash};
 use kailash_functions::{FolderGrant, FunctionSpec};
 use reqwest::Method;
-use serde_json::{Value as Json, json};
+use serde_json::json;
 
 use super::{
     code::{is_python, read_source},
@@ -26,6 +26,7 @@ use crate::{
         term::{err, sanitize},
     },
     host::functions::{FunctionLanguage, check_name},
+    http::functions::DeploymentResponse,
 };
 
 #[derive(Debug, clap::Args)]
@@ -177,8 +178,9 @@ pub(super) fn run(args: &DeployFunctionArgs) -> Result<ExitCode> {
     let name = spec.id.as_str();
     block_on(async {
         let path = format!("functions/{name}");
-        let started: Json = client.send_json(Method::PUT, &path, &request).await.map_err(Refusal::from)?;
-        writeln!(err(), "rolling out {name} {}", sanitize(started["version"].as_str().unwrap_or_default()))?;
+        let started: DeploymentResponse =
+            client.send_json(Method::PUT, &path, &request).await.map_err(Refusal::from)?;
+        writeln!(err(), "rolling out {name} {}", sanitize(&started.version))?;
         if args.no_wait { Ok(ExitCode::SUCCESS) } else { rollout::wait(&client, "function", name).await }
     })?
 }

@@ -5,14 +5,17 @@ use std::{io::Write, process::ExitCode, time::Duration};
 use anyhow::Result;
 use kailash_core::Error;
 use reqwest::Method;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use super::{code::read_text, parse_name};
-use crate::cli::{
-    journal::block_on,
-    refusal::Refusal,
-    remote::HostOptions,
-    term::{aligned, err, out, sanitize},
+use crate::{
+    cli::{
+        journal::block_on,
+        refusal::Refusal,
+        remote::HostOptions,
+        term::{aligned, err, out, sanitize},
+    },
+    http::functions::{FunctionList, FunctionLogResponse},
 };
 
 /// The host ends a call at its timeout, which is at most a day.
@@ -79,20 +82,26 @@ fn read_input(argument: &str) -> Result<Json, Error> {
 pub(super) fn list(output: &FunctionOutputFlags) -> Result<ExitCode> {
     let client = output.host.client()?;
     let listing: Json = block_on(client.get_json("functions", &[]))?.map_err(Refusal::from)?;
-    if items(&listing["functions"]).is_empty() && !output.json {
+    let FunctionList { functions } = client.decode(&listing)?;
+    if functions.is_empty() && !output.json {
         writeln!(err(), "there are no functions: deploy one with `kailash fn deploy FILE`")?;
         return Ok(ExitCode::SUCCESS);
     }
     let header =
         ["NAME", "VERSION", "LANGUAGE", "ROLLOUT", "CALLS", "ERRORS", "MEAN", "HOSTS"].map(str::to_owned);
-    let rows = items(&listing["functions"]).iter().map(|function| {
-        let [name, version, language, state, calls, errors] =
-            ["name", "version", "language", "state", "calls", "errors"].map(|field| text(&function[field]));
+    let rows = functions.iter().map(|function| {
         // Only successful calls are timed.
-        let mean = function["avg_latency_ms"].as_f64().filter(|ms| *ms > 0.0);
-        let mean = mean.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.3} ms"));
-        let hosts: Vec<String> = items(&function["hosts"]).iter().map(text).collect();
-        [name, version, language, state, calls, errors, mean, hosts.join(",")]
+        let mean = Some(function.avg_latency_ms).filter(|ms| *ms > 0.0);
+        [
+            function.name.to_string(),
+            function.version.to_string(),
+            text(&json!(function.language)),
+            function.state.to_string(),
+            function.calls.to_string(),
+            function.errors.to_string(),
+            mean.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.3} ms")),
+            function.hosts.join(","),
+        ]
     });
     print(output, &listing, aligned([header].into_iter().chain(rows)))
 }
@@ -101,8 +110,8 @@ pub(super) fn logs(name: &str, output: &FunctionOutputFlags) -> Result<ExitCode>
     let client = output.host.client()?;
     let path = format!("functions/{name}/logs");
     let log: Json = block_on(client.get_json(&path, &[]))?.map_err(Refusal::from)?;
-    let rows =
-        items(&log["lines"]).iter().map(|line| ["time", "host", "text"].map(|field| text(&line[field])));
+    let FunctionLogResponse { lines } = client.decode(&log)?;
+    let rows = lines.into_iter().map(|line| [line.time.to_string(), line.host.to_string(), line.text]);
     print(output, &log, aligned(rows))
 }
 
@@ -112,10 +121,6 @@ pub(super) fn remove(name: &str, host: &HostOptions) -> Result<ExitCode> {
     block_on(client.send_empty(Method::DELETE, &path))?.map_err(Refusal::from)?;
     writeln!(err(), "removed the function {name}")?;
     Ok(ExitCode::SUCCESS)
-}
-
-fn items(list: &Json) -> &[Json] {
-    list.as_array().map_or(&[], Vec::as_slice)
 }
 
 fn text(value: &Json) -> String {

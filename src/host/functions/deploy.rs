@@ -2,6 +2,7 @@
 
 use kailash_core::{Error, ErrorKind, Result, Retry, Text, artifact::ArtifactHash, from_value, to_value};
 use kailash_functions::{FunctionSpec, errors};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Functions, KIND, loader::wasm_not_built};
@@ -14,7 +15,7 @@ use crate::host::{
 const VERSION_DIGITS: usize = 12;
 
 /// The language of a function's code.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum FunctionLanguage {
@@ -26,11 +27,13 @@ pub enum FunctionLanguage {
 }
 
 /// A version of a function, and how it reaches its hosts.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
+#[schemars(title = "FunctionDeployment")]
 pub struct FunctionDeployment {
     /// The artifact with the code. One host of the cluster must have it.
+    #[schemars(with = "String")]
     pub hash: ArtifactHash,
     /// The name of the version; by default that of `spec`, or else the start of the hash.
     #[serde(default)]
@@ -39,7 +42,11 @@ pub struct FunctionDeployment {
     #[serde(default)]
     pub language: FunctionLanguage,
     /// The limits, the environment and the grants. Its `id` is ignored.
+    ///
+    /// It has `memory_mb`, `timeout_seconds`, `fuel`, `max_output_kb`, `max_concurrent`, `environment`,
+    /// `required_capabilities` and `grants`.
     #[serde(default, deserialize_with = "object_only")]
+    #[schemars(with = "kailash_core::Map", extend("default" = {}))]
     pub spec: FunctionSpec,
     /// The hosts. They also need the `required_capabilities` of `spec`.
     #[serde(default, deserialize_with = "object_only")]

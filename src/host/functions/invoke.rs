@@ -5,6 +5,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 use futures_util::{FutureExt, future::join_all};
 use kailash_core::{Error, ErrorKind, Result, Retry, Text, Value};
 use kailash_functions::errors;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
 
@@ -20,7 +21,7 @@ const SERVE_TIMEOUT: Duration = Duration::from_secs(10);
 const SERVE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The result of a successful call.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct FunctionCall {
     /// What the function returned.

@@ -5,7 +5,8 @@ use std::{collections::BTreeSet, time::Duration};
 use kailash_core::{Result, Text, exec::Timestamp};
 use kailash_edge::desired::RolloutState;
 use kailash_functions::{CallStats, Grants, LogLine};
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use super::{
     FunctionLanguage, Functions, KIND, deploy::FunctionPayload, local::ServedFunction, peers::FunctionRequest,
@@ -16,8 +17,9 @@ use crate::host::rollouts::SubjectOverview;
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A deployed function. It has the names of the environment values, but never the values.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
+#[schemars(title = "Function")]
 pub struct FunctionInfo {
     /// The name.
     pub name: Text,
@@ -52,7 +54,7 @@ pub struct FunctionInfo {
 }
 
 /// One version of a function.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct FunctionVersionInfo {
     /// The version.
@@ -64,7 +66,7 @@ pub struct FunctionVersionInfo {
 }
 
 /// A line that a function has logged on a host.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct FunctionLogLine {
     /// When it was written.

@@ -6,8 +6,9 @@ use axum::{
     response::Response,
 };
 use futures_util::FutureExt;
-use kailash_core::{Map, Value};
-use serde::Deserialize;
+use kailash_core::{Map, Text, Value};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{
@@ -15,17 +16,17 @@ use super::{
     audit::{Audit, RunStarted},
     body::RequestBody,
     caller::Caller,
+    openapi::Operation,
     path::{PathParams, parse_query},
     problem::Problem,
     route::{Route, Topic},
-    run_response::{REDACTED_MESSAGE, json_response, mark_replayed},
+    run_response::{REDACTED_MESSAGE, RunResponse, json_response, mark_replayed},
     state::App,
     submit::{ExecuteHeaders, accepted_response, submit_key},
 };
 use crate::host::{
-    functions::FunctionDeployment,
+    functions::{FunctionCall, FunctionDeployment, FunctionInfo, FunctionLogLine},
     keys::Scope::{Execute, Manage, Read},
-    runs::Submitter,
 };
 
 pub(super) const TOPIC: Topic = Topic {
@@ -36,25 +37,117 @@ pub(super) const TOPIC: Topic = Topic {
 
 fn routes() -> Vec<Route> {
     vec![
-        Route::get("/functions", list).access(Read, WholeHost),
-        Route::get("/functions/{name}", get).access(Read, WholeHost),
-        Route::put("/functions/{name}", deploy).access(Manage, WholeHost),
-        Route::delete("/functions/{name}", remove).access(Manage, WholeHost),
-        Route::post("/functions/{name}/invoke", invoke).access(Execute, WholeHost).audit(Audit::Activity),
-        Route::post("/functions/{name}/warm", warm).access(Execute, WholeHost).audit(Audit::Activity),
-        Route::get("/functions/{name}/logs", logs).access(Read, WholeHost),
+        Route::get("/functions", list).access(Read, WholeHost).describe(|api| {
+            api.named("listFunctions", "List the functions").returns::<FunctionList>(200, "The functions.")
+        }),
+        Route::get("/functions/{name}", get).access(Read, WholeHost).describe(|api| {
+            api.named("getFunction", "Describe a function")
+                .with(function_in_path)
+                .returns::<FunctionInfo>(200, "The function.")
+        }),
+        Route::put("/functions/{name}", deploy).access(Manage, WholeHost).describe(|api| {
+            api.named("deployFunction", "Start the rollout of a version of a function")
+                .description(
+                    "Upload the code as an artifact first. The hosts check it while they stage it, so \
+                     follow the rollout.",
+                )
+                .with(function_in_path)
+                .body::<FunctionDeployment>()
+                .returns::<DeploymentResponse>(202, "The rollout has started.")
+                .error(404, "No host has the artifact, or none matches the selector.")
+                .error(409, "Another rollout of the function has not ended.")
+        }),
+        Route::delete("/functions/{name}", remove).access(Manage, WholeHost).describe(|api| {
+            api.named("deleteFunction", "Remove a function from all hosts")
+                .with(function_in_path)
+                .returns_empty(204, "Its hosts stop serving it.")
+                .error(409, "The function was changed at the same time.")
+        }),
+        Route::post("/functions/{name}/invoke", invoke)
+            .access(Execute, WholeHost)
+            .audit(Audit::Activity)
+            .describe(|api| api.named("invokeFunction", "Call a function").with(describe_call)),
+        Route::post("/functions/{name}/warm", warm)
+            .access(Execute, WholeHost)
+            .audit(Audit::Activity)
+            .describe(|api| {
+                api.named("warmFunction", "Prepare a function on its hosts, without calling it")
+                    .with(function_in_path)
+                    .returns::<WarmResponse>(200, "The function is warm.")
+                    .error(504, "Loading took longer than `timeout_seconds`.")
+            }),
+        Route::get("/functions/{name}/logs", logs).access(Read, WholeHost).describe(|api| {
+            api.named("getFunctionLogs", "Read the latest log lines of a function on its hosts")
+                .with(function_in_path)
+                .returns::<FunctionLogResponse>(200, "The lines.")
+        }),
     ]
 }
 
+fn function_in_path(api: Operation) -> Operation {
+    api.path::<String>("name", "The name of the function.").error(404, "There is no such function.")
+}
+
+fn describe_call(api: Operation) -> Operation {
+    let arguments = json!({ "description": "A list of arguments, or an object of named arguments." });
+    api.with(function_in_path)
+        .description(
+            "A host that does not serve the function forwards the call. With `mode=async`, the call is a \
+             run, and `Idempotency-Key` applies.",
+        )
+        .query::<InvokeQuery>()
+        .body_as("application/json", arguments)
+        .body_as("application/octet-stream", json!({ "type": "string", "format": "binary" }))
+        .returns::<FunctionCall>(200, "The function has returned.")
+        .returns::<RunResponse<'_>>(202, "The run is in the journal. Its outputs will have `output`.")
+        .error(409, "The idempotency key was used for another call.")
+        .error(429, "The function has reached one of its limits.")
+        .error(504, "The function did not return within `timeout_seconds`.")
+}
+
+/// The functions.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub(crate) struct FunctionList {
+    /// Ordered by name.
+    pub(crate) functions: Vec<FunctionInfo>,
+}
+
+/// The rollout that a deployment has started.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub(crate) struct DeploymentResponse {
+    /// The function.
+    name: String,
+    /// The version.
+    pub(crate) version: Text,
+    /// The path of the rollout.
+    rollout: String,
+}
+
+/// The result of warming a function.
+#[derive(Serialize, JsonSchema)]
+struct WarmResponse {
+    /// The hosts that are warm.
+    hosts: Vec<Text>,
+}
+
+/// The latest log lines of a function.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub(crate) struct FunctionLogResponse {
+    /// Oldest first.
+    pub(crate) lines: Vec<FunctionLogLine>,
+}
+
 /// The query parameters of `POST /functions/{name}/invoke`.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct InvokeQuery {
+struct InvokeQuery {
+    /// Whether to respond with the result, or with a run.
+    #[schemars(extend("default" = "sync"))]
     #[serde(default)]
     mode: InvokeMode,
 }
 
-#[derive(Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 enum InvokeMode {
     /// Respond with the result.
@@ -65,7 +158,7 @@ enum InvokeMode {
 }
 
 async fn list(State(app): State<App>) -> Result<Response, Problem> {
-    json_response(StatusCode::OK, &json!({ "functions": app.0.host.functions.list().await? }))
+    json_response(StatusCode::OK, &FunctionList { functions: app.0.host.functions.list().await? })
 }
 
 async fn get(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
@@ -81,7 +174,7 @@ async fn deploy(
     let functions = &app.0.host.functions;
     let version = functions.deploy(&name, deployment).await?;
     let rollout = format!("/rollouts/function/{name}");
-    json_response(StatusCode::ACCEPTED, &json!({ "name": name, "version": version, "rollout": rollout }))
+    json_response(StatusCode::ACCEPTED, &DeploymentResponse { name, version, rollout })
 }
 
 /// The parser's message quotes a value of the wrong type, which may be a secret.
@@ -128,10 +221,7 @@ async fn dispatch(
     inputs.insert("input", input);
     request.key = key.map(|key| submit_key(caller, &request.workflow, 0, &inputs, &key)).transpose()?;
     request.parent = parent;
-    let key = caller.key.clone();
-    let address = Some(caller.connection.address());
-    let submitter = Submitter { key, address, route: "POST /functions/{name}/invoke".into() };
-    let submitted = app.0.host.runs.submit_as(request, submitter).await?;
+    let submitted = app.0.host.runs.submit_as(request, caller.submitter()).await?;
     let is_replay = submitted.repeated;
     let mut response = accepted_response(app, submitted).await?;
     if is_replay {
@@ -142,7 +232,7 @@ async fn dispatch(
 }
 
 async fn warm(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
-    json_response(StatusCode::OK, &json!({ "hosts": app.0.host.functions.warm(&name).await? }))
+    json_response(StatusCode::OK, &WarmResponse { hosts: app.0.host.functions.warm(&name).await? })
 }
 
 async fn logs(
@@ -154,5 +244,5 @@ async fn logs(
     if !caller.can_see_outputs() {
         lines.iter_mut().for_each(|line| REDACTED_MESSAGE.clone_into(&mut line.text));
     }
-    json_response(StatusCode::OK, &json!({ "lines": lines }))
+    json_response(StatusCode::OK, &FunctionLogResponse { lines })
 }
