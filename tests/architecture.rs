@@ -20,6 +20,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("first-run", &["kailash"]),
     ("kailash-core", &[]),
     ("kailash-derive", &[]),
+    ("kailash-test-support", &["kailash-core"]),
     ("kailash-runtime", &["kailash-core"]),
     ("kailash-functions", &["kailash-core"]),
     ("kailash-sync", &["kailash-core"]),
@@ -155,7 +156,8 @@ fn tests_of_a_layer_build_nothing_above_it() {
     for folder in layered_crates() {
         let name = format!("kailash-{}", folder.replace('/', "-"));
         for used in dependencies[&name].iter().filter(|used| dependencies.contains_key(*used)) {
-            assert!(may_depend_on(&name, used), "the tests of {name} must not depend on {used}");
+            let is_allowed = used == "kailash-test-support" || may_depend_on(&name, used);
+            assert!(is_allowed, "the tests of {name} must not depend on {used}");
         }
     }
 }

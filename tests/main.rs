@@ -8,7 +8,6 @@ mod examples;
 mod faults;
 mod functions;
 mod guides;
-mod http_client;
 mod hub;
 mod language;
 mod llm;
@@ -20,4 +19,4 @@ mod serve;
 mod wasm;
 mod workflow;
 
-use kailash_nodes_kit::testing::postgres;
+use kailash_test_support::{http_client, postgres};

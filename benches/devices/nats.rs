@@ -9,10 +9,11 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
+use kailash_core::testing::reserve_address;
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
-use crate::process::{START_TIMEOUT, free_port};
+use crate::process::START_TIMEOUT;
 
 /// The number of publishes that may await their acknowledgement: the default of the Go client's `PublishAsync`.
 const WINDOW: usize = 4000;
@@ -40,7 +41,7 @@ impl NatsServer {
     /// Starts a server that syncs before each acknowledgement, or only every two minutes, which is its default.
     pub(crate) fn start(syncs: bool) -> Result<Self> {
         let folder = tempfile::tempdir()?;
-        let port = free_port()?;
+        let port = reserve_address().port();
         let file = folder.path().join("nats.conf");
         let interval = if syncs { "always" } else { "2m" };
         let store = format!("store_dir: \"{}\"\nsync_interval: \"{interval}\"", folder.path().display());

@@ -7,6 +7,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use kailash_core::testing::reserve_address;
+
 use crate::{BenchResult, median, resident_mb};
 
 /// Number of process starts.
@@ -19,7 +21,7 @@ pub(crate) fn measure() -> BenchResult {
     let mut resident = Vec::new();
     for _ in 0..STARTS {
         let folder = tempfile::tempdir()?;
-        let port = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+        let port = reserve_address().port();
         let address = format!("127.0.0.1:{port}");
         let started = Instant::now();
         let mut server = Command::new(env!("CARGO_BIN_EXE_kailash"))

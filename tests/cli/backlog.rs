@@ -8,14 +8,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use kailash_test_support::{process::signal, wait::Wait};
 use reqwest::Client;
 use serde_json::{Value, json};
 
 use crate::{
-    cli::{
-        serve::{ServeProcess, folder},
-        support::signal,
-    },
+    cli::serve::{ServeProcess, folder},
     http_client,
 };
 
@@ -24,8 +22,6 @@ const RUNS: usize = 1000;
 const MAX_RUNNING: usize = 8;
 /// Time after the start of the host until recovered runs get their full share of the slots.
 const SLOW_START: Duration = Duration::from_secs(2);
-/// Timeout of every wait in this test.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Limit on the resident memory of the host with the whole backlog.
 const MAX_MEMORY_MB: u64 = 150;
 
@@ -94,17 +90,6 @@ impl GatedServer {
     }
 }
 
-async fn wait_until(description: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let started = Instant::now();
-    while !condition().await {
-        assert!(
-            started.elapsed() < WAIT_TIMEOUT,
-            "timed out after {WAIT_TIMEOUT:?} waiting until {description}"
-        );
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
-
 async fn execute(client: &Client, serving: &ServeProcess, url: &str, mode: &str) -> Value {
     let body = json!({"inputs": {"ask": {"url": url}}, "mode": mode});
     let request = client.post(format!("{}/workflows/act/execute", serving.url)).json(&body);
@@ -144,7 +129,10 @@ async fn backlog_of_a_thousand_runs_resumes_gradually_and_does_not_block_new_run
         let requests = chunk.iter().map(|url| execute(&client, &serving, url, "async"));
         futures_util::future::join_all(requests).await;
     }
-    wait_until("all slots are in use", async || first_gate.with(|state| state.held) == MAX_RUNNING).await;
+    Wait::new("all slots are in use")
+        .every_ms(10)
+        .until(async || first_gate.with(|state| state.held) == MAX_RUNNING)
+        .await;
     assert!(gate.with(|state| state.arrivals.is_empty()), "the host does not exceed `runs.max_running`");
     serving.child.kill().unwrap();
     serving.child.wait().unwrap();
@@ -154,10 +142,10 @@ async fn backlog_of_a_thousand_runs_resumes_gradually_and_does_not_block_new_run
     let mut serving = ServeProcess::with(&folder, &client, &settings);
     let startup_time = started.elapsed();
     let share = MAX_RUNNING / 2;
-    wait_until("recovered runs have their share of the slots", async || {
-        gate.with(|state| state.held) == share
-    })
-    .await;
+    Wait::new("recovered runs have their share of the slots")
+        .every_ms(10)
+        .until(async || gate.with(|state| state.held) == share)
+        .await;
     let arrivals: Vec<Duration> = gate.with(|state| state.arrivals.iter().map(|at| *at - started).collect());
     let mut longest = Duration::ZERO;
     for run in 0..50 {
@@ -187,10 +175,10 @@ async fn backlog_of_a_thousand_runs_resumes_gradually_and_does_not_block_new_run
         let response: Value = client.get(url).send().await.unwrap().json().await.unwrap();
         response["runs"].as_array().unwrap().len()
     };
-    wait_until("every run ends", async || {
-        count("pending").await + count("running").await + count("suspended").await == 0
-    })
-    .await;
+    Wait::new("every run ends")
+        .every_ms(10)
+        .until(async || count("pending").await + count("running").await + count("suspended").await == 0)
+        .await;
     println!("all runs ended {:?} after the start", started.elapsed());
     let (max_held, paths) = gate.with(|state| (state.max_held, state.paths.len()));
     assert!(max_held <= MAX_RUNNING, "{max_held} runs were in flight at once");

@@ -6,7 +6,9 @@ use std::{
     process::{Child, ChildStdout, Command, Stdio},
 };
 
-use crate::cli::support::{Folder, signal};
+use kailash_test_support::process::signal;
+
+use crate::cli::support::Folder;
 
 /// A `kailash cluster demo` process, which stops when this is dropped.
 struct DemoCluster {

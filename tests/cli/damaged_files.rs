@@ -4,13 +4,15 @@
 use std::{fs, net::TcpListener, os::unix::fs::symlink, path::Path, process::Command};
 
 use futures_util::future::join_all;
+use kailash_test_support::{
+    http_client::ApiClient,
+    process::{ChildProcess, SERVE},
+    wait::eventually,
+};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cli::{
-    process::{ApiClient, ChildProcess, SERVE, eventually},
-    support::Folder,
-};
+use crate::cli::support::Folder;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Damage {

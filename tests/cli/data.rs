@@ -1,12 +1,13 @@
 //! `kailash data` against one host.
 
+use kailash_test_support::{
+    http_client::ApiClient,
+    process::{ChildProcess, SERVE},
+};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
-use crate::cli::{
-    process::{ApiClient, ChildProcess, SERVE},
-    support::{CommandOutput, Folder},
-};
+use crate::cli::support::{CommandOutput, Folder};
 
 /// A host with the id `shop`.
 struct DataHost {

@@ -2,9 +2,10 @@
 
 use std::{ffi::OsStr, fs, io::Write, os::unix::ffi::OsStrExt, path::Path, process::Stdio};
 
+use kailash_test_support::{process::KillOnDrop, wait::block_until};
 use serde_json::json;
 
-use crate::cli::support::{CommandOutput, Folder, KillOnDrop, wait_until};
+use crate::cli::support::{CommandOutput, Folder};
 
 const COPY: &str = r#"
 format: "1.0"
@@ -65,7 +66,7 @@ fn temporary_file_of_a_killed_writer_is_removed() {
     slow.0.stdin.as_mut().unwrap().write_all("[1234567890]\n".repeat(20_000).as_bytes()).unwrap();
     let has_content =
         |file: &String| fs::metadata(folder.path("out").join(file)).is_ok_and(|file| file.len() > 0);
-    wait_until("the writer has written", || entries(&folder.path("out")).iter().any(has_content));
+    block_until("the writer has written", || entries(&folder.path("out")).iter().any(has_content));
     copy();
     assert_eq!(entries(&folder.path("out")).len(), 2, "the writer is alive");
     drop(slow);

@@ -2,13 +2,16 @@
 
 use std::{
     fs,
-    io::{BufRead, BufReader},
     process::{Child, Command, Stdio},
 };
 
+use kailash_test_support::{
+    process::{ChildProcess, KillOnDrop, signal},
+    wait::block_until,
+};
 use serde_json::Value;
 
-use crate::cli::support::{Folder, KillOnDrop, signal, wait_until};
+use crate::cli::support::Folder;
 
 /// A timer, a filter that forwards its ticks, and a log. The flow never ends, so a slow machine cannot miss the time to
 /// kill it.
@@ -52,14 +55,14 @@ fn logged_ticks(folder: &Folder) -> Vec<u64> {
 /// Waits until more ticks were logged.
 fn wait_for_more_ticks(folder: &Folder) {
     let before = logged_ticks(folder).len();
-    wait_until("more ticks are logged", || logged_ticks(folder).len() > before + 50);
+    block_until("more ticks are logged", || logged_ticks(folder).len() > before + 50);
 }
 
 /// Kills the process of `node` once ticks arrive.
 fn kill_node(folder: &Folder, parent: &Child, node: &str) {
     wait_for_more_ticks(folder);
     let mut process = None;
-    wait_until("the node has a process", || {
+    block_until("the node has a process", || {
         process = process_of(parent, node);
         process.is_some()
     });
@@ -122,7 +125,7 @@ fn stopped_flow_leaves_no_process_and_resumes_from_its_position() {
 
 /// An engine process, which is killed when this is dropped.
 struct EngineProcess {
-    child: Child,
+    child: ChildProcess,
     address: String,
 }
 
@@ -131,30 +134,14 @@ impl EngineProcess {
     fn start(folder: &Folder, data: &str, address: &str, redis: &str) -> Self {
         let arguments = ["engine", "--data", data, "--listen", address];
         let mut command = folder.command(&arguments);
-        let mut child = command.env("KAILASH_REDIS", redis).stderr(Stdio::piped()).spawn().unwrap();
-        let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
-        let address =
-            lines.find_map(|line| Some(line.unwrap().strip_prefix("kailash serves http://")?.to_owned()));
-        // Drain stderr, because a full pipe would block the process.
-        std::thread::spawn(move || lines.for_each(drop));
-        Self { child, address: address.expect("the engine starts") }
+        let (child, url) = ChildProcess::serve(command.env("KAILASH_REDIS", redis));
+        Self { child, address: url.replace("http://", "") }
     }
 
     /// Kills the engine and restarts it at the same address.
     fn restart(mut self, folder: &Folder, data: &str, redis: &str) -> Self {
-        self.kill();
+        self.child.kill_and_wait();
         Self::start(folder, data, &self.address, redis)
-    }
-
-    fn kill(&mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
-    }
-}
-
-impl Drop for EngineProcess {
-    fn drop(&mut self) {
-        self.kill();
     }
 }
 
@@ -173,7 +160,7 @@ fn engine_restarts_node_processes_that_die() {
     assert!(!logs().contains("failed"), "no other node was restarted: {}", logs());
     let count = limit_ticks(&folder);
     assert_eq!(deploy().code, 0);
-    wait_until("the flow has ended", || logs().contains("ended"));
+    block_until("the flow has ended", || logs().contains("ended"));
     assert_all_logged(&folder, count);
 }
 
@@ -223,10 +210,10 @@ fn changed_document_reloads_only_the_changed_nodes() {
         folder.write("ticks.yaml", TICKS.replace("value: 0", &format!("value: {value}")));
         wait_for_more_ticks(&folder);
         let version = format!("reloaded as version {}", 2 + index / 2);
-        wait_until(&version, || logs().contains(&version));
+        block_until(&version, || logs().contains(&version));
     }
     let count = limit_ticks(&folder);
-    wait_until("the flow has ended", || logs().contains("ended"));
+    block_until("the flow has ended", || logs().contains("ended"));
     assert_all_logged(&folder, count);
 }
 
@@ -259,7 +246,7 @@ fn run_on_two_engines(redis: &str, extra_args: &[&str]) {
     let deployed = folder.kailash(&deploy);
     assert_eq!(deployed.code, 0, "{deployed:?}");
     // Both engines must report the end: the first one only runs `pass`.
-    wait_until("both parts have ended", || flow("top").out.matches("ended since").count() == 2);
+    block_until("both parts have ended", || flow("top").out.matches("ended since").count() == 2);
     assert_all_logged(&folder, count);
     assert_eq!(flow("remove").code, 0);
     drop((first, second));
@@ -270,7 +257,7 @@ mod needs_redis {
 
     #[test]
     fn engines_share_a_flow_over_redis() {
-        let redis = crate::cli::redis::RedisServer::start();
+        let redis = kailash_test_support::redis::RedisServer::start();
         run_on_two_engines(&redis.url(), &["--over-redis"]);
     }
 }

@@ -6,9 +6,13 @@ use std::{
     process::Stdio,
 };
 
+use kailash_test_support::{
+    process::{KillOnDrop, signal},
+    wait::block_until,
+};
 use serde_json::{Value, json};
 
-use crate::cli::support::{Folder, KillOnDrop, signal, wait_until};
+use crate::cli::support::Folder;
 
 /// Starts a server that responds to every request with status 500, and returns its address. Requests must have no body.
 fn failing_server() -> String {
@@ -107,7 +111,7 @@ connections:
     let output = std::fs::File::create(folder.path("out.json")).unwrap();
     let run = ["flow", "run", "flow.yaml", "--json"];
     let mut flow = KillOnDrop(folder.command(&run).stdout(output).stderr(Stdio::null()).spawn().unwrap());
-    wait_until("both links are full", || folder.logged("read").len() >= 50);
+    block_until("both links are full", || folder.logged("read").len() >= 50);
     signal(&flow.0, "-TERM");
     assert!(flow.0.wait().unwrap().success());
     let nodes = &serde_json::from_str::<Value>(&folder.read("out.json")).unwrap()["nodes"];

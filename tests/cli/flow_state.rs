@@ -2,9 +2,13 @@
 
 use std::{fs, io::Read, process::Stdio};
 
+use kailash_test_support::{
+    process::{KillOnDrop, signal},
+    wait::block_until,
+};
 use serde_json::{Value, json};
 
-use crate::cli::support::{Folder, KillOnDrop, signal, wait_until};
+use crate::cli::support::Folder;
 
 const RUN: [&str; 6] = ["flow", "run", "flow.yaml", "--keep", "keep", "--json"];
 
@@ -51,7 +55,7 @@ fn run_with_kills(folder: &Folder) -> Vec<Value> {
     folder.write("flow.yaml", with_clock(""));
     for lines in [1, 150, 400, 750, 1000, 1300] {
         let _flow = start(folder);
-        wait_until("more items are read", || folder.logged("progress").len() >= lines);
+        block_until("more items are read", || folder.logged("progress").len() >= lines);
     }
     folder.write("flow.yaml", with_clock(", count: 1"));
     let output = folder.kailash(&RUN);
@@ -140,12 +144,12 @@ connections:
 "#;
     let folder = Folder::with("flow.yaml", document);
     let mut flow = start(&folder);
-    wait_until("the log has a file", || folder.path("out/00000001.jsonl").exists());
+    block_until("the log has a file", || folder.path("out/00000001.jsonl").exists());
     signal(&flow.0, "-TERM");
     assert!(flow.0.wait().unwrap().success());
     // Simulates a kill between this write and its checkpoint.
     folder.write("out/00000001.jsonl", "1\n");
     folder.write("flow.yaml", document.replace("3600", "0.01"));
     let _flow = start(&folder);
-    wait_until("a tick replaces the line", || folder.read("out/00000001.jsonl").starts_with('{'));
+    block_until("a tick replaces the line", || folder.read("out/00000001.jsonl").starts_with('{'));
 }

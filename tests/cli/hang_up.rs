@@ -2,12 +2,13 @@
 
 use std::process::{Command, Stdio};
 
+use kailash_test_support::{
+    process::{ChildProcess, SERVE},
+    wait::eventually,
+};
 use serde_json::{Value, json};
 
-use crate::cli::{
-    process::{ChildProcess, SERVE, eventually},
-    support::Folder,
-};
+use crate::cli::support::Folder;
 
 /// Returns a `kailash` command with the default SIGHUP disposition, even if the tests run under `nohup`.
 fn in_terminal(folder: &Folder, arguments: &[&str]) -> Command {
@@ -97,7 +98,7 @@ mod needs_redis {
     #[tokio::test]
     async fn a_worker_stops() {
         let folder = Folder::new();
-        let redis = crate::cli::redis::RedisServer::start();
+        let redis = kailash_test_support::redis::RedisServer::start();
         let mut worker =
             ChildProcess::start(in_terminal(&folder, &["worker"]).env("KAILASH_REDIS", redis.url()));
         assert!(worker.line("kailash works").await.is_some(), "{}", worker.log());

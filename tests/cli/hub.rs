@@ -1,13 +1,14 @@
 //! `kailash hub` against one hub, with a device of Kailash and one of FlowMason.
 
 use kailash::host::{Host, config::Layers};
+use kailash_test_support::{
+    http_client::ApiClient,
+    process::{ChildProcess, SERVE},
+};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
-use crate::cli::{
-    process::{ApiClient, ChildProcess, SERVE},
-    support::{CommandOutput, Folder},
-};
+use crate::cli::support::{CommandOutput, Folder};
 
 struct HubProcess {
     _process: ChildProcess,

@@ -1,11 +1,9 @@
 //! Log filters, and commands whose log cannot be written.
 
+use kailash_test_support::process::{ChildProcess, SERVE};
 use serde_json::json;
 
-use crate::cli::{
-    process::{ChildProcess, SERVE},
-    support::Folder,
-};
+use crate::cli::support::Folder;
 
 #[tokio::test]
 async fn the_filter_kailash_edge_covers_the_cluster_and_the_insights() {
@@ -30,15 +28,11 @@ mod unwritable {
     use std::{fs::File, os::fd::OwnedFd, process::Stdio};
 
     use super::*;
-    use crate::cli::process::{ApiClient, eventually};
+    use kailash_test_support::{free_address, http_client::ApiClient, wait::eventually};
 
     /// Returns a full disk and a pipe without a reader.
     fn outputs() -> [File; 2] {
         [File::create("/dev/full").unwrap(), OwnedFd::from(std::io::pipe().unwrap().1).into()]
-    }
-
-    fn free_address() -> String {
-        kailash_core::testing::reserve_address().to_string()
     }
 
     async fn wait_until_healthy(address: &str) -> ApiClient {
@@ -68,7 +62,7 @@ mod unwritable {
         #[tokio::test]
         async fn a_worker_runs_tasks() {
             let folder = Folder::with("add.json", crate::cli::support::ADD);
-            let redis = crate::cli::redis::RedisServer::start();
+            let redis = kailash_test_support::redis::RedisServer::start();
             for output in outputs() {
                 let address = free_address();
                 let mut command = folder.command(&["-vv", "worker", "--listen", &address]);

@@ -2,13 +2,14 @@
 
 use std::{collections::BTreeSet, net::TcpListener};
 
+use kailash_test_support::{process::ChildProcess, wait::block_until};
 use serde_json::{Value, json};
 
 use crate::{
     cli::{
         mcp_client::McpClient,
         serve::ServeProcess,
-        support::{ADD, Folder, KillOnDrop, wait_until},
+        support::{ADD, Folder},
     },
     http_client,
 };
@@ -39,7 +40,7 @@ connections: [{from: clock.ticks, to: count.data, stream: reliable}]
 
 /// A host named `gate` with [`WORKFLOWS`], and a key in a file for each set of scopes.
 struct KeyedHost {
-    _process: KillOnDrop,
+    _process: ChildProcess,
     url: String,
     folder: Folder,
 }
@@ -59,7 +60,7 @@ impl KeyedHost {
         }
         let settings = ["--set", "identity.id=gate", "--set", "identity.labels.site=berlin"];
         let ServeProcess { child, url, .. } = ServeProcess::with(&folder, &http_client::new(), &settings);
-        Self { _process: KillOnDrop(child), url, folder }
+        Self { _process: child, url, folder }
     }
 
     /// Connects with all logs enabled, since none of them may reach stdout.
@@ -177,7 +178,7 @@ fn scopes_of_the_key_limit_the_tools() {
     let started = host.connect("execute").call("run_workflow", &json!({ "name": "add" })).unwrap();
     assert_eq!(started["wait_error"]["code"], "key.scope");
     let id = json!({ "run_id": started["run_id"] });
-    wait_until("the run completes", || reader.call("get_run", &id).unwrap()["status"] == "completed");
+    block_until("the run completes", || reader.call("get_run", &id).unwrap()["status"] == "completed");
 }
 
 #[test]
@@ -204,7 +205,7 @@ fn functions_rollouts_and_hosts_are_those_of_the_host() {
         ["total_nodes", "online", "total_functions", "total_invocations"]
             .map(|name| health[name].as_u64().unwrap())
     };
-    wait_until("the call is counted", || counts(&mut client, "berlin") == [1, 1, 1, 1]);
+    block_until("the call is counted", || counts(&mut client, "berlin") == [1, 1, 1, 1]);
     assert_eq!(counts(&mut client, "paris"), [0; 4]);
     for (timeout, healthy) in [(60, 1), (0, 0)] {
         let check =
@@ -215,7 +216,7 @@ fn functions_rollouts_and_hosts_are_those_of_the_host() {
 
     let rollout = json!({ "kind": "function", "name": "scale" });
     client.call("undo_rollout", &rollout).unwrap();
-    wait_until("it is undone", || client.call("get_rollout", &rollout).unwrap()["state"] == "rolled_back");
+    block_until("it is undone", || client.call("get_rollout", &rollout).unwrap()["state"] == "rolled_back");
     assert_eq!(client.call("invoke_function", &call).unwrap()["output"], 14);
 }
 
@@ -231,7 +232,7 @@ fn flow_is_listed_stopped_and_restarted() {
     assert_eq!(column(&client.call("list_flows", &json!({})).unwrap()["flows"], "name"), ["ticks"]);
     for (tool, status) in [("stop_flow", "stopped"), ("restart_flow", "running")] {
         client.call(tool, &flow).unwrap();
-        wait_until(status, || client.call("get_flow", &flow).unwrap()["status"] == status);
+        block_until(status, || client.call("get_flow", &flow).unwrap()["status"] == status);
     }
 }
 

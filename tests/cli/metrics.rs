@@ -6,11 +6,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use kailash_test_support::redis::RedisServer;
 use serde_json::{Value, json};
 
 use crate::{
     cli::{
-        redis::{HostProcess, RedisServer, WorkerProcess},
+        redis::{WorkerProcess, start_host},
         support::{CommandOutput, Folder},
     },
     http_client,
@@ -59,10 +60,10 @@ mod needs_redis {
             )
         };
         while workers().json() == json!([]) {}
-        let host = HostProcess::start(&folder, &redis, &[]);
+        let (_host, host_url) = start_host(&folder, &redis, &[]);
         let run = async |node: Value| {
             let workflow = json!({"format": "1.0", "name": "one", "nodes": {"node": node}});
-            let url = format!("{}/execute", host.url);
+            let url = format!("{host_url}/execute");
             http_client::new().post(url).json(&json!({ "workflow": workflow })).send().await.unwrap().status()
         };
         let expression = |text| json!({"type": "Expression", "config": {"expression": text}});
@@ -77,7 +78,7 @@ mod needs_redis {
             let accepted = tokio::task::spawn_blocking(move || server.accept().unwrap().0);
             connection = Some(accepted.await.unwrap());
             let worker_url = worker.metrics.as_deref().unwrap();
-            let metrics = format!("{}/metrics", host.url);
+            let metrics = format!("{host_url}/metrics");
             let samples = scrape(worker_url).await;
             let health = http_client::new()
                 .get(worker_url.replace("/metrics", "/health"))
@@ -134,7 +135,7 @@ mod needs_redis {
         assert_eq!(tokio::join!(run(request_node), check_metrics).0, 200);
 
         drop(redis);
-        let metrics = format!("{}/metrics", host.url);
+        let metrics = format!("{host_url}/metrics");
         let started = Instant::now();
         let samples = loop {
             let samples = scrape(&metrics).await;

@@ -44,7 +44,6 @@ mod own_nodes;
 mod params;
 mod pipes;
 mod placement;
-mod process;
 pub(crate) mod redis;
 mod run;
 mod salvage;

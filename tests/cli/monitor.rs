@@ -5,12 +5,13 @@ use std::{
     process::Stdio,
 };
 
+use kailash_test_support::process::KillOnDrop;
 use serde_json::Value;
 
 use crate::{
     cli::{
         serve::{ServeProcess, folder},
-        support::{Folder, KillOnDrop},
+        support::Folder,
     },
     http_client,
 };
@@ -57,9 +58,8 @@ fn json_reports_are_printed_periodically() {
 #[test]
 fn remote_machine_is_reported_by_its_host() {
     let folder = folder();
-    let ServeProcess { child, url, .. } =
+    let ServeProcess { child: host, url, .. } =
         ServeProcess::with(&folder, &http_client::new(), &["--set", "monitor.every_s=1"]);
-    let host = KillOnDrop(child);
     // CPU usage is available after the second sample.
     let report = loop {
         let output = folder.kailash(&["monitor", "--once", "--json", "--url", &url]);

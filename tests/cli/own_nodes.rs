@@ -2,13 +2,14 @@
 
 use std::{path::Path, process::Command};
 
+use kailash_test_support::{
+    process::{ChildProcess, SERVE},
+    wait::block_until,
+};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cli::{
-    process::{ChildProcess, SERVE},
-    support::{CommandOutput, Folder},
-};
+use crate::cli::support::{CommandOutput, Folder};
 
 /// A flow that logs the tax on 200 three times.
 const FLOW: &str = r#"
@@ -146,11 +147,11 @@ mod needs_redis {
     #[tokio::test]
     async fn worker_offers_the_own_type() {
         let project = ToolProject::new();
-        let redis = crate::cli::redis::RedisServer::start();
+        let redis = kailash_test_support::redis::RedisServer::start();
         let url = redis.url();
         let mut worker = ChildProcess::start(&mut project.command(&["worker", "--redis", &url]));
         assert!(worker.line("kailash works as ").await.is_some(), "{}", worker.log());
-        crate::cli::support::wait_until("the worker offers `Vat`", || {
+        block_until("the worker offers `Vat`", || {
             project.run(&["workers", "--json", "--redis", &url]).json()[0]["types"]["Vat"].is_number()
         });
         let run =

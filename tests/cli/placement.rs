@@ -2,15 +2,17 @@
 
 use std::{process::Stdio, time::Duration};
 
-use kailash_core::testing::reserve_address;
+use kailash_test_support::{
+    free_address,
+    http_client::ApiClient,
+    process::{ChildProcess, SERVE},
+    wait::eventually,
+};
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::{
-    cli::{
-        process::{ApiClient, ChildProcess, SERVE, eventually},
-        support::{CommandOutput, Folder},
-    },
+    cli::support::{CommandOutput, Folder},
     http_client,
 };
 
@@ -39,7 +41,6 @@ struct ThreeHosts {
 impl ThreeHosts {
     async fn start() -> Self {
         let folder = Folder::with("counter.yaml", COUNTER);
-        let free_address = || reserve_address().to_string();
         let first = free_address();
         let mut processes = Vec::new();
         let mut urls = Vec::new();

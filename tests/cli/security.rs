@@ -1,17 +1,15 @@
 //! Operator commands for security: quarantined runs, keys, the audit log and `serve --check`.
 
-use std::{
-    os::unix::fs::PermissionsExt,
-    time::{Duration, Instant},
-};
+use std::os::unix::fs::PermissionsExt;
 
+use kailash_test_support::{certificates::openssl, process::signal, wait::Wait};
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::{
     cli::{
         serve::ServeProcess,
-        support::{ADD, Folder, signal},
+        support::{ADD, Folder},
     },
     http_client,
 };
@@ -39,27 +37,14 @@ impl HostProcess {
     }
 
     async fn wait_for_text(&self, path: &str, text: &str) -> String {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        loop {
-            let body = self.get(path).await;
-            if body.contains(text) {
-                return body;
-            }
-            assert!(Instant::now() < deadline, "{path} never had `{text}`: {body}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        Wait::new(&format!("{text} in {path}"))
+            .value(async || self.get(path).await, |body| body.contains(text))
+            .await
     }
 
     fn stop(mut self) {
         signal(&self.0.child, "-TERM");
         assert!(self.0.child.wait().unwrap().success());
-    }
-}
-
-impl Drop for HostProcess {
-    fn drop(&mut self) {
-        drop(self.0.child.kill());
-        drop(self.0.child.wait());
     }
 }
 
@@ -250,16 +235,7 @@ mod needs_openssl {
             std::fs::create_dir_all(folder.path(path)).unwrap();
         }
         let request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 90 -subj /CN=host -keyout host.key -out host.pem";
-        let mut openssl = std::process::Command::new("openssl");
-        assert!(
-            openssl
-                .args(request.split(' '))
-                .current_dir(folder.path("etc/kailash"))
-                .output()
-                .unwrap()
-                .status
-                .success()
-        );
+        openssl(&folder.path("etc/kailash"), request);
         let check = folder.kailash(&["serve", "--check", "--config", "host.toml"]);
         let findings: Vec<&str> =
             check.err.lines().filter_map(|line| Some(line.split_once("]: ")?.0)).collect();

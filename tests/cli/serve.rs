@@ -2,8 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    io::{BufRead, BufReader},
-    process::{Child, Command, Stdio},
+    process::{Child, Command},
     sync::{
         Arc, Mutex,
         atomic::{AtomicU32, Ordering},
@@ -11,14 +10,15 @@ use std::{
     time::{Duration, Instant},
 };
 
+use kailash_test_support::{
+    process::{ChildProcess, signal},
+    wait::Wait,
+};
 use reqwest::Client;
 use serde_json::{Value, json};
 
 use crate::{
-    cli::{
-        sink::EffectSink,
-        support::{Folder, signal},
-    },
+    cli::{sink::EffectSink, support::Folder},
     http_client,
 };
 
@@ -30,7 +30,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A host process with a workflow `act`, which sends a request to `url` and then evaluates an expression.
 pub(crate) struct ServeProcess {
-    pub(crate) child: Child,
+    pub(crate) child: ChildProcess,
     pub(crate) url: String,
     client: Client,
 }
@@ -50,12 +50,8 @@ impl ServeProcess {
 
     /// Starts the host that `command` describes.
     pub(crate) fn spawn(mut command: Command, client: &Client) -> Self {
-        let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
-        let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
-        let url = lines.find_map(|line| Some(line.unwrap().strip_prefix("kailash serves ")?.to_owned()));
-        // Drain stderr, because a full pipe would block the process.
-        std::thread::spawn(move || lines.for_each(drop));
-        Self { child, url: url.expect("the host starts"), client: client.clone() }
+        let (child, url) = ChildProcess::serve(&mut command);
+        Self { child, url, client: client.clone() }
     }
 
     async fn status(&self, run: &str) -> Value {
@@ -116,7 +112,7 @@ impl SubmittedRuns {
 
     /// Waits until every accepted run is completed. Fails if a run has another outcome or is unknown.
     async fn assert_all_complete(&self, server: &ServeProcess) {
-        let deadline = Instant::now() + WAIT_TIMEOUT;
+        let wait = Wait::new("the end of all runs").within(WAIT_TIMEOUT).every_ms(5);
         for (number, run) in self.runs() {
             let Some(run) = run else { continue };
             loop {
@@ -129,8 +125,7 @@ impl SubmittedRuns {
                     ["pending", "running", "suspended"].contains(&reply["status"].as_str().unwrap()),
                     "{reply}"
                 );
-                assert!(Instant::now() < deadline, "run {number} does not end: {reply}");
-                tokio::time::sleep(Duration::from_millis(5)).await;
+                wait.pause(&(number, reply)).await;
             }
         }
     }

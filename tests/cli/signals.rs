@@ -6,9 +6,10 @@ use std::{
     process::{Child, ChildStderr, Stdio},
 };
 
+use kailash_test_support::process::signal;
 use serde_json::json;
 
-use crate::cli::support::{CommandOutput, Folder, signal};
+use crate::cli::support::{CommandOutput, Folder};
 
 /// Starts a run and waits until it blocks on a response that never arrives. Also returns the rest of its stderr. The
 /// node `first` returns `first_result`.

@@ -3,8 +3,7 @@
 use std::{
     io::Write,
     path::PathBuf,
-    process::{Child, Command, Output, Stdio},
-    time::{Duration, Instant},
+    process::{Command, Output, Stdio},
 };
 
 use serde_json::Value;
@@ -84,31 +83,6 @@ impl Folder {
         let mut child = piped.spawn().unwrap();
         child.stdin.take().unwrap().write_all(input).unwrap();
         CommandOutput::from_output(child.wait_with_output().unwrap())
-    }
-}
-
-/// Sends a signal to a process of the test.
-pub(crate) fn signal(child: &Child, name: &str) {
-    let sent = Command::new("kill").args([name, &child.id().to_string()]).status().unwrap();
-    assert!(sent.success());
-}
-
-/// Waits until `condition` holds. Panics after one minute.
-pub(crate) fn wait_until(description: &str, mut condition: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !condition() {
-        assert!(started.elapsed() < Duration::from_secs(60), "timed out waiting until {description}");
-        std::thread::park_timeout(Duration::from_millis(2));
-    }
-}
-
-/// A process of the test that is killed when this is dropped.
-pub(crate) struct KillOnDrop(pub(crate) Child);
-
-impl Drop for KillOnDrop {
-    fn drop(&mut self) {
-        self.0.kill().unwrap();
-        self.0.wait().unwrap();
     }
 }
 

@@ -69,13 +69,6 @@ impl LimitedHost {
     }
 }
 
-impl Drop for LimitedHost {
-    fn drop(&mut self) {
-        drop(self.0.child.kill());
-        drop(self.0.child.wait());
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn host_fails_runs_that_would_exhaust_its_memory_and_stays_responsive() {
     let looped = |body: &str| {

@@ -3,16 +3,17 @@
 use std::{
     io::{BufRead, BufReader, Read, Write},
     net::{TcpListener, TcpStream},
-    process::{Child, ChildStderr, ChildStdout, Command, Output, Stdio},
+    process::{ChildStderr, ChildStdout, Output, Stdio},
 };
 
+use kailash_test_support::process::{KillOnDrop, signal};
 use serde_json::{Value, json};
 
 use crate::cli::support::{CommandOutput, Folder};
 
 /// A host process, which is killed when this is dropped.
 struct WatchedHost {
-    child: Child,
+    child: KillOnDrop,
     stderr: BufReader<ChildStderr>,
     /// Its stderr up to the line with its address.
     startup_log: String,
@@ -30,7 +31,7 @@ impl WatchedHost {
         let startup_log = read_until(&mut stderr, "kailash serves http://");
         let address = startup_log.rsplit("http://").next().unwrap();
         let address = address.split(['"', '\n']).next().unwrap().to_owned();
-        Self { child, stderr, startup_log, address }
+        Self { child: KillOnDrop(child), stderr, startup_log, address }
     }
 
     fn url(&self) -> String {
@@ -67,19 +68,11 @@ impl WatchedHost {
 
     /// Stops the host with SIGTERM and returns the rest of its stderr.
     fn stop(mut self) -> String {
-        signal(&self.child, "-TERM");
+        signal(&self.child.0, "-TERM");
         let mut rest = String::new();
         self.stderr.read_to_string(&mut rest).unwrap();
-        assert_eq!(self.child.wait().unwrap().code(), Some(0), "{rest}");
+        assert_eq!(self.child.0.wait().unwrap().code(), Some(0), "{rest}");
         rest
-    }
-}
-
-impl Drop for WatchedHost {
-    fn drop(&mut self) {
-        // The process may already have exited.
-        drop(self.child.kill());
-        drop(self.child.wait());
     }
 }
 
@@ -96,13 +89,9 @@ fn read_until(reader: &mut impl BufRead, marker: &str) -> String {
     }
 }
 
-fn signal(child: &Child, name: &str) {
-    assert!(Command::new("kill").args([name, &child.id().to_string()]).status().unwrap().success());
-}
-
 /// A `kailash runs watch` process that has connected to its host.
 struct WatchProcess {
-    child: Child,
+    child: KillOnDrop,
     out: BufReader<ChildStdout>,
     err: BufReader<ChildStderr>,
 }
@@ -115,7 +104,7 @@ impl WatchProcess {
         let out = BufReader::new(child.stdout.take().unwrap());
         let mut err = BufReader::new(child.stderr.take().unwrap());
         read_until(&mut err, "watching http://");
-        Self { child, out, err }
+        Self { child: KillOnDrop(child), out, err }
     }
 
     fn wait(mut self) -> CommandOutput {
@@ -123,16 +112,8 @@ impl WatchProcess {
         let mut err = String::new();
         self.out.read_to_string(&mut out).unwrap();
         self.err.read_to_string(&mut err).unwrap();
-        let status = self.child.wait().unwrap();
+        let status = self.child.0.wait().unwrap();
         CommandOutput::from_output(Output { status, stdout: out.into_bytes(), stderr: err.into_bytes() })
-    }
-}
-
-impl Drop for WatchProcess {
-    fn drop(&mut self) {
-        // The process may already have exited.
-        drop(self.child.kill());
-        drop(self.child.wait());
     }
 }
 
@@ -210,7 +191,7 @@ fn cancelled_run_exits_with_1_and_interrupted_watcher_with_130() {
     let run = host.execute(&document);
     let _request = accept_request(&gate);
     let stopped = WatchProcess::start(&folder, &host, &[&run]);
-    signal(&stopped.child, "-INT");
+    signal(&stopped.child.0, "-INT");
     assert_eq!(stopped.wait().code, 130);
     // The run times out.
     let output = folder.kailash(&["runs", "watch", &run, "--url", &host.url()]);
@@ -229,7 +210,7 @@ fn events_of_all_runs_are_printed_one_per_line_until_the_watcher_is_stopped() {
     let received = events(&lines);
     let node = [pair("run.started", ""), pair("node.started", "sum"), pair("node.finished", "sum")];
     assert_eq!(received, [&node[..], &[pair("run.finished", "")]].concat());
-    signal(&watcher.child, "-INT");
+    signal(&watcher.child.0, "-INT");
     assert_eq!(watcher.wait().code, 0);
 }
 
@@ -241,8 +222,8 @@ fn watcher_reconnects_to_a_restarted_host_and_follows_the_run_to_its_end() {
         "wait": {"type": "SignalWait", "config": {"signal_name": "go"}}}});
     let run = host.execute(&document);
     let mut watcher = WatchProcess::start(&folder, &host, &[&run]);
-    host.child.kill().unwrap();
-    host.child.wait().unwrap();
+    host.child.0.kill().unwrap();
+    host.child.0.wait().unwrap();
     read_until(&mut watcher.err, "retrying in ");
     let host = WatchedHost::start(&folder, &["--listen", &host.address]);
     assert!(host.startup_log.contains("runs were recovered"), "{}", host.startup_log);

@@ -2,10 +2,11 @@
 
 use std::{io::Write, net::TcpListener, path::Path, process::Stdio};
 
+use kailash_test_support::redis::RedisServer;
 use serde_json::{Value, json};
 
 use crate::cli::{
-    redis::{RedisServer, WorkerProcess},
+    redis::WorkerProcess,
     support::{CommandOutput, Folder},
 };
 
@@ -57,10 +58,10 @@ mod needs_redis {
         assert_eq!((distributed.code, local.code), (0, 0), "{distributed:?}");
         assert_eq!(distributed.json()["results"], local.json()["results"]);
         for worker in workers {
-            assert_eq!(worker.stop().code, 0);
+            assert_eq!(worker.stop(), Some(0));
         }
         assert_eq!(
-            redis.command(&["KEYS", "kailash:replies:*"]).trim(),
+            redis.query::<Vec<String>>("KEYS kailash:replies:*").join("\n"),
             "",
             "the driver deletes its reply keys"
         );

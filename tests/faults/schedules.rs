@@ -9,8 +9,9 @@ use std::{
 };
 
 use jiff::Timestamp;
+use kailash_test_support::wait::Wait;
 use serde_json::{Value as Json, json};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::{
     clocks::with_fake_clock,
@@ -50,15 +51,8 @@ pub(super) fn logged_times(hosts: &[HostProcess], message: &str) -> Vec<Timestam
 }
 
 async fn wait_until(hosts: &[HostProcess], description: &str, condition: impl Fn() -> bool) {
-    let started = Instant::now();
-    while !condition() {
-        assert!(
-            started.elapsed() < TIMEOUT,
-            "{description}:\n{}",
-            hosts.iter().map(HostProcess::log).collect::<String>()
-        );
-        sleep(Duration::from_millis(20)).await;
-    }
+    let logs = || hosts.iter().map(HostProcess::log).collect();
+    Wait::new(description).logs(logs).until(async || condition()).await;
 }
 
 /// Waits for `count` further log lines with `message`.
@@ -68,14 +62,9 @@ async fn wait_for_more_lines(hosts: &[HostProcess], message: &str, count: usize)
 }
 
 async fn get(host: &HostProcess, path: &str) -> String {
-    let started = Instant::now();
-    loop {
-        match http_client::new().get(format!("{}{path}", host.url)).send().await {
-            Ok(response) if response.status().is_success() => return response.text().await.unwrap(),
-            response => assert!(started.elapsed() < TIMEOUT, "{path}: {response:?}\n{}", host.log()),
-        }
-        sleep(Duration::from_millis(20)).await;
-    }
+    let send =
+        async || http_client::new().get(format!("{}{path}", host.url)).send().await?.error_for_status();
+    host.wait(path).value(send, Result::is_ok).await.unwrap().text().await.unwrap()
 }
 
 async fn status(host: &HostProcess, run: &str) -> Json {
@@ -83,12 +72,7 @@ async fn status(host: &HostProcess, run: &str) -> Json {
 }
 
 async fn wait_for_status(host: &HostProcess, run: &str, expected: &str) {
-    let reached = async {
-        while status(host, run).await["status"] != expected {
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(TIMEOUT, reached).await.unwrap_or_else(|_| panic!("{run} is not {expected}:\n{}", host.log()));
+    host.wait(expected).value(async || status(host, run).await, |run| run["status"] == expected).await;
 }
 
 /// Starts a run that waits for `seconds`, and returns its id once it is suspended.
@@ -217,15 +201,8 @@ async fn kill_owner(hosts: &mut [HostProcess]) -> usize {
 
 /// Checks that scheduled runs are skipped until the waiting run of `owner` ends.
 async fn assert_skips_until_the_run_ends(hosts: &[HostProcess], owner: usize) {
-    let started = Instant::now();
-    let runs: Json = loop {
-        let runs: Json = serde_json::from_str(&get(&hosts[owner], "/runs").await).unwrap();
-        if runs["runs"][0].is_object() {
-            break runs;
-        }
-        assert!(started.elapsed() < TIMEOUT, "{runs}");
-        sleep(Duration::from_millis(20)).await;
-    };
+    let list = async || serde_json::from_str::<Json>(&get(&hosts[owner], "/runs").await).unwrap();
+    let runs = Wait::new("a run").value(list, |runs| runs["runs"][0].is_object()).await;
     wait_for_more_lines(hosts, RUN_SKIPPED_LOG, 2).await;
     assert_eq!(logged_times(hosts, RUN_STARTED_LOG).len(), 1);
     let mut counted = 0;

@@ -3,7 +3,6 @@
 use std::{collections::BTreeSet, fs, time::Duration};
 
 use serde_json::{Value as Json, json};
-use tokio::time::{Instant, sleep};
 
 use super::{
     harness::{HostProcess, Launcher, TestCluster},
@@ -17,18 +16,11 @@ const SCHEDULE: &str = "/schedules/tick";
 /// Polls `path` until the response satisfies `condition`, and returns it.
 async fn wait_for(host: &HostProcess, path: &str, condition: impl Fn(&Json) -> bool) -> Json {
     let client = http_client::new();
-    let started = Instant::now();
-    loop {
-        let body = match client.get(format!("{}{path}", host.url)).send().await {
-            Ok(response) => response.json().await.unwrap(),
-            Err(_) => Json::Null,
-        };
-        if condition(&body) {
-            return body;
-        }
-        assert!(started.elapsed() < TIMEOUT, "{path} stays at {body:#}\n{}", host.log());
-        sleep(Duration::from_millis(50)).await;
-    }
+    let get = async || match client.get(format!("{}{path}", host.url)).send().await {
+        Ok(response) => response.json().await.unwrap(),
+        Err(_) => Json::Null,
+    };
+    host.wait(path).within(TIMEOUT).every_ms(50).value(get, condition).await
 }
 
 /// Waits until the schedule has an open run other than `previous`. Returns its host and its id.

@@ -3,12 +3,10 @@
 //! Each node of a case becomes a `kailash serve` process in one cluster. A real fleet is never empty, because it has the
 //! host that answers. That host is not a node of the case, so the nodes get a label, and the tools select by it.
 
-use std::{
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::process::Command;
 
 use kailash_core::testing::reserve_address;
+use kailash_test_support::wait::Wait;
 use serde_json::{Value, json};
 
 use self::{host::TestHost, mcp_client::McpClient};
@@ -61,11 +59,7 @@ impl McpOps {
             self.hosts
                 .push(TestHost::with_settings(&[], &[&id, &listen, &join, "identity.labels.role=node"]));
         }
-        let started = Instant::now();
-        while self.online_hosts().await != self.hosts.len() {
-            assert!(started.elapsed() < Duration::from_secs(60), "the hosts do not form a cluster");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        Wait::new("a cluster").until(async || self.online_hosts().await == self.hosts.len()).await;
         let mut functions: Vec<_> =
             nodes.iter().flat_map(|node| world.cluster.list_functions(&node.id).unwrap()).collect();
         functions.sort();

@@ -104,7 +104,7 @@ async fn files_are_for_their_owner_only() {
 }
 
 mod needs_postgres {
-    use kailash_nodes_kit::testing::pgbouncer::PgBouncer;
+    use kailash_test_support::pgbouncer::PgBouncer;
 
     use super::*;
 

@@ -4,18 +4,16 @@ use std::{
     io::{BufRead, BufReader, Read, Write},
     net::TcpStream,
     path::Path,
-    process::{Child, ChildStderr, Command, Stdio},
-    thread::JoinHandle,
+    process::{Command, Stdio},
 };
 
+use kailash_test_support::process::ChildProcess;
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
 /// A host in a child process, which is killed on drop.
 pub(crate) struct TestHost {
-    process: Child,
-    /// Collects the host's stderr after the line with its address.
-    log: Option<JoinHandle<String>>,
+    process: ChildProcess,
     address: String,
     /// An API key with every scope.
     pub(crate) key: String,
@@ -42,23 +40,12 @@ impl TestHost {
     pub(crate) fn start(key_needed: bool) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let key = add_key(folder.path(), "read,execute,manage");
-        let mut process = kailash(folder.path())
+        let mut command = kailash(folder.path());
+        command
             .args(["serve", "--listen", "127.0.0.1:0", "--set", &format!("http.require_key={key_needed}")])
-            .args(["--workflows", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/openapi/workflows")])
-            .stderr(Stdio::piped())
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("kailash starts");
-        let mut lines = BufReader::new(process.stderr.take().expect("stderr is piped"));
-        let address = read_address(&mut lines);
-        // Drain stderr, so that the host never blocks on a full pipe.
-        let log = std::thread::spawn(move || {
-            let mut log = Vec::new();
-            let read = lines.read_to_end(&mut log);
-            String::from_utf8_lossy(&log).into_owned()
-                + &read.err().map(|e| e.to_string()).unwrap_or_default()
-        });
-        Self { process, log: Some(log), address, key, folder }
+            .args(["--workflows", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/openapi/workflows")]);
+        let (process, url) = ChildProcess::serve(command.stdout(Stdio::null()));
+        Self { process, address: url.replace("http://", ""), key, folder }
     }
 
     pub(crate) fn url(&self) -> String {
@@ -120,29 +107,9 @@ impl TestHost {
     /// Kills the process, which must still be running, and returns its log.
     pub(crate) fn stop(mut self) -> String {
         let exit_status = self.process.try_wait().expect("the process status is readable");
-        self.process.kill().expect("a process can be killed");
-        let log = self.log.take().map(|log| log.join().expect("the log is read")).unwrap_or_default();
+        self.process.kill_and_wait();
+        let log = self.process.log();
         assert!(exit_status.is_none(), "the host has exited: {exit_status:?}\n{log}");
         log
-    }
-}
-
-/// Reads stderr up to the line with the listen address, and returns the address.
-fn read_address(lines: &mut BufReader<ChildStderr>) -> String {
-    let mut log = String::new();
-    loop {
-        let before = log.len();
-        assert!(lines.read_line(&mut log).expect("stderr is text") > 0, "the host did not start: {log}");
-        if let Some((_, address)) = log[before..].split_once("kailash serves http://") {
-            return address.trim().to_owned();
-        }
-    }
-}
-
-impl Drop for TestHost {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        drop(self.process.kill());
-        drop(self.process.wait());
     }
 }

@@ -1,6 +1,6 @@
 //! Tests of the view of edge data: replicas, their lag, and settling a conflict.
 
-use kailash_core::testing::reserve_address;
+use kailash_test_support::free_address;
 use serde_json::{Value, json};
 
 use crate::page::{appearance::FIND_LAYOUT_FAULTS, browser::Browser, flows::wait_for_api, host::TestHost};
@@ -25,7 +25,6 @@ fn put_price(browser: &mut Browser, cents: u32) {
 
 #[test]
 fn conflict_is_shown_side_by_side_and_settled_with_a_click() {
-    let free_address = || reserve_address().to_string();
     let first = free_address();
     let shop_listen = format!("cluster.listen={first}");
     let van_listen = format!("cluster.listen={}", free_address());

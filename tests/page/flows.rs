@@ -1,6 +1,6 @@
 //! Tests of the view of flows: where nodes run, and moving one to another host.
 
-use kailash_core::testing::reserve_address;
+use kailash_test_support::free_address;
 use serde_json::{Value, json};
 
 use crate::page::{appearance::FIND_LAYOUT_FAULTS, browser::Browser, host::TestHost};
@@ -22,7 +22,6 @@ connections:
 
 /// Starts edge-1, edge-2 and edge-3 as a cluster.
 pub(crate) fn start_cluster() -> [TestHost; 3] {
-    let free_address = || reserve_address().to_string();
     let first = free_address();
     [1, 2, 3].map(|number| {
         let [listen, join] = match number {

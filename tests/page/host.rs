@@ -1,27 +1,17 @@
 //! Runs a real `kailash serve` on a free port, with temporary data and workflows.
 
 use std::{
-    io::{BufRead, BufReader, Read},
     net::SocketAddr,
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
 };
 
+use kailash_test_support::process::ChildProcess;
 use tempfile::TempDir;
 
 pub(crate) struct TestHost {
     folder: TempDir,
-    process: KillOnDrop,
+    process: ChildProcess,
     pub(crate) address: SocketAddr,
-}
-
-/// A child process that is killed on drop.
-struct KillOnDrop(Child);
-
-impl Drop for KillOnDrop {
-    fn drop(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
 }
 
 impl TestHost {
@@ -52,8 +42,7 @@ impl TestHost {
     }
 
     pub(crate) fn kill(&mut self) {
-        self.process.0.kill().unwrap();
-        self.process.0.wait().unwrap();
+        self.process.kill_and_wait();
     }
 
     pub(crate) fn url(&self, path: &str) -> String {
@@ -74,21 +63,10 @@ fn kailash(folder: &TempDir, arguments: &[&str]) -> Command {
     command
 }
 
-fn serve(folder: &TempDir, listen: &str, settings: &[&str]) -> (KillOnDrop, SocketAddr) {
+fn serve(folder: &TempDir, listen: &str, settings: &[&str]) -> (ChildProcess, SocketAddr) {
     let mut command =
         kailash(folder, &["serve", "--listen", listen, "--data", "data", "--workflows", "flows"]);
     command.args(settings.iter().flat_map(|setting| ["--set", setting]));
-    let mut process = KillOnDrop(command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap());
-    let mut stderr = BufReader::new(process.0.stderr.take().unwrap());
-    let mut log = String::new();
-    loop {
-        let mut line = String::new();
-        assert!(stderr.read_line(&mut line).unwrap() > 0, "the host exited: {log}");
-        if let Some(address) = line.trim().strip_prefix("kailash serves http://") {
-            // Drain stderr, so that the host never blocks on a full pipe.
-            std::thread::spawn(move || stderr.read_to_end(&mut Vec::new()));
-            return (process, address.parse().unwrap());
-        }
-        log += &line;
-    }
+    let (process, url) = ChildProcess::serve(command.stdout(Stdio::null()));
+    (process, url.trim_start_matches("http://").parse().unwrap())
 }

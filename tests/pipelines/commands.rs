@@ -2,12 +2,13 @@
 
 use std::{fs, path::Path, process::Stdio};
 
+use kailash_test_support::{process::KillOnDrop, wait::block_until};
 use serde_json::json;
 
 use crate::pipelines::{
     service::MockService,
     stages::{assert_fails_at, folder, get, output, pipeline, run_in, set, stage},
-    support::{CommandOutput, Folder, KillOnDrop, wait_until},
+    support::{CommandOutput, Folder},
 };
 
 #[test]
@@ -100,7 +101,7 @@ fn resumed_run_does_not_repeat_the_model_calls_of_a_loop() {
     };
     let finish = |arguments: &[&str]| CommandOutput::from_output(command(arguments).output().unwrap());
     let running = KillOnDrop(command(&["run", "main.pipeline.json"]).stdout(Stdio::null()).spawn().unwrap());
-    wait_until("the loop is journaled and the next stage waits", || {
+    block_until("the loop is journaled and the next stage waits", || {
         service.paths().contains(&"/hold".to_owned())
             && contains(&folder.path("journal"), b"items_to_process")
     });

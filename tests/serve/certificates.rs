@@ -1,17 +1,12 @@
 //! Test helpers that create certificates with openssl, as an operator would.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
+use kailash_test_support::certificates::openssl;
 use reqwest::{Certificate, Client};
 
 /// A new key on the curve P-256.
 const NEW_KEY_ARGS: &str = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes";
-
-/// Runs openssl in `folder`.
-pub(crate) fn openssl(folder: &Path, arguments: &str) {
-    let output = Command::new("openssl").args(arguments.split(' ')).current_dir(folder).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-}
 
 /// Creates a certificate authority: `NAME.pem` and `NAME.key`.
 pub(crate) fn authority(folder: &Path, name: &str) {

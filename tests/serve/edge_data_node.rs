@@ -1,12 +1,13 @@
 //! `EdgeData` in documents, on three hosts. Edge-1 and edge-2 are in the zone `gdpr`, and edge-3 is not.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use kailash_test_support::{free_address, wait::Wait};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
 use crate::serve::{
-    cluster::{ClusterMember, free_address, listen},
+    cluster::{ClusterMember, listen},
     support::read_response,
 };
 
@@ -70,15 +71,8 @@ impl DataSite {
 
     /// Repeats an action until its outputs satisfy `condition`.
     async fn poll(&self, config: &Json, condition: impl Fn(&Json) -> bool) -> Json {
-        let started = Instant::now();
-        loop {
-            let outputs = self.outputs(config).await;
-            if condition(&outputs) {
-                return outputs;
-            }
-            assert!(started.elapsed() < Duration::from_secs(120), "{config} hangs at {outputs}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        let outputs = async || self.outputs(config).await;
+        Wait::new(&config.to_string()).within(Duration::from_secs(120)).value(outputs, condition).await
     }
 }
 

@@ -1,19 +1,17 @@
 //! Edge models on real hosts: an edge on SQLite, and a centre that follows it into PostgreSQL.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use kailash::{
     EdgeModel,
     host::{Host, config::Layers},
     model::Model,
 };
+use kailash_test_support::{free_address, wait::Wait};
 use serde_json::{Value as Json, json};
 
 use crate::postgres;
-use crate::serve::cluster::{ClusterMember, free_address, listen};
+use crate::serve::cluster::{ClusterMember, listen};
 
 /// Runs a document with one node, and returns the response.
 async fn execute(host: &ClusterMember, node_type: &str, config: &Json) -> Json {
@@ -33,15 +31,8 @@ async fn operate(host: &ClusterMember, model: &Json, mut config: Json) -> Json {
 /// Waits until `query` returns `rows` from the database at `address`.
 async fn wait_for_rows(host: &ClusterMember, address: &str, query: &str, rows: Json) {
     let config = json!({"connection_string": address, "query": query, "result_format": "list"});
-    let started = Instant::now();
-    loop {
-        let response = execute(host, "SQLDatabase", &config).await;
-        if response["outputs"]["n"]["data"] == rows {
-            return;
-        }
-        assert!(started.elapsed() < Duration::from_secs(60), "{query} does not return {rows}: {response}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let run = async || execute(host, "SQLDatabase", &config).await;
+    Wait::new(&format!("{rows} from {query}")).value(run, |body| body["outputs"]["n"]["data"] == rows).await;
 }
 
 #[derive(Debug, PartialEq, EdgeModel)]

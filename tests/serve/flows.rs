@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use kailash::host::recovery;
+use kailash_test_support::wait::Wait;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 
@@ -35,15 +36,12 @@ async fn deploy(server: &TestServer, workflow: &Json) {
 
 /// Waits until the node `log` has received more than `count` items.
 async fn wait_for_items(server: &TestServer, count: u64) -> Json {
-    for _ in 0..1000 {
+    let get = async || {
         let (status, flow) = server.get("/flows/ticking").await;
         assert_eq!(status, StatusCode::OK, "{flow}");
-        if flow["nodes"][1]["taken"].as_u64().is_some_and(|received| received > count) {
-            return flow;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("the flow makes no progress");
+        flow
+    };
+    Wait::new("more items").value(get, |flow| flow["nodes"][1]["taken"].as_u64() > Some(count)).await
 }
 
 /// The ticks that were written.

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use kailash::host::keys::{Restrictions, Scopes};
+use kailash_test_support::wait::Wait;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
@@ -19,15 +20,8 @@ async fn send(server: &TestServer, key: &str, method: Method, path: &str, body: 
 }
 
 async fn wait_for(server: &TestServer, key: &str, path: &str, field: &str, value: Json) -> Json {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        let (_, schedule) = send(server, key, Method::GET, path, Json::Null).await;
-        if schedule.pointer(field) == Some(&value) {
-            return schedule;
-        }
-        assert!(Instant::now() < deadline, "{field} is not {value}: {schedule}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let get = async || send(server, key, Method::GET, path, Json::Null).await.1;
+    Wait::new(&format!("{field} is {value}")).value(get, |body| body.pointer(field) == Some(&value)).await
 }
 
 fn code((status, body): &(u16, Json)) -> (u16, &str) {

@@ -16,6 +16,7 @@ use kailash::{
     node::{Body, BuildContext, Effect, Input, NodeType, Outcome, Output, Outputs, Spec, Wake},
 };
 use kailash_edge::{coordination::Coordination, data::DataService};
+use kailash_test_support::wait::{TEST_TIMEOUT, Wait};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -250,23 +251,14 @@ impl TestServer {
 
     /// Waits until a run has this `status`, and returns the status response.
     pub(crate) async fn wait_for_status(&self, run: &str, status: &str) -> Json {
-        let mut body = Json::Null;
-        for _ in 0..2000 {
-            body = self.get(&format!("/status/{run}")).await.1;
-            if body["status"] == status {
-                return body;
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        panic!("the run is not {status}: {body}");
+        let get = async || self.get(&format!("/status/{run}")).await.1;
+        Wait::new(status).every_ms(5).value(get, |body| body["status"] == status).await
     }
 }
 
 /// Polls until `condition` holds.
 pub(crate) async fn wait_until(condition: impl Fn() -> bool) {
-    while !condition() {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    Wait::new("a state of the host").within(TEST_TIMEOUT).every_ms(5).until(async || condition()).await;
 }
 
 /// Returns the status and the JSON body of a response. Asserts that every error is a well-formed problem document.

@@ -7,6 +7,7 @@ use kailash::{
     host::{Host, config::Layers},
     http::Listener,
 };
+use kailash_test_support::certificates::openssl;
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -15,7 +16,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::serve::{
-    certificates::{self, client, openssl},
+    certificates::{self, client},
     support::RESPONSE_GRACE_PERIOD,
 };
 

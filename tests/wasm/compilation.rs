@@ -2,13 +2,14 @@
 
 use std::fs;
 
+use kailash_test_support::wait::block_until;
 use serde_json::json;
 
 use crate::wasm::{
     FAHRENHEIT, command,
     harness::{HostProcess, Launcher},
     output_of,
-    support::{CommandOutput, Folder, wait_until},
+    support::{CommandOutput, Folder},
 };
 
 /// A host with modules to deploy. Each of its compilers notes its process id.
@@ -46,7 +47,7 @@ impl CompilingHost {
 
     fn start(&mut self) {
         self.process.start();
-        wait_until("the host responds", || self.kailash("fn list").code == 0);
+        block_until("the host responds", || self.kailash("fn list").code == 0);
     }
 
     fn kailash(&self, arguments: &str) -> CommandOutput {
@@ -96,12 +97,12 @@ async fn module_beyond_the_time_limit_is_refused() {
 async fn compilation_ends_with_its_rollout_and_with_its_host() {
     let mut host = CompilingHost::new("functions.max_compile_s=120");
     assert_eq!(host.kailash("rollout start workflow slow.json").code, 0);
-    wait_until("the node's module is compiling", || host.is_compiling());
+    block_until("the node's module is compiling", || host.is_compiling());
     assert_eq!(host.kailash("rollout undo workflow/slow").code, 0);
-    wait_until("the rollback ends the compiler", || !host.is_compiling());
+    block_until("the rollback ends the compiler", || !host.is_compiling());
 
     host.kailash("fn deploy slow.wat --no-wait");
-    wait_until("the function is compiling", || host.is_compiling());
+    block_until("the function is compiling", || host.is_compiling());
     host.process.kill().await;
-    wait_until("the compiler ends with its host", || !host.is_compiling());
+    block_until("the compiler ends with its host", || !host.is_compiling());
 }

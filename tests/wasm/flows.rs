@@ -2,12 +2,10 @@
 
 use std::process::Stdio;
 
+use kailash_test_support::{process::KillOnDrop, wait::block_until};
 use serde_json::{Value, json};
 
-use crate::wasm::{
-    COUNT, assert_counted, command, output_of,
-    support::{Folder, KillOnDrop, wait_until},
-};
+use crate::wasm::{COUNT, assert_counted, command, output_of, support::Folder};
 
 const RUN: [&str; 6] = ["flow", "run", "flow.json", "--keep", "keep", "--json"];
 
@@ -49,7 +47,7 @@ fn keyed_state_counts_each_item_once_across_kills() {
     write_flow(json!({"every": 1}));
     for lines in [1, 120, 240] {
         let _flow = KillOnDrop(command(&folder, &RUN).stdout(Stdio::null()).spawn().unwrap());
-        wait_until("more items are logged", || folder.logged("out").len() >= lines);
+        block_until("more items are logged", || folder.logged("out").len() >= lines);
     }
     write_flow(json!({"every": 1, "count": 1}));
     let output = output_of(&mut command(&folder, &RUN));

@@ -1,5 +1,6 @@
 //! `WebAssembly` as a node of a placed flow.
 
+use kailash_test_support::wait::block_until;
 use serde_json::{Value, json};
 
 use crate::{
@@ -8,7 +9,7 @@ use crate::{
         COUNT, assert_counted, command,
         harness::{Launcher, TestCluster},
         output_of,
-        support::{Folder, wait_until},
+        support::Folder,
     },
 };
 
@@ -29,7 +30,7 @@ async fn placed_node_fetches_its_artifact_and_moves_with_its_keyed_state() {
         assert_eq!(output.code, 0, "{output:?}\n{}\n{}", cluster.hosts[0].log(), cluster.hosts[1].log());
         output
     };
-    wait_until("both hosts can take nodes", || attempt(&["place", "hosts"]).out.contains("edge-2"));
+    block_until("both hosts can take nodes", || attempt(&["place", "hosts"]).out.contains("edge-2"));
 
     // Only the first host has the artifact.
     let hash = kailash(&["artifact", "put", "count.wat"]).out.trim().to_owned();
@@ -50,7 +51,7 @@ async fn placed_node_fetches_its_artifact_and_moves_with_its_keyed_state() {
     kailash(&[&["flow", "deploy", "ticks.json"], &places.each_ref().map(String::as_str)[..]].concat());
     let logs_more = |count: usize| {
         let goal = folder.logged("out").len() + count;
-        wait_until("more items are logged", || folder.logged("out").len() >= goal);
+        block_until("more items are logged", || folder.logged("out").len() >= goal);
     };
     logs_more(10);
 

@@ -1,12 +1,9 @@
 //! `WebAssembly` in runs: local ones, and on workers.
 
+use kailash_test_support::redis::RedisServer;
 use serde_json::{Value, json};
 
-use crate::wasm::{
-    FAHRENHEIT, command, output_of,
-    redis::{RedisServer, WorkerProcess},
-    support::Folder,
-};
+use crate::wasm::{FAHRENHEIT, command, output_of, redis::WorkerProcess, support::Folder};
 
 fn document(config: &Value) -> String {
     json!({"format": "1.0", "nodes": {"convert": {"type": "WebAssembly", "config": config}}}).to_string()

@@ -1,10 +1,12 @@
 //! The child processes of the benchmark: Redis and workers. Each is killed on drop.
 
 use std::{
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
 };
+
+use kailash_core::testing::reserve_address;
 
 use crate::BenchResult;
 
@@ -19,7 +21,7 @@ pub(crate) struct WorkerProcess(Child);
 impl RedisProcess {
     pub(crate) fn start() -> BenchResult<Self> {
         let folder = tempfile::tempdir_in(".")?;
-        let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+        let port = reserve_address().port();
         let child = Command::new("redis-server")
             .args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""])
             .args(["--appendonly", "yes", "--appendfsync", "everysec"])

@@ -7,9 +7,8 @@ use kailash_runtime::{
     DistributedRuntime, Route, Settings, Worker, WorkerSettings,
     testing::{Gate, TestNode, TestWorkflow, one, override_format, registry},
 };
+use kailash_test_support::redis::RedisServer;
 use tokio_util::sync::CancellationToken;
-
-use crate::distributed::server::RedisServer;
 
 /// Starts a worker and returns a driver, both with the bodies of `flow`.
 async fn driver_with_worker(server: &RedisServer, flow: &TestWorkflow) -> DistributedRuntime {

@@ -6,9 +6,8 @@ use kailash_core::{Result, Services};
 use kailash_runtime::{
     DistributedRuntime, Queue, Route, Settings, Worker, WorkerSettings, testing::registry,
 };
+use kailash_test_support::redis::RedisServer;
 use tokio_util::sync::CancellationToken;
-
-use crate::distributed::server::RedisServer;
 
 /// Creates a runtime whose nodes run on a dedicated worker with the same services.
 fn distributed(services: Services, settings: Settings) -> Result<DistributedRuntime> {

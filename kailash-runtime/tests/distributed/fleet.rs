@@ -5,8 +5,7 @@ use kailash_runtime::{
     DistributedRuntime, Fleet,
     testing::{TestNode, TestWorkflow, one},
 };
-
-use crate::distributed::server::RedisServer;
+use kailash_test_support::redis::RedisServer;
 
 #[tokio::test]
 async fn undecodable_dead_letter_is_listed_and_can_be_deleted() {

@@ -11,7 +11,6 @@ mod conformance;
 mod faults;
 mod fleet;
 mod priorities;
-pub(crate) mod server;
 mod server_settings;
 mod worker_registry;
 mod worker_shutdown;

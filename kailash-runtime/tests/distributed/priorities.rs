@@ -10,8 +10,7 @@ use kailash_runtime::{
     DistributedRuntime, Journal, Route, Runtime, Settings, StartOptions,
     testing::{TestNode, TestWorkflow, one},
 };
-
-use crate::distributed::server::RedisServer;
+use kailash_test_support::redis::RedisServer;
 
 #[tokio::test]
 async fn resumed_run_retains_its_priority_and_a_node_can_override_it() {

@@ -10,10 +10,9 @@ use kailash_runtime::{
     DistributedRuntime, Fleet, Worker, WorkerSettings,
     testing::{TestNode, TestWorkflow, one, registry},
 };
+use kailash_test_support::redis::RedisServer;
 use tokio_util::sync::CancellationToken;
 use tracing::{Event, Level, Metadata, Subscriber, field::Field, span};
-
-use crate::distributed::server::RedisServer;
 
 #[tokio::test]
 async fn url_that_requests_resp3_works() {

@@ -7,10 +7,9 @@ use kailash_runtime::{
     DistributedRuntime, Fleet, RunError, Worker, WorkerSettings,
     testing::{TestNode, TestWorkflow, one, registry},
 };
+use kailash_test_support::redis::RedisServer;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-
-use crate::distributed::server::RedisServer;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn run_is_rejected_until_a_suitable_worker_joins() {

@@ -10,9 +10,8 @@ use kailash_runtime::{
     DistributedRuntime, Queue, Worker, WorkerSettings,
     testing::{TestNode, TestWorkflow, registry},
 };
+use kailash_test_support::redis::RedisServer;
 use tokio_util::sync::CancellationToken;
-
-use crate::distributed::server::RedisServer;
 
 const QUEUES: [&str; 4] = ["one", "two", "three", "four"];
 /// How long a stopped worker waits for its tasks.

@@ -13,6 +13,7 @@ use kailash_core::{
 use kailash_runtime::{
     Flow as RunningFlow, FlowRuntime, LinkTransport, PeerConnector, RedisSockets, testing::TestWorkflow,
 };
+use kailash_test_support::redis::RedisServer;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::timeout,
@@ -23,7 +24,6 @@ use super::{
     durable::{expected_sums, steps, sums},
     remote_links::wait_for_items,
 };
-use crate::distributed::server::RedisServer;
 
 /// The timeout for every wait.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);

@@ -267,7 +267,7 @@ mod needs_openssl {
     use std::time::Duration;
 
     use super::*;
-    use crate::testing::certificate;
+    use kailash_test_support::certificates::{certificate, openssl};
 
     #[test]
     fn trusted_certificate_is_checked_for_name_and_validity() {
@@ -291,12 +291,7 @@ mod needs_openssl {
     #[test]
     fn device_certificate_cannot_sign_other_certificates() {
         let folder = tempfile::tempdir().unwrap();
-        let openssl = |arguments: &str| {
-            let mut openssl = std::process::Command::new("openssl");
-            let output =
-                openssl.args(arguments.split_whitespace()).current_dir(folder.path()).output().unwrap();
-            assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        };
+        let openssl = |arguments: &str| openssl(folder.path(), arguments);
         let key = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 3 -subj /CN=device";
         let name = "-addext subjectAltName=IP:127.0.0.1";
         for (signer, may_sign) in [("device", false), ("authority", true)] {

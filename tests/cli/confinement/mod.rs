@@ -9,10 +9,10 @@ mod secrets;
 use std::{
     io::{BufRead, BufReader, Write},
     net::TcpListener,
-    process::{Child, Stdio},
     sync::{Arc, Mutex},
 };
 
+use kailash_test_support::process::ChildProcess;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -23,12 +23,11 @@ const TOKEN: &str = "t0ken-of-the-host";
 
 /// A host in a folder with `in/a.txt`, `out`, `secrets/token` and `outside/a.txt`. It is killed on drop.
 struct ConfinedHost {
-    child: Child,
+    child: ChildProcess,
     folder: Arc<Folder>,
     url: String,
     /// The key that requests carry.
     key: Option<String>,
-    log: Arc<Mutex<String>>,
 }
 
 fn folder(config: &str) -> Arc<Folder> {
@@ -50,15 +49,8 @@ impl ConfinedHost {
     fn in_folder(folder: Arc<Folder>) -> Self {
         let mut command = folder.command(&["serve", "--config", "host.toml", "--listen", "127.0.0.1:0"]);
         command.env("SHOP_TOKEN", TOKEN).env("OTHER_TOKEN", TOKEN).env("NO_PROXY", "127.0.0.1,localhost");
-        let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
-        let log = Arc::new(Mutex::new(String::new()));
-        let written = Arc::clone(&log);
-        let lines = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
-        let mut lines = lines.inspect(move |line| written.lock().unwrap().extend([line, "\n"]));
-        let url = lines.find_map(|line| Some(line.strip_prefix("kailash serves ")?.to_owned()));
-        std::thread::spawn(move || lines.for_each(drop));
-        let url = url.unwrap_or_else(|| panic!("the host does not start: {}", log.lock().unwrap()));
-        Self { child, folder, url, key: None, log }
+        let (child, url) = ChildProcess::serve(&mut command);
+        Self { child, folder, url, key: None }
     }
 
     /// Creates a key with these scopes and uses it for further requests.
@@ -101,13 +93,6 @@ impl ConfinedHost {
     /// Runs one node with these inputs.
     async fn run(&self, kind: &str, config: Value, inputs: Value) -> (u16, Value) {
         self.post("/execute", &json!({"workflow": single_node(kind, &config), "inputs": {"n": inputs}})).await
-    }
-}
-
-impl Drop for ConfinedHost {
-    fn drop(&mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
     }
 }
 

@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
+use kailash_test_support::redis::RedisServer;
 use reqwest::Method;
 use serde_json::json;
 
 use super::{ConfinedHost, RecordingServer, assert_denied, folder, outputs, single_node};
-use crate::cli::{
-    redis::{RedisServer, WorkerProcess},
-    support::CommandOutput,
-};
+use crate::cli::{redis::WorkerProcess, support::CommandOutput};
 
 #[tokio::test]
 async fn migrations_must_be_listed_under_a_policy() {
@@ -95,7 +93,7 @@ async fn flows_are_confined_in_isolated_processes_too() {
                 tokio::time::sleep(Duration::from_millis(20)).await;
                 state = host.get(&path).await.to_string();
             }
-            assert!(is_done(&state), "{name}: {state}\n{}", host.log.lock().unwrap());
+            assert!(is_done(&state), "{name}: {state}\n{}", host.child.log());
             host.send(Method::DELETE, &path, None).await;
         }
     }

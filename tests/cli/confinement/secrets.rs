@@ -61,7 +61,7 @@ async fn literal_secrets_are_reported_and_masked_and_still_work() {
     let host = ConfinedHost::in_folder(folder);
     assert_eq!(outputs(host.execute("w", json!({})).await)["response"]["url"], server.url("/?api_key=***"));
     assert!(["hunter1", "hunter3", "hunter4"].iter().all(|secret| server.heads()[0].contains(secret)));
-    let mut responses = vec![registered.to_string(), host.log.lock().unwrap().clone()];
+    let mut responses = vec![registered.to_string(), host.child.log()];
     for name in ["w", "declared"] {
         for part in ["", "/schema", "/graph", "/versions"] {
             responses.push(host.get(&format!("/workflows/{name}{part}")).await.to_string());

@@ -1,16 +1,12 @@
 //! The commands that cache, run and list pipelines.
 
-use std::{
-    io::{BufRead, BufReader},
-    net::TcpListener,
-    os::unix::fs::PermissionsExt,
-    process::Stdio,
-};
+use std::{net::TcpListener, os::unix::fs::PermissionsExt, process::Stdio};
 
+use kailash_test_support::process::{ChildProcess, KillOnDrop, signal};
 use serde_json::{Value as Json, json};
 
 use super::{EdgeFolder, assert_fails, output_of};
-use crate::cli::support::{CommandOutput, KillOnDrop, signal};
+use crate::cli::support::CommandOutput;
 
 fn statuses(site: &EdgeFolder) -> Json {
     let listed = site.json(&["list", "-r"]);
@@ -76,8 +72,8 @@ fn commands_reach_a_running_device_that_requires_keys_and_outlive_its_crash() {
     assert_eq!((&status["running"], &status["stored_results"]), (&json!(false), &json!(3)));
     let (mut device, _) = site.start(&["start"]);
     assert_eq!(site.json(&["status"])["running"], true);
-    signal(&device.0, "-TERM");
-    assert!(device.0.wait().unwrap().success() && !socket.exists());
+    device.signal("-TERM");
+    assert!(device.wait().unwrap().success() && !socket.exists());
 }
 
 #[test]
@@ -101,11 +97,10 @@ fn start_waits_for_a_command_and_reading_resumes_nothing() {
     site.json(&["cache", "valve.json"]);
     let command = KillOnDrop(site.command(&["run", "valve"]).stdout(Stdio::null()).spawn().unwrap());
     let request = service.accept().unwrap();
-    let mut device = KillOnDrop(site.command(&["start", "-p", "0"]).stderr(Stdio::piped()).spawn().unwrap());
-    let mut lines = BufReader::new(device.0.stderr.take().unwrap()).lines().map(Result::unwrap);
-    assert!(lines.any(|line| line.starts_with("waiting for the process")));
+    let mut device = ChildProcess::start(&mut site.command(&["start", "-p", "0"]));
+    device.expect_line("waiting for the process");
     drop(request);
-    let url = lines.find_map(|line| Some(line.strip_prefix("kailash serves ")?.to_owned())).unwrap();
+    let url = device.expect_line("kailash serves ");
     drop(command);
 
     let added = site.folder.kailash(&[

@@ -1,15 +1,16 @@
 //! `kailash edge enrol` and `sync`, against a hub.
 
+use kailash_test_support::process::ChildProcess;
 use serde_json::json;
 
-use super::{EdgeFolder, assert_fails, output_of, spawn_server};
+use super::{EdgeFolder, assert_fails, output_of};
 
 #[test]
 fn enrolled_device_syncs_and_sends_rejected_results_again_on_request() {
     let site = EdgeFolder::new();
     let serve = |max_result_kb: &str| {
         let setting = format!("devices.max_result_kb={max_result_kb}");
-        spawn_server(&mut site.folder.command(&[
+        ChildProcess::serve(&mut site.folder.command(&[
             "serve",
             "--data",
             "hub",

@@ -5,15 +5,12 @@ mod config;
 mod hub;
 mod models;
 
-use std::{
-    io::{BufRead, BufReader},
-    net::TcpListener,
-    process::{Command, Stdio},
-};
+use std::{net::TcpListener, process::Command};
 
+use kailash_test_support::process::ChildProcess;
 use serde_json::{Value as Json, json};
 
-use crate::cli::support::{CommandOutput, Folder, KillOnDrop};
+use crate::cli::support::{CommandOutput, Folder};
 
 /// A pipeline of the edge dialect whose output is `{"text": "CELSIUS C"}`.
 fn label() -> Json {
@@ -57,22 +54,13 @@ impl EdgeFolder {
     }
 
     /// Starts a device on a free port, and returns it with its URL.
-    fn start(&self, arguments: &[&str]) -> (KillOnDrop, String) {
-        spawn_server(&mut self.command(&[arguments, &["-p", "0"]].concat()))
+    fn start(&self, arguments: &[&str]) -> (ChildProcess, String) {
+        ChildProcess::serve(&mut self.command(&[arguments, &["-p", "0"]].concat()))
     }
 }
 
 fn output_of(command: &mut Command) -> CommandOutput {
     CommandOutput::from_output(command.output().unwrap())
-}
-
-fn spawn_server(command: &mut Command) -> (KillOnDrop, String) {
-    let mut server = KillOnDrop(command.stderr(Stdio::piped()).spawn().unwrap());
-    let mut lines = BufReader::new(server.0.stderr.take().unwrap()).lines();
-    let url = lines.find_map(|line| Some(line.unwrap().strip_prefix("kailash serves ")?.to_owned()));
-    // Drain stderr, because a full pipe would block the process.
-    std::thread::spawn(move || lines.for_each(drop));
-    (server, url.expect("the server starts"))
 }
 
 /// Asserts that a command has exited with `code` and has written `text` to stderr.

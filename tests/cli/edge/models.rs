@@ -5,13 +5,11 @@ use std::{
     net::TcpListener,
 };
 
+use kailash_test_support::process::ChildProcess;
 use serde_json::json;
 
-use super::{EdgeFolder, assert_fails, spawn_server};
-use crate::{
-    cli::support::signal,
-    llm::scripted::{MODEL, ScriptedServer},
-};
+use super::{EdgeFolder, assert_fails};
+use crate::llm::scripted::{MODEL, ScriptedServer};
 
 const CONTENT: &str = "abc";
 /// The SHA-256 checksum of [`CONTENT`], the first example of FIPS 180.
@@ -60,10 +58,10 @@ async fn stopped_device_unloads_its_model() {
     site.folder.write("ask.json", json!({ "name": "ask", "stages": [stage] }).to_string());
     let mut start = site.command(&["start", "-p", "0"]);
     start.env("FLOWMASON_LLM_BASE_URL", &ollama.url).env("FLOWMASON_LLM_MODEL", MODEL);
-    let (mut device, _) = spawn_server(&mut start);
+    let (mut device, _) = ChildProcess::serve(&mut start);
     site.json(&["cache", "ask.json"]);
     site.json(&["run", "ask"]);
-    signal(&device.0, "-TERM");
-    assert!(device.0.wait().unwrap().success());
+    device.signal("-TERM");
+    assert!(device.wait().unwrap().success());
     assert_eq!(ollama.requests().last().unwrap().body["keep_alive"], 0);
 }

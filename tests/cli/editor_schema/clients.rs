@@ -67,7 +67,8 @@ mod needs_mosquitto {
     fn mqtt_subscriber_example_receives_the_reading_of_the_publisher_example() {
         use std::{fs::File, process::Command};
 
-        use crate::cli::support::{Folder, KillOnDrop, wait_until};
+        use crate::cli::support::Folder;
+        use kailash_test_support::{process::KillOnDrop, wait::block_until};
 
         let path = format!("{}:/usr/sbin:/usr/local/sbin", std::env::var("PATH").unwrap());
         // Mosquitto cannot choose a port, and another test may bind a free one first.
@@ -82,7 +83,7 @@ mod needs_mosquitto {
             let mut broker =
                 KillOnDrop(command.spawn().expect("the package mosquitto is installed (tests/slow tools)"));
             let is_running = || folder.read("log").contains("running");
-            wait_until("mosquitto runs or exits", || is_running() || broker.0.try_wait().unwrap().is_some());
+            block_until("mosquitto runs or exits", || is_running() || broker.0.try_wait().unwrap().is_some());
             if is_running() {
                 return check_results("mqtt", &[("127.0.0.1:1883", &format!("127.0.0.1:{port}"))]);
             }

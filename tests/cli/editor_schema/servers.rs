@@ -2,14 +2,12 @@
 
 use std::{fs::File, process::Stdio};
 
+use kailash_test_support::{process::KillOnDrop, wait::block_until};
 use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
 
 use super::examples::save;
-use crate::{
-    cli::support::{Folder, KillOnDrop, wait_until},
-    http_client,
-};
+use crate::{cli::support::Folder, http_client};
 
 const GATEWAY: (&str, &str) = ("127.0.0.1:8090", "127.0.0.1:0");
 const REQUESTS: (&str, &str) = ("127.0.0.1:8091", "127.0.0.1:0");
@@ -28,7 +26,7 @@ impl ServingExample {
         command.stdout(Stdio::null()).stderr(File::create(folder.path("log")).unwrap());
         let mut process = KillOnDrop(command.spawn().unwrap());
         let mut address = None;
-        wait_until("the example listens", || {
+        block_until("the example listens", || {
             let log = folder.read("log");
             assert!(process.0.try_wait().unwrap().is_none(), "{log}");
             let url = log.split_once("is listening url=http://").and_then(|(_, url)| url.split_once('/'));
@@ -46,7 +44,7 @@ impl ServingExample {
     /// Waits until a gateway has an item in `stream`, and returns it.
     fn newest_item(&self, stream: &str) -> Vec<u8> {
         let mut response = (0, Vec::new());
-        wait_until("the gateway has an item", || {
+        block_until("the gateway has an item", || {
             response = send(|client| client.get(format!("http://{}/streams/{stream}", self.address)));
             response.0 == 200
         });

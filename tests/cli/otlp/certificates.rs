@@ -4,7 +4,7 @@ use std::{
     collections::BTreeSet,
     io::{BufRead, BufReader, Read, Write},
     net::TcpListener,
-    process::{Command, Stdio},
+    process::Command,
     sync::{
         Arc,
         mpsc::{Receiver, channel},
@@ -13,6 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use kailash_test_support::{certificates::openssl, process::ChildProcess};
 use serde_json::json;
 use tokio_rustls::rustls::{
     ServerConfig, ServerConnection, StreamOwned,
@@ -21,7 +22,7 @@ use tokio_rustls::rustls::{
 };
 
 use crate::{
-    cli::support::{CommandOutput, Folder, KillOnDrop},
+    cli::support::{CommandOutput, Folder},
     http_client,
 };
 
@@ -39,8 +40,7 @@ fn folder() -> Folder {
             "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout {name}.key -out {name}.pem \
              -days 2 -subj /CN={name} -addext subjectAltName=IP:127.0.0.1"
         );
-        let output = Command::new("openssl").args(arguments.split(' ')).current_dir(folder.path("")).output();
-        assert!(output.unwrap().status.success());
+        openssl(&folder.path(""), &arguments);
     }
     folder
 }
@@ -101,11 +101,7 @@ async fn delivered_paths(scheme: &'static str, trusted: &str, settings: &[&str])
         serve.args(["--set", setting]);
     }
     serve.env("OTEL_BSP_SCHEDULE_DELAY", "200").env("OTEL_METRIC_EXPORT_INTERVAL", "1000");
-    let mut host = KillOnDrop(serve.stderr(Stdio::piped()).spawn().unwrap());
-    let mut lines = BufReader::new(host.0.stderr.take().unwrap()).lines();
-    let url = lines.find_map(|line| Some(line.unwrap().strip_prefix("kailash serves ")?.to_owned()));
-    let url = url.expect("the host starts");
-    thread::spawn(move || lines.for_each(drop));
+    let (_host, url) = ChildProcess::serve(&mut serve);
 
     let slow =
         json!({"operation": "record_metric", "edge_node": "press", "metric_type": "latency", "value": 3});

@@ -2,12 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kailash_test_support::{
+    process::{ChildProcess, SERVE},
+    redis::RedisServer,
+};
 use serde_json::json;
 
 use crate::{
     cli::{
-        process::{ChildProcess, SERVE},
-        redis::{HostProcess, RedisServer, WorkerProcess},
+        redis::{WorkerProcess, start_host},
         support::Folder,
     },
     http_client,
@@ -34,20 +37,20 @@ async fn worker_spans_belong_to_the_trace_of_the_caller() {
     let (url, received) = collector();
     let worker = WorkerProcess::start(&folder, &redis, &["--otlp-endpoint", &url, "--service-name", "far"]);
     let settings = [format!("telemetry.otlp_endpoint={url}"), "telemetry.service_name=near".to_owned()];
-    let host = HostProcess::start(&folder, &redis, &settings);
+    let (host, host_url) = start_host(&folder, &redis, &settings);
     let workflow = json!({"format": "1.0", "name": "share", "on_failure": "continue", "nodes": {
         "one": {"type": "Sort", "config": {"data": ["hunter2", "hunter1"]}},
         "two": {"type": "Sort"},
         "bad": {"type": "Expression", "config": {"expression": "item.none.there", "item": "hunter2"}}},
         "connections": [{"from": "one.sorted_data", "to": "two.data"}]});
     for trace in 1..=RUNS {
-        let request = http_client::new().post(format!("{}/execute", host.url));
+        let request = http_client::new().post(format!("{host_url}/execute"));
         let request = request.header("traceparent", format!("00-{trace:032x}-{PARENT:016x}-01"));
         let response = request.json(&json!({ "workflow": workflow })).send().await.unwrap();
         assert!(response.text().await.unwrap().contains("\"two\""));
     }
-    host.stop();
-    assert_eq!(worker.stop().code, 0);
+    host.stop().await;
+    assert_eq!(worker.stop(), Some(0));
 
     let mut traces: BTreeMap<Vec<u8>, Trace> = BTreeMap::new();
     let mut has_metrics = false;

@@ -87,12 +87,7 @@ impl MoveScenario {
                 return value;
             }
             if started.elapsed() > WAIT_TIMEOUT {
-                let logs: String = self
-                    .cluster
-                    .hosts
-                    .iter()
-                    .map(|host| format!("{}:\n{}\n", host.name, host.log()))
-                    .collect();
+                let logs = self.cluster.logs();
                 panic!("timed out waiting for {description}: {}\n{logs}", self.get(0, "/migrations").await);
             }
             sleep(Duration::from_millis(20)).await;

@@ -2,14 +2,11 @@
 
 use std::{fmt::Debug, time::Duration};
 
+use kailash_test_support::wait::Wait;
 use reqwest::Method;
 use serde_json::json;
 use tempfile::TempDir;
-use tokio::{
-    net::TcpListener,
-    process::Command,
-    time::{Instant, sleep},
-};
+use tokio::{net::TcpListener, process::Command};
 
 use super::{
     client::{DeviceClient, pipeline},
@@ -22,9 +19,6 @@ pub(super) const DEVICE: &str = "press";
 
 /// The timeout of each request and each wait. The upload of a million results must fit.
 pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(180);
-
-/// The timeout of waits for a state.
-const STATE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct DeviceScenario {
     pub(super) hub: HostProcess,
@@ -104,15 +98,7 @@ impl DeviceScenario {
         probe: impl AsyncFn() -> T,
         condition: impl Fn(&T) -> bool,
     ) -> T {
-        let started = Instant::now();
-        loop {
-            let last = probe().await;
-            if condition(&last) {
-                return last;
-            }
-            assert!(started.elapsed() < STATE_TIMEOUT, "timed out waiting for {description}: {last:#?}");
-            sleep(Duration::from_millis(20)).await;
-        }
+        Wait::new(description).value(probe, condition).await
     }
 }
 
@@ -125,10 +111,10 @@ impl Drop for DeviceScenario {
 }
 
 async fn wait_until_ready(host: &mut HostProcess, request: impl Fn() -> reqwest::RequestBuilder) {
-    let started = Instant::now();
+    let wait = Wait::new("the start of a host").every_ms(5);
     while !request().send().await.is_ok_and(|response| response.status().is_success()) {
-        assert!(host.is_running() && started.elapsed() < STATE_TIMEOUT, "the {} does not start", host.name);
-        sleep(Duration::from_millis(5)).await;
+        assert!(host.is_running(), "the {} does not start", host.name);
+        wait.pause(&host.name).await;
     }
 }
 

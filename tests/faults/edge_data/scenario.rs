@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeMap, fmt::Debug, time::Duration};
 
+use kailash_test_support::wait::Wait;
 use rand::{RngExt, SeedableRng, distr::Alphanumeric, rngs::StdRng};
 use reqwest::{Method, RequestBuilder};
 use serde_json::{Value as Json, json};
-use tokio::time::{Instant, sleep};
 
 use crate::{
     faults::harness::{LinkFault, TestCluster},
@@ -165,23 +165,7 @@ impl DataScenario {
         probe: impl AsyncFn() -> T,
         condition: impl Fn(&T) -> bool,
     ) -> T {
-        let started = Instant::now();
-        loop {
-            let last = probe().await;
-            if condition(&last) {
-                return last;
-            }
-            if started.elapsed() > WAIT_TIMEOUT {
-                let logs: String = self
-                    .cluster
-                    .hosts
-                    .iter()
-                    .map(|host| format!("{}:\n{}\n", host.name, host.log()))
-                    .collect();
-                panic!("timed out waiting for {description}: {last:#?}\n{logs}");
-            }
-            sleep(Duration::from_millis(20)).await;
-        }
+        Wait::new(description).logs(|| self.cluster.logs()).value(probe, condition).await
     }
 }
 

@@ -3,10 +3,10 @@
 use std::{cell::RefCell, collections::BTreeMap, time::Duration};
 
 use jiff::Timestamp;
+use kailash_test_support::wait::Wait;
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
-use tokio::time::{Instant, sleep};
 
 use super::tick_server::{KEYS, TickServer};
 use crate::{
@@ -26,7 +26,6 @@ const LINK_CAPACITY: usize = 8;
 /// Limit on every wait. Only a hang exceeds it.
 pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-const POLL_INTERVAL: Duration = Duration::from_millis(80);
 /// How much of each log a failure prints.
 const LOG_TAIL_BYTES: u64 = 24 << 10;
 
@@ -206,16 +205,12 @@ impl FlowScenario {
         description: &str,
         mut probe: impl AsyncFnMut() -> Option<T>,
     ) -> T {
-        let started = Instant::now();
-        loop {
+        let checked_probe = async || {
             let value = probe().await;
             assert_eq!(self.server.history().violation, None);
-            if let Some(value) = value {
-                return value;
-            }
-            assert!(started.elapsed() < WAIT_TIMEOUT, "timed out waiting until {description}");
-            sleep(POLL_INTERVAL).await;
-        }
+            value
+        };
+        Wait::new(description).every_ms(80).some(checked_probe).await
     }
 
     /// Waits until the parts satisfy `condition` at the first reachable host.

@@ -13,6 +13,7 @@ use kailash_edge::{
     coordination::state::Expect,
     testing::linearizability::{History, MapRequest, MapResponse, Verdict, VersionedEntry, check},
 };
+use kailash_test_support::wait::{Wait, wait_until};
 use rand::RngExt;
 use reqwest::{Client as Http, StatusCode};
 use serde_json::{Value as Json, json};
@@ -65,21 +66,15 @@ impl Workload {
     pub(crate) async fn wait_for_responses(&self, count: usize) {
         let completed = || self.shared.history.lock().unwrap().completed_count();
         let before = completed();
-        let started = Instant::now();
-        while completed() < before + count {
-            assert!(started.elapsed().as_secs() < 60, "timed out waiting for responses");
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        wait_until("responses", || completed() >= before + count).await;
     }
 
     /// Waits until a write that starts after this call is acknowledged. Returns how long that took.
     pub(crate) async fn time_to_next_write(&self) -> Duration {
         let from = Instant::now();
         let after = self.shared.nanos_since_start(from);
-        while self.shared.acknowledged.load(Ordering::SeqCst) <= after {
-            assert!(from.elapsed().as_secs() < 60, "timed out waiting for an acknowledged write");
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
+        let is_acknowledged = async || self.shared.acknowledged.load(Ordering::SeqCst) > after;
+        Wait::new("an acknowledged write").every_ms(1).until(is_acknowledged).await;
         from.elapsed()
     }
 

@@ -2,11 +2,12 @@
 
 use std::{collections::BTreeSet, path::Path, time::Duration};
 
+use kailash_test_support::{free_address, wait::Wait};
 use serde_json::Value as Json;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
-use super::{FaultyLinks, HostProcess, Launcher, host::free_address};
+use super::{FaultyLinks, HostProcess, Launcher};
 use crate::http_client;
 
 /// A cluster of hosts. edge-1 bootstraps it and the others join.
@@ -104,7 +105,7 @@ impl TestCluster {
 
     /// Returns the index of the leader, as reported by a host that has a quorum.
     pub(crate) async fn leader(&mut self) -> usize {
-        let started = Instant::now();
+        let wait = Wait::new("a leader");
         loop {
             for index in 0..self.hosts.len() {
                 if !self.hosts[index].is_running() {
@@ -114,8 +115,7 @@ impl TestCluster {
                     return self.hosts.iter().position(|host| host.name == leader).unwrap();
                 }
             }
-            assert!(started.elapsed().as_secs() < 60, "timed out waiting for a leader");
-            sleep(Duration::from_millis(20)).await;
+            wait.pause(&"no host names one").await;
         }
     }
 
@@ -144,12 +144,15 @@ impl TestCluster {
                 }
             }
             if started.elapsed().as_secs() > 90 {
-                let logs: String =
-                    self.hosts.iter().map(|host| format!("{}:\n{}\n", host.name, host.log())).collect();
-                panic!("the hosts do not converge: {statuses:#?}\n{logs}");
+                panic!("the hosts do not converge: {statuses:#?}\n{}", self.logs());
             }
             sleep(Duration::from_millis(20)).await;
         }
+    }
+
+    /// Returns the logs of all hosts.
+    pub(crate) fn logs(&self) -> String {
+        self.hosts.iter().map(|host| format!("{}:\n{}\n", host.name, host.log())).collect()
     }
 
     /// Waits for convergence, asserts that all running hosts have the same entries, and returns them. No client may be

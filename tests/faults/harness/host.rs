@@ -8,19 +8,16 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::testing::reserve_address;
+use kailash_test_support::{free_address, wait::Wait};
 use rustix::process::Signal;
 use serde_json::Value as Json;
 use tokio::{
     process::{Child, Command},
-    time::{Instant, sleep},
+    time::Instant,
 };
 
 use super::process::{self, state};
 use crate::http_client;
-
-/// Timeout of waits for a log line or a status.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A host whose process can be started, paused and killed.
 pub(crate) struct HostProcess {
@@ -44,11 +41,6 @@ pub(crate) struct Launcher {
     pub(crate) wrapper: Vec<String>,
     /// Environment variables.
     pub(crate) env: Vec<(String, String)>,
-}
-
-/// Returns a free loopback address.
-pub(super) fn free_address() -> String {
-    reserve_address().to_string()
 }
 
 impl HostProcess {
@@ -190,15 +182,12 @@ impl HostProcess {
 
     /// Waits until the log contains `text`, and returns the whole log.
     pub(crate) async fn wait_for_log(&self, text: &str) -> String {
-        let started = Instant::now();
-        loop {
-            let log = self.log();
-            if log.contains(text) {
-                return log;
-            }
-            assert!(started.elapsed() < WAIT_TIMEOUT, "{}: `{text}` is not logged:\n{log}", self.name);
-            sleep(Duration::from_millis(20)).await;
-        }
+        self.wait(text).some(async || Some(self.log()).filter(|log| log.contains(text))).await
+    }
+
+    /// Starts a wait whose timeout shows the log of this host.
+    pub(crate) fn wait<'a>(&'a self, description: &'a str) -> Wait<'a> {
+        Wait::new(description).logs(|| format!("{}:\n{}", self.name, self.log()))
     }
 
     /// Returns the cluster status that the host reports, or `None` if it does not respond.
@@ -215,18 +204,8 @@ impl HostProcess {
         condition: impl Fn(&Json) -> bool,
     ) -> (Json, Duration) {
         let started = Instant::now();
-        loop {
-            let status = self.status().await;
-            if let Some(status) = status.as_ref().filter(|status| condition(status)) {
-                return (status.clone(), started.elapsed());
-            }
-            assert!(
-                started.elapsed() < WAIT_TIMEOUT,
-                "{}: timed out waiting for {description}: {status:#?}\n{}",
-                self.name,
-                self.log()
-            );
-            sleep(Duration::from_millis(20)).await;
-        }
+        let is_reached = |status: &Option<Json>| status.as_ref().is_some_and(&condition);
+        let status = self.wait(description).value(async || self.status().await, is_reached).await;
+        (status.unwrap(), started.elapsed())
     }
 }

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use kailash_test_support::wait::Wait;
 use reqwest::{Client, RequestBuilder};
 use serde_json::{Value as Json, json};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::subject::{SubjectKind, TestVersion};
 use crate::{
@@ -16,7 +17,6 @@ pub(super) const HOSTS: usize = 3;
 pub(super) const SUBJECT: &str = "convert";
 /// A workflow or function that no fault is about. It answers with 0.
 const BYSTANDER: &str = "bystander";
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct RolloutScenario {
     pub(super) cluster: TestCluster,
@@ -74,19 +74,14 @@ impl RolloutScenario {
 
     /// Sends a request until `host` accepts it, which it cannot during an election.
     async fn send(&self, host: usize, request: &RequestBuilder) {
-        let started = Instant::now();
+        let wait = self.cluster.hosts[host].wait("a successful response").every_ms(100);
         loop {
             let response = request.try_clone().unwrap().send().await.unwrap();
             if response.status().is_success() {
                 return;
             }
             let problem = response.text().await.unwrap();
-            assert!(
-                started.elapsed() < TIMEOUT,
-                "{request:?}: {problem}\n{}",
-                self.cluster.hosts[host].log()
-            );
-            sleep(Duration::from_millis(100)).await;
+            wait.pause(&(request, problem)).await;
         }
     }
 
@@ -134,7 +129,7 @@ impl RolloutScenario {
         has_traffic: bool,
         condition: impl Fn(&Json) -> bool,
     ) -> Json {
-        let started = Instant::now();
+        let wait = self.cluster.hosts[host].wait("a state of the rollout").every_ms(100);
         loop {
             for index in (0..HOSTS).filter(|_| has_traffic) {
                 self.call(index, SUBJECT).await;
@@ -143,8 +138,7 @@ impl RolloutScenario {
             if status["version"] == self.latest.to_string().as_str() && condition(&status) {
                 return status;
             }
-            assert!(started.elapsed() < TIMEOUT, "{status:#}\n{}", self.cluster.hosts[host].log());
-            sleep(Duration::from_millis(100)).await;
+            wait.pause(&status).await;
         }
     }
 
@@ -163,27 +157,15 @@ impl RolloutScenario {
     /// Calls the subject of `kind` on `host` until a call succeeds, and returns its answer.
     pub(super) async fn first_answer(&self, host: usize, kind: SubjectKind) -> u64 {
         let host = &self.cluster.hosts[host];
-        let started = Instant::now();
-        loop {
-            if let Some(answer) = kind.call(&self.client, &host.url, SUBJECT).await {
-                return answer;
-            }
-            assert!(started.elapsed() < TIMEOUT, "the {kind:?} does not answer:\n{}", host.log());
-            sleep(Duration::from_millis(100)).await;
-        }
+        let call = async || kind.call(&self.client, &host.url, SUBJECT).await;
+        host.wait(&format!("an answer of the {kind:?}")).every_ms(100).some(call).await
     }
 
     async fn wait_for_answers(&self, name: &str, expected: u64) {
-        let started = Instant::now();
+        let description = format!("{name} is {expected}");
         for host in 0..HOSTS {
-            while self.call(host, name).await != Some(expected) {
-                assert!(
-                    started.elapsed() < TIMEOUT,
-                    "{name} is not {expected}:\n{}",
-                    self.cluster.hosts[host].log()
-                );
-                sleep(Duration::from_millis(100)).await;
-            }
+            let wait = self.cluster.hosts[host].wait(&description).every_ms(100);
+            wait.value(async || self.call(host, name).await, |answer| *answer == Some(expected)).await;
         }
     }
 
@@ -204,7 +186,7 @@ impl RolloutScenario {
 
     /// Waits until every host sees all as online. A rollout leaves out a host that is not.
     async fn wait_until_online(&self) {
-        let started = Instant::now();
+        let wait = Wait::new("all hosts online").every_ms(100);
         for host in &self.cluster.hosts {
             loop {
                 let response = self.client.get(format!("{}/fleet", host.url)).send().await.unwrap();
@@ -213,8 +195,7 @@ impl RolloutScenario {
                 if hosts.filter(|host| host["status"] == "online").count() == HOSTS {
                     break;
                 }
-                assert!(started.elapsed() < TIMEOUT, "{fleet:#}");
-                sleep(Duration::from_millis(100)).await;
+                wait.pause(&fleet).await;
             }
         }
     }

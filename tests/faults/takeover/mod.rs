@@ -134,14 +134,12 @@ impl TakeoverScenario {
             if body["ended"].is_string() {
                 return body;
             }
-            let logs = || {
-                self.cluster
-                    .hosts
-                    .iter()
-                    .map(|host| format!("{}:\n{}", host.name, host.log()))
-                    .collect::<String>()
-            };
-            assert!(started.elapsed() < TAKEOVER_TIMEOUT, "run {run} does not end: {body}\n{}", logs());
+            let cluster = &self.cluster;
+            assert!(
+                started.elapsed() < TAKEOVER_TIMEOUT,
+                "run {run} does not end: {body}\n{}",
+                cluster.logs()
+            );
             sleep(Duration::from_millis(20)).await;
         }
     }
@@ -286,7 +284,7 @@ async fn stopping_host_hands_over_its_runs_and_none_is_in_doubt() {
 #[tokio::test(flavor = "multi_thread")]
 async fn remote_nodes_of_a_killed_host_have_their_effect_once() {
     for _ in 0..rounds(1) {
-        let workers = WorkerFleet::start(2).await;
+        let workers = WorkerFleet::start(2);
         let launcher =
             Launcher { env: vec![("KAILASH_REDIS".to_owned(), workers.url.clone())], ..Launcher::default() };
         let mut scenario = TakeoverScenario::with(1, &launcher, &["runs.runtime=distributed"]).await;

@@ -1,15 +1,16 @@
 //! The lifecycle states of hosts, as the other members see them.
 
 use std::{
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use kailash::host::Host;
+use kailash_test_support::{free_address, process::ChildProcess, wait::Wait};
 use serde_json::{Value as Json, json};
 
-use super::{ClusterMember, free_address, listen, start_three, stop};
+use super::{ClusterMember, listen, start_three, stop};
 
 impl ClusterMember {
     /// Stops the API and the runs of the member, and returns its host.
@@ -47,7 +48,7 @@ async fn stopping_host_is_seen_as_draining_and_then_terminated() {
 
 /// Waits until the leader has an alert about `host`, or has none if `is_expected` is false. Returns the alert.
 async fn wait_for_alert(members: &[ClusterMember], host: &str, is_expected: bool) -> Json {
-    let started = Instant::now();
+    let wait = Wait::new(if is_expected { "an alert" } else { "the end of an alert" });
     loop {
         for member in members {
             if member.get("").await.1["role"] != "leader" {
@@ -61,8 +62,7 @@ async fn wait_for_alert(members: &[ClusterMember], host: &str, is_expected: bool
                 return alert.cloned().unwrap_or_default();
             }
         }
-        assert!(started.elapsed().as_secs() < 30, "an alert about {host} is expected: {is_expected}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        wait.pause(&host).await;
     }
 }
 
@@ -97,16 +97,6 @@ async fn without_a_majority_a_host_stops_and_starts_without_waiting_for_one() {
     assert!(has_lifecycle("edge-1", "active")(&restarted.wait_for_cluster(|_| true).await));
 }
 
-/// A host in a separate process, which is killed on drop.
-struct HostProcess(Child);
-
-impl Drop for HostProcess {
-    fn drop(&mut self) {
-        self.0.kill().unwrap();
-        self.0.wait().unwrap();
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_host_is_declared_dead_after_its_timeout() {
     let data = tempfile::tempdir().unwrap();
@@ -117,7 +107,7 @@ async fn killed_host_is_declared_dead_after_its_timeout() {
     serve.args(["serve", "--listen", "127.0.0.1:0", "--data"]).arg(data.path().join("edge-2"));
     serve.args(settings.iter().flat_map(|setting| ["--set", setting]));
     serve.args(["--set", &format!("cluster.join=[\"{first}\"]")]);
-    let killed = HostProcess(serve.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
+    let killed = ChildProcess::start(serve.stdout(Stdio::null()));
     member.wait_for_cluster(has_lifecycle("edge-2", "active")).await;
     drop(killed);
     assert!(

@@ -14,7 +14,7 @@ use kailash::{
     host::{Host, config::Layers},
     http::Listener,
 };
-use kailash_core::testing::reserve_address;
+use kailash_test_support::free_address;
 use reqwest::Client;
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
@@ -70,10 +70,6 @@ impl ClusterMember {
         assert_eq!(body["status"], "completed", "{body}");
         body["outputs"]["n"].clone()
     }
-}
-
-pub(crate) fn free_address() -> String {
-    reserve_address().to_string()
 }
 
 pub(crate) fn listen(address: &str) -> String {

@@ -1,8 +1,9 @@
 //! The coordination node types on three hosts.
 
+use kailash_test_support::free_address;
 use serde_json::{Value as Json, json};
 
-use super::{ClusterMember, free_address, listen, start_three, stop};
+use super::{ClusterMember, listen, start_three, stop};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_hosts_agree_on_leaders_and_proposals() {

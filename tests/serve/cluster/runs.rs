@@ -8,12 +8,13 @@ use kailash::{
     exec::Priority,
     host::runs::{Request, SubmitKey},
 };
+use kailash_test_support::{free_address, wait::Wait};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 
-use super::{ClusterMember, free_address, listen, start_three_with};
+use super::{ClusterMember, listen, start_three_with};
 use crate::serve::support::{TestServer, inputs, read_response};
 
 const CLUSTER: &[&str] = &["journal.place=cluster"];
@@ -57,14 +58,8 @@ impl ClusterMember {
     }
 
     async fn wait_for_status(&self, run: &str, status: &str) -> Json {
-        for _ in 0..1000 {
-            let response = self.call(Method::GET, &format!("/runs/{run}"), Json::Null).await.1;
-            if response["status"] == status {
-                return response;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        panic!("run {run} is not {status}");
+        let get = async || self.call(Method::GET, &format!("/runs/{run}"), Json::Null).await.1;
+        Wait::new(status).every_ms(10).value(get, |response| response["status"] == status).await
     }
 }
 

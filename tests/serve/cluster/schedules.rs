@@ -3,10 +3,11 @@
 use std::{collections::BTreeSet, fs};
 
 use kailash::host::keys::Scopes;
+use kailash_test_support::free_address;
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
-use super::{ClusterMember, free_address, listen, stop};
+use super::{ClusterMember, listen, stop};
 use crate::http_client;
 
 /// Number of runs to wait for.

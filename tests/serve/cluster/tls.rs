@@ -10,12 +10,13 @@ use std::{
 
 use kailash::host::{Tls, config::Layers};
 use kailash_edge::coordination::net::{ClusterId, ClusterKey, Dial, LocalIdentity, Peers, plain_dial};
+use kailash_test_support::free_address;
 use reqwest::{Certificate, Client, Identity, StatusCode};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::{io::AsyncReadExt, net::TcpStream, runtime::Runtime};
 
-use super::{ClusterMember, free_address, listen};
+use super::{ClusterMember, listen};
 use crate::serve::certificates::{authority, certificate, client};
 
 /// The subject alternative name of hosts on loopback.

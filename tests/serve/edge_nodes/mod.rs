@@ -3,17 +3,15 @@
 mod affinity;
 mod migration;
 
-use std::{
-    path::PathBuf,
-    time::{Duration, Instant},
-};
+use std::{path::PathBuf, time::Duration};
 
+use kailash_test_support::{free_address, wait::Wait};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
 use crate::serve::{
-    cluster::{ClusterMember, free_address, listen},
+    cluster::{ClusterMember, listen},
     support::read_response,
 };
 
@@ -167,14 +165,6 @@ fn merged(mut base: Json, extra: Json) -> Json {
 }
 
 /// Returns the first result of `read` that satisfies `condition`.
-async fn poll(mut read: impl AsyncFnMut() -> Json, condition: impl Fn(&Json) -> bool) -> Json {
-    let started = Instant::now();
-    loop {
-        let value = read().await;
-        if condition(&value) {
-            return value;
-        }
-        assert!(started.elapsed() < Duration::from_secs(120), "the cluster hangs at {value}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+async fn poll(read: impl AsyncFnMut() -> Json, condition: impl Fn(&Json) -> bool) -> Json {
+    Wait::new("a state of the cluster").within(Duration::from_secs(120)).value(read, condition).await
 }

@@ -7,6 +7,7 @@ mod wasm;
 use std::{path::Path, process::Command, time::Duration};
 
 use kailash::artifact::ArtifactHash;
+use kailash_test_support::wait::Wait;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
@@ -26,15 +27,8 @@ async fn invoke(host: &ClusterMember, name: &str, input: Json) -> Json {
 
 /// Polls `path` until `is_reached` accepts the response, and returns that.
 async fn wait_for(host: &ClusterMember, path: &str, is_reached: impl Fn(&Json) -> bool) -> Json {
-    let mut body = Json::Null;
-    for _ in 0..3000 {
-        body = send(host, Method::GET, path, Json::Null).await.1;
-        if is_reached(&body) {
-            return body;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("{path} stays at {body}");
+    let get = async || send(host, Method::GET, path, Json::Null).await.1;
+    Wait::new(path).within(Duration::from_secs(120)).value(get, is_reached).await
 }
 
 /// Uploads `code` and starts its rollout. Returns the response.

@@ -13,12 +13,13 @@ use kailash::{
     },
     value,
 };
+use kailash_test_support::free_address;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
 use super::{check_quick_start, deploy, invoke, send, start_rollout, wait_for};
 use crate::serve::{
-    cluster::{ClusterMember, free_address, listen},
+    cluster::{ClusterMember, listen},
     support::{TestServer, inputs, read_response},
 };
 

@@ -3,8 +3,7 @@
 mod cluster;
 mod single_host;
 
-use std::time::{Duration, Instant};
-
+use kailash_test_support::wait::Wait;
 use reqwest::{Client, Method, StatusCode};
 use serde_json::{Value as Json, json};
 
@@ -51,15 +50,14 @@ impl HostApi {
 
     /// Polls `path` until its JSON satisfies `condition`, and runs `between` after each miss.
     async fn poll(&self, path: &str, condition: impl Fn(&Json) -> bool, between: impl AsyncFn()) -> Json {
-        let started = Instant::now();
+        let wait = Wait::new(path).every_ms(10);
         loop {
             let body = self.send(Method::GET, path, &Json::Null).await.1;
             if condition(&body) {
                 return body;
             }
-            assert!(started.elapsed() < Duration::from_secs(60), "{path} stays {body}");
             between().await;
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            wait.pause(&body).await;
         }
     }
 

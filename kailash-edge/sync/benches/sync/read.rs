@@ -3,12 +3,11 @@
 use std::{
     collections::HashMap,
     hint::black_box,
-    net::TcpListener,
     process::Stdio,
     time::{Duration, Instant},
 };
 
-use kailash_core::{Text, Value};
+use kailash_core::{Text, Value, testing::reserve_address};
 use kailash_sync::{Change, MergeType};
 use sqlx::{ConnectOptions, sqlite::SqliteConnectOptions};
 
@@ -80,7 +79,7 @@ pub(crate) async fn run() -> Outcome {
     })
     .await?;
 
-    let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+    let port = reserve_address().port();
     let mut server = std::process::Command::new("redis-server");
     server
         .args(["--bind", "127.0.0.1", "--save", "", "--port", &port.to_string()])

@@ -12,13 +12,13 @@ use kailash_core::{
     workflow::Params,
 };
 use kailash_runtime::{Runtime, StartOptions};
+use kailash_test_support::{redis::RedisServer, wait::wait_until};
 
 use super::{
     effect_log::{EffectRecord, registry},
-    environment::{FaultEnv, QUEUE, wait_until},
+    environment::{FaultEnv, QUEUE},
     process::{ChildProcess, WorkerOptions},
 };
-use crate::distributed::server::RedisServer;
 
 /// The number of tasks that wait when the workers start, and the size of each in bytes.
 const TASKS: (usize, usize) = (3000, 20_000);

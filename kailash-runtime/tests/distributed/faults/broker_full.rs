@@ -1,8 +1,10 @@
 //! A broker that runs out of memory and later recovers.
 
+use kailash_test_support::wait::wait_until;
+
 use super::{
     effect_log::{chain_workflow, chain_workflow_from},
-    environment::{FaultEnv, QUEUE, wait_until},
+    environment::{FaultEnv, QUEUE},
     load::LoadGenerator,
 };
 

@@ -3,14 +3,9 @@
 use std::time::{Duration, Instant};
 
 use kailash_core::RunStatus;
+use kailash_test_support::wait::wait_until;
 
-use super::{
-    effect_log::chain_workflow,
-    env_number,
-    environment::{FaultEnv, wait_until},
-    load::LoadGenerator,
-    rounds,
-};
+use super::{effect_log::chain_workflow, env_number, environment::FaultEnv, load::LoadGenerator, rounds};
 
 /// The interval between kills in a long-running storm.
 const KILL_INTERVAL: Duration = Duration::from_secs(5);

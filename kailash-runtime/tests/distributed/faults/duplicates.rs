@@ -5,12 +5,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use kailash_test_support::wait::wait_until;
 use redis::{Value, streams::StreamRangeReply};
 
 use super::{
     LEASE,
     effect_log::chain_workflow,
-    environment::{FaultEnv, QUEUE, wait_until},
+    environment::{FaultEnv, QUEUE},
     is_long,
     load::LoadGenerator,
     rounds,

@@ -1,8 +1,10 @@
 //! The environment of a fault test: a broker, worker processes and an effect log.
 
-use std::time::{Duration, Instant};
-
 use kailash_runtime::{DistributedRuntime, Summary};
+use kailash_test_support::{
+    redis::RedisServer,
+    wait::{Wait, wait_until},
+};
 use tempfile::TempDir;
 
 use super::{
@@ -10,12 +12,9 @@ use super::{
     effect_log::{EffectLog, services},
     process::{ChildProcess, WorkerOptions},
 };
-use crate::distributed::server::RedisServer;
 
 /// The stream of the normal-priority tasks.
 pub(crate) const QUEUE: &str = "kailash:queue:default";
-/// The timeout for a condition that must become true; far more than it needs.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// A broker, its workers, and the effect log that they write.
 pub(crate) struct FaultEnv {
@@ -115,25 +114,5 @@ impl FaultEnv {
 
 /// Waits until `find_leftovers` returns nothing.
 async fn wait_until_none(description: &str, mut find_leftovers: impl FnMut() -> Vec<redis::Value>) {
-    let started = Instant::now();
-    loop {
-        let leftovers = find_leftovers();
-        if leftovers.is_empty() {
-            return;
-        }
-        assert!(started.elapsed() < WAIT_TIMEOUT, "{description} after {WAIT_TIMEOUT:?}: {leftovers:?}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-}
-
-/// Polls until `condition` is true, and panics on timeout.
-pub(crate) async fn wait_until(description: &str, mut condition: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !condition() {
-        assert!(
-            started.elapsed() < WAIT_TIMEOUT,
-            "timed out after {WAIT_TIMEOUT:?} waiting until {description}"
-        );
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    Wait::new(description).every_ms(5).value(async || find_leftovers(), Vec::is_empty).await;
 }

@@ -4,6 +4,7 @@ use std::{net::TcpListener, time::Duration};
 
 use kailash_core::{RunStatus, testing::reserve_address, workflow::Params};
 use kailash_runtime::{Fleet, PeerConnector, RedisSockets};
+use kailash_test_support::{redis::RedisServer, wait::wait_until};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::{sleep, timeout},
@@ -11,12 +12,11 @@ use tokio::{
 
 use super::{
     effect_log::{chain_workflow, chain_workflow_from},
-    environment::{FaultEnv, wait_until},
+    environment::FaultEnv,
     load::LoadGenerator,
     process::WorkerOptions,
     proxy::FaultProxy,
 };
-use crate::distributed::server::RedisServer;
 
 /// How long the recovery from a failover may take; far more than it needs.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(40);

@@ -7,13 +7,11 @@ use std::sync::{
 
 use kailash_core::{Value, Workflow, workflow::Params};
 use kailash_runtime::{DistributedRuntime, Results, RunError};
+use kailash_test_support::wait::wait_until;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    effect_log::{EffectLog, FINAL_OUTPUT},
-    environment::wait_until,
-};
+use super::effect_log::{EffectLog, FINAL_OUTPUT};
 
 /// A fixed number of loops that each execute runs in sequence.
 pub(crate) struct LoadGenerator {

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use kailash_core::{ErrorKind, Retry, Services, workflow::Params};
 use kailash_runtime::{DistributedRuntime, Fleet, RunError, Worker, WorkerSettings};
+use kailash_test_support::{redis::RedisServer, wait::wait_until};
 
 use super::{
     LEASE,
     effect_log::{chain_workflow, registry, single_node_workflow},
-    environment::{FaultEnv, QUEUE, wait_until},
+    environment::{FaultEnv, QUEUE},
     load::LoadGenerator,
 };
-use crate::distributed::server::RedisServer;
 
 #[tokio::test]
 async fn wrong_url_or_password_fails_at_once() {

@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use kailash_core::workflow::Params;
 use kailash_runtime::Fleet;
+use kailash_test_support::{redis::RedisServer, wait::wait_until};
 
 use super::{
     LEASE,
     effect_log::{chain_workflow, chain_workflow_from},
-    environment::{FaultEnv, wait_until},
+    environment::FaultEnv,
     load::LoadGenerator,
     proxy::FaultProxy,
     rounds,
 };
-use crate::distributed::server::RedisServer;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replies_of_a_worker_partitioned_past_its_lease_are_discarded() {

@@ -2,14 +2,14 @@
 
 use kailash_core::{exec::Priority, workflow::Params};
 use kailash_runtime::{Fleet, Runtime, StartOptions};
+use kailash_test_support::{redis::RedisServer, wait::wait_until};
 
 use super::{
     effect_log::{chain_workflow, chain_workflow_from, single_node_workflow},
-    environment::{FaultEnv, wait_until},
+    environment::FaultEnv,
     load::{LoadGenerator, code},
     process::WorkerOptions,
 };
-use crate::distributed::server::RedisServer;
 
 /// The number of workers that may be lost on one task.
 const ATTEMPTS: u32 = 3;

@@ -1,11 +1,12 @@
 //! Workers and brokers that are paused for longer than a lease and then continue (R3).
 
+use kailash_test_support::wait::wait_until;
 use rustix::process::Signal;
 
 use super::{
     LEASE,
     effect_log::{chain_workflow, now},
-    environment::{FaultEnv, wait_until},
+    environment::FaultEnv,
     load::LoadGenerator,
     rounds,
 };

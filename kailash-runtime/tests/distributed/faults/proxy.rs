@@ -11,13 +11,12 @@ use std::{
     time::Duration,
 };
 
+use kailash_test_support::redis::RedisServer;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::{TcpListener, TcpStream, UnixStream},
     sync::watch,
 };
-
-use crate::distributed::server::RedisServer;
 
 /// The faults that the proxy currently injects.
 #[derive(Clone, Copy, Default)]

@@ -4,14 +4,14 @@ use std::time::{Duration, Instant};
 
 use kailash_core::{Workflow, WorkflowBuilder, exec::NodeOptions, value, workflow::Params};
 use kailash_runtime::{DistributedRuntime, Fleet};
+use kailash_test_support::{redis::RedisServer, wait::wait_until};
 use tokio::time::timeout;
 
 use super::{
     effect_log::registry,
-    environment::{FaultEnv, QUEUE, wait_until},
+    environment::{FaultEnv, QUEUE},
     process::WorkerOptions,
 };
-use crate::distributed::server::RedisServer;
 
 /// The number of tasks in the queue with a limit.
 const LIMITED_TASKS: usize = 200;

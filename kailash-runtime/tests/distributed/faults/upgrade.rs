@@ -2,11 +2,12 @@
 
 use kailash_core::{RunStatus, workflow::Params};
 use kailash_runtime::RunHandle;
+use kailash_test_support::wait::wait_until;
 
 use super::{
     LEASE,
     effect_log::{FINAL_OUTPUT, chain_workflow},
-    environment::{FaultEnv, QUEUE, wait_until},
+    environment::{FaultEnv, QUEUE},
     load::LoadGenerator,
     process::{ChildProcess, WorkerOptions},
     rounds,

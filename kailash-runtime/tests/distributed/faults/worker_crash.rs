@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use kailash_test_support::wait::wait_until;
+
 use super::{
     LEASE,
     effect_log::{chain_workflow, now},
-    environment::{FaultEnv, wait_until},
+    environment::FaultEnv,
     load::LoadGenerator,
     rounds,
 };

@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use kailash_core::{Error, ErrorKind, Retry, Value, value};
-use kailash_nodes_kit::testing::postgres::TestServer;
+use kailash_test_support::postgres::TestServer;
 
 use super::TestDatabase;
 

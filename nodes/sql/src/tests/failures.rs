@@ -1,7 +1,7 @@
 //! Tests of SQL errors: their kinds, codes, locations and retry advice.
 
 use kailash_core::{ErrorKind, Retry, Value, testing::NodeTest, value};
-use kailash_nodes_kit::testing::postgres::{PASSWORD, TestServer};
+use kailash_test_support::postgres::{PASSWORD, TestServer};
 
 use super::{TestDatabase, both_databases};
 use crate::SqlDatabase;

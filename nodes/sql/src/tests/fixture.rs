@@ -9,10 +9,8 @@ use kailash_core::{
     testing::NodeTest,
     value,
 };
-use kailash_nodes_kit::{
-    files::WorkDir,
-    testing::{self, postgres::TestServer},
-};
+use kailash_nodes_kit::{files::WorkDir, testing};
+use kailash_test_support::postgres::TestServer;
 
 use crate::{SqlBulkUpsert, SqlDatabase, SqlPools};
 

@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use kailash_core::{ErrorKind, Retry, Value, value};
-use kailash_nodes_kit::testing::{
+use kailash_test_support::{
     pgbouncer::PgBouncer,
     postgres::{PASSWORD, TestServer},
 };

@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use kailash_core::{Services, Value, testing::NodeTest, value};
-use kailash_nodes_kit::testing::postgres::{PASSWORD, TestServer};
+use kailash_test_support::postgres::{PASSWORD, TestServer};
 
 use super::{TestDatabase, both_databases};
 use crate::{SqlDatabase, SqlPools};

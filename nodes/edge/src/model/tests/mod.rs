@@ -10,8 +10,9 @@ use std::{
 };
 
 use kailash_core::{Map, Services, ServicesBuilder, Value, from_value, testing::NodeTest, value};
-use kailash_nodes_kit::{files::WorkDir, testing::postgres::TestServer};
+use kailash_nodes_kit::files::WorkDir;
 use kailash_nodes_sql::SqlDatabase;
+use kailash_test_support::postgres::TestServer;
 
 use super::{DynamicModel, ModelQuery, ModelService};
 

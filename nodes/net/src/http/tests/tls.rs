@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc};
 
 use kailash_core::{Error, Map, Result, Services, testing::NodeTest, value};
-use kailash_nodes_kit::testing::certificate;
+use kailash_test_support::certificates::certificate;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,

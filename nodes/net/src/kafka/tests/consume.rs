@@ -8,6 +8,7 @@ use kailash_core::{
     node::{BuildContext, Emit, Inputs, Item, NodeType as _, Streaming},
 };
 use kailash_nodes_kit::testing::{FlowOutput, context};
+use kailash_test_support::wait::Wait;
 
 use super::*;
 
@@ -121,12 +122,8 @@ async fn cancelled_consumer_leaks_no_threads() {
 
 /// Waits until librdkafka has no more than `count` threads.
 async fn until_threads_end(count: usize) {
-    let ended = async {
-        while threads() > count {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), ended).await.expect("the librdkafka threads end");
+    let wait = Wait::new("the end of the librdkafka threads").within(Duration::from_secs(20));
+    wait.until(async || threads() <= count).await;
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use kailash_core::{ErrorKind, Retry};
-use kailash_nodes_kit::testing::certificate;
+use kailash_test_support::certificates::{certificate, openssl};
 
 use super::{
     broker::password_settings,
@@ -47,12 +47,7 @@ async fn non_mqtt_peer_causes_a_protocol_error() {
 
 /// Creates a private CA and a certificate for `localhost` that it signs.
 fn create_certificates(folder: &Path) {
-    let openssl = |arguments: &str| {
-        let run =
-            std::process::Command::new("openssl").args(arguments.split(' ')).current_dir(folder).output();
-        let run = run.expect("`openssl` is needed: install the package openssl");
-        assert!(run.status.success(), "{}", String::from_utf8_lossy(&run.stderr));
-    };
+    let openssl = |arguments: &str| openssl(folder, arguments);
     let key = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes";
     openssl(&format!("req -x509 {key} -keyout ca.key -out ca.pem -days 2 -subj /CN=ca"));
     openssl(&format!("req {key} -keyout server.key -out server.csr -subj /CN=localhost"));

@@ -1,9 +1,6 @@
-//! Test helpers shared by node families: contexts for calling bodies directly, certificates and a database server.
+//! Test helpers shared by node families: contexts for calling bodies directly, and the output of a source.
 
-#![allow(clippy::expect_used, clippy::unwrap_used, reason = "a test panics if its setup fails")]
-
-pub mod pgbouncer;
-pub mod postgres;
+#![allow(clippy::unwrap_used, reason = "a test panics if its setup fails")]
 
 use std::sync::Arc;
 
@@ -22,18 +19,6 @@ pub fn context(run: u128) -> Context {
         1,
         None,
     )
-}
-
-/// Creates the self-signed `NAME.pem` and `NAME.key` for 127.0.0.1, the way device manuals describe.
-pub fn certificate(folder: &std::path::Path, name: &str) {
-    let arguments = format!(
-        "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout {name}.key -out {name}.pem -days 3 \
-         -subj /CN=device -addext subjectAltName=IP:127.0.0.1"
-    );
-    let mut openssl = std::process::Command::new("openssl");
-    let output = openssl.args(arguments.split_whitespace()).current_dir(folder).output();
-    let output = output.expect("`openssl` is needed: install the package openssl");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 pub use flow_output::FlowOutput;

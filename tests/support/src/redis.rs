@@ -3,19 +3,18 @@
 use std::{
     fs,
     io::{BufRead as _, BufReader},
+    os::unix::net::UnixStream,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    time::{Duration, Instant},
 };
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-/// How long a server may take to start.
-const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::wait::block_until;
 
 /// A Redis server that stops on drop.
-pub(crate) struct RedisServer {
+pub struct RedisServer {
     /// A shell that stops the server when its stdin closes, even if the test process is killed.
     child: Child,
     pid: Pid,
@@ -25,12 +24,12 @@ pub(crate) struct RedisServer {
 
 impl RedisServer {
     /// Starts a server without persistence.
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         Self::with("--appendonly no")
     }
 
     /// Starts a server with extra options.
-    pub(crate) fn with(options: &str) -> Self {
+    pub fn with(options: &str) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let (child, pid) = spawn(folder.path(), options);
         let server = Self { child, pid, options: options.to_owned(), folder };
@@ -39,23 +38,23 @@ impl RedisServer {
     }
 
     /// Returns the URL of the server.
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("redis+unix://{}", self.socket().display())
     }
 
     /// Sends a signal to the server.
-    pub(crate) fn signal(&self, signal: Signal) {
+    pub fn signal(&self, signal: Signal) {
         kill_process(self.pid, signal).expect("it runs");
     }
 
     /// Kills the server with `SIGKILL`.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         self.signal(Signal::KILL);
         self.stop();
     }
 
     /// Restarts the server after it was killed, with or without its persisted data.
-    pub(crate) fn restart(&mut self, keep_data: bool) {
+    pub fn restart(&mut self, keep_data: bool) {
         if !keep_data {
             fs::remove_dir_all(self.folder.path().join("appendonlydir"))
                 .expect("the server has persisted data");
@@ -65,13 +64,13 @@ impl RedisServer {
     }
 
     /// Opens a connection for the test itself.
-    pub(crate) fn connection(&self) -> redis::Connection {
+    pub fn connection(&self) -> redis::Connection {
         let client = redis::Client::open(self.url()).expect("an address");
         client.get_connection().expect("it runs")
     }
 
     /// Sends a command and returns the reply.
-    pub(crate) fn query<T: redis::FromRedisValue>(&self, command: &str) -> T {
+    pub fn query<T: redis::FromRedisValue>(&self, command: &str) -> T {
         let mut connection = self.connection();
         let mut words = command.split(' ');
         let mut cmd = redis::cmd(words.next().expect("a command"));
@@ -82,19 +81,14 @@ impl RedisServer {
     }
 
     /// Returns the path of the socket that the server listens on.
-    pub(crate) fn socket(&self) -> PathBuf {
+    pub fn socket(&self) -> PathBuf {
         self.folder.path().join("socket")
     }
 
     fn wait_until_ready(&self) {
-        let started = Instant::now();
-        while std::os::unix::net::UnixStream::connect(self.socket()).is_err() {
-            assert!(
-                started.elapsed() < STARTUP_TIMEOUT,
-                "redis-server did not start; install the package redis-server"
-            );
-            std::thread::yield_now();
-        }
+        block_until("redis-server, of the package redis-server", || {
+            UnixStream::connect(self.socket()).is_ok()
+        });
     }
 
     fn stop(&mut self) {
