@@ -369,7 +369,7 @@ def apply(name, x, arguments):
     if x is None and name in ("length", "abs"):
         raise Fail(f"{name} of null")
     if x is None and name == "sum":
-        # silent: null is a list without items here.
+        # silent: null counts as an empty list here.
         return 0
     if name == "string":
         return text(x)
@@ -447,7 +447,7 @@ def fill(template, variables):
     for match in re.finditer(r"\{% for (\w+) in (.*?) %\}(.*?)\{% endfor %\}", template, re.S):
         found.append(expressions(template[at : match.start()], variables))
         items = there(compiled(match[2])(variables))
-        # silent: null is a list without items here.
+        # silent: null counts as an empty list here.
         items = [] if items is None else items
         if not isinstance(items, list):
             raise Fail("no list to go through")

@@ -41,7 +41,7 @@ class State:
 
 
 class Expected:
-    """Outputs of nodes that are done; ids that are skipped; `errors` as lists of which one or more are reported."""
+    """The outputs of completed nodes, and the skipped ids. Of each list in `errors`, a run reports at least one."""
 
     def __init__(self):
         self.results, self.skipped, self.errors, self.turns, self.files, self.status = {}, [], [], {}, {}, ""
@@ -129,7 +129,7 @@ class Flow:
                     found[name] = value
         return found
 
-    # Running.
+    # Execution.
 
     def whole(self):
         return self.scope(list(self.nodes), [e for e in self.edges], {}, {})

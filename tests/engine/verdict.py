@@ -59,7 +59,7 @@ def same(a, b):
     if isinstance(a, list) and isinstance(b, list):
         return len(a) == len(b) and all(map(same, a, b))
     if isinstance(a, float) and isinstance(b, float):
-        # silent: in which order numbers are added.
+        # silent: the order in which numbers are added.
         return abs(a - b) <= 1e-12 * abs(b)
     return type(a) is type(b) and a == b
 

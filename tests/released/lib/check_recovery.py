@@ -1,4 +1,4 @@
-"""How the data set of a recovered member and a device, both from backups, is checked."""
+"""Checks the data set of a recovered member and a device, both restored from backups."""
 
 from check_devices import device_host, host_with, stop
 from check_functions import wait_for_rollout

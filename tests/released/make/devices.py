@@ -11,7 +11,7 @@ from kx import kailash, until
 
 
 def pipeline(name, variable):
-    """It fails without the input `celsius`."""
+    """Returns a pipeline that fails without the input `celsius`."""
     stage = {"id": "copy", "component_type": "variable_set", "config": {"name": variable, "value": "{{input.celsius}}"}}
     return {"name": name, "version": "1.0.0", "stages": [stage], "output_stage_id": "copy", "sample_input": {"celsius": 4}}
 

@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
-"""Makes and packs the data sets of release 0.2.0: what those of 0.1.0 do not hold. Usage: release_0_2.py PROGRAM [NAME...]
+"""Generates and packs the data sets of 0.2.0, which cover what those of 0.1.0 lack.
 
-They are written to ../data, or to the folder in DATA."""
+Usage: release_0_2.py PROGRAM [NAME...]
+The archives are written to ../data, or to the folder in DATA.
+"""
 
 import json
 import os
