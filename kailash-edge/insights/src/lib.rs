@@ -1,6 +1,19 @@
 //! Statistics of Kailash hosts: monitoring, anomaly detection, forecasts, warming and costs.
 //!
 //! Log targets start with `kailash_edge`, the crate that re-exports this one.
+//!
+//! The three engines are plain state; the caller passes in the time. Each has a handle that all nodes of a host
+//! share, and a folder on disk.
+//!
+//! - `monitor` (`Monitoring`): series with thresholds and alerts, in a journal. `anomaly` scores each value by
+//!   several views (time of day, hour of the week, bursts, offsets, level shifts), estimates their tails by peaks
+//!   over threshold, and raises its threshold after each alarm.
+//! - `warming` (`Warming`): discrete-time survival analysis: a logistic model of a key's return in each next minute.
+//!   linfa learns the prior from public traces (the example `learn-prior`). Updates use Laplace's approximation,
+//!   because linfa has no priors and would need the whole history.
+//! - `resources` (`Allocation`): point forecasts and a fitted regression, mixed by their past losses; cost ledgers.
+//!
+//! `tests/accuracy` scores the detector, the warming policy and the forecasts on public data.
 
 pub mod anomaly;
 mod deprecated;
