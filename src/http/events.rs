@@ -16,8 +16,8 @@ use axum::{
 use futures_util::{Stream, StreamExt, stream};
 use kailash_core::{Error, Event, RunId, event::EventKind, node::BoxFuture};
 use schemars::JsonSchema;
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
 use tokio::{
     sync::broadcast::{self, error::RecvError},
     time::MissedTickBehavior,
@@ -67,28 +67,39 @@ const WEBSOCKET_DESCRIPTION: &str = "\
 Each text message is an `Event`, or `{\"type\": \"lagged\", \"data\": {\"missed\": count}}` for a client that is too \
 slow. Messages from the client are ignored and limited to 4096 bytes.";
 
+/// What a client gets that was too slow.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct LaggedEvent {
+    /// The number of dropped events.
+    pub(super) missed: u64,
+}
+
 fn returns_events(mut api: Operation) -> Operation {
-    let event = api.response_schema::<Event>();
-    let types = api.component("Event")["properties"]["type"]["enum"].take();
-    let count = json!({ "type": "integer", "minimum": 0, "description": "The number of dropped events." });
-    let missed = json!({ "type": "object", "required": ["missed"], "properties": { "missed": count } });
-    let schema = json!({
-        "type": "object", "description": "A server-sent event of a run, or `lagged` if the client was too slow.",
-        "required": ["event", "data"],
-        "properties": {
-            "id": {
-                "type": "string", "pattern": "^[0-9]+$",
-                "description": "The sequence number in the run. `lagged` has no id, so that clients keep the last one.",
-            },
-            "event": { "enum": types, "description": "The event's type." },
-            "data": {
-                "type": "string", "contentMediaType": "application/json", "contentSchema": { "anyOf": [event, missed] },
-            },
-        },
+    let data = [api.response_schema::<Event>(), api.response_schema::<LaggedEvent>()];
+    let mut event = sent_event_schema(&api.component("Event")["properties"]["type"]["enum"], &data);
+    event["properties"]["id"] = json!({
+        "type": "string", "pattern": "^[0-9]+$",
+        "description": "The sequence number in the run. `lagged` has no id, so that clients keep the last one.",
     });
-    let schema = api.define("SentEvent", schema);
+    returns_stream(api, "SentEvent", event)
+}
+
+/// Returns the schema of a server-sent event that has one of `types`, and JSON that fits one of `data`.
+pub(super) fn sent_event_schema(types: &Json, data: &[Json]) -> Json {
+    json!({
+        "type": "object", "description": "A server-sent event.", "required": ["event", "data"],
+        "properties": {
+            "event": { "enum": types, "description": "The event's type." },
+            "data": { "type": "string", "contentMediaType": "application/json", "contentSchema": { "anyOf": data } },
+        },
+    })
+}
+
+/// Describes a stream of server-sent events, whose schema becomes the component `name`.
+pub(super) fn returns_stream(mut api: Operation, name: &str, event: Json) -> Operation {
+    let event = api.define(name, event);
     api.description("The schema describes one server-sent event. An idle stream sends a comment every 15 s.")
-        .returns_as(200, "The events.", "text/event-stream", schema)
+        .returns_as(200, "The events.", "text/event-stream", event)
 }
 
 /// The interval of keep-alive messages on an idle stream.

@@ -7,17 +7,20 @@ use axum::{
 };
 use kailash_core::{Error, ErrorKind};
 use kailash_edge::monitor::{
-    LOCAL, Monitor, Monitoring, Query as SampleSelection, Severity,
+    Health, LOCAL, Metrics, Monitor, Monitoring, Query as SampleSelection, Severity, Summary,
     alerts::{Alert, AlertFilter},
+    analytics::Analytics,
     series::Selector,
 };
 use kailash_runtime::task;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{
     access::Visibility::WholeHost,
     audit::Audit,
+    openapi::Operation,
     path::{PathParams, parse_query},
     problem::Problem,
     route::{Route, Topic},
@@ -34,66 +37,140 @@ pub(super) const TOPIC: Topic =
 
 fn routes() -> Vec<Route> {
     vec![
-        Route::get("/monitor", summary).access(Read, WholeHost),
-        Route::get("/monitor/health", health).access(Read, WholeHost),
-        Route::get("/monitor/metrics", metrics).access(Read, WholeHost),
-        Route::get("/monitor/analytics", analytics).access(Read, WholeHost),
-        Route::get("/monitor/alerts", alerts).access(Read, WholeHost),
+        Route::get("/monitor", summary).access(Read, WholeHost).describe(|api| {
+            api.named("getMonitor", "Get a summary of everything that is monitored")
+                .returns::<Summary>(200, "The summary.")
+        }),
+        Route::get("/monitor/health", health).access(Read, WholeHost).describe(|api| {
+            api.named("getHealth", "Get the health of an edge, with the reasons")
+                .query::<HealthQuery>()
+                .returns::<Health>(200, "The health; `unknown` if the edge has not reported recently.")
+        }),
+        Route::get("/monitor/metrics", metrics).access(Read, WholeHost).describe(|api| {
+            api.named("listSamples", "List samples, ordered by time")
+                .description("Returns the latest `limit` samples. Those older than an hour are aggregated.")
+                .query::<SamplesQuery>()
+                .returns::<Metrics>(200, "The samples.")
+        }),
+        Route::get("/monitor/analytics", analytics).access(Read, WholeHost).describe(|api| {
+            api.named("getAnalytics", "Analyse an edge: trends, level shifts, forecasts and recommendations")
+                .query::<AnalyticsQuery>()
+                .returns::<Analytics>(200, "The analysis.")
+                .with(name_remaining_time)
+        }),
+        Route::get("/monitor/alerts", alerts).access(Read, WholeHost).describe(|api| {
+            api.named("listAlerts", "List alerts, latest first")
+                .query::<AlertsQuery>()
+                .returns::<AlertList<Alert>>(200, "The alerts.")
+        }),
         Route::post("/monitor/alerts/{id}/acknowledge", acknowledge)
             .access(Execute, WholeHost)
-            .audit(Audit::Activity),
+            .audit(Audit::Activity)
+            .describe(|api| {
+                api.named("acknowledgeAlert", "Acknowledge an alert")
+                    .description("The webhook receives no further notifications about it until it ends.")
+                    .with(alert_in_path)
+                    .returns::<Alert>(200, "The alert.")
+                    .error(409, "The alert has ended.")
+            }),
     ]
 }
 
+fn alert_in_path(api: Operation) -> Operation {
+    let id = json!({ "type": "integer", "minimum": 1, "maximum": MAX_ALERT_ID });
+    api.parameter("path", "id", "The `alert_id` of the alert.", id).error(404, "There is no such alert.")
+}
+
+/// Makes a component of the fields of `Forecast::In`, which have no type of their own.
+fn name_remaining_time(mut api: Operation) -> Operation {
+    let mut forecast = api.component("Forecast");
+    if let Some(fields) = forecast.pointer_mut("/oneOf/0/properties/in") {
+        *fields = api.define("Remaining", fields.take());
+    }
+    api.define("Forecast", forecast);
+    api
+}
+
+/// Alerts.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "Alerts")]
+pub(crate) struct AlertList<A> {
+    /// Latest first.
+    pub(crate) alerts: Vec<A>,
+    /// The number of matching alerts, including those beyond the limit.
+    count: usize,
+}
+
+const DEFAULT_WINDOW_MINUTES: u64 = 60;
 /// The longest time window of a query: a year.
-pub(super) const MAX_WINDOW_MINUTES: u64 = 366 * 24 * 60;
+const MAX_WINDOW_MINUTES: u64 = 366 * 24 * 60;
 /// The longest aggregation step: a day.
-pub(super) const MAX_STEP_S: u64 = 86_400;
+const MAX_STEP_S: u64 = 86_400;
 /// The maximum length of an edge name or a metric name.
-pub(super) const MAX_NAME_CHARS: usize = 1024;
+const MAX_NAME_CHARS: usize = 1024;
 /// The default and the maximum number of samples in a response.
-pub(super) const SAMPLE_LIMITS: (u64, u64) = (1000, 10_000);
+const SAMPLE_LIMITS: (u64, u64) = (1000, 10_000);
 /// The default and the maximum number of alerts in a response.
-pub(super) const ALERT_LIMITS: (u64, u64) = (100, 1000);
+const ALERT_LIMITS: (u64, u64) = (100, 1000);
 /// The largest alert id that every JSON parser represents exactly.
-pub(super) const MAX_ALERT_ID: u64 = (1 << 53) - 1;
+const MAX_ALERT_ID: u64 = (1 << 53) - 1;
 
 const MICROS_PER_MINUTE: i64 = 60_000_000;
 const MICROS_PER_SECOND: i64 = 1_000_000;
 
 /// The query parameters of `GET /monitor/metrics`. An absent filter matches everything.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct SamplesQuery {
+struct SamplesQuery {
+    /// Only this metric.
+    #[schemars(length(max = MAX_NAME_CHARS))]
     metric: Option<String>,
+    /// Only this edge.
+    #[schemars(length(max = MAX_NAME_CHARS))]
     edge: Option<String>,
+    /// The time window, in minutes before now.
+    #[schemars(range(min = 1, max = MAX_WINDOW_MINUTES), extend("default" = DEFAULT_WINDOW_MINUTES))]
     minutes: Option<u64>,
+    /// Aggregate the samples in steps of this many seconds.
+    #[schemars(range(min = 1, max = MAX_STEP_S))]
     step_s: Option<u64>,
+    /// The maximum number of results.
+    #[schemars(range(min = 1, max = SAMPLE_LIMITS.1), extend("default" = SAMPLE_LIMITS.0))]
     limit: Option<u64>,
 }
 
 /// The query parameters of `GET /monitor/analytics`.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct AnalyticsQuery {
+struct AnalyticsQuery {
+    /// The edge; this host by default.
+    #[schemars(length(max = MAX_NAME_CHARS))]
     edge: Option<String>,
+    /// The time window, in minutes before now.
+    #[schemars(range(min = 1, max = MAX_WINDOW_MINUTES), extend("default" = DEFAULT_WINDOW_MINUTES))]
     minutes: Option<u64>,
 }
 
 /// The query parameters of `GET /monitor/health`.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct HealthQuery {
+struct HealthQuery {
+    /// The edge; this host by default.
+    #[schemars(length(max = MAX_NAME_CHARS))]
     edge: Option<String>,
 }
 
 /// The query parameters of `GET /monitor/alerts`.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct AlertsQuery {
+struct AlertsQuery {
+    /// Only active alerts.
     #[serde(default)]
     active: bool,
+    /// Only alerts of this severity.
     severity: Option<Severity>,
+    /// The maximum number of results.
+    #[schemars(range(min = 1, max = ALERT_LIMITS.1), extend("default" = ALERT_LIMITS.0))]
     limit: Option<u64>,
 }
 
@@ -155,7 +232,8 @@ async fn metrics(
     let SamplesQuery { metric, edge, minutes, step_s, limit } = parse_query(params)?;
     let metric = check_name_length(metric, "metric")?;
     let edge = check_name_length(edge, "edge")?;
-    let minutes = micros(bounded(minutes, 60, MAX_WINDOW_MINUTES, "minutes")?, MICROS_PER_MINUTE);
+    let minutes =
+        micros(bounded(minutes, DEFAULT_WINDOW_MINUTES, MAX_WINDOW_MINUTES, "minutes")?, MICROS_PER_MINUTE);
     let step = step_s.map(|step| bounded(Some(step), 1, MAX_STEP_S, "step_s")).transpose()?;
     let step = step.map(|step| micros(step, MICROS_PER_SECOND));
     let limit =
@@ -178,7 +256,8 @@ async fn analytics(
 ) -> Result<Response, Problem> {
     let AnalyticsQuery { edge, minutes } = parse_query(params)?;
     let edge = edge_or_local(edge)?;
-    let minutes = micros(bounded(minutes, 60, MAX_WINDOW_MINUTES, "minutes")?, MICROS_PER_MINUTE);
+    let minutes =
+        micros(bounded(minutes, DEFAULT_WINDOW_MINUTES, MAX_WINDOW_MINUTES, "minutes")?, MICROS_PER_MINUTE);
     query_monitor(&app, move |monitoring| {
         let evidence = monitoring
             .with(|monitor, now| monitor.evidence(&edge, now.saturating_sub(minutes), now.saturating_add(1)));
@@ -198,7 +277,7 @@ async fn alerts(
         monitoring.with(|monitor, _| {
             let filter = AlertFilter { severity, active_only: active, ..AlertFilter::default() };
             let alerts = monitor.get_alerts(&filter);
-            json!({ "alerts": alerts[..alerts.len().min(limit)], "count": alerts.len() })
+            AlertList { count: alerts.len(), alerts: alerts.into_iter().take(limit).cloned().collect() }
         })
     })
     .await

@@ -1,6 +1,7 @@
 //! Conflicts: concurrent versions of an entry that its merge type cannot combine.
 
 use kailash_core::{Error, ErrorKind, Result, Retry, Text, Value, exec::Timestamp};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -12,8 +13,9 @@ use crate::{
 
 /// The versions of an entry that were written without knowing of each other. Every replica reports it until one of them
 /// [settles](crate::Change::Resolve) it. Ordinary writes do not, but a host's later write replaces its own version.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
+#[schemars(title = "DataConflict")]
 pub struct Conflict {
     /// The key.
     pub key: Text,
@@ -26,7 +28,7 @@ pub struct Conflict {
 }
 
 /// One side of a conflict.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ConflictVersion {
     /// The name of the write. A host that was restored from a backup can have two versions.

@@ -1,6 +1,7 @@
 //! Reading: the value that the cells of a key stand for, under each merge type.
 
 use kailash_core::{Error, Map, Result, Text, Value, exec::Timestamp};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
@@ -13,7 +14,7 @@ use crate::{
 };
 
 /// An entry as a replica shows it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Entry {
     /// The key.

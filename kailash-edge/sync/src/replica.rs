@@ -7,6 +7,7 @@ use kailash_core::{
     Error, ErrorKind, Result, Retry, Text,
     exec::{BlobRef, Timestamp},
 };
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -66,7 +67,7 @@ pub struct Applied {
 }
 
 /// The size of a replica.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ReplicaSize {
     /// The number of keys, including deleted ones that are not collected yet.

@@ -4,7 +4,6 @@ use std::io::Write;
 
 use anyhow::Result;
 use kailash_core::artifact::{ArtifactHash, ArtifactInfo, PartInfo};
-use serde::Deserialize;
 use serde_json::json;
 
 use super::{
@@ -13,22 +12,17 @@ use super::{
     print_line,
     transfer::ArtifactClient,
 };
-use crate::cli::{
-    journal::block_on,
-    refusal::Refusal,
-    remote::{ClientError, HostClient},
-    term::{aligned, err, format_bytes},
+use crate::{
+    cli::{
+        journal::block_on,
+        refusal::Refusal,
+        remote::{ClientError, HostClient},
+        term::{aligned, err, format_bytes},
+    },
+    http::artifacts::ArtifactPage,
 };
 
 const PAGE_SIZE: usize = 5000;
-
-/// The response of `GET /artifacts`.
-#[derive(Deserialize)]
-struct ArtifactPage {
-    artifacts: Vec<ArtifactInfo>,
-    next: Option<ArtifactHash>,
-    uploads: Vec<PartInfo>,
-}
 
 async fn list(client: &HostClient) -> Result<(Vec<ArtifactInfo>, Vec<PartInfo>), ClientError> {
     let mut artifacts = Vec::new();

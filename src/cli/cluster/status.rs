@@ -4,14 +4,16 @@ use std::{fmt::Write as _, io::Write as _, process::ExitCode, time::Duration};
 
 use anyhow::Result;
 use kailash_core::exec::{Clock, SystemClock};
-use serde::Deserialize;
 use serde_json::Value as Json;
 
-use crate::cli::{
-    journal::block_on,
-    refusal::Refusal,
-    remote::{ClientError, HostClient, HostOptions},
-    term::{TermPainter, columns, out, padded, sanitize},
+use crate::{
+    cli::{
+        journal::block_on,
+        refusal::Refusal,
+        remote::{ClientError, HostClient, HostOptions},
+        term::{TermPainter, columns, out, padded, sanitize},
+    },
+    http::cluster::{ClusterStatus, LeaseInfo, LeaseList, MemberStatus, SnapshotInfo},
 };
 
 /// The maximum number of leases to show.
@@ -27,60 +29,6 @@ pub(super) struct Args {
     json: bool,
 }
 
-/// The fields of the `GET /cluster` response that this command uses.
-#[derive(Clone, Debug, Deserialize)]
-pub(super) struct ClusterStatus {
-    pub(super) cluster: Option<String>,
-    pub(super) term: u64,
-    pub(super) quorum: bool,
-    last_log: Option<u64>,
-    committed: Option<u64>,
-    applied: Option<u64>,
-    log_bytes: u64,
-    #[serde(default)]
-    disk_full: bool,
-    snapshot: Option<SnapshotInfo>,
-    member: String,
-    role: String,
-    pub(super) members: Vec<MemberStatus>,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-struct SnapshotInfo {
-    last: u64,
-    at_ms: u64,
-    bytes: u64,
-}
-
-/// A member of the cluster.
-#[derive(Clone, Debug, Deserialize)]
-pub(super) struct MemberStatus {
-    id: String,
-    pub(super) host: String,
-    address: String,
-    voter: bool,
-    pub(super) leader: bool,
-    lifecycle: String,
-    lag: Option<u64>,
-    silent_ms: Option<u64>,
-}
-
-/// A lease that is currently held.
-#[derive(Clone, Debug, Deserialize)]
-struct LeaseInfo {
-    lease: String,
-    holder: String,
-    token: u64,
-    since_ms: u64,
-}
-
-impl ClusterStatus {
-    /// Returns the name of the leader, if the cluster has a quorum.
-    pub(super) fn leader(&self) -> Option<&str> {
-        self.members.iter().find(|member| member.leader && self.quorum).map(|member| member.host.as_str())
-    }
-}
-
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let client = args.host.client()?;
@@ -92,9 +40,9 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
         document["leases"] = leases["leases"].clone();
         writeln!(out, "{document:#}")?;
     } else {
-        let mut status: ClusterStatus = serde_json::from_value(status)?;
+        let mut status: ClusterStatus = client.decode(&status)?;
         status.members.sort_by(|left, right| left.host.cmp(&right.host));
-        let leases: Vec<LeaseInfo> = serde_json::from_value(leases["leases"].clone())?;
+        let LeaseList { leases, .. } = client.decode(&leases)?;
         let now = u64::try_from(SystemClock::default().now().unix_millis()).unwrap_or_default();
         out.write_all(render_status(&status, &leases, now, TermPainter::stdout()).as_bytes())?;
     }
@@ -260,6 +208,7 @@ mod tests {
         ClusterStatus {
             cluster: Some("5f2c9a0e6f7d4b1c8a3e2d1c0b9a8f7e".into()),
             term: 3,
+            leader: Some("1".into()),
             quorum,
             last_log: Some(1204),
             committed: Some(1204),
@@ -284,6 +233,7 @@ mod tests {
             lease: "group/edge_cluster".into(),
             holder: "edge-1".into(),
             token: 17,
+            epoch: 1,
             since_ms: 1_000_000,
         }];
         assert_snapshot!(render_status(&cluster_status(true), &leases, 1_200_000, TermPainter::none()));

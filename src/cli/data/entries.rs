@@ -6,31 +6,22 @@ use anyhow::Result;
 use kailash_core::{Value, value};
 use kailash_edge::sync::{Conflict, Entry};
 use reqwest::Method;
-use serde::Deserialize;
 
 use super::{
     args::EntryArgs,
     client::{DataClient, entry_path},
     text::{escaped, json_text},
 };
-use crate::cli::{diagnostics::plural, refusal::Refusal, warning::warn};
-
-#[derive(Deserialize)]
-struct ReadEntryResponse {
-    value: Value,
-    conflict: Option<Conflict>,
-}
-
-#[derive(Deserialize)]
-struct WriteEntryResponse {
-    version: u64,
-}
+use crate::{
+    cli::{diagnostics::plural, refusal::Refusal, warning::warn},
+    http::data::{reads::ReadEntryResponse, writes::WriteEntryResponse},
+};
 
 pub(super) async fn get(client: &DataClient, entry: &EntryArgs, consistency: &str) -> Result<ExitCode> {
     let path = entry_path(entry, "entries")?;
     let query = [("consistency", consistency.to_owned())];
     let response: Value = client.host.get_json(&path, &query).await.map_err(Refusal::from)?;
-    let ReadEntryResponse { value, conflict } = client.decode(&response)?;
+    let ReadEntryResponse { entry: Entry { value, .. }, conflict, .. } = client.decode(&response)?;
     if let Some(Conflict { key, versions, .. }) = conflict {
         let hosts: Vec<&str> = versions.iter().map(|version| version.host.as_str()).collect();
         let command = client.commands.conflicts(&entry.collection);
@@ -79,7 +70,7 @@ pub(super) async fn resolve(client: &DataClient, entry: &EntryArgs, resolution: 
 }
 
 fn print_write(client: &DataClient, entry: &EntryArgs, verb: &str, response: &Value) -> Result<ExitCode> {
-    let WriteEntryResponse { version } = client.decode(response)?;
+    let WriteEntryResponse { version, .. } = client.decode(response)?;
     client.print(
         response,
         [format!("{verb} {} in {}: version {version}", escaped(&entry.key), entry.collection)],

@@ -4,9 +4,12 @@ use serde::Deserialize;
 
 use super::{
     rows::COLUMN_SECONDS,
-    snapshot::{ActiveAlert, HISTORY_MINUTES, MachineSnapshot, MetricSample},
+    snapshot::{HISTORY_MINUTES, MachineSnapshot, MetricSample},
 };
-use crate::cli::remote::{ClientError, HostClient};
+use crate::{
+    cli::remote::{ClientError, HostClient},
+    http::monitor::AlertList,
+};
 
 /// The maximum numbers of samples and alerts to request.
 const MAX_SAMPLES: usize = 10_000;
@@ -22,11 +25,6 @@ struct MetricsResponse {
     metrics: Vec<MetricSample>,
 }
 
-#[derive(Deserialize)]
-struct AlertsResponse {
-    alerts: Vec<ActiveAlert>,
-}
-
 /// Fetches the metrics and the active alerts of the host.
 pub(super) async fn fetch_snapshot(client: &HostClient) -> Result<MachineSnapshot, ClientError> {
     let HealthResponse { edge_node } = client.get_json("monitor/health", &[]).await?;
@@ -38,6 +36,6 @@ pub(super) async fn fetch_snapshot(client: &HostClient) -> Result<MachineSnapsho
     ];
     let MetricsResponse { metrics } = client.get_json("monitor/metrics", &query).await?;
     let query = [("active", "true".to_owned()), ("limit", MAX_ALERTS.to_string())];
-    let AlertsResponse { alerts } = client.get_json("monitor/alerts", &query).await?;
+    let AlertList { alerts, .. } = client.get_json("monitor/alerts", &query).await?;
     Ok(MachineSnapshot { edge_node, metrics, processes: Vec::new(), alerts })
 }

@@ -14,22 +14,46 @@ use kailash_core::{
     log::disk_error,
 };
 use kailash_runtime::task;
+use serde_json::json;
 use tokio::sync::mpsc;
 
 use super::{
-    find,
+    OCTET_STREAM, SIGNATURE_DESCRIPTION, find, hash_in_path,
     headers::{ContentRange, entity_tag, is_not_modified, requested_range, signature_headers},
+    signature_schemas,
 };
 use crate::{
     host::{artifact_repair::ArtifactRepair, keys::Scope},
     http::{
-        access::Visibility::WholeHost, caller::Caller, path::PathParams, problem::Problem, route::Route,
-        state::App, streams::StreamPermit,
+        access::Visibility::WholeHost, caller::Caller, openapi::Operation, path::PathParams,
+        problem::Problem, route::Route, state::App, streams::StreamPermit,
     },
 };
 
 pub(super) fn routes() -> Vec<Route> {
-    vec![Route::get("/artifacts/{hash}", get).access(Scope::Read, WholeHost)]
+    vec![Route::get("/artifacts/{hash}", get).access(Scope::Read, WholeHost).describe(describe)]
+}
+
+fn describe(mut api: Operation) -> Operation {
+    for (status, description) in [(200, "The content, as an attachment."), (206, "The range.")] {
+        let [signer, signature] = signature_schemas(&mut api);
+        api = api
+            .returns_as(status, description, OCTET_STREAM, json!({ "type": "string", "format": "binary" }))
+            .header(status, "ETag", "The hash in double quotes.")
+            .optional_header(status, "Kailash-Signer", "The Ed25519 public key of the signer.", signer)
+            .optional_header(status, "Kailash-Signature", SIGNATURE_DESCRIPTION, signature);
+    }
+    let text = || json!({ "type": "string" });
+    api.named("getArtifact", "Download an artifact, or a range of it")
+        .description("The host does not check the content while it sends it: compare its hash.")
+        .with(hash_in_path)
+        .parameter("header", "Range", "One range, such as `bytes=1024-`. Other values are ignored.", text())
+        .parameter("header", "If-Range", "`Range` applies only if this is the entity tag.", text())
+        .header(206, "Content-Range", "`bytes FIRST-LAST/LENGTH`")
+        .returns_empty(304, "`If-None-Match` lists the artifact.")
+        .error(404, "There is no such artifact.")
+        .error(416, "The range is outside the content.")
+        .header(416, "Content-Range", "`bytes */LENGTH`")
 }
 
 /// How many bytes are read from the disk at a time.

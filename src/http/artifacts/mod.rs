@@ -13,18 +13,20 @@ use axum::{
     response::Response,
 };
 use kailash_core::{
-    Error, Result,
-    artifact::{ArtifactHash, ArtifactInfo},
+    Result,
+    artifact::{ArtifactHash, ArtifactInfo, ArtifactSignature, PartInfo},
 };
 use kailash_runtime::task;
-use serde::Deserialize;
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
 
 #[cfg(feature = "cli")]
 pub(crate) use self::headers::{ContentRange, read_signature, signature_headers};
 use super::{
     access::Visibility::WholeHost,
-    path::{PathParams, parse_query},
+    openapi::Operation,
+    path::{PathParams, page_limit, parse_query},
     problem::Problem,
     route::{Route, Topic},
     run_response::json_response,
@@ -40,19 +42,61 @@ pub(super) const TOPIC: Topic = Topic {
 
 fn routes() -> Vec<Route> {
     vec![
-        Route::get("/artifacts", list).access(Read, WholeHost),
-        Route::delete("/artifacts/{hash}", delete).access(Manage, WholeHost),
+        Route::get("/artifacts", list).access(Read, WholeHost).describe(|api| {
+            api.named("listArtifacts", "List the artifacts by hash, and the unfinished uploads")
+                .query::<ListArtifactsQuery>()
+                .returns::<ArtifactPage>(200, "A page of artifacts.")
+        }),
+        Route::delete("/artifacts/{hash}", delete).access(Manage, WholeHost).describe(|api| {
+            api.named("deleteArtifact", "Delete an artifact, or its unfinished upload")
+                .with(hash_in_path)
+                .returns_empty(204, "It is deleted.")
+                .error(404, "There is no such artifact or upload.")
+                .error(409, "The upload is running, or a function has the artifact as its code.")
+        }),
     ]
 }
 
-/// The default and the maximum number of artifacts in a page.
-pub(super) const PAGE_LIMITS: (usize, usize) = (100, 10_000);
+const OCTET_STREAM: &str = "application/octet-stream";
+
+const SIGNATURE_DESCRIPTION: &str = "\
+The signature of `kailash artifact 1`, a zero byte, the 32 bytes of the hash, and the length as 8 bytes in network \
+order.";
+
+fn hash_in_path(api: Operation) -> Operation {
+    api.path::<ArtifactHash>("hash", "The hash of the artifact.")
+        .error(412, "`If-Match` or `If-None-Match` does not hold.")
+}
+
+/// Returns the schemas of the headers `Kailash-Signer` and `Kailash-Signature`.
+fn signature_schemas(api: &mut Operation) -> [Json; 2] {
+    let mut schema = api.request_schema::<ArtifactSignature>();
+    ["key", "signature"].map(|name| schema["properties"][name].take())
+}
+
+/// A page of artifacts.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "Artifacts")]
+pub(crate) struct ArtifactPage {
+    /// Ordered by hash.
+    pub(crate) artifacts: Vec<ArtifactInfo>,
+    /// The value of `after` for the next page, if there may be one.
+    pub(crate) next: Option<ArtifactHash>,
+    /// All unfinished uploads, on every page.
+    pub(crate) uploads: Vec<PartInfo>,
+}
+
+const DEFAULT_PAGE_SIZE: usize = 100;
+const MAX_PAGE_SIZE: usize = 10_000;
 
 /// The query parameters of `GET /artifacts`.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct ListArtifactsQuery {
+struct ListArtifactsQuery {
+    /// `next` of the previous page.
     after: Option<ArtifactHash>,
+    /// The maximum number of artifacts.
+    #[schemars(range(min = 1, max = MAX_PAGE_SIZE), extend("default" = DEFAULT_PAGE_SIZE))]
     limit: Option<usize>,
 }
 
@@ -61,16 +105,12 @@ async fn list(
     params: Result<Query<ListArtifactsQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let ListArtifactsQuery { after, limit } = parse_query(params)?;
-    let limit = limit.unwrap_or(PAGE_LIMITS.0);
-    if limit == 0 || limit > PAGE_LIMITS.1 {
-        let message = format!("the page size must be from 1 to {}", PAGE_LIMITS.1);
-        return Err(Error::invalid("http.query", message).at("limit").into());
-    }
+    let limit = page_limit(limit, DEFAULT_PAGE_SIZE, MAX_PAGE_SIZE)?;
     let store = app.0.host.artifacts.store()?;
     let (artifacts, uploads) =
         task::blocking(move || Ok((store.list_page(after, limit)?, store.parts()?))).await?;
     let next = artifacts.last().filter(|_| artifacts.len() == limit).map(|last| last.hash);
-    json_response(StatusCode::OK, &json!({ "artifacts": artifacts, "next": next, "uploads": uploads }))
+    json_response(StatusCode::OK, &ArtifactPage { artifacts, next, uploads })
 }
 
 async fn delete(

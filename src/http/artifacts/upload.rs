@@ -17,25 +17,80 @@ use axum::{
 use http_body_util::BodyExt;
 use kailash_core::{
     Error, ErrorKind, Result,
-    artifact::{ArtifactHash, ArtifactPart, PartInfo},
+    artifact::{ArtifactHash, ArtifactInfo, ArtifactPart, PartInfo},
 };
 use kailash_runtime::task;
+use serde_json::json;
 use tokio::time::Instant;
 
 use super::{
-    find,
+    OCTET_STREAM, SIGNATURE_DESCRIPTION, find, hash_in_path,
     headers::{ContentRange, check_preconditions, entity_tag, read_signature},
+    signature_schemas,
 };
 use crate::{
     host::{artifacts::UploadStart, keys::Scope::Manage},
     http::{
-        access::Visibility::WholeHost, audit::Audit, body::discard, caller::Caller, path::PathParams,
-        problem::Problem, route::Route, run_response::json_response, state::App, streams::StreamPermit,
+        access::Visibility::WholeHost,
+        audit::Audit,
+        body::discard,
+        caller::Caller,
+        openapi::{Operation, problem_schema, remove},
+        path::PathParams,
+        problem::Problem,
+        route::Route,
+        run_response::json_response,
+        state::App,
+        streams::StreamPermit,
     },
 };
 
 pub(super) fn routes() -> Vec<Route> {
-    vec![Route::put("/artifacts/{hash}", put).access(Manage, WholeHost).audit(Audit::Upload)]
+    vec![
+        Route::put("/artifacts/{hash}", put)
+            .access(Manage, WholeHost)
+            .audit(Audit::Upload)
+            .describe(describe),
+    ]
+}
+
+const UPLOAD_DESCRIPTION: &str = "\
+The host keeps the bytes of an interrupted upload, also across a restart. A body that starts at byte 0 replaces \
+them. The signature is checked before any byte is stored, so each request of an upload carries it. An unacceptable \
+one returns 403.";
+
+const RANGE_DESCRIPTION: &str = "\
+`bytes FIRST-LAST/LENGTH` for a range, or `bytes */LENGTH` without a body to ask for the offset. Without it, the \
+body is the whole content.";
+
+fn describe(mut api: Operation) -> Operation {
+    let [signer, signature] = signature_schemas(&mut api);
+    let range = json!({ "type": "string", "pattern": "^[Bb][Yy][Tt][Ee][Ss] ([0-9]+-[0-9]+|\\*)/[0-9]+$" });
+    let mut conflict = problem_schema();
+    conflict["properties"]["offset"] =
+        json!({ "type": "integer", "minimum": 0, "description": "The number of bytes that the host has." });
+    let conflict = api.define("ArtifactConflict", conflict);
+    api = api
+        .named("putArtifact", "Upload an artifact, or resume its upload")
+        .description(UPLOAD_DESCRIPTION)
+        .with(hash_in_path)
+        .parameter("header", "Content-Range", RANGE_DESCRIPTION, range)
+        .parameter("header", "Kailash-Signer", "One of `artifacts.trusted_keys`.", signer)
+        .parameter("header", "Kailash-Signature", SIGNATURE_DESCRIPTION, signature)
+        .body_as(OCTET_STREAM, json!({ "type": "string", "format": "binary" }))
+        .body_optional()
+        .returns::<ArtifactInfo>(200, "The host already has the artifact, and has stored the signature.")
+        .returns::<ArtifactInfo>(201, "The artifact is checked and stored.")
+        .header(201, "Location", "The path of the artifact.")
+        .returns::<PartInfo>(202, "The upload is not complete: continue at `offset`.")
+        .error(408, "The body stalled for `http.body_timeout_s`.")
+        .error_as(409, "The range does not start at `offset`, or another upload of it is running.", conflict)
+        .error(411, "The request has neither `Content-Length` nor `Content-Range`.")
+        .error(413, "The artifact is larger than `artifacts.max_mb`.")
+        .error(422, "The hash or the range is invalid, or the content has another hash or length.");
+    // The body may have any media type.
+    remove(&mut api.json["responses"], "415");
+    api
 }
 
 /// How many bytes are collected for one write to the disk.

@@ -11,28 +11,88 @@ use kailash_edge::coordination::{
     Watch,
     state::{Change, ChangeKind},
 };
-use serde::Deserialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use super::{
-    super::{events::event_stream, problem::Problem, state::App, streams::StreamPermit},
-    is_hidden, local_coordinator, query_integer,
-};
+use super::{MAX_SAFE_INTEGER, is_hidden, local_coordinator, query_integer};
 use crate::{
     host::keys::Scope::Read,
-    http::{access::Visibility::Entries, caller::Caller, path::parse_query, route::Route},
+    http::{
+        access::Visibility::Entries,
+        caller::Caller,
+        events::{event_stream, returns_stream, sent_event_schema},
+        openapi::{Operation, reference},
+        path::parse_query,
+        problem::Problem,
+        route::Route,
+        state::App,
+        streams::StreamPermit,
+    },
 };
 
 pub(super) fn routes() -> Vec<Route> {
-    vec![Route::get("/cluster/watch", watch).access(Read, Entries)]
+    vec![Route::get("/cluster/watch", watch).access(Read, Entries).describe(|api| {
+        api.named("watchChanges", "Stream every change of the replicated state, in order")
+            .description(WATCH_DESCRIPTION)
+            .query::<WatchQuery>()
+            .with(returns_changes)
+    })]
+}
+
+const WATCH_DESCRIPTION: &str = "\
+A client can resume on any member with the header `Last-Event-ID`. If the requested changes are no longer retained, \
+the stream sends the event `error` with the code `watch.forgotten`; read the current state instead. The stream stays \
+open while the host runs.";
+
+fn returns_changes(mut api: Operation) -> Operation {
+    let types = json!([
+        "entry.put",
+        "entry.deleted",
+        "lease.granted",
+        "lease.freed",
+        "proposal.accepted",
+        "event.ordered",
+        "error"
+    ]);
+    let mut event = sent_event_schema(&types, &[api.response_schema::<ChangeEvent>(), reference("Problem")]);
+    event["properties"]["id"] =
+        json!({ "type": "string", "description": "The value for `Last-Event-ID`; absent for `error`." });
+    let id = json!({ "type": "string", "pattern": "^[0-9]{1,15}\\.[0-9]{1,15}$" });
+    let api =
+        api.parameter("header", "Last-Event-ID", "The id of the last change that the client received.", id);
+    returns_stream(api, "SentChange", event)
+}
+
+/// A change of the replicated state.
+#[derive(Serialize, JsonSchema)]
+struct ChangeEvent {
+    /// The log index of the command.
+    index: u64,
+    at: ClusterTime,
+    #[serde(rename = "type")]
+    kind: &'static str,
+    /// Its members depend on the type.
+    #[schemars(extend("type" = "object"))]
+    data: Json,
+}
+
+/// The cluster time of a command.
+#[derive(Serialize, JsonSchema)]
+struct ClusterTime {
+    /// Milliseconds since 1970-01-01T00:00:00Z.
+    millis: u64,
+    /// Orders changes within the same millisecond.
+    logical: u32,
 }
 
 /// The query parameters of `GET /cluster/watch`.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(in crate::http) struct WatchQuery {
+struct WatchQuery {
     /// The first log index to stream; by default, only new changes are streamed.
     #[serde(default, deserialize_with = "query_integer")]
+    #[schemars(range(max = MAX_SAFE_INTEGER))]
     from: Option<u64>,
     /// Only changes of entries, leases and groups whose names have this prefix.
     #[serde(default)]
@@ -64,7 +124,7 @@ async fn watch(
         match subscription.next().await {
             Ok((change, (index, n))) => {
                 let sse = SseEvent::default().id(format!("{index}.{n}")).event(event_type(&change.what));
-                Some((sse.json_data(change_json(&change)), Some(subscription)))
+                Some((sse.json_data(change_event(&change)), Some(subscription)))
             }
             Err(error) => {
                 Some((SseEvent::default().event("error").json_data(Problem::from(error).into_json()), None))
@@ -125,7 +185,7 @@ fn event_type(change: &ChangeKind) -> &'static str {
     }
 }
 
-fn change_json(change: &Change) -> Json {
+fn change_event(change: &Change) -> ChangeEvent {
     let value = |encoded: &kailash_edge::coordination::state::Encoded| {
         encoded.value().ok().and_then(|value| serde_json::to_value(value).ok())
     };
@@ -148,8 +208,6 @@ fn change_json(change: &Change) -> Json {
             json!({ "group": group, "id": id, "place": place, "data": value(data) })
         }
     };
-    json!({
-        "index": change.index, "at": { "millis": change.at.millis, "logical": change.at.logical },
-        "type": event_type(&change.what), "data": data,
-    })
+    let at = ClusterTime { millis: change.at.millis, logical: change.at.logical };
+    ChangeEvent { index: change.index, at, kind: event_type(&change.what), data }
 }

@@ -3,6 +3,7 @@
 mod changes;
 mod entries;
 mod leases;
+mod response;
 
 use axum::{
     extract::State,
@@ -10,21 +11,28 @@ use axum::{
     response::{Response, sse::Event as SseEvent},
 };
 use futures_util::stream;
-use kailash_core::{Error, Retry};
+use kailash_core::{Error, Retry, exec::Timestamp};
 use kailash_edge::{
-    coordination::{Consistency, Coordinator, MemberStatus, Status, is_reserved},
+    coordination::{Consistency, Coordinator, is_reserved},
     data::STRONG_PREFIX,
     desired::DESIRED_PREFIX,
-    lifecycle::State as Lifecycle,
 };
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error as _};
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use tokio::sync::broadcast::error::RecvError;
 
+pub(crate) use self::response::ClusterStatus;
+#[cfg(feature = "cli")]
+pub(crate) use self::{
+    leases::{LeaseInfo, LeaseList},
+    response::{MemberStatus, SnapshotInfo},
+};
 use super::{
     access::Visibility::WholeHost,
     caller::Caller,
-    events::event_stream,
+    events::{LaggedEvent, event_stream, returns_stream, sent_event_schema},
+    openapi::Operation,
     path::PathParams,
     problem::Problem,
     route::{Route, Topic},
@@ -42,28 +50,90 @@ pub(super) const TOPIC: Topic = Topic {
 
 fn routes() -> Vec<Route> {
     vec![
-        Route::get("/cluster", status).access(Read, WholeHost),
-        Route::get("/cluster/events", events).access(Read, WholeHost),
-        Route::post("/cluster/step-down", step_down).access(Manage, WholeHost),
-        Route::delete("/cluster/members/{member}", remove).access(Manage, WholeHost),
+        Route::get("/cluster", status).access(Read, WholeHost).describe(|api| {
+            api.named("getCluster", "Get the cluster status as this host sees it")
+                .description(
+                    "Fields that only the leader has are null if it does not respond within a second.",
+                )
+                .returns::<ClusterStatus>(200, "The cluster status.")
+        }),
+        Route::get("/cluster/events", events).access(Read, WholeHost).describe(|api| {
+            api.named("watchCluster", "Stream cluster events: changes of leader, quorum and membership")
+                .description("The stream stays open while the host runs.")
+                .with(returns_events)
+        }),
+        Route::post("/cluster/step-down", step_down).access(Manage, WholeHost).describe(|api| {
+            api.named("stepDown", "Transfer leadership to another member")
+                .returns::<ClusterStatus>(200, "Another member is the leader.")
+                .error(409, "No other voting member is reachable.")
+        }),
+        Route::delete("/cluster/members/{member}", remove).access(Manage, WholeHost).describe(|api| {
+            api.named("removeMember", "Remove a member permanently")
+                .parameter(
+                    "path",
+                    "member",
+                    "Its host name or id.",
+                    json!({ "type": "string", "minLength": 1 }),
+                )
+                .returns_empty(204, "The member was removed.")
+                .error(404, "There is no such member.")
+                .error(409, "It is the only voting member.")
+        }),
     ]
+}
+
+const READ_DESCRIPTION: &str = "\
+A read includes every write that any member acknowledged before. With `stale_ok` it returns the local state of this host, \
+which is available without a quorum.";
+
+fn returns_events(mut api: Operation) -> Operation {
+    let types = json!([
+        "leader.changed",
+        "quorum.lost",
+        "quorum.regained",
+        "peer.lost",
+        "peer.back",
+        "members.changed",
+        "disk.full",
+        "disk.has_room",
+        "member.stopped",
+        "lagged"
+    ]);
+    let at = api.response_schema::<Timestamp>();
+    let event = json!({
+        "type": "object", "properties": { "at": at, "type": { "type": "string" }, "data": { "type": "object" } },
+    });
+    let data = [event, api.response_schema::<LaggedEvent>()];
+    returns_stream(api, "SentClusterEvent", sent_event_schema(&types, &data))
+}
+
+fn name_in_path(api: Operation, name: &str, description: &str) -> Operation {
+    api.parameter("path", name, description, json!({ "type": "string", "minLength": 1, "maxLength": 512 }))
 }
 
 /// The default and the maximum number of entries or leases in a page.
 const PAGE_LIMITS: (usize, usize) = (100, 1000);
 
+const MIN_TTL_S: f64 = 0.001;
+const MAX_TTL_S: f64 = 365.0 * 86_400.0;
+
 /// The largest integer that every JSON parser represents exactly.
 const MAX_SAFE_INTEGER: u64 = (1 << 53) - 1;
 
 /// The query parameters for listing entries or leases.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct ListQuery {
+struct ListQuery {
+    /// Only names with this prefix.
     #[serde(default)]
     prefix: String,
+    /// Only names that sort after this one.
     #[serde(default)]
     after: String,
+    /// The maximum number of results.
+    #[schemars(range(min = 1, max = PAGE_LIMITS.1), extend("default" = PAGE_LIMITS.0))]
     limit: Option<usize>,
+    /// Whether a stale read is acceptable.
     #[serde(default)]
     stale_ok: bool,
 }
@@ -81,9 +151,10 @@ impl ListQuery {
 }
 
 /// The query parameter that allows a stale read.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct ConsistencyQuery {
+struct ConsistencyQuery {
+    /// Whether a stale read is acceptable.
     #[serde(default)]
     stale_ok: bool,
 }
@@ -124,8 +195,7 @@ fn query_integer<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u6
 
 /// Validates a time to live in seconds and converts it to milliseconds.
 fn ttl_millis(seconds: f64, field: &str) -> Result<u64, Problem> {
-    const MAX_TTL_S: f64 = 365.0 * 86_400.0;
-    if !(0.001..=MAX_TTL_S).contains(&seconds) {
+    if !(MIN_TTL_S..=MAX_TTL_S).contains(&seconds) {
         return Err(Error::invalid("cluster.ttl", "the time to live must be from 0.001 s to a year")
             .at(field)
             .into());
@@ -174,39 +244,12 @@ async fn status_response(app: &App, coordinator: &Coordinator) -> Result<Respons
         false => coordinator.lifecycle(member.id),
     });
     let lifecycles: Vec<_> = lifecycles.collect::<Result<_, _>>()?;
-    json_response(StatusCode::OK, &status_json(&status, &lifecycles))
+    json_response(StatusCode::OK, &ClusterStatus::of(&status, &lifecycles))
 }
 
 /// Formats a member id as hex. Ids have 64 bits, too many for a JSON number.
 fn hex(id: u64) -> String {
     format!("{id:016x}")
-}
-
-fn status_json(status: &Status, lifecycles: &[Option<Lifecycle>]) -> Json {
-    let members = status.members.iter().zip(lifecycles).map(|(member, lifecycle)| {
-        let MemberStatus { id, host, address, voter, lag, silent_ms } = member;
-        json!({
-            "id": hex(*id), "host": host, "address": address, "voter": voter, "leader": status.leader == Some(*id),
-            "lifecycle": lifecycle.map_or("gone", Lifecycle::as_str), "lag": lag, "silent_ms": silent_ms,
-        })
-    });
-    json!({
-        "cluster": status.cluster.map(|cluster| cluster.to_string()),
-        "member": hex(status.member),
-        "role": status.role.as_str(),
-        "term": status.term,
-        "leader": status.leader.map(hex),
-        "quorum": status.quorum,
-        "last_log": status.last_log,
-        "committed": status.committed,
-        "applied": status.applied,
-        "log_bytes": status.log_bytes,
-        "disk_full": status.disk_full,
-        "snapshot": status.snapshot.map(|snapshot| {
-            json!({ "last": snapshot.last, "at_ms": snapshot.at, "bytes": snapshot.bytes })
-        }),
-        "members": members.collect::<Vec<_>>(),
-    })
 }
 
 /// The member is given by host name or id.
@@ -245,7 +288,7 @@ async fn events(caller: Caller, State(app): State<App>) -> Result<Response, Prob
         let sse = match events.recv().await {
             Ok(event) => SseEvent::default().event(event.what.kind()).json_data(&*event),
             Err(RecvError::Lagged(missed)) => {
-                SseEvent::default().event("lagged").json_data(json!({ "missed": missed }))
+                SseEvent::default().event("lagged").json_data(LaggedEvent { missed })
             }
             Err(RecvError::Closed) => return None,
         };

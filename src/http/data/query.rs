@@ -4,19 +4,41 @@ use std::time::Duration;
 
 use kailash_core::{Error, Result, Text};
 use kailash_edge::data::{AccessOptions, DataConsistency, KeyRange};
+use schemars::{JsonSchema, Schema};
 use serde::Deserialize;
+use serde_json::json;
 
 /// The number of entries or conflicts in a page without a `limit`.
-pub(in crate::http) const DEFAULT_PAGE_SIZE: usize = 100;
+const DEFAULT_PAGE_SIZE: usize = 100;
 
 /// The longest wait for other hosts that a request may ask for.
-pub(in crate::http) const MAX_TIMEOUT_MS: u64 = 60_000;
+const MAX_TIMEOUT_MS: u64 = 60_000;
 
 /// How long a sync or a new replica may take without `timeout_ms`. It is below the idle timeouts of common proxies.
-pub(in crate::http) const DEFAULT_TRANSFER_MS: u64 = 20_000;
+const DEFAULT_TRANSFER_MS: u64 = 20_000;
 
-/// A key that cannot be in a path. URL parsers remove these segments, even if they are percent-encoded.
-#[derive(Clone, Copy, Debug, Deserialize)]
+const CONSISTENCY: &str = "\
+The guarantee. The default is `causal` with a `token`, `bounded_staleness` with `max_staleness_ms`, and else \
+`eventual`.";
+
+const TOKEN: &str = "For `causal`: the `token` of the caller's last access to this collection, on any host.";
+
+fn describe_timeout(schema: &mut Schema) {
+    schema.insert("description".into(), "How long to wait for other hosts.".into());
+    schema.insert("maximum".into(), MAX_TIMEOUT_MS.into());
+    schema.insert("default".into(), json!(AccessOptions::default().timeout.as_millis()));
+}
+
+fn describe_staleness(schema: &mut Schema) {
+    let text =
+        "For `bounded_staleness`: the read has every write that was acknowledged longer ago than this.";
+    schema.insert("description".into(), text.into());
+    schema.insert("maximum".into(), u32::MAX.into());
+    schema.insert("default".into(), json!(AccessOptions::default().max_staleness.as_millis()));
+}
+
+/// Replaces the key of the path. URL parsers remove these two segments from a path, even if they are percent-encoded.
+#[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
 pub(super) enum DotKey {
     #[serde(rename = ".")]
     One,
@@ -34,14 +56,18 @@ pub(super) fn entry_key(in_path: Text, in_query: Option<DotKey>) -> Text {
 }
 
 /// The parameters for reading an entry.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(in crate::http) struct ReadEntryQuery {
     pub(super) key: Option<DotKey>,
+    #[schemars(description = CONSISTENCY)]
     consistency: Option<DataConsistency>,
+    #[schemars(transform = describe_staleness)]
     max_staleness_ms: Option<u32>,
     #[serde(default)]
+    #[schemars(description = TOKEN)]
     token: Text,
+    #[schemars(transform = describe_timeout)]
     timeout_ms: Option<u64>,
 }
 
@@ -52,18 +78,26 @@ impl ReadEntryQuery {
 }
 
 /// The parameters for listing entries.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(in crate::http) struct ListEntriesQuery {
+    /// Only keys with this prefix.
     #[serde(default)]
     prefix: Text,
+    /// Only keys that sort after this one: `next` of the previous page.
     #[serde(default)]
     after: Text,
+    /// The maximum number of results. A page with large values has fewer.
+    #[schemars(range(min = 1, max = KeyRange::MAX_LIMIT), extend("default" = DEFAULT_PAGE_SIZE))]
     limit: Option<usize>,
+    #[schemars(description = CONSISTENCY)]
     consistency: Option<DataConsistency>,
+    #[schemars(transform = describe_staleness)]
     max_staleness_ms: Option<u32>,
     #[serde(default)]
+    #[schemars(description = TOKEN)]
     token: Text,
+    #[schemars(transform = describe_timeout)]
     timeout_ms: Option<u64>,
 }
 
@@ -75,13 +109,17 @@ impl ListEntriesQuery {
 }
 
 /// The parameters for listing conflicts.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(in crate::http) struct ListConflictsQuery {
+    /// Only keys with this prefix.
     #[serde(default)]
     prefix: Text,
+    /// Only keys that sort after this one: `next` of the previous page.
     #[serde(default)]
     after: Text,
+    /// The maximum number of results. A page with large values has fewer.
+    #[schemars(range(min = 1, max = KeyRange::MAX_LIMIT), extend("default" = DEFAULT_PAGE_SIZE))]
     limit: Option<usize>,
 }
 
@@ -98,15 +136,20 @@ impl ListConflictsQuery {
 }
 
 /// The parameters of a write.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(in crate::http) struct WriteEntryQuery {
     pub(super) key: Option<DotKey>,
+    #[schemars(description = CONSISTENCY)]
     consistency: Option<DataConsistency>,
     #[serde(default)]
+    #[schemars(description = TOKEN)]
     token: Text,
+    /// The number of other replicas to wait for. If time runs out, the write still succeeds; see `replication`.
     #[serde(default)]
+    #[schemars(range(max = u32::MAX))]
     wait_for_replicas: u32,
+    #[schemars(transform = describe_timeout)]
     timeout_ms: Option<u64>,
 }
 
@@ -119,9 +162,11 @@ impl WriteEntryQuery {
 }
 
 /// The parameter of a request that moves entries between replicas.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(in crate::http) struct TransferQuery {
+    /// How long to wait for other hosts.
+    #[schemars(range(max = MAX_TIMEOUT_MS), extend("default" = DEFAULT_TRANSFER_MS))]
     timeout_ms: Option<u64>,
 }
 

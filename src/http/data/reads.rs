@@ -1,19 +1,25 @@
 //! Handlers that read the entries and the conflicts of a collection.
 
-use std::cell::Cell;
+use std::collections::BTreeMap;
 
 use axum::{
     extract::{Query, State, rejection::QueryRejection},
     http::StatusCode,
     response::Response,
 };
-use kailash_core::{Error, Map, Text, Value, json::Lenient, to_value, value};
+use kailash_core::{Error, Map, Text, Value};
 use kailash_edge::{
     data::{DataPage, ReadOutcome},
-    sync::{Conflict, ConflictVersion, Entry},
+    orchestration::Failure,
+    sync::{Conflict, Entry},
 };
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
-use super::query::{ListConflictsQuery, ListEntriesQuery, ReadEntryQuery, entry_key};
+use super::{
+    collection_in_path, key_in_path,
+    query::{ListConflictsQuery, ListEntriesQuery, ReadEntryQuery, entry_key},
+};
 use crate::{
     host::keys::Scope::Read,
     http::{
@@ -28,10 +34,74 @@ use crate::{
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/data/{collection}/entries", list).access(Read, Entries),
-        Route::get("/data/{collection}/entries/{*key}", get).access(Read, Entries),
-        Route::get("/data/{collection}/conflicts", conflicts).access(Read, Entries),
+        Route::get("/data/{collection}/entries", list).access(Read, Entries).describe(|api| {
+            api.named("listDataEntries", "List the entries of a collection, ordered by key")
+                .description(READ_DESCRIPTION)
+                .with(collection_in_path)
+                .query::<ListEntriesQuery>()
+                .returns::<EntryPage>(200, "A page of entries.")
+        }),
+        Route::get("/data/{collection}/entries/{*key}", get).access(Read, Entries).describe(|api| {
+            api.named("getDataEntry", "Get an entry of a collection")
+                .description(READ_DESCRIPTION)
+                .with(collection_in_path)
+                .with(key_in_path)
+                .query::<ReadEntryQuery>()
+                .returns::<ReadEntryResponse>(200, "The entry.")
+                .error(404, "There is no such collection or entry.")
+        }),
+        Route::get("/data/{collection}/conflicts", conflicts).access(Read, Entries).describe(|api| {
+            api.named("listDataConflicts", "List the conflicts of a collection, ordered by key")
+                .with(collection_in_path)
+                .query::<ListConflictsQuery>()
+                .returns::<ConflictPage>(200, "A page of conflicts.")
+        }),
     ]
+}
+
+const READ_DESCRIPTION: &str = "\
+A host without a replica forwards the read. A host that the rules of the collection exclude responds with 403 and the code \
+`data.zone`. If the guarantee cannot be met in time, the response is 503 with the code `data.behind`.";
+
+/// An entry with its conflict. NaN and infinite numbers are null.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "ReadDataEntry")]
+pub(crate) struct ReadEntryResponse {
+    /// The entry.
+    #[serde(flatten)]
+    pub(crate) entry: Entry,
+    /// Its conflict, if it has one.
+    pub(crate) conflict: Option<Conflict>,
+    /// The host whose replica answered.
+    replica: Text,
+    /// The token for the next causal access. Empty unless the read was causal.
+    token: Text,
+}
+
+/// A page of entries.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "DataEntries")]
+struct EntryPage {
+    /// Ordered by key. NaN and infinite numbers are null.
+    entries: Vec<Entry>,
+    /// The `after` of the next page, or null on the last. A page may be empty and still have one.
+    next: Option<Text>,
+    /// The entries that cannot be read, by key, if there are any.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    unreadable: BTreeMap<Text, Failure>,
+}
+
+/// A page of conflicts.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "DataConflicts")]
+struct ConflictPage {
+    /// Ordered by key. NaN and infinite numbers are null.
+    conflicts: Vec<Conflict>,
+    /// The `after` of the next page, or null on the last. A page may be empty and still have one.
+    next: Option<Text>,
+    /// The entries that cannot be read, by key, if there are any.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    unreadable: BTreeMap<Text, Failure>,
 }
 
 async fn get(
@@ -51,11 +121,8 @@ async fn get(
         // Without the token of a deletion, a later causal read elsewhere could return the old value.
         return Err(if token.is_empty() { problem } else { problem.with("token", token.as_str()) });
     };
-    let mut body = entry_map(entry);
-    body.insert("conflict", conflict.map(conflict_value));
-    body.insert("replica", replica);
-    body.insert("token", token);
-    values_response(&body.into())
+    let conflict = conflict.map(finite_conflict);
+    json_response(StatusCode::OK, &ReadEntryResponse { entry: finite_entry(entry), conflict, replica, token })
 }
 
 async fn list(
@@ -64,9 +131,9 @@ async fn list(
     params: Result<Query<ListEntriesQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let (range, options) = parse_query(params)?.into_parts()?;
-    page_response("entries", app.0.host.data.list(&name, &range, &options).await?, |entry| {
-        entry_map(entry).into()
-    })
+    let DataPage { items, next, unreadable, .. } = app.0.host.data.list(&name, &range, &options).await?;
+    let entries = items.into_iter().map(finite_entry).collect();
+    json_response(StatusCode::OK, &EntryPage { entries, next, unreadable })
 }
 
 async fn conflicts(
@@ -75,53 +142,27 @@ async fn conflicts(
     params: Result<Query<ListConflictsQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let range = parse_query(params)?.into_range()?;
-    page_response("conflicts", app.0.host.data.conflicts(&name, &range).await?, conflict_value)
+    let DataPage { items, next, unreadable, .. } = app.0.host.data.conflicts(&name, &range).await?;
+    let conflicts = items.into_iter().map(finite_conflict).collect();
+    json_response(StatusCode::OK, &ConflictPage { conflicts, next, unreadable })
 }
 
-pub(in crate::http) fn page_response<T>(
-    name: &str,
-    page: DataPage<T>,
-    describe: fn(T) -> Value,
-) -> Result<Response, Problem> {
-    let mut body = Map::new();
-    body.insert(name, page.items.into_iter().map(describe).collect::<Value>());
-    body.insert("next", page.next);
-    if !page.unreadable.is_empty() {
-        body.insert("unreadable", to_value(&page.unreadable)?);
-    }
-    values_response(&body.into())
+pub(in crate::http) fn finite_entry(mut entry: Entry) -> Entry {
+    entry.value = finite(&entry.value);
+    entry
+}
+
+pub(in crate::http) fn finite_conflict(mut conflict: Conflict) -> Conflict {
+    conflict.versions.iter_mut().for_each(|version| version.value = finite(&version.value));
+    conflict
 }
 
 /// Nodes can store NaN, which JSON lacks. One such reading must not make a whole page fail.
-pub(in crate::http) fn values_response(body: &Value) -> Result<Response, Problem> {
-    json_response(StatusCode::OK, &Lenient(body, &Cell::new(0)))
-}
-
-pub(in crate::http) fn entry_map(
-    Entry { key, value, version, timestamp, host, has_conflict, .. }: Entry,
-) -> Map {
-    let members = [
-        ("key", Value::from(key)),
-        ("value", value),
-        ("version", version.into()),
-        ("timestamp", timestamp.to_string().into()),
-        ("host", host.into()),
-        ("has_conflict", has_conflict.into()),
-    ];
-    members.into_iter().map(|(name, value)| (Text::from(name), value)).collect()
-}
-
-pub(in crate::http) fn conflict_value(Conflict { key, id, fields, versions, .. }: Conflict) -> Value {
-    let fields: Value = fields.into_iter().map(Value::from).collect();
-    let versions: Value = versions.into_iter().map(version_value).collect();
-    value!({ "key": key, "id": id, "fields": fields, "versions": versions })
-}
-
-fn version_value(version: ConflictVersion) -> Value {
-    let ConflictVersion { id, host, timestamp, is_clock_ahead, is_deleted, value, is_shown, .. } = version;
-    let timestamp = timestamp.to_string();
-    value!({
-        "id": id, "host": host, "timestamp": timestamp, "is_clock_ahead": is_clock_ahead,
-        "is_deleted": is_deleted, "value": value, "is_shown": is_shown,
-    })
+fn finite(value: &Value) -> Value {
+    match value {
+        Value::Float(number) if !number.is_finite() => Value::Null,
+        Value::List(items) => items.iter().map(finite).collect(),
+        Value::Map(map) => map.iter().map(|(key, item)| (key.clone(), finite(item))).collect::<Map>().into(),
+        other => other.clone(),
+    }
 }

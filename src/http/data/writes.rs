@@ -7,19 +7,25 @@ use axum::{
 };
 use kailash_core::{Error, Map, Result, Retry, Text, Value, exec::BlobRef};
 use kailash_edge::{
-    data::WriteOutcome,
+    data::{Replication, WriteOutcome},
     sync::{Change, IdempotencyKey, Resolution, Write},
 };
-use serde::Deserialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use super::query::{WriteEntryQuery, entry_key};
+use super::{
+    key_in_path,
+    query::{WriteEntryQuery, entry_key},
+    write_schemas::{takes_batch, takes_change, takes_resolution, writes_collection},
+};
 use crate::{
     host::keys::Scope::Execute,
     http::{
         access::Visibility::WholeHost,
         audit::Audit,
         body::RequestBody,
+        openapi::{Operation, nested_problem},
         path::{PathParams, parse_query},
         problem::Problem,
         route::Route,
@@ -32,20 +38,92 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::post("/data/{collection}/entries", write_batch)
             .access(Execute, WholeHost)
-            .audit(Audit::Activity),
+            .audit(Audit::Activity)
+            .describe(|api| {
+                api.named("writeDataEntries", "Write several entries with one sync of the disk")
+                    .with(takes_batch)
+                    .returns::<WriteBatchResponse>(
+                        200,
+                        "The results. A refused write does not stop the others.",
+                    )
+            }),
         Route::put("/data/{collection}/entries/{*key}", put)
             .access(Execute, WholeHost)
-            .audit(Audit::Activity),
+            .audit(Audit::Activity)
+            .describe(|api| {
+                api.named("putDataEntry", "Set the value of an entry")
+                    .with(writes_entry)
+                    .body::<Value>()
+                    .example(&json!(40))
+                    .error(413, "The request body or the value is too large.")
+            }),
         Route::patch("/data/{collection}/entries/{*key}", patch)
             .access(Execute, WholeHost)
-            .audit(Audit::Activity),
+            .audit(Audit::Activity)
+            .describe(|api| {
+                api.named("changeDataEntry", "Change a part of an entry, which is created if necessary")
+                    .with(writes_entry)
+                    .with(takes_change)
+            }),
         Route::delete("/data/{collection}/entries/{*key}", delete)
             .access(Execute, WholeHost)
-            .audit(Audit::Activity),
+            .audit(Audit::Activity)
+            .describe(|api| {
+                api.named("deleteDataEntry", "Delete an entry of a collection").with(writes_entry)
+            }),
         Route::post("/data/{collection}/conflicts/{*key}", resolve)
             .access(Execute, WholeHost)
-            .audit(Audit::Activity),
+            .audit(Audit::Activity)
+            .describe(|api| {
+                api.named("resolveDataConflict", "Settle the conflict of an entry")
+                    .with(writes_entry)
+                    .with(takes_resolution)
+                    .error(404, "There is no such collection, or the entry has no conflict.")
+                    .error(409, "The conflict has another `id`, or the collection cannot join the cluster's.")
+            }),
     ]
+}
+
+fn writes_entry(api: Operation) -> Operation {
+    api.with(writes_collection).with(key_in_path).returns::<WriteEntryResponse>(200, "The write is durable.")
+}
+
+/// The result of a write.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "WrittenDataEntry")]
+pub(crate) struct WriteEntryResponse {
+    key: Text,
+    /// The new version of the entry.
+    pub(crate) version: u64,
+    /// The token with which a causal access on any host sees the result.
+    token: Text,
+    replication: Replication,
+}
+
+/// The results of writes.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "DataWriteResults")]
+struct WriteBatchResponse {
+    /// In the order of the writes.
+    results: Vec<WriteResult>,
+    /// The token with which a causal access on any host sees the result.
+    token: Text,
+    replication: Replication,
+}
+
+/// The new version of an entry, or the refusal.
+#[derive(Serialize, JsonSchema)]
+#[serde(untagged, deny_unknown_fields)]
+enum WriteResult {
+    Written {
+        key: Text,
+        version: u64,
+    },
+    Refused {
+        key: Text,
+        #[schemars(schema_with = "nested_problem")]
+        error: Json,
+    },
 }
 
 /// The collection and the key in a path.
@@ -120,11 +198,11 @@ async fn write_batch(
     let WriteOutcome { versions, token, replication, .. } =
         app.0.host.data.write(&name, writes, &params.options()?).await.map_err(write_problem)?;
     let result = |(key, version): (Text, Result<u64>)| match version {
-        Ok(version) => json!({ "key": key, "version": version }),
-        Err(error) => json!({ "key": key, "error": write_problem(error).into_json() }),
+        Ok(version) => WriteResult::Written { key, version },
+        Err(error) => WriteResult::Refused { key, error: write_problem(error).into_json() },
     };
-    let results: Json = keys.into_iter().zip(versions).map(result).collect();
-    json_response(StatusCode::OK, &json!({ "results": results, "token": token, "replication": replication }))
+    let results = keys.into_iter().zip(versions).map(result).collect();
+    json_response(StatusCode::OK, &WriteBatchResponse { results, token, replication })
 }
 
 async fn write_one(
@@ -142,8 +220,7 @@ async fn write_one(
         app.0.host.data.write(&name, writes, &options).await?;
     let version =
         versions.pop().ok_or_else(|| Error::internal("a write has no result"))?.map_err(write_problem)?;
-    let body = json!({ "key": key, "version": version, "token": token, "replication": replication });
-    json_response(StatusCode::OK, &body)
+    json_response(StatusCode::OK, &WriteEntryResponse { key, version, token, replication })
 }
 
 /// Derives a key for each write of a request that adds. The other changes can be repeated without one.

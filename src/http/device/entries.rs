@@ -1,22 +1,18 @@
 //! Handlers for the settings and the state that a device shares with its hub, and for their conflicts.
 
-use std::cell::Cell;
-
 use axum::{
     extract::State,
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use kailash_core::{Error, Text, Value, exec::Timestamp, json::Lenient};
-use kailash_edge::sync::{Change, Entry};
+use kailash_core::{Error, Value};
+use kailash_edge::sync::{Change, Conflict, Entry};
 use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::Value as Json;
 
 use super::{
     detached, device_of,
     problem::{DeviceProblem, MALFORMED},
-    results::{members_of, serialize_leniently},
 };
 use crate::{
     host::{
@@ -28,11 +24,13 @@ use crate::{
         audit::Audit,
         body::RequestBody,
         caller::Caller,
-        data::{reads::conflict_value, writes::parse_resolution},
+        data::{
+            reads::{finite_conflict, finite_entry},
+            writes::parse_resolution,
+        },
         masking::mask_entry,
         openapi::{Operation, reference},
         path::PathParams,
-        problem::Problem,
         route::Route,
         run_response::json_response,
         state::App,
@@ -112,29 +110,16 @@ struct SharedEntryList {
     entries: Vec<SharedEntry>,
 }
 
-/// A setting, or an entry of the shared state.
+/// A setting, or an entry of the shared state. Secrets in a setting are masked unless the key has the scope `manage`.
 #[derive(Serialize, JsonSchema)]
 #[schemars(title = "SharedEntry")]
-struct SharedEntry {
-    key: Text,
-    /// Secrets in a setting are masked unless the key has the scope `manage`.
-    #[serde(serialize_with = "serialize_leniently")]
-    value: Value,
-    version: u64,
-    /// When it was written, by the clock of its writer.
-    timestamp: Timestamp,
-    /// Its writer: `device` or `hub`.
-    host: Text,
-    /// Whether both have changed it at the same time.
-    has_conflict: bool,
-}
+struct SharedEntry(Entry);
 
 /// The entries that both the device and the hub have changed.
 #[derive(Serialize, JsonSchema)]
 #[schemars(title = "SharedConflicts")]
 struct SharedConflictList {
-    #[schemars(extend("items" = reference("DataConflict")))]
-    conflicts: Vec<Json>,
+    conflicts: Vec<Conflict>,
 }
 
 /// The entries with one prefix.
@@ -201,7 +186,7 @@ async fn conflicts(caller: Caller, State(app): State<App>) -> Result<Response, D
         if is_masked(&conflict.key, &caller) {
             conflict.versions.iter_mut().for_each(|version| mask_entry(&conflict.key, &mut version.value));
         }
-        conflicts.push(lenient_json(&conflict_value(conflict))?);
+        conflicts.push(finite_conflict(conflict));
     }
     Ok(json_response(StatusCode::OK, &SharedConflictList { conflicts })?)
 }
@@ -224,13 +209,8 @@ fn shared_entry<F: EntryFamily>(mut entry: Entry, caller: &Caller) -> SharedEntr
     if is_masked(&entry.key, caller) {
         mask_entry(&entry.key, &mut entry.value);
     }
-    let Entry { key, value, version, timestamp, host, has_conflict, .. } = entry;
-    let key = key.strip_prefix(F::PREFIX).unwrap_or(&key).into();
-    SharedEntry { key, value, version, timestamp, host, has_conflict }
-}
-
-fn lenient_json(object: &Value) -> Result<Json, Problem> {
-    members_of(&Lenient(object, &Cell::new(0))).map(Json::from)
+    entry.key = entry.key.strip_prefix(F::PREFIX).unwrap_or(&entry.key).into();
+    SharedEntry(finite_entry(entry))
 }
 
 /// Programs on the device read their state back, so only settings and pipelines are masked.

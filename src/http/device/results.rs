@@ -126,7 +126,7 @@ impl<'a> ResultResponse<'a> {
 }
 
 /// Nodes can return NaN, which JSON lacks.
-pub(super) fn serialize_leniently<S: Serializer>(value: &Value, serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_leniently<S: Serializer>(value: &Value, serializer: S) -> Result<S::Ok, S::Error> {
     Lenient(value, &Cell::new(0)).serialize(serializer)
 }
 

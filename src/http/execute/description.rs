@@ -6,6 +6,7 @@ use super::ExecuteRequest;
 use crate::{
     host::config::FailedRunStatus,
     http::{
+        events::sent_event_schema,
         openapi::{Operation, example_document, problem_schema, reference, remove},
         run_response::RunResponse,
         submit::idempotency_key,
@@ -112,18 +113,10 @@ fn may_replay(api: Operation, status: u16) -> Operation {
 }
 
 fn last_event_schema() -> Json {
-    json!({
-        "type": "object", "description": "The last server-sent event of an executed run, which carries its result.",
-        "required": ["event", "data"],
-        "properties": {
-            "id": { "type": "string", "description": "This event sets no id, so that clients keep the last one." },
-            "event": { "enum": ["result", "error"] },
-            "data": {
-                "type": "string", "contentMediaType": "application/json",
-                "contentSchema": { "anyOf": [reference("Run"), reference("Problem")] },
-            },
-        },
-    })
+    let mut event = sent_event_schema(&json!(["result", "error"]), &[reference("Run"), reference("Problem")]);
+    event["properties"]["id"] =
+        json!({ "type": "string", "description": "Absent, so that clients keep the last id." });
+    event
 }
 
 fn run_problem_schema(run: &Json) -> Json {

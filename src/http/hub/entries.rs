@@ -2,13 +2,22 @@
 //!
 //! Changes need the scope `manage`, because an entry can be a pipeline, or a setting that pipelines read.
 
+use std::collections::BTreeMap;
+
 use axum::{
     extract::{Query, rejection::QueryRejection},
     http::StatusCode,
     response::Response,
 };
-use kailash_core::{Error, Value, value};
-use kailash_edge::sync::{Change, Conflict, Entry};
+use kailash_core::{Error, Text, Value};
+use kailash_edge::{
+    data::{DataPage, KeyRange},
+    orchestration::Failure,
+    sync::{Change, Conflict, Entry},
+};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::json;
 
 use super::HostHub;
 use crate::{
@@ -16,27 +25,109 @@ use crate::{
     http::{
         access::Visibility::{Entries, WholeHost},
         body::RequestBody,
-        data::{
-            ListConflictsQuery,
-            reads::{conflict_value, entry_map, page_response, values_response},
-            writes::parse_resolution,
-        },
+        data::{ListConflictsQuery, writes::parse_resolution},
         device_gate::size_problem,
         masking::mask_entry,
+        openapi::{Operation, reference},
         path::{PathParams, parse_query},
         problem::Problem,
         route::Route,
+        run_response::json_response,
     },
 };
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/devices/{name}/entries", list).access(Read, Entries),
-        Route::put("/devices/{name}/entries/{*key}", put).access(Manage, WholeHost),
-        Route::delete("/devices/{name}/entries/{*key}", delete).access(Manage, WholeHost),
-        Route::get("/devices/{name}/conflicts", conflicts).access(Read, Entries),
-        Route::post("/devices/{name}/conflicts/{*key}", resolve).access(Manage, WholeHost),
+        Route::get("/devices/{name}/entries", list).access(Read, Entries).describe(|api| {
+            api.named("listDeviceEntries", "List the pipelines, settings and state of a device")
+                .with(lists_entries)
+                .returns::<DeviceEntryPage>(200, "A page of entries.")
+        }),
+        Route::put("/devices/{name}/entries/{*key}", put).access(Manage, WholeHost).describe(|api| {
+            api.named(
+                "putDeviceEntry",
+                "Set a setting or a state of a device, which gets it at its next sync",
+            )
+            .with(entry_in_path)
+            .body::<Value>()
+            .returns::<DeviceEntry>(200, "The entry.")
+        }),
+        Route::delete("/devices/{name}/entries/{*key}", delete).access(Manage, WholeHost).describe(|api| {
+            api.named("deleteDeviceEntry", "Delete a setting or a state of a device")
+                .with(entry_in_path)
+                .returns_empty(204, "The entry is deleted.")
+        }),
+        Route::get("/devices/{name}/conflicts", conflicts).access(Read, Entries).describe(|api| {
+            api.named("listDeviceConflicts", "List the entries that both hub and device have changed")
+                .with(lists_entries)
+                .with(widest_page)
+                .returns::<DeviceConflictPage>(200, "A page of conflicts.")
+        }),
+        Route::post("/devices/{name}/conflicts/{*key}", resolve).access(Manage, WholeHost).describe(|api| {
+            api.named("resolveDeviceConflict", "Settle a conflict; `keep` is `hub` or `device`")
+                .with(entry_in_path)
+                .body_as("application/json", reference("DataResolution"))
+                .returns::<ResolveResponse>(200, "The conflict is settled.")
+                .error(409, "The conflict has changed since it was read.")
+        }),
     ]
+}
+
+fn lists_entries(api: Operation) -> Operation {
+    api.description("Secrets that are recognised by their names are shown as `***`.")
+        .path::<String>("name", "The name of the device.")
+        .query::<ListConflictsQuery>()
+        .error(404, "The host is not a hub, or there is no such device.")
+}
+
+fn widest_page(api: Operation) -> Operation {
+    let max = KeyRange::MAX_LIMIT;
+    let limit = json!({ "type": "integer", "minimum": 1, "maximum": max, "default": max });
+    api.parameter("query", "limit", "The size of the page.", limit)
+}
+
+fn entry_in_path(api: Operation) -> Operation {
+    api.path::<String>("name", "The name of the device.")
+        .path::<String>("key", "The key of the entry, such as `settings/LIMIT`.")
+        .error(404, "The host is not a hub, or there is no such device, entry or conflict.")
+}
+
+/// An entry that the hub shares with a device. Its `host` is `hub` or `device`.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "DeviceEntry")]
+struct DeviceEntry(Entry);
+
+/// A page of entries.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "DeviceEntries")]
+struct DeviceEntryPage {
+    /// Ordered by key. NaN and infinite numbers are null.
+    entries: Vec<DeviceEntry>,
+    /// The `after` of the next page, or null on the last. A page may be empty and still have one.
+    next: Option<Text>,
+    /// The entries that cannot be read, by key, if there are any.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    unreadable: BTreeMap<Text, Failure>,
+}
+
+/// A page of conflicts.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "DeviceConflicts")]
+struct DeviceConflictPage {
+    /// Ordered by key. NaN and infinite numbers are null.
+    conflicts: Vec<Conflict>,
+    /// The `after` of the next page, or null on the last. A page may be empty and still have one.
+    next: Option<Text>,
+    /// The entries that cannot be read, by key, if there are any.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    unreadable: BTreeMap<Text, Failure>,
+}
+
+/// The entry, or null if it is deleted.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "ResolvedDeviceEntry")]
+struct ResolveResponse {
+    entry: Option<DeviceEntry>,
 }
 
 /// The device and the key in a path.
@@ -48,7 +139,9 @@ async fn list(
     params: Result<Query<ListConflictsQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let range = parse_query(params)?.into_range()?;
-    page_response("entries", hub.entry_page(&name, &range).await?, masked_entry)
+    let DataPage { items, next, unreadable, .. } = hub.entry_page(&name, &range).await?;
+    let entries = items.into_iter().map(masked_entry).collect();
+    json_response(StatusCode::OK, &DeviceEntryPage { entries, next, unreadable })
 }
 
 async fn put(
@@ -57,7 +150,7 @@ async fn put(
     body: RequestBody,
 ) -> Result<Response, Problem> {
     let entry = hub.set_entry(&name, &key, body.any_json()?).await.map_err(size_problem)?;
-    values_response(&masked_entry(entry))
+    json_response(StatusCode::OK, &masked_entry(entry))
 }
 
 async fn delete(
@@ -74,7 +167,9 @@ async fn conflicts(
     params: Result<Query<ListConflictsQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let range = parse_query(params)?.into_widest_range()?;
-    page_response("conflicts", hub.conflict_page(&name, &range).await?, masked_conflict)
+    let DataPage { items, next, unreadable, .. } = hub.conflict_page(&name, &range).await?;
+    let conflicts = items.into_iter().map(masked_conflict).collect();
+    json_response(StatusCode::OK, &DeviceConflictPage { conflicts, next, unreadable })
 }
 
 async fn resolve(
@@ -86,15 +181,16 @@ async fn resolve(
         return Err(Error::internal("a resolution was parsed as another change").into());
     };
     let entry = hub.resolve(&name, &key, with, conflict).await.map_err(size_problem)?;
-    values_response(&value!({ "entry": (entry.map(masked_entry)) }))
+    json_response(StatusCode::OK, &ResolveResponse { entry: entry.map(masked_entry) })
 }
 
-fn masked_entry(mut entry: Entry) -> Value {
+/// Masking also turns NaN, which JSON lacks, into null.
+fn masked_entry(mut entry: Entry) -> DeviceEntry {
     mask_entry(&entry.key, &mut entry.value);
-    entry_map(entry).into()
+    DeviceEntry(entry)
 }
 
-fn masked_conflict(mut conflict: Conflict) -> Value {
+fn masked_conflict(mut conflict: Conflict) -> Conflict {
     conflict.versions.iter_mut().for_each(|version| mask_entry(&conflict.key, &mut version.value));
-    conflict_value(conflict)
+    conflict
 }

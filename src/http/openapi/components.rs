@@ -61,7 +61,7 @@ impl Transform for SchemaResolver<'_> {
         if has_type(&json, "integer") || has_type(&json, "number") {
             remove(&mut json, "format");
         }
-        if !self.is_request || json["default"].is_null() {
+        if !self.is_request || (json["default"].is_null() && json["type"][1] != "null") {
             remove(&mut json, "default");
         }
         if let Json::Object(resolved) = json {
@@ -152,6 +152,9 @@ fn forbid_null_where_absent(schema: &mut Json) {
 
 /// Turns the schema of an `Option` into that of its value.
 pub(super) fn forbid_null(schema: &mut Json) {
+    if schema["default"].is_null() {
+        remove(schema, "default");
+    }
     if let Some(other) = alternative_to_null(schema) {
         replace(schema, "anyOf", other);
     } else if schema["type"][1] == "null" && schema["type"][2].is_null() {

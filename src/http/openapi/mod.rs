@@ -8,7 +8,7 @@ pub(super) use self::{
     components::{reference, remove},
     operation::{HostProfile, Operation},
     schemas::{
-        ROLLED_OUT, any_document, example_document, place_section, problem_schema, shared_components,
+        ROLLED_OUT, example_document, nested_problem, place_section, problem_schema, shared_components,
         shared_responses, workflow_in_path, workflow_name,
     },
 };

@@ -136,12 +136,12 @@ pub(in crate::http) fn workflow_name(_: &mut SchemaGenerator) -> Schema {
     Schema::try_from(reference("Name")).unwrap_or_default()
 }
 
-/// Returns the schema of a field with a workflow document in any dialect.
-pub(in crate::http) fn any_document(_: &mut SchemaGenerator) -> Schema {
-    Schema::try_from(reference("AnyDocument")).unwrap_or_default()
-}
-
 /// Returns the schema of a field with optional placement rules by node.
 pub(in crate::http) fn place_section(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": ["object", "null"], "additionalProperties": reference("DocumentPlaceRules") })
+}
+
+/// Returns the schema of a field with a problem.
+pub(in crate::http) fn nested_problem(_: &mut SchemaGenerator) -> Schema {
+    Schema::try_from(reference("Problem")).unwrap_or_default()
 }

@@ -118,8 +118,9 @@ pub struct DataPage<T> {
 }
 
 /// The other replicas of a collection, by whether they have a write.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
+#[schemars(title = "DataReplication")]
 pub struct Replication {
     /// The number of those that have stored it.
     pub completed: usize,

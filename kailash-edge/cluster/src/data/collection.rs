@@ -22,6 +22,7 @@ const SYNC_INTERVALS_MS: std::ops::RangeInclusive<u64> = 10..=3_600_000;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
+#[schemars(title = "CollectionSpec")]
 pub struct CollectionSpec {
     /// How concurrent writes to an entry are merged. It cannot change.
     pub merge: MergeType,
@@ -34,11 +35,14 @@ pub struct CollectionSpec {
     /// conflict. It cannot change.
     pub strong: bool,
     /// The number of replicas that the placer fills up to. Each host that writes has a replica too.
+    #[schemars(range(min = 1, max = 64))]
     pub replication_factor: u32,
     /// Where replicas are placed. The entries never leave the hosts that satisfy `hosts`, `zones`, `regions`,
     /// `capabilities` and `labels`.
+    #[schemars(with = "kailash_core::Map")]
     pub place: PlaceRules,
     /// The longest time between two rounds with a peer. A change is sent at once.
+    #[schemars(range(min = 10, max = 3_600_000))]
     pub sync_interval_ms: u64,
     /// The definition of the edge model whose records the collection holds.
     #[serde(skip_serializing_if = "Value::is_null")]
@@ -189,7 +193,7 @@ fn mismatch(message: String) -> Error {
 }
 
 /// A collection with its replicas.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Collection {
     /// The name.
@@ -207,12 +211,15 @@ pub struct Collection {
     pub generation: u64,
     /// Whether it was removed. The record stays, so that a host that was offline does not bring the entries back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schemars(skip)]
     pub(super) is_removed: bool,
     /// Identifies it in a recovered cluster too, where generations are reused. An earlier release stores none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
     pub(super) id: Option<RunId>,
     /// The ids of the removed collections of this name, the latest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(skip)]
     pub(super) removed_ids: Vec<RunId>,
 }
 

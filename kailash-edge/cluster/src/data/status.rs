@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use kailash_core::Text;
 use kailash_sync::ReplicaSize;
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::Collection;
 
 /// A collection as one host sees it.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 #[non_exhaustive]
 pub struct CollectionStatus {
     /// The definition and the replicas.
@@ -27,7 +28,7 @@ pub struct CollectionStatus {
 }
 
 /// The link between two replicas.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 #[non_exhaustive]
 pub struct PeerReport {
     /// The changes that the peer has not acknowledged. `None` if it has not connected since this host started.

@@ -1,5 +1,6 @@
 //! Metric types that have thresholds, and alert severities.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The quantity that a metric measures.
@@ -74,7 +75,7 @@ impl std::fmt::Display for MetricType {
 }
 
 /// The severity of an alert.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
     /// Needs attention soon.

@@ -7,6 +7,8 @@
 //! ```
 //! The monitor is synchronous state without a clock: callers pass the time, in microseconds since the epoch. Its owner
 //! calls [`Monitor::tick`] and [`Monitor::flush`] every few seconds.
+//!
+//! The JSON Schemas describe reports as nodes and the HTTP API return them, with times as text.
 
 pub mod alerts;
 pub mod analytics;

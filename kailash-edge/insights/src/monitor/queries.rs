@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Serialize, Serializer, ser::SerializeStruct};
+use kailash_core::exec::Timestamp;
+use schemars::JsonSchema;
+use serde::{Serialize, Serializer};
 
 use super::{
     Monitor,
@@ -51,28 +53,55 @@ pub struct MetricValue {
     pub samples: Aggregate,
 }
 
+/// A sample, or an aggregate of several.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "Sample")]
+struct SampleFields<'a> {
+    /// The time of the sample; for an aggregate, the start of its interval.
+    #[schemars(with = "Timestamp")]
+    timestamp: i64,
+    edge_node: &'a str,
+    #[schemars(extend("examples" = ["latency", "resource_usage"]))]
+    metric_type: &'a str,
+    /// The value; for an aggregate, the mean.
+    value: f64,
+    /// Tags that distinguish the series from others.
+    tags: BTreeMap<&'a str, &'a str>,
+    /// The number of samples in an aggregate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    count: Option<u64>,
+    /// The minimum of an aggregate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    min: Option<f64>,
+    /// The maximum of an aggregate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max: Option<f64>,
+}
+
 impl Serialize for MetricValue {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let single = self.samples.count == 1;
-        let mut fields = serializer.serialize_struct("metric", if single { 5 } else { 8 })?;
-        fields.serialize_field("timestamp", &self.samples.at)?;
-        fields.serialize_field("edge_node", self.series.edge())?;
-        fields.serialize_field("metric_type", self.series.metric())?;
-        fields.serialize_field("value", &self.samples.mean())?;
-        fields.serialize_field("tags", &self.series.tags().collect::<BTreeMap<_, _>>())?;
-        if !single {
-            fields.serialize_field("count", &self.samples.count)?;
-            fields.serialize_field("min", &self.samples.min)?;
-            fields.serialize_field("max", &self.samples.max)?;
-        }
-        fields.end()
+        let Self { series, samples } = self;
+        let is_aggregate = samples.count != 1;
+        let fields = SampleFields {
+            timestamp: samples.at,
+            edge_node: series.edge(),
+            metric_type: series.metric(),
+            value: samples.mean(),
+            tags: series.tags().collect(),
+            count: is_aggregate.then_some(samples.count),
+            min: is_aggregate.then_some(samples.min),
+            max: is_aggregate.then_some(samples.max),
+        };
+        fields.serialize(serializer)
     }
 }
 
-/// The result of a [`Query`].
-#[derive(Clone, Debug, PartialEq, Serialize)]
+/// The result of a query for samples.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[schemars(title = "Samples")]
 pub struct Metrics {
     /// The values, ordered by time.
+    #[schemars(with = "Vec<SampleFields<'static>>")]
     pub metrics: Vec<MetricValue>,
     /// Number of values in `metrics`.
     pub count: usize,
@@ -81,15 +110,18 @@ pub struct Metrics {
 }
 
 /// The health report of an edge.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[schemars(title = "EdgeHealth")]
 pub struct Health {
     /// The edge.
     pub edge_node: String,
     /// The overall status.
     pub status: HealthStatus,
     /// When the status last changed; `None` if the monitor has no series of this edge.
+    #[schemars(with = "Option<Timestamp>")]
     pub since: Option<i64>,
     /// Time of this check.
+    #[schemars(with = "Timestamp")]
     pub last_check: i64,
     /// Seconds since the first sample of the edge.
     pub uptime_seconds: f64,
@@ -100,7 +132,7 @@ pub struct Health {
 }
 
 /// Recent values of a metric across its series. Only the first 1,000 series of an edge are included.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct RecentValues {
     /// The latest value.
     pub current: f64,
@@ -113,7 +145,8 @@ pub struct RecentValues {
 }
 
 /// An overview of the monitor.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[schemars(title = "MonitorSummary")]
 pub struct Summary {
     /// Whether periodic checks are running.
     pub monitoring_active: bool,

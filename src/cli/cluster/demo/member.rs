@@ -16,11 +16,11 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{
-    super::status::{ClusterStatus, fetch_status},
-    POLL_INTERVAL, START_STOP_TIMEOUT, print_line,
+use super::{super::status::fetch_status, POLL_INTERVAL, START_STOP_TIMEOUT, print_line};
+use crate::{
+    cli::{refusal::Refusal, remote::HostClient, term::sanitize},
+    http::cluster::ClusterStatus,
 };
-use crate::cli::{refusal::Refusal, remote::HostClient, term::sanitize};
 
 /// A host of the demo.
 pub(super) struct DemoMember {

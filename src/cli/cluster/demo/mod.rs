@@ -17,10 +17,13 @@ use self::{
     member::{DemoMember, addresses, stop, wait_for_cluster},
     output::DemoReporter,
 };
-use super::status::{ClusterStatus, fetch_status};
-use crate::cli::{
-    journal::block_on,
-    term::{TermPainter, out, sanitize},
+use super::status::fetch_status;
+use crate::{
+    cli::{
+        journal::block_on,
+        term::{TermPainter, out, sanitize},
+    },
+    http::cluster::ClusterStatus,
 };
 
 /// The interval between status polls.

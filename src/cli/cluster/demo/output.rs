@@ -4,8 +4,10 @@ use std::{process::ExitStatus, time::Duration};
 
 use tokio::time::Instant;
 
-use super::super::status::ClusterStatus;
-use crate::cli::term::{TermPainter, sanitize};
+use crate::{
+    cli::term::{TermPainter, sanitize},
+    http::cluster::ClusterStatus,
+};
 
 /// How long the quorum must be missing before that is reported. An election takes less.
 const QUORUM_LOSS_GRACE: Duration = Duration::from_secs(2);

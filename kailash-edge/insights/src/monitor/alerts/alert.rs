@@ -2,16 +2,21 @@
 
 use std::collections::BTreeMap;
 
+use kailash_core::exec::Timestamp;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::monitor::{Severity, series::SeriesKey};
 
 /// A condition that needs an operator's attention. Times are microseconds since the epoch.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "Alert")]
 pub struct Alert {
     /// The id; later alerts have higher ids.
+    #[schemars(range(min = 1))]
     pub alert_id: u64,
     /// When the alert was raised.
+    #[schemars(with = "Timestamp")]
     pub timestamp: i64,
     /// The affected edge.
     pub edge_node: String,
@@ -32,8 +37,10 @@ pub struct Alert {
     /// Number of samples that triggered this alert.
     pub occurrences: u64,
     /// Arrival time of the latest such sample.
+    #[schemars(with = "Timestamp")]
     pub updated: i64,
     /// When the alert was acknowledged.
+    #[schemars(with = "Option<Timestamp>")]
     pub acknowledged: Option<i64>,
     /// When and why the alert was resolved.
     pub resolved: Option<AlertResolution>,
@@ -42,7 +49,7 @@ pub struct Alert {
 }
 
 /// The cause of an alert.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
     /// A value breached a threshold.
@@ -52,16 +59,17 @@ pub enum Cause {
 }
 
 /// The time and reason of an alert's resolution.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AlertResolution {
     /// When the alert was resolved.
+    #[schemars(with = "Timestamp")]
     pub at: i64,
     /// Why the alert was resolved.
     pub reason: Resolution,
 }
 
 /// Why an alert was resolved.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Resolution {
     /// The values have recovered.

@@ -4,6 +4,8 @@
 //! search continues on both sides. A slope also shifts the ranks, so a step counts only if it fits the values better
 //! than a line.
 
+use kailash_core::exec::Timestamp;
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{
@@ -20,9 +22,11 @@ const MIN_SEGMENT_POINTS: usize = 8;
 const SIGNIFICANCE_LEVEL: f64 = 0.005;
 
 /// A step from one level to another.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, JsonSchema)]
+#[schemars(title = "Step")]
 pub struct Change {
     /// The first timestamp of the new level, in microseconds since the epoch.
+    #[schemars(with = "Timestamp", description = "When the new level started.")]
     pub at: i64,
     /// The level before (the median).
     pub before: f64,

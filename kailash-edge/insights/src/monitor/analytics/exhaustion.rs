@@ -1,5 +1,6 @@
 //! Forecasts when a resource is exhausted, with a confidence interval or the reason why there is no forecast.
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{
@@ -13,8 +14,9 @@ use super::{
 const MAX_HORIZON_FACTOR: f64 = 5.0;
 
 /// When a metric reaches its limit. Times are in seconds from the last point.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(title = "Forecast")]
 pub enum Forecast {
     /// The metric reaches the limit if its trend continues.
     In {
@@ -32,7 +34,7 @@ pub enum Forecast {
 }
 
 /// Why there is no forecast.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NoForecast {
     /// There are fewer than ten points since the last jump.

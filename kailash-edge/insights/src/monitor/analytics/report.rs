@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{Change, Forecast, Season, Trend, advice, changes, exhaustion, points, season, trend};
@@ -39,7 +40,8 @@ pub struct Evidence {
 }
 
 /// The result of an analysis.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[schemars(title = "Analytics")]
 pub struct Analytics {
     /// The edge.
     pub edge_node: String,
@@ -56,7 +58,8 @@ pub struct Analytics {
 }
 
 /// Summary statistics of a metric. Quantiles are accurate to 1 %.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, JsonSchema)]
+#[schemars(title = "Statistics")]
 pub struct Statistics {
     /// Number of samples.
     pub count: u64,
@@ -77,7 +80,8 @@ pub struct Statistics {
 }
 
 /// The analysis of one series.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[schemars(title = "Trend")]
 pub struct SeriesAnalysis {
     /// The trend.
     #[serde(flatten)]

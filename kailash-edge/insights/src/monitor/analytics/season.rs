@@ -1,5 +1,6 @@
 //! Seasonality detection by autocorrelation.
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{
@@ -15,7 +16,8 @@ const MIN_CYCLES: usize = 3;
 const MIN_CORRELATION: f64 = 0.4;
 
 /// A periodic pattern.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, JsonSchema)]
+#[schemars(title = "Season")]
 pub struct Season {
     /// The period in seconds.
     pub period: f64,

@@ -3,6 +3,7 @@
 //! The slope is the median of the slopes between all pairs of points (Theil 1950, Sen 1968), with its confidence
 //! interval. The significance test is Mann-Kendall, corrected for autocorrelation.
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{
@@ -19,7 +20,7 @@ const MIN_POINTS: usize = 10;
 const SIGNIFICANCE_LEVEL: f64 = 0.01;
 
 /// A line fitted to the history of a metric.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Trend {
     /// The direction; stable unless the trend is significant.
     pub direction: Direction,
@@ -40,7 +41,7 @@ pub struct Trend {
 }
 
 /// The direction of a trend.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Direction {
     /// The metric is rising.
