@@ -13,10 +13,8 @@ use crate::{
         refusal::Refusal,
         term::{aligned, one_line},
     },
-    host::hub::{StoredEvent, StoredResult},
+    host::hub::{MAX_PAGE_SIZE, StoredEvent, StoredResult},
 };
-
-const MAX_PAGE_SIZE: usize = 10_000;
 
 /// The widths at which a name and a value are cut off. `--json` prints them whole.
 const NAME_WIDTH: usize = 40;

@@ -13,7 +13,6 @@ use kailash_core::{
 };
 use kailash_nodes::pipeline::{FolderSource, includes, is_pipeline, translate};
 use reqwest::Method;
-use serde::Deserialize;
 
 use super::{
     args::{self, AssignmentArgs, PipelineVersionArgs},
@@ -34,12 +33,8 @@ use crate::{
     host::hub::{
         PipelineAssignment, PipelineDetails, PipelineDraft, PipelineSummary, PipelineVersion, TestReport,
     },
+    http::hub::HubPipelinesResponse,
 };
-
-#[derive(Deserialize)]
-struct HubPipelinesResponse {
-    pipelines: Vec<PipelineSummary>,
-}
 
 pub(super) async fn push(
     client: &DataClient,

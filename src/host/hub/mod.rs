@@ -42,6 +42,7 @@ use std::{fmt, sync::Arc};
 use kailash_core::{Error, Result, Services, SyncBox};
 use kailash_nodes::policy::NodePolicy;
 
+pub(crate) use self::types::{EventKindSchema, ResultStatusSchema, VersionNumberSchema};
 use self::{
     access::DeviceAuthenticator,
     contacts::ContactBuffer,
@@ -68,8 +69,10 @@ pub use self::{
 };
 use super::{clock::HostClock, config::Config, runs::Runs, workflows::Workflows};
 
-const DEFAULT_PAGE_SIZE: usize = 100;
-const MAX_PAGE_SIZE: usize = 10_000;
+/// The size of a page if the query gives none.
+pub(crate) const DEFAULT_PAGE_SIZE: usize = 100;
+/// The largest size of a page.
+pub(crate) const MAX_PAGE_SIZE: usize = 10_000;
 
 /// A handle to the hub of a host with the config section `[devices]`.
 #[derive(Clone)]

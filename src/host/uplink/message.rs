@@ -4,19 +4,22 @@ use std::{collections::BTreeMap, fmt};
 
 use bytes::Bytes;
 use kailash_core::{RunId, Text, Value, exec::Timestamp};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{RecordBatch, record::id_of};
 
 /// A request for a key.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "Enrolment")]
 pub struct Enrolment {
     /// The one-time code that an operator has made.
     pub code: String,
 }
 
 /// What an enrolled device needs to be recognized.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "DeviceCredentials")]
 pub struct DeviceCredentials {
     /// The device's name at the hub.
     pub device: Text,
@@ -79,7 +82,7 @@ impl Upload {
 }
 
 /// The state of a device at an upload.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct DeviceReport {
     /// The release of Kailash.

@@ -88,8 +88,9 @@ pub struct RunResult {
     pub error: Option<ResultError>,
 }
 
-/// The error in a [`RunResult`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The reason why a run did not complete.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "HubResultError")]
 pub struct ResultError {
     /// The error code.
     pub code: Text,

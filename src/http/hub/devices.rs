@@ -8,13 +8,17 @@ use axum::{
     response::Response,
 };
 use kailash_core::{Error, Result, Text};
-use serde::Deserialize;
+use schemars::JsonSchema;
 
-use super::{HostHub, with_location};
+use super::{HostHub, on_device, on_hub, with_location};
 use crate::{
     host::{
-        hub::DeviceQuery,
+        hub::{
+            CodeRequest, DEFAULT_PAGE_SIZE, DevicePage, DeviceQuery, DeviceSummary, DeviceUpdate,
+            EnrolmentCode, HubBackup, HubSummary, MAX_PAGE_SIZE, NewDevice,
+        },
         keys::Scope::{Manage, Read},
+        uplink::DeviceCredentials,
     },
     http::{
         access::Visibility::WholeHost,
@@ -29,29 +33,83 @@ use crate::{
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/devices", list).access(Read, WholeHost),
-        Route::post("/devices", add).access(Manage, WholeHost),
-        Route::post("/devices/codes", create_code).access(Manage, WholeHost),
-        Route::get("/devices/{name}", get).access(Read, WholeHost),
-        Route::patch("/devices/{name}", update).access(Manage, WholeHost),
-        Route::delete("/devices/{name}", remove).access(Manage, WholeHost),
-        Route::post("/devices/{name}/revoke", revoke).access(Manage, WholeHost),
-        Route::get("/hub", summary).access(Read, WholeHost),
-        Route::post("/hub/backup", backup).access(Manage, WholeHost),
+        Route::get("/devices", list).access(Read, WholeHost).describe(|api| {
+            api.named("listDevices", "List devices, ordered by name")
+                .with(on_hub)
+                .query::<ListDevicesQuery>()
+                .returns::<DevicePage>(200, "A page of devices.")
+        }),
+        Route::post("/devices", add).access(Manage, WholeHost).describe(|api| {
+            api.named("addDevice", "Create a device with a key, without enrolment")
+                .with(on_hub)
+                .body::<NewDevice>()
+                .returns::<DeviceCredentials>(201, "The key, which the hub cannot show again.")
+                .error(409, "The device exists.")
+        }),
+        Route::post("/devices/codes", create_code).access(Manage, WholeHost).describe(|api| {
+            api.named("createEnrolmentCode", "Create a one-time code with which a device enrols")
+                .with(on_hub)
+                .description(
+                    "The device is created if necessary. For an existing one, enrolment replaces its key.",
+                )
+                .body::<CodeRequest>()
+                .returns::<EnrolmentCode>(201, "The code, which the hub cannot show again.")
+        }),
+        Route::get("/devices/{name}", get).access(Read, WholeHost).describe(|api| {
+            api.named("getDevice", "Get a device")
+                .with(on_device)
+                .returns::<DeviceSummary>(200, "The device.")
+        }),
+        Route::patch("/devices/{name}", update).access(Manage, WholeHost).describe(|api| {
+            api.named("updateDevice", "Change the labels, the position or the expiry of a device")
+                .with(on_device)
+                .body::<DeviceUpdate>()
+                .returns::<DeviceSummary>(200, "The device.")
+        }),
+        Route::delete("/devices/{name}", remove).access(Manage, WholeHost).describe(|api| {
+            api.named("removeDevice", "Delete a device with its key, results and entries")
+                .with(on_device)
+                .returns_empty(204, "The device is deleted.")
+        }),
+        Route::post("/devices/{name}/revoke", revoke).access(Manage, WholeHost).describe(|api| {
+            api.named("revokeDevice", "Revoke the key of a device, and keep its results")
+                .with(on_device)
+                .returns::<DeviceSummary>(200, "The device.")
+        }),
+        Route::get("/hub", summary).access(Read, WholeHost).describe(|api| {
+            api.named("getHub", "Count the devices, results and pipelines of the hub")
+                .with(on_hub)
+                .returns::<HubSummary>(200, "The counts.")
+        }),
+        Route::post("/hub/backup", backup).access(Manage, WholeHost).describe(|api| {
+            api.named("backUpHub", "Write a consistent copy of the hub's SQLite database")
+                .with(on_hub)
+                .returns::<HubBackup>(200, "The file, on the hub's disk.")
+                .error(422, "The database is PostgreSQL, which has its own tools.")
+        }),
     ]
 }
 
-/// The query parameters of `GET /devices`. Unlike a struct, pairs can hold `label` several times.
-#[derive(Deserialize)]
-#[serde(transparent)]
-pub(super) struct ListDevicesQuery(Vec<(String, String)>);
+/// The query parameters of `GET /devices`.
+#[derive(JsonSchema)]
+struct ListDevicesQuery {
+    /// A label that a device must have, as `KEY=VALUE`.
+    #[schemars(rename = "label", with = "Option<Vec<String>>", inner(pattern("=")))]
+    labels: BTreeMap<Text, Text>,
+    /// The `next` of the previous page.
+    after: Option<Text>,
+    /// The size of the page.
+    #[schemars(range(min = 1, max = MAX_PAGE_SIZE), extend("default" = DEFAULT_PAGE_SIZE))]
+    limit: Option<usize>,
+}
 
 impl ListDevicesQuery {
-    fn parse(self) -> Result<DeviceQuery> {
+    /// Reads pairs, because a derived `Deserialize` rejects a second `label`.
+    fn parse(pairs: Vec<(String, String)>) -> Result<Self> {
         let mut labels = BTreeMap::<Text, Text>::new();
         let mut after = None;
         let mut limit = None;
-        for (name, value) in self.0 {
+        for (name, value) in pairs {
             let invalid = |expected: &str| {
                 Error::invalid("http.query", format!("`{name}` must be {expected}, not `{value:.80}`"))
                     .at(&name)
@@ -71,7 +129,7 @@ impl ListDevicesQuery {
                 }
             }
         }
-        Ok(DeviceQuery { labels, after, limit })
+        Ok(Self { labels, after, limit })
     }
 }
 
@@ -85,10 +143,10 @@ async fn backup(HostHub(hub): HostHub) -> Result<Response, Problem> {
 
 async fn list(
     HostHub(hub): HostHub,
-    params: Result<Query<ListDevicesQuery>, QueryRejection>,
+    params: Result<Query<Vec<(String, String)>>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let query = parse_query(params)?.parse()?;
-    let page = hub.devices(&query).await?;
+    let ListDevicesQuery { labels, after, limit } = ListDevicesQuery::parse(parse_query(params)?)?;
+    let page = hub.devices(&DeviceQuery { labels, after, limit }).await?;
     off_executor(move || json_response(StatusCode::OK, &page)).await?
 }
 

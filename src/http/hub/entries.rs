@@ -19,7 +19,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 
-use super::HostHub;
+use super::{HostHub, MASKED, on_device};
 use crate::{
     host::keys::Scope::{Manage, Read},
     http::{
@@ -74,10 +74,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 fn lists_entries(api: Operation) -> Operation {
-    api.description("Secrets that are recognised by their names are shown as `***`.")
-        .path::<String>("name", "The name of the device.")
-        .query::<ListConflictsQuery>()
-        .error(404, "The host is not a hub, or there is no such device.")
+    api.with(on_device).description(MASKED).query::<ListConflictsQuery>()
 }
 
 fn widest_page(api: Operation) -> Operation {
@@ -87,7 +84,7 @@ fn widest_page(api: Operation) -> Operation {
 }
 
 fn entry_in_path(api: Operation) -> Operation {
-    api.path::<String>("name", "The name of the device.")
+    api.with(on_device)
         .path::<String>("key", "The key of the entry, such as `settings/LIMIT`.")
         .error(404, "The host is not a hub, or there is no such device, entry or conflict.")
 }

@@ -3,9 +3,10 @@
 use axum::{Extension, extract::State, http::StatusCode, response::Response};
 use jiff::{civil::DateTime, tz::TimeZone};
 use kailash_core::{Error, Map, Result, Text, Value, exec::Timestamp};
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Serialize;
 
-use super::{HostHub, gate::device_problem};
+use super::{HostHub, gate::device_problem, on_hub};
 use crate::{
     host::hub::{DeviceIdentity, FlowmasonResult},
     http::{
@@ -16,10 +17,53 @@ use crate::{
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::post("/api/v1/edge/results", store_result).for_devices(DeviceCredential::Key),
-        Route::get("/api/v1/edge/pipelines", list_pipelines).for_devices(DeviceCredential::Key),
-        Route::get("/api/v1/edge/pipelines/{name}", get_pipeline).for_devices(DeviceCredential::Key),
+        Route::post("/api/v1/edge/results", store_result).for_devices(DeviceCredential::Key).describe(
+            |api| {
+                api.named("storeFlowmasonResult", "Store a result of a FlowMason device")
+                    .with(on_hub)
+                    .description("`NaN` and `Infinity` are stored as null.")
+                    .body::<FlowmasonResult>()
+                    .returns::<FlowmasonReceipt>(201, "The result is stored.")
+                    .returns::<FlowmasonReceipt>(200, "The hub already has a result with this id.")
+            },
+        ),
+        Route::get("/api/v1/edge/pipelines", list_pipelines).for_devices(DeviceCredential::Key).describe(
+            |api| {
+                api.named(
+                    "listFlowmasonPipelines",
+                    "List the published pipelines that are assigned to the device",
+                )
+                .with(on_hub)
+                .returns::<FlowmasonPipelinesResponse>(200, "Their names.")
+            },
+        ),
+        Route::get("/api/v1/edge/pipelines/{name}", get_pipeline)
+            .for_devices(DeviceCredential::Key)
+            .describe(|api| {
+                api.named("getFlowmasonPipeline", "Get the published version of an assigned pipeline")
+                    .path::<String>("name", "The name of the pipeline.")
+                    .returns::<Map>(200, "The document.")
+                    .error(404, "The host is not a hub, or the device has no such pipeline.")
+            }),
     ]
+}
+
+/// The confirmation that a result is durable.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "FlowmasonReceipt")]
+struct FlowmasonReceipt {
+    /// The id of the result.
+    id: Text,
+    /// Whether the hub had it before.
+    duplicate: bool,
+}
+
+/// The pipelines of a device.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "FlowmasonPipelines")]
+struct FlowmasonPipelinesResponse {
+    /// Their names.
+    pipelines: Vec<Text>,
 }
 
 /// The device repeats a result whose response it has missed, and accepts 200 and 201.
@@ -33,15 +77,15 @@ async fn store_result(
     let id = result.id.clone();
     let is_new = hub.store_flowmason_result(&device, result).await.map_err(device_problem)?;
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
-    json_response(status, &json!({ "id": id, "duplicate": !is_new }))
+    json_response(status, &FlowmasonReceipt { id, duplicate: !is_new })
 }
 
 async fn list_pipelines(
     HostHub(hub): HostHub,
     Extension(device): Extension<DeviceIdentity>,
 ) -> Result<Response, Problem> {
-    let names = hub.flowmason_pipelines(&device).await.map_err(device_problem)?;
-    json_response(StatusCode::OK, &json!({ "pipelines": names }))
+    let pipelines = hub.flowmason_pipelines(&device).await.map_err(device_problem)?;
+    json_response(StatusCode::OK, &FlowmasonPipelinesResponse { pipelines })
 }
 
 async fn get_pipeline(

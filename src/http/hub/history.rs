@@ -8,12 +8,16 @@ use axum::{
     response::Response,
 };
 use kailash_core::{MAX_DEPTH, RunStatus, Text, Value, json::Lenient};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::HostHub;
+use super::{HostHub, on_device, on_hub};
 use crate::{
     host::{
-        hub::{EventQuery, Hub, ResultQuery},
+        hub::{
+            DEFAULT_PAGE_SIZE, EventKindSchema, EventPage, EventQuery, Hub, MAX_PAGE_SIZE, ResultPage,
+            ResultQuery, ResultStatusSchema,
+        },
         keys::Scope::Read,
         uplink::{RecordKind, ResultError},
     },
@@ -21,6 +25,7 @@ use crate::{
         access::Visibility::WholeHost,
         caller::Caller,
         device_gate::off_executor,
+        openapi::Operation,
         path::{PathParams, parse_query},
         problem::Problem,
         route::Route,
@@ -30,31 +35,60 @@ use crate::{
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/devices/{name}/results", device_results).access(Read, WholeHost),
-        Route::get("/devices/{name}/events", events).access(Read, WholeHost),
-        Route::get("/hub/results", all_results).access(Read, WholeHost),
+        Route::get("/devices/{name}/results", device_results).access(Read, WholeHost).describe(|api| {
+            api.named("listDeviceResults", "List the results of a device")
+                .with(on_device)
+                .with(result_listing)
+        }),
+        Route::get("/devices/{name}/events", events).access(Read, WholeHost).describe(|api| {
+            api.named("listDeviceEvents", "List the alerts, log lines and samples of a device")
+                .with(on_device)
+                .description("If the API key hides outputs, the content of a log line is null.")
+                .query::<DeviceEventsQuery>()
+                .returns::<EventPage>(200, "A page of events, newest first.")
+        }),
+        Route::get("/hub/results", all_results).access(Read, WholeHost).describe(|api| {
+            api.named("listHubResults", "List the results of all devices").with(on_hub).with(result_listing)
+        }),
     ]
+}
+
+fn result_listing(api: Operation) -> Operation {
+    api.description("If the API key hides outputs, `output` is null and the message of an error is empty.")
+        .query::<DeviceResultsQuery>()
+        .returns::<ResultPage>(200, "A page of results, in reverse order of arrival.")
 }
 
 /// The levels of JSON around a value in a page, and one to spare.
 const PAGE_DEPTH: usize = 4;
 
 /// The query parameters of a list of results.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct DeviceResultsQuery {
+struct DeviceResultsQuery {
+    /// Only results of this pipeline.
     pipeline: Option<Text>,
+    /// Only results with this status.
+    #[schemars(with = "Option<ResultStatusSchema>")]
     status: Option<RunStatus>,
+    /// The `next` of the previous page.
     before: Option<u64>,
+    /// The size of the page.
+    #[schemars(range(min = 1, max = MAX_PAGE_SIZE), extend("default" = DEFAULT_PAGE_SIZE))]
     limit: Option<usize>,
 }
 
 /// The query parameters of a list of events.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct DeviceEventsQuery {
+struct DeviceEventsQuery {
+    /// Only events of this kind.
+    #[schemars(with = "Option<EventKindSchema>")]
     kind: Option<RecordKind>,
+    /// The `next` of the previous page.
     before: Option<u64>,
+    /// The size of the page.
+    #[schemars(range(min = 1, max = MAX_PAGE_SIZE), extend("default" = DEFAULT_PAGE_SIZE))]
     limit: Option<usize>,
 }
 

@@ -21,7 +21,8 @@ use axum::{
 use kailash_core::{Error, Result};
 
 pub(super) use self::gate::admit;
-use super::{problem::Problem, route::Topic, state::App};
+pub(crate) use self::pipelines::HubPipelinesResponse;
+use super::{openapi::Operation, problem::Problem, route::Topic, state::App};
 use crate::host::hub::Hub;
 
 pub(super) const TOPIC: Topic = Topic {
@@ -35,6 +36,20 @@ pub(super) const UPLINK_TOPIC: Topic = Topic {
     description: "The routes that devices call on their hub, with a device key instead of an API key.",
     routes: &[uplink::routes, flowmason::routes],
 };
+
+/// Describes a response with documents or entries.
+const MASKED: &str = "Secrets that are recognised by their names are shown as `***`.";
+
+/// Describes a route that only a hub serves.
+fn on_hub(api: Operation) -> Operation {
+    api.error(404, "The host is not a hub.")
+}
+
+/// Describes a route with a device in its path.
+fn on_device(api: Operation) -> Operation {
+    api.path::<String>("name", "The name of the device.")
+        .error(404, "The host is not a hub, or there is no such device.")
+}
 
 /// Extracts the hub of the host.
 struct HostHub(Hub);

@@ -5,19 +5,21 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
-use serde::{Deserialize, de::DeserializeOwned};
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
-    HostHub,
+    HostHub, MASKED,
     history::{fit_json, hide_message},
-    with_location,
+    on_hub, with_location,
 };
 use crate::{
     host::{
-        hub::{DraftError, PipelineSummary},
+        hub::{
+            DraftError, PipelineAssignment, PipelineDetails, PipelineDraft, PipelineSummary, PipelineVersion,
+            TestReport, TestRequest, VersionNumberSchema,
+        },
         keys::Scope::{Manage, Read},
-        runs::Submitter,
     },
     http::{
         access::Visibility::WholeHost,
@@ -25,6 +27,7 @@ use crate::{
         caller::Caller,
         device_gate::size_problem,
         masking::mask_document,
+        openapi::Operation,
         path::{PathParams, parse_query},
         problem::Problem,
         route::Route,
@@ -34,33 +37,101 @@ use crate::{
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/hub/pipelines", list).access(Read, WholeHost),
-        Route::get("/hub/pipelines/{name}", get).access(Read, WholeHost),
-        Route::put("/hub/pipelines/{name}", put).access(Manage, WholeHost),
-        Route::delete("/hub/pipelines/{name}", remove).access(Manage, WholeHost),
-        Route::post("/hub/pipelines/{name}/test", test).access(Manage, WholeHost),
-        Route::post("/hub/pipelines/{name}/publish", publish).access(Manage, WholeHost),
-        Route::post("/hub/pipelines/{name}/rollback", rollback).access(Manage, WholeHost),
-        Route::put("/hub/pipelines/{name}/assignment", assign).access(Manage, WholeHost),
+        Route::get("/hub/pipelines", list).access(Read, WholeHost).describe(|api| {
+            api.named("listHubPipelines", "List the pipelines of the hub")
+                .with(on_hub)
+                .returns::<HubPipelinesResponse>(200, "The pipelines, ordered by name.")
+        }),
+        Route::get("/hub/pipelines/{name}", get).access(Read, WholeHost).describe(|api| {
+            api.named("getHubPipeline", "Get a pipeline with its versions and one document")
+                .with(on_pipeline)
+                .description(MASKED)
+                .query::<HubPipelineQuery>()
+                .returns::<PipelineDetails>(200, "The pipeline.")
+        }),
+        Route::put("/hub/pipelines/{name}", put).access(Manage, WholeHost).describe(|api| {
+            api.named("putHubPipeline", "Add a draft version of a pipeline")
+                .with(on_pipeline)
+                .body::<PipelineDraft>()
+                .returns::<PipelineVersion>(200, "The new version, or the latest if it has this content.")
+                .error(409, "`base_version` is not the latest version.")
+        }),
+        Route::delete("/hub/pipelines/{name}", remove).access(Manage, WholeHost).describe(|api| {
+            api.named("removeHubPipeline", "Delete a pipeline from the hub and its devices")
+                .with(on_pipeline)
+                .returns_empty(204, "The pipeline is deleted.")
+        }),
+        Route::post("/hub/pipelines/{name}/test", test).access(Manage, WholeHost).describe(|api| {
+            api.named("testHubPipeline", "Run a version on the hub, with all its side effects")
+                .with(on_pipeline)
+                .body::<TestRequest>()
+                .body_optional()
+                .returns::<TestReport>(200, "The run has ended; see `passed`.")
+        }),
+        Route::post("/hub/pipelines/{name}/publish", publish).access(Manage, WholeHost).describe(|api| {
+            api.named("publishHubPipeline", "Make a version the one that devices get")
+                .with(on_pipeline)
+                .body::<PublishPipelineRequest>()
+                .body_optional()
+                .returns::<PipelineSummary>(200, "The pipeline.")
+                .error(409, "The version has not passed a test.")
+        }),
+        Route::post("/hub/pipelines/{name}/rollback", rollback).access(Manage, WholeHost).describe(|api| {
+            api.named("rollBackHubPipeline", "Publish the previously published version again")
+                .with(on_pipeline)
+                .returns::<PipelineSummary>(200, "The pipeline.")
+                .error(409, "No earlier version was published.")
+        }),
+        Route::put("/hub/pipelines/{name}/assignment", assign).access(Manage, WholeHost).describe(|api| {
+            api.named("assignHubPipeline", "Choose the devices that get a pipeline")
+                .with(on_pipeline)
+                .body::<PipelineAssignment>()
+                .returns::<PipelineSummary>(200, "The pipeline.")
+        }),
     ]
 }
 
-/// Selects a version of a pipeline; the latest by default.
-#[derive(Default, Deserialize)]
+fn on_pipeline(api: Operation) -> Operation {
+    api.path::<String>("name", "The name of the pipeline.")
+        .error(404, "The host is not a hub, or something that the request names does not exist.")
+}
+
+/// The query parameters of `GET /hub/pipelines/{name}`.
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct VersionSelection {
+struct HubPipelineQuery {
+    /// The version; the latest by default.
+    #[schemars(with = "Option<VersionNumberSchema>")]
     version: Option<u32>,
 }
 
+/// The version to publish.
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(title = "WantedHubPublication")]
+struct PublishPipelineRequest {
+    /// The version; the latest by default.
+    #[schemars(with = "Option<VersionNumberSchema>")]
+    version: Option<u32>,
+}
+
+/// The pipelines of a hub.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "HubPipelines")]
+pub(crate) struct HubPipelinesResponse {
+    /// The pipelines.
+    pub(crate) pipelines: Vec<PipelineSummary>,
+}
+
 async fn list(HostHub(hub): HostHub) -> Result<Response, Problem> {
-    json_response(StatusCode::OK, &json!({ "pipelines": hub.pipelines().await? }))
+    json_response(StatusCode::OK, &HubPipelinesResponse { pipelines: hub.pipelines().await? })
 }
 
 async fn get(
     caller: Caller,
     HostHub(hub): HostHub,
     PathParams(name): PathParams<String>,
-    params: Result<Query<VersionSelection>, QueryRejection>,
+    params: Result<Query<HubPipelineQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let mut details = hub.pipeline(&name, parse_query(params)?.version).await?;
     details.includes.values_mut().chain([&mut details.document]).for_each(mask_document);
@@ -95,10 +166,7 @@ async fn test(
     PathParams(name): PathParams<String>,
     body: RequestBody,
 ) -> Result<Response, Problem> {
-    let address = Some(caller.connection.address());
-    let submitter =
-        Submitter { key: caller.key.clone(), address, route: "POST /hub/pipelines/{name}/test".into() };
-    let mut report = hub.test_pipeline_as(&name, optional_json(&body)?, submitter).await?;
+    let mut report = hub.test_pipeline_as(&name, optional_json(&body)?, caller.submitter()).await?;
     fit_json(&mut report.output);
     json_response(StatusCode::OK, &report)
 }
@@ -108,7 +176,7 @@ async fn publish(
     PathParams(name): PathParams<String>,
     body: RequestBody,
 ) -> Result<Response, Problem> {
-    let VersionSelection { version } = optional_json(&body)?;
+    let PublishPipelineRequest { version } = optional_json(&body)?;
     published(&hub.publish(&name, version).await?)
 }
 

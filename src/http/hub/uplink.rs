@@ -8,34 +8,72 @@ use axum::{
 };
 use kailash_core::Error;
 use kailash_runtime::task;
+use serde_json::{Value as Json, json};
 
 use super::{
     HostHub,
     gate::{audit_entry, device_problem},
+    on_hub,
 };
 use crate::{
     host::{
         audit::Series,
         hub::DeviceIdentity,
         uplink::{
-            ENROL_PATH, Enrolment, HEALTH_PATH, MAX_MESSAGE_BYTES, MEDIA_TYPE, SYNC_PATH, SyncRequest,
-            UPLOAD_PATH, Upload, decode, encode,
+            DeviceCredentials, ENROL_PATH, Enrolment, HEALTH_PATH, MAX_MESSAGE_BYTES, MEDIA_TYPE, SYNC_PATH,
+            SyncRequest, UPLOAD_PATH, Upload, decode, encode,
         },
     },
     http::{
         access::DeviceCredential, body::RequestBody, connections::ClientConnection,
-        device_gate::off_executor, problem::Problem, route::Route, run_response::json_response, state::App,
-        system,
+        device_gate::off_executor, openapi::Operation, problem::Problem, route::Route,
+        run_response::json_response, state::App, system,
     },
 };
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::get(HEALTH_PATH, health).for_devices(DeviceCredential::OptionalKey),
-        Route::post(ENROL_PATH, enrol).for_devices(DeviceCredential::EnrolmentCode),
-        Route::post(UPLOAD_PATH, upload).for_devices(DeviceCredential::Key),
-        Route::post(SYNC_PATH, sync).for_devices(DeviceCredential::Key),
+        Route::get(HEALTH_PATH, health).for_devices(DeviceCredential::OptionalKey).describe(|api| {
+            api.named("getHubHealth", "Check the link to the hub, and the key if one is sent")
+                .with(on_hub)
+                .returns::<system::HealthResponse>(200, "The hub is up.")
+        }),
+        Route::post(ENROL_PATH, enrol).for_devices(DeviceCredential::EnrolmentCode).describe(|api| {
+            api.named("enrolDevice", "Exchange a one-time code for a key")
+                .with(on_hub)
+                .body::<Enrolment>()
+                .returns::<DeviceCredentials>(200, "The device is enrolled.")
+                .error(401, "The code is unknown, used or expired.")
+                .error(413, "The request body is larger than 1 KiB.")
+        }),
+        Route::post(UPLOAD_PATH, upload).for_devices(DeviceCredential::Key).describe(|api| {
+            api.named("uploadRecords", "Upload a batch of records").with(message_request).returns_as(
+                200,
+                "The hub's position.",
+                MEDIA_TYPE,
+                message_schema(),
+            )
+        }),
+        Route::post(SYNC_PATH, sync).for_devices(DeviceCredential::Key).describe(|api| {
+            api.named("syncEntries", "Exchange changes of entries").with(message_request).returns_as(
+                200,
+                "The hub's changes.",
+                MEDIA_TYPE,
+                message_schema(),
+            )
+        }),
     ]
+}
+
+fn message_request(api: Operation) -> Operation {
+    api.with(on_hub)
+        .description("The messages are those of the Rust module `kailash::host::uplink`.")
+        .body_as(MEDIA_TYPE, message_schema())
+        .error(413, "The message is larger than 16 MiB, before or after decompression.")
+}
+
+fn message_schema() -> Json {
+    json!({ "type": "string", "format": "binary" })
 }
 
 /// The body of an enrolment is read before any secret is checked.

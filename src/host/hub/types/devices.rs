@@ -3,14 +3,17 @@
 use std::{collections::BTreeMap, fmt, path::PathBuf};
 
 use kailash_core::{Text, exec::Timestamp, path_text, workflow::Coordinates};
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
+use super::schemas::LocationSchema;
 use crate::host::uplink::DeviceReport;
 
 /// A request for a device with a key, without enrolment.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
+#[schemars(title = "NewDevice")]
 pub struct NewDevice {
     /// The name.
     pub name: Text,
@@ -19,6 +22,7 @@ pub struct NewDevice {
     pub labels: BTreeMap<Text, Text>,
     /// The position.
     #[serde(default)]
+    #[schemars(with = "Option<LocationSchema>")]
     pub location: Option<Coordinates>,
     /// The lifetime of the key; 0 for no expiry. The default is `devices.key_days`.
     #[serde(default)]
@@ -33,9 +37,10 @@ impl NewDevice {
 }
 
 /// A request for a one-time enrolment code.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
+#[schemars(title = "WantedEnrolmentCode")]
 pub struct CodeRequest {
     /// The name of the device, which may exist.
     pub name: Text,
@@ -44,6 +49,7 @@ pub struct CodeRequest {
     pub labels: BTreeMap<Text, Text>,
     /// The position. If absent, an existing device keeps its position.
     #[serde(default)]
+    #[schemars(with = "Option<LocationSchema>")]
     pub location: Option<Coordinates>,
     /// The lifetime of the code in seconds, at most 30 days. The default is one hour.
     #[serde(default)]
@@ -58,8 +64,9 @@ impl CodeRequest {
 }
 
 /// A one-time code. The hub stores only its hash.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
+#[schemars(title = "EnrolmentCode")]
 pub struct EnrolmentCode {
     /// The name of the device.
     pub device: Text,
@@ -76,15 +83,18 @@ impl fmt::Debug for EnrolmentCode {
 }
 
 /// A change to a device. Absent fields stay as they are.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
+#[schemars(title = "DeviceUpdate")]
 pub struct DeviceUpdate {
     /// Replaces all labels.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "BTreeMap<Text, Text>")]
     pub labels: Option<BTreeMap<Text, Text>>,
     /// Replaces the position; null removes it.
     #[serde(deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<LocationSchema>")]
     pub location: Option<Option<Coordinates>>,
     /// The remaining lifetime of the key from now on; 0 for no expiry. A revoked key stays revoked.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -96,7 +106,7 @@ fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> R
 }
 
 /// Whether a device can reach the hub.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum DeviceStatus {
@@ -127,8 +137,9 @@ impl DeviceStatus {
 }
 
 /// What the hub knows about a device.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
+#[schemars(title = "Device")]
 pub struct DeviceSummary {
     /// The name.
     pub name: Text,
@@ -137,6 +148,7 @@ pub struct DeviceSummary {
     /// The labels.
     pub labels: BTreeMap<Text, Text>,
     /// The position.
+    #[schemars(with = "Option<LocationSchema>")]
     pub location: Option<Coordinates>,
     /// When an operator added it.
     pub created_at: Timestamp,
@@ -171,8 +183,9 @@ pub struct DeviceQuery {
 }
 
 /// A page of devices.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
+#[schemars(title = "Devices")]
 pub struct DevicePage {
     /// The devices.
     pub devices: Vec<DeviceSummary>,
@@ -181,14 +194,16 @@ pub struct DevicePage {
 }
 
 /// The counts of a hub.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
+#[schemars(title = "Hub")]
 pub struct HubSummary {
     /// `sqlite` or `postgres`.
+    #[schemars(extend("enum" = ["sqlite", "postgres"]))]
     pub database: Text,
     /// All devices.
     pub devices: u64,
-    /// The devices that are [online](DeviceStatus::Online).
+    /// The devices whose status is `online`.
     pub online: u64,
     /// The devices whose key was revoked.
     pub revoked: u64,
@@ -201,11 +216,13 @@ pub struct HubSummary {
 }
 
 /// A consistent copy of the hub's SQLite database.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
+#[schemars(title = "HubBackup")]
 pub struct HubBackup {
     /// The file, in the folder `hub/backups` of the data folder.
     #[serde(with = "path_text")]
+    #[schemars(with = "String")]
     pub path: PathBuf,
     /// Its size.
     pub bytes: u64,

@@ -1,13 +1,16 @@
 //! The results and events that devices have uploaded.
 
 use kailash_core::{RunId, RunStatus, Text, Value, exec::Timestamp};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::schemas::{EventKindSchema, ResultStatusSchema};
 use crate::host::uplink::{RecordKind, ResultError};
 
 /// A result as one of FlowMason's devices sends it.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
+#[schemars(title = "FlowmasonResult", extend("required" = ["id", "pipeline_name"]))]
 pub struct FlowmasonResult {
     /// The id, which stays the same if the device repeats the request.
     pub id: Text,
@@ -16,6 +19,7 @@ pub struct FlowmasonResult {
     /// The name of the pipeline.
     pub pipeline_name: Text,
     /// When the device stored it.
+    #[schemars(with = "String", description = "When the device stored it; UTC if it has no zone.")]
     pub created_at: Option<Timestamp>,
     /// The output.
     pub output: Value,
@@ -24,7 +28,7 @@ pub struct FlowmasonResult {
 }
 
 /// A result at the hub.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct StoredResult {
     /// Its position in the order of arrival, over all devices. The numbers have gaps.
@@ -39,7 +43,8 @@ pub struct StoredResult {
     pub pipeline: Text,
     /// Its version; empty if the device named none.
     pub version: Text,
-    /// `Completed`, `Failed` or `Cancelled`.
+    /// Whether the run completed, failed or was cancelled.
+    #[schemars(with = "ResultStatusSchema")]
     pub status: RunStatus,
     /// When the run ended, by the device's clock.
     pub ended_at: Option<Timestamp>,
@@ -74,8 +79,9 @@ pub struct ResultQuery {
 }
 
 /// A page of results.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
+#[schemars(title = "HubResults")]
 pub struct ResultPage {
     /// The results, newest first.
     pub results: Vec<StoredResult>,
@@ -84,14 +90,16 @@ pub struct ResultPage {
 }
 
 /// An alert, a log line or a sample of a device.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct StoredEvent {
     /// Its position in the order of arrival.
     pub sequence: u64,
     /// The id.
+    #[schemars(with = "String")]
     pub id: RunId,
     /// The kind.
+    #[schemars(with = "EventKindSchema")]
     pub kind: RecordKind,
     /// When it happened, by the device's clock.
     pub at: Timestamp,
@@ -114,8 +122,9 @@ pub struct EventQuery {
 }
 
 /// A page of events.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
+#[schemars(title = "DeviceEvents")]
 pub struct EventPage {
     /// The events, newest first.
     pub events: Vec<StoredEvent>,

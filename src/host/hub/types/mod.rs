@@ -3,6 +3,7 @@
 mod devices;
 mod history;
 mod pipelines;
+mod schemas;
 
 pub use devices::{
     CodeRequest, DevicePage, DeviceQuery, DeviceStatus, DeviceSummary, DeviceUpdate, EnrolmentCode,
@@ -15,3 +16,4 @@ pub use pipelines::{
     DraftError, PipelineAssignment, PipelineDetails, PipelineDraft, PipelineSummary, PipelineTest,
     PipelineVersion, TestReport, TestRequest,
 };
+pub(crate) use schemas::{EventKindSchema, ResultStatusSchema, VersionNumberSchema};

@@ -3,19 +3,24 @@
 use std::{collections::BTreeMap, fmt};
 
 use kailash_core::{Error, Map, RunId, RunStatus, Text, Value, exec::Timestamp, validate::Issues};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::schemas::VersionNumberSchema;
 use crate::host::uplink::ResultError;
 
 /// A new version of a pipeline.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
+#[schemars(title = "HubPipelineDraft")]
 pub struct PipelineDraft {
     /// A pipeline of either dialect, or a workflow document.
+    #[schemars(with = "Map")]
     pub document: Value,
     /// The pipelines that it extends, calls or composes.
     #[serde(default)]
+    #[schemars(with = "BTreeMap<Text, Map>")]
     pub includes: BTreeMap<Text, Value>,
     /// The version that was edited, which must still be the latest; 0 for a new pipeline. If absent, nothing is checked.
     #[serde(default)]
@@ -57,9 +62,10 @@ impl fmt::Display for DraftError {
 impl std::error::Error for DraftError {}
 
 /// The devices that get a pipeline. At most one field may be set; the default assigns it to no device.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
+#[schemars(title = "HubAssignment")]
 pub struct PipelineAssignment {
     /// All devices, including later ones.
     pub all: bool,
@@ -70,12 +76,14 @@ pub struct PipelineAssignment {
 }
 
 /// The state of a pipeline.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
+#[schemars(title = "HubPipeline")]
 pub struct PipelineSummary {
     /// The name.
     pub name: Text,
     /// The newest version.
+    #[schemars(with = "VersionNumberSchema")]
     pub latest: u32,
     /// The version that devices get.
     pub published: Option<u32>,
@@ -88,8 +96,9 @@ pub struct PipelineSummary {
 }
 
 /// A pipeline with its versions, and the content of one of them.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
+#[schemars(title = "HubPipelineDetails")]
 pub struct PipelineDetails {
     /// The state.
     #[serde(flatten)]
@@ -97,18 +106,23 @@ pub struct PipelineDetails {
     /// The stored versions, newest first.
     pub versions: Vec<PipelineVersion>,
     /// The version of `document` and `includes`.
+    #[schemars(with = "VersionNumberSchema")]
     pub version: u32,
     /// The document.
+    #[schemars(with = "Map")]
     pub document: Value,
     /// The pipelines that it extends, calls or composes.
+    #[schemars(with = "BTreeMap<Text, Map>")]
     pub includes: BTreeMap<Text, Value>,
 }
 
 /// One version of a pipeline.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
+#[schemars(title = "HubPipelineVersion")]
 pub struct PipelineVersion {
     /// The number, from 1.
+    #[schemars(with = "VersionNumberSchema")]
     pub version: u32,
     /// A hash of the document and its includes.
     pub hash: Text,
@@ -121,11 +135,13 @@ pub struct PipelineVersion {
 }
 
 /// A request for a test run.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
+#[schemars(title = "WantedHubTest")]
 pub struct TestRequest {
     /// The version. The default is the latest.
+    #[schemars(with = "Option<VersionNumberSchema>")]
     pub version: Option<u32>,
     /// The inputs. The default is the document's `sample_input`.
     pub inputs: Option<Map>,
@@ -135,12 +151,12 @@ pub struct TestRequest {
 }
 
 /// How a test run has ended.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct PipelineTest {
     /// The run, which the host lists among its others.
     pub run_id: RunId,
-    /// Its status. The test has passed if it is `Completed`.
+    /// Its status. The test has passed if the run completed.
     pub status: RunStatus,
     /// When it ended.
     pub at: Timestamp,
@@ -150,10 +166,12 @@ pub struct PipelineTest {
 }
 
 /// A test run with its output.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
+#[schemars(title = "HubTestReport")]
 pub struct TestReport {
     /// The version that ran.
+    #[schemars(with = "VersionNumberSchema")]
     pub version: u32,
     /// Whether the run completed.
     pub passed: bool,
