@@ -98,12 +98,12 @@ pub(super) fn services(policy: NodePolicy) -> Result<Services> {
         #[cfg(feature = "wasm")]
         sandbox: Some(kailash_nodes::wasm::user_sandbox(&policy)),
         #[cfg(feature = "wasm")]
-        compiler: crate::host::config::FunctionsSection {
+        compiler: {
+            let mut section = crate::host::config::FunctionsSection::default();
             // A program that cannot find itself, as without `/proc`, must still run workflows.
-            compile_command: super::serve::own_command("fn", "compile").unwrap_or_default(),
-            ..Default::default()
-        }
-        .compiler(),
+            section.compile_command = super::serve::own_command("fn", "compile").unwrap_or_default();
+            section.compiler()
+        },
         policy,
         ..ServiceOptions::default()
     })

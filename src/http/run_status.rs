@@ -18,10 +18,10 @@ pub(super) fn failure_status(setting: FailedRunStatus, error: &Error, failures: 
         StatusCode::from_u16(error.kind().http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let is_from_node = failures.iter().any(|failure| failure.error.code() == error.code());
     match setting {
-        FailedRunStatus::ByKind => by_kind,
         // The timeout of the run (504) and an unavailable journal (503) are accurate statements about the host.
         FailedRunStatus::ServerError if by_kind.is_server_error() && !is_from_node => by_kind,
         FailedRunStatus::ServerError => StatusCode::INTERNAL_SERVER_ERROR,
+        _ => by_kind,
     }
 }
 

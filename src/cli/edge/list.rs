@@ -122,6 +122,7 @@ fn pipeline_row(pipeline: CachedPipeline) -> [String; 5] {
     let source = match pipeline.source {
         PipelineOrigin::Local => "local",
         PipelineOrigin::Cloud => "cloud",
+        _ => "unknown",
     };
     let problem =
         pipeline.problem.map(|problem| format!("cannot run: {}", one_line(&problem, MESSAGE_WIDTH)));

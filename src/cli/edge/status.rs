@@ -78,7 +78,7 @@ fn hub_rows(sync: Option<&SyncState>, is_running: bool) -> Vec<(&'static str, St
         (SyncPhase::Error, _) => ", the last sync has failed",
         (_, HubConnection::Connected) => ", connected",
         (_, HubConnection::Disconnected) => ", offline",
-        (_, HubConnection::Checking) => ", not contacted yet",
+        _ => ", not contacted yet",
     };
     let mut rows = vec![
         ("hub", format!("{}{name}{state}", sync.hub)),

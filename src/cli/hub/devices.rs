@@ -30,7 +30,10 @@ pub(super) async fn create_code(
     valid_s: Option<u64>,
 ) -> Result<ExitCode> {
     let labels = labels.iter().cloned().collect();
-    let request = CodeRequest { name: name.into(), labels, location: *location, valid_s };
+    let mut request = CodeRequest::named(name);
+    request.labels = labels;
+    request.location = *location;
+    request.valid_s = valid_s;
     let response = client.send(Method::POST, "devices/codes", &to_value(&request)?).await?;
     let EnrolmentCode { code, expires_at, .. } = client.decode(&response)?;
     if !client.prints_json {
@@ -47,7 +50,10 @@ pub(super) async fn add(
     expires_in_days: Option<u32>,
 ) -> Result<ExitCode> {
     let labels = labels.iter().cloned().collect();
-    let request = NewDevice { name: name.into(), labels, location: *location, expires_in_days };
+    let mut request = NewDevice::named(name);
+    request.labels = labels;
+    request.location = *location;
+    request.expires_in_days = expires_in_days;
     let response = client.send(Method::POST, "devices", &to_value(&request)?).await?;
     let DeviceCredentials { key, .. } = client.decode(&response)?;
     if !client.prints_json {
@@ -62,7 +68,10 @@ pub(super) async fn update(
     expires_in_days: Option<u32>,
 ) -> Result<ExitCode> {
     let labels = (!labels.is_empty()).then(|| labels.iter().cloned().collect());
-    let update = DeviceUpdate { labels, location: location.map(Some), expires_in_days };
+    let mut update = DeviceUpdate::default();
+    update.labels = labels;
+    update.location = location.map(Some);
+    update.expires_in_days = expires_in_days;
     let response = client.send(Method::PATCH, &device_path(name), &to_value(&update)?).await?;
     client.print(&response, details(&client.decode(&response)?))
 }
@@ -75,21 +84,22 @@ pub(super) async fn show(client: &DataClient, name: &str) -> Result<ExitCode> {
 pub(super) async fn list(client: &DataClient, labels: &[(Text, Text)]) -> Result<ExitCode> {
     let mut devices = Vec::new();
     let mut after = None::<Text>;
-    loop {
+    let whole = loop {
         let mut query: Vec<_> =
             labels.iter().map(|(key, value)| ("label", format!("{key}={value}"))).collect();
         query.push(("limit", PAGE_SIZE.to_string()));
         query.extend(after.map(|name| ("after", name.to_string())));
-        let page: DevicePage = client.host.get_json("devices", &query).await.map_err(Refusal::from)?;
-        devices.extend(page.devices);
-        after = page.next;
+        let mut page: DevicePage = client.host.get_json("devices", &query).await.map_err(Refusal::from)?;
+        devices.append(&mut page.devices);
+        after = page.next.take();
         if after.is_none() {
-            break;
+            page.devices = devices;
+            break page;
         }
-    }
+    };
     let heading =
         ["DEVICE", "STATUS", "LAST CONTACT", "RESULTS", "PENDING", "CONFLICTS", "PIPELINES", "LABELS"];
-    let rows = devices.iter().map(|device| {
+    let rows = whole.devices.iter().map(|device| {
         [
             device.name.to_string(),
             device.status.as_str().to_owned(),
@@ -102,7 +112,7 @@ pub(super) async fn list(client: &DataClient, labels: &[(Text, Text)]) -> Result
         ]
     });
     let lines = aligned([heading.map(str::to_owned)].into_iter().chain(rows));
-    client.print(&DevicePage { devices, next: None }, lines)
+    client.print(&whole, lines)
 }
 
 pub(super) async fn revoke(client: &DataClient, name: &str) -> Result<ExitCode> {
@@ -118,7 +128,7 @@ pub(super) async fn remove(client: &DataClient, name: &str) -> Result<ExitCode> 
 
 pub(super) async fn backup(client: &DataClient) -> Result<ExitCode> {
     let response: Value = client.host.call(Method::POST, "hub/backup").await.map_err(Refusal::from)?;
-    let HubBackup { path, bytes } = client.decode(&response)?;
+    let HubBackup { path, bytes, .. } = client.decode(&response)?;
     if !client.prints_json {
         writeln!(err(), "the hub has written {} to its own disk", format_bytes(bytes as f64))?;
     }

@@ -42,7 +42,8 @@ pub(super) async fn push(
     name: Option<&str>,
     base_version: Option<u32>,
 ) -> Result<ExitCode> {
-    let draft = PipelineDraft { base_version, ..read_draft(file)? };
+    let mut draft = read_draft(file)?;
+    draft.base_version = base_version;
     let in_document = draft.document.get("name").and_then(Value::as_str).filter(|name| !name.is_empty());
     let of_file =
         file.file_name().and_then(|name| name.to_str()?.split('.').next()).filter(|name| *name != "-");
@@ -70,7 +71,11 @@ fn read_draft(file: &Path) -> Result<PipelineDraft, Refusal> {
     };
     let bundle = includes(&pipeline, &FolderSource::beside(file));
     match bundle.and_then(|includes| translate(&pipeline, &includes).map(|_| includes)) {
-        Ok(includes) => Ok(PipelineDraft { includes, ..PipelineDraft::new(pipeline) }),
+        Ok(includes) => {
+            let mut draft = PipelineDraft::new(pipeline);
+            draft.includes = includes;
+            Ok(draft)
+        }
         Err(issues) => Err(Refusal::in_source(source, issues)),
     }
 }
@@ -88,7 +93,7 @@ pub(super) async fn test(
         None => value!({ "version": (*number), "inputs": inputs }),
     };
     let response = client.send(Method::POST, &format!("{}/test", path(name)), &body).await?;
-    let TestReport { version, passed, test, device, output } = client.decode(&response)?;
+    let TestReport { version, passed, test, device, output, .. } = client.decode(&response)?;
     let detail = match test.error {
         Some(error) => {
             let stage = error.stage.map(|stage| format!(" in stage {stage}")).unwrap_or_default();
@@ -116,11 +121,10 @@ pub(super) async fn rollback(client: &DataClient, name: &str) -> Result<ExitCode
 }
 
 pub(super) async fn assign(client: &DataClient, name: &str, args: &AssignmentArgs) -> Result<ExitCode> {
-    let assignment = PipelineAssignment {
-        all: args.all,
-        devices: args.devices.iter().map(Text::from).collect(),
-        labels: args.labels.iter().cloned().collect(),
-    };
+    let mut assignment = PipelineAssignment::default();
+    assignment.all = args.all;
+    assignment.devices = args.devices.iter().map(Text::from).collect();
+    assignment.labels = args.labels.iter().cloned().collect();
     let path = format!("{}/assignment", path(name));
     print_state(client, &client.send(Method::PUT, &path, &to_value(&assignment)?).await?)
 }
@@ -170,7 +174,7 @@ fn state_line(PipelineSummary { name, published, assignment, .. }: &PipelineSumm
     escaped(&format!("{name}: {version} is published, for {}", assignees(assignment)))
 }
 
-fn assignees(PipelineAssignment { all, devices, labels }: &PipelineAssignment) -> String {
+fn assignees(PipelineAssignment { all, devices, labels, .. }: &PipelineAssignment) -> String {
     match (all, devices.is_empty(), labels.is_empty()) {
         (true, ..) => "all devices".to_owned(),
         (false, false, _) => devices.iter().map(Text::as_str).collect::<Vec<_>>().join(", "),

@@ -173,8 +173,11 @@ async fn list(
 ) -> Result<Response, DeviceProblem> {
     let ListResultsQuery { pipeline, before, limit } = parse_query(params)?;
     let limit = page_limit(limit, ResultFilter::default().limit, MAX_PAGE_RESULTS)?;
-    let page =
-        device_of(&app)?.results(ResultFilter { pipeline: pipeline.map(Text::from), before, limit }).await?;
+    let mut filter = ResultFilter::default();
+    filter.pipeline = pipeline.map(Text::from);
+    filter.before = before;
+    filter.limit = limit;
+    let page = device_of(&app)?.results(filter).await?;
     let visible = page.results.iter().filter(|result| caller.can_see_workflow(&result.pipeline_name));
     let results = visible.map(|result| ResultResponse::of(result).visible_to(&caller)).collect();
     Ok(json_response(StatusCode::OK, &ResultListResponse { results, next: page.next })?)

@@ -99,8 +99,8 @@ fn describe(mut api: Operation, request: Json) -> Operation {
     }
     let problem = api.define("RunProblem", run_problem_schema(&api.component("Run")));
     let errors = match api.host.failed_run_status {
-        FailedRunStatus::ByKind => ERRORS_BY_KIND,
         FailedRunStatus::ServerError => SERVER_ERRORS,
+        _ => ERRORS_BY_KIND,
     };
     errors
         .iter()

@@ -146,7 +146,11 @@ async fn list(
     params: Result<Query<Vec<(String, String)>>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let ListDevicesQuery { labels, after, limit } = ListDevicesQuery::parse(parse_query(params)?)?;
-    let page = hub.devices(&DeviceQuery { labels, after, limit }).await?;
+    let mut query = DeviceQuery::default();
+    query.labels = labels;
+    query.after = after;
+    query.limit = limit;
+    let page = hub.devices(&query).await?;
     off_executor(move || json_response(StatusCode::OK, &page)).await?
 }
 

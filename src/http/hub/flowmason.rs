@@ -108,14 +108,14 @@ fn parse_result(body: &[u8]) -> Result<FlowmasonResult> {
     };
     let id = required("id")?;
     let pipeline_name = required("pipeline_name")?;
-    Ok(FlowmasonResult {
-        run_id: text_member(&members, "run_id")?.unwrap_or_else(|| id.clone()),
-        created_at: text_member(&members, "created_at")?.map(|time| parse_time(&time)).transpose()?,
-        output: members.remove("output").unwrap_or_default(),
-        metadata: members.remove("metadata").unwrap_or_default(),
-        id,
-        pipeline_name,
-    })
+    let mut result = FlowmasonResult::default();
+    result.run_id = text_member(&members, "run_id")?.unwrap_or_else(|| id.clone());
+    result.created_at = text_member(&members, "created_at")?.map(|time| parse_time(&time)).transpose()?;
+    result.output = members.remove("output").unwrap_or_default();
+    result.metadata = members.remove("metadata").unwrap_or_default();
+    result.id = id;
+    result.pipeline_name = pipeline_name;
+    Ok(result)
 }
 
 fn text_member(members: &Map, name: &str) -> Result<Option<Text>> {

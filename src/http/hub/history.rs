@@ -115,7 +115,13 @@ async fn results(
     device: Option<Text>,
     DeviceResultsQuery { pipeline, status, before, limit }: DeviceResultsQuery,
 ) -> Result<Response, Problem> {
-    let mut page = hub.results(&ResultQuery { device, pipeline, status, before, limit }).await?;
+    let mut query = ResultQuery::default();
+    query.device = device;
+    query.pipeline = pipeline;
+    query.status = status;
+    query.before = before;
+    query.limit = limit;
+    let mut page = hub.results(&query).await?;
     if !caller.can_see_outputs() {
         for result in &mut page.results {
             (result.output, result.metadata) = (Value::Null, Value::Null);
@@ -137,7 +143,11 @@ async fn events(
     params: Result<Query<DeviceEventsQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let DeviceEventsQuery { kind, before, limit } = parse_query(params)?;
-    let mut page = hub.events(&name, &EventQuery { kind, before, limit }).await?;
+    let mut query = EventQuery::default();
+    query.kind = kind;
+    query.before = before;
+    query.limit = limit;
+    let mut page = hub.events(&name, &query).await?;
     if !caller.can_see_outputs() {
         // A log line may quote the error of a run.
         let logs = page.events.iter_mut().filter(|event| event.kind == RecordKind::Log);
