@@ -10,7 +10,6 @@ use std::{
 use kailash_core::{Error, ErrorKind, Result, locks::MutexExt};
 use kailash_edge::directory::HostProfile;
 use mdns_sd::{DaemonStatus, IfKind, Receiver, ServiceDaemon, ServiceEvent, ServiceInfo};
-use tracing::{debug, warn};
 
 use super::announcement::{SERVICE_TYPE, announced_profile};
 
@@ -44,7 +43,7 @@ impl MdnsBrowser {
         let collect = move || {
             if matches!(status.recv(), Ok(DaemonStatus::Running(running)) if running.enabled_intfs().is_empty())
             {
-                warn!("multicast DNS has no network interface yet; check `discovery.interfaces`");
+                tracing::warn!("multicast DNS has no network interface yet; check `discovery.interfaces`");
             }
             collect_announcements(&state, events);
         };
@@ -64,7 +63,7 @@ impl MdnsBrowser {
     pub(super) fn stop(&self) {
         let Some(daemon) = std::mem::take(&mut *self.0.locked()).daemon else { return };
         if !daemon.shutdown().is_ok_and(|stopped| stopped.recv_timeout(MAX_GOODBYE_WAIT).is_ok()) {
-            debug!("the announcement may remain until it expires");
+            tracing::debug!("the announcement may remain until it expires");
         }
     }
 }
@@ -104,7 +103,7 @@ fn collect_announcements(state: &Mutex<BrowserState>, mut events: Receiver<Servi
         state.hosts.clear();
         match state.daemon.as_ref().map(|daemon| daemon.browse(SERVICE_TYPE)) {
             Some(Ok(renewed)) => events = renewed,
-            Some(Err(error)) => return warn!(%error, "multicast DNS has stopped looking for hosts"),
+            Some(Err(error)) => return tracing::warn!(%error, "multicast DNS has stopped looking for hosts"),
             None => return,
         }
     }
@@ -126,8 +125,10 @@ impl BrowserState {
         self.hosts.remove(&name);
         match profile {
             Some(profile) if self.hosts.len() < MAX_HOSTS => drop(self.hosts.insert(name, profile)),
-            Some(_) => debug!(?name, "an announcement is ignored, because {MAX_HOSTS} hosts are known"),
-            None => debug!(?name, "an announcement has ended or is malformed"),
+            Some(_) => {
+                tracing::debug!(?name, "an announcement is ignored, because {MAX_HOSTS} hosts are known")
+            }
+            None => tracing::debug!(?name, "an announcement has ended or is malformed"),
         }
     }
 }
