@@ -34,6 +34,8 @@ pub use kailash_runtime::{
     RedisSockets, Route, Worker, WorkerInfo, WorkerSettings,
 };
 
+#[doc(inline)]
+pub use kailash_graph as graph;
 pub use kailash_nodes::{policy, register_all};
 
 #[cfg(feature = "pipelines")]
@@ -46,7 +48,7 @@ pub use kailash_nodes::llm;
 pub use crate::model::EdgeModel;
 
 #[cfg(feature = "serve")]
-pub use crate::edge_runtime::{EdgeConfig, EdgeRuntime, RunProgress, RuntimeStatus};
+pub use kailash_host::edge_runtime::{EdgeConfig, EdgeRuntime, RunProgress, RuntimeStatus};
 
 #[doc(hidden)]
 pub use crate::deprecated::root::*;
@@ -55,20 +57,23 @@ pub use crate::deprecated::root::*;
 pub mod cli;
 mod compose;
 mod deprecated;
-#[cfg(feature = "serve")]
-mod edge_runtime;
 pub mod functions;
-pub mod graph;
 #[cfg(feature = "serve")]
 pub mod host;
-#[cfg(feature = "serve")]
-pub mod http;
 #[cfg(feature = "serde")]
 pub mod json;
 #[cfg(all(feature = "edge", feature = "sql"))]
 pub mod model;
 #[cfg(feature = "testing")]
 pub mod testing;
+
+/// The HTTP API of a host.
+///
+/// See [`kailash_host_api`].
+#[cfg(feature = "serve")]
+pub mod http {
+    pub use kailash_host_api::{Listener, Socket};
+}
 
 /// Returns the services that the built-in node types need. File paths are resolved relative to `folder`.
 ///

@@ -39,21 +39,18 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "kailash-nodes",
         &["kailash-functions", "kailash-nodes-data", "kailash-nodes-edge", "kailash-nodes-pipeline"],
     ),
-    (
-        "kailash",
-        &[
-            "kailash-core",
-            "kailash-derive",
-            "kailash-runtime",
-            "kailash-functions",
-            "kailash-edge",
-            "kailash-nodes",
-        ],
-    ),
+    ("kailash-graph", &["kailash-core"]),
+    ("kailash-host-base", &["kailash-nodes", "kailash-runtime"]),
+    ("kailash-host-runs", &["kailash-host-base"]),
+    ("kailash-host-fleet", &["kailash-host-runs"]),
+    ("kailash-host-devices", &["kailash-host-runs"]),
+    ("kailash-host", &["kailash-host-devices", "kailash-host-fleet"]),
+    ("kailash-host-api", &["kailash-graph", "kailash-host"]),
+    ("kailash", &["kailash-derive", "kailash-host-api"]),
 ];
 
 /// The folders whose crates are layers.
-const LAYERED_TREES: [&str; 1] = ["nodes"];
+const LAYERED_TREES: [&str; 2] = ["host", "nodes"];
 
 /// Crates that the core must never depend on: it has no executor and no network access.
 const FORBIDDEN_IN_CORE: [&str; 8] =
@@ -179,7 +176,9 @@ fn source_files_have_a_module_doc_and_at_most_600_lines() {
         "kailash-runtime/src",
         "kailash-runtime/functions/src",
         "kailash-edge/src",
+        "kailash-core/graph/src",
         "nodes",
+        "host",
     ];
     for (path, text) in trees.into_iter().chain(EDGE_SOURCES).flat_map(sources) {
         assert!(text.starts_with("//!"), "{path} does not start with a module doc");
@@ -195,7 +194,7 @@ fn assert_log_targets(files: impl Iterator<Item = (String, String)>, prefixes: &
     let mut calls = 0;
     for (path, text) in files {
         assert!(!text.contains("use tracing"), "{path}: call the macros by their full path");
-        for call in text.split("tracing::").skip(1) {
+        for call in text.split("tracing::").skip(1).filter(|path| !path.starts_with("field::")) {
             let arguments = call.split_once('(').map_or("", |(_, arguments)| arguments.trim_start());
             let target = arguments.strip_prefix("target: \"").unwrap_or_default();
             assert!(
@@ -217,6 +216,13 @@ fn edge_subcrates_log_under_the_kailash_edge_target() {
 fn node_families_log_under_the_target_of_the_catalog() {
     let families = layered_crates().into_iter().filter(|folder| folder.starts_with("nodes/"));
     assert_log_targets(families.flat_map(|folder| sources(&folder)), &["kailash_nodes::", "kailash::"]);
+}
+
+#[test]
+fn host_crates_log_under_the_target_of_the_facade() {
+    // `trace` names its targets by constants, which its own tests check.
+    let is_checked = |path: &str| !path.contains("src/trace/") && !path.contains("/tests");
+    assert_log_targets(sources("host").into_iter().filter(|(path, _)| is_checked(path)), &["kailash::"]);
 }
 
 #[test]
@@ -274,7 +280,9 @@ fn first_command_compiles_no_host_or_protocol() {
 
 #[test]
 fn host_starts_its_tasks_behind_erased_types() {
-    for (path, text) in sources("src").into_iter().filter(|(path, _)| !path.contains("/tests")) {
+    for (path, text) in
+        ["host", "src"].into_iter().flat_map(sources).filter(|(path, _)| !path.contains("/tests"))
+    {
         let code = text.split("\nmod tests {").next().unwrap_or_default();
         for call in ["tokio::spawn(", "tokio::task::spawn_blocking("] {
             assert!(!code.contains(call), "{path}: use `kailash_runtime::task` in place of `{call}..)`");

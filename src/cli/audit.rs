@@ -2,12 +2,12 @@
 
 use std::{collections::HashMap, io::Write, path::PathBuf, process::ExitCode};
 
-use crate::host::{
+use anyhow::Result;
+use kailash_core::{RunId, exec::Timestamp, validate::Issue};
+use kailash_host_base::{
     audit::{self, AuditEntry, Series},
     keys::Keys,
 };
-use anyhow::Result;
-use kailash_core::{RunId, exec::Timestamp, validate::Issue};
 
 use super::{refusal::Refusal, term::out, time_argument, warning::warn};
 

@@ -7,13 +7,13 @@ use std::{
 };
 
 use anyhow::Result;
+use kailash_host_base::recovery;
 
 use super::{
     journal::block_on,
     refusal::Refusal,
     term::{err, format_bytes, sanitize},
 };
-use crate::host::recovery;
 
 const EXAMPLES: &str = "\
 Examples:

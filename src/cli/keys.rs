@@ -7,13 +7,13 @@ use std::{
     process::ExitCode,
 };
 
-use crate::host::{
-    audit::{AuditEntry, AuditLog},
-    keys::{Key, Keys, Restrictions, Scopes},
-};
 use anyhow::Result;
 use clap::Subcommand;
 use kailash_core::exec::{Clock, SystemClock, Timestamp};
+use kailash_host_base::{
+    audit::{AuditEntry, AuditLog},
+    keys::{Key, Keys, Restrictions, Scopes},
+};
 use serde_json::{Value as Json, json};
 
 use super::{

@@ -99,7 +99,7 @@ pub(super) fn services(policy: NodePolicy) -> Result<Services> {
         sandbox: Some(kailash_nodes::wasm::user_sandbox(&policy)),
         #[cfg(feature = "wasm")]
         compiler: {
-            let mut section = crate::host::config::FunctionsSection::default();
+            let mut section = kailash_host_base::config::FunctionsSection::default();
             // A program that cannot find itself, as without `/proc`, must still run workflows.
             section.compile_command = super::serve::own_command("fn", "compile").unwrap_or_default();
             section.compiler()

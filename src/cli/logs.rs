@@ -3,8 +3,9 @@
 mod fields;
 mod uplink;
 
-use crate::host::config::{LogFormat, TelemetrySection};
 use kailash_core::{Error, Result};
+use kailash_host::lifecycle::Host;
+use kailash_host_base::config::{LogFormat, TelemetrySection};
 use tracing_subscriber::{
     EnvFilter, Layer, Registry,
     filter::{LevelFilter, filter_fn},
@@ -76,7 +77,7 @@ pub(super) fn filter(section: &TelemetrySection) -> Result<EnvFilter> {
 pub(super) struct TelemetryGuard {
     uplink: UplinkLayer,
     #[cfg(feature = "otlp")]
-    exporter: Option<crate::host::trace::Exporter>,
+    exporter: Option<kailash_host_base::trace::Exporter>,
 }
 
 impl TelemetryGuard {
@@ -106,7 +107,8 @@ impl TelemetryGuard {
         #[cfg(feature = "otlp")]
         {
             let exported = section.otlp_endpoint.as_ref();
-            let exported = exported.map(|endpoint| crate::host::trace::export(endpoint, section)).transpose();
+            let exported =
+                exported.map(|endpoint| kailash_host_base::trace::export(endpoint, section)).transpose();
             let failure = exported.as_ref().err().cloned();
             let (layer, exporter) = exported.ok().flatten().unzip();
             logs.with(layer).init();
@@ -125,7 +127,7 @@ impl TelemetryGuard {
     }
 
     /// Sends warnings and errors to the hub of `host`, if it is a device.
-    pub(super) fn forward_warnings(&self, host: &crate::host::Host) {
+    pub(super) fn forward_warnings(&self, host: &Host) {
         self.uplink.connect(host.device.as_ref());
     }
 

@@ -8,6 +8,8 @@ use kailash_core::{
     Value,
     exec::{RetryPolicy, Timestamp},
 };
+use kailash_host_api::schedules::{ScheduleList, ScheduleResponse};
+use kailash_host_fleet::schedules::{ScheduleDefinition, machine::DEFAULT_RETRY};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
@@ -18,10 +20,6 @@ use super::{
     term::{aligned, err, one_line, out},
     time_argument,
     warning::warn_of_unreadable,
-};
-use crate::{
-    host::schedules::{ScheduleDefinition, machine::DEFAULT_RETRY},
-    http::schedules::{ScheduleList, ScheduleResponse},
 };
 
 const EXAMPLES: &str = "\

@@ -2,18 +2,17 @@
 
 use std::{path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 
-use crate::{
-    host::{
-        Host, Tls, check_cluster_token, check_files,
-        config::{Config, Layers, LogFormat},
-        exposure,
-        keys::Keys,
-    },
-    http::{ControlSocket, Listener, OwnerApi, Socket},
-};
 use anyhow::{Context, Result};
 use futures_util::future::OptionFuture;
 use kailash_core::{Value, path_text, secrets, validate::Issue};
+use kailash_host::{exposure, lifecycle::Host, preflight::check_files};
+use kailash_host_api::{ControlSocket, Listener, OwnerApi, Socket};
+use kailash_host_base::{
+    cluster_token::check_cluster_token,
+    config::{Config, Layers, LogFormat},
+    keys::Keys,
+    tls::Tls,
+};
 use kailash_runtime::task;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::task::JoinHandle;

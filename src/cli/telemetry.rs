@@ -1,7 +1,7 @@
 //! Command-line options that mirror the `[telemetry]` section, for a process without a config file.
 
-use crate::host::config::{Layers, TelemetrySection};
 use kailash_core::Result;
+use kailash_host_base::config::{Layers, TelemetrySection};
 
 /// The default service name of a worker in traces.
 const DEFAULT_SERVICE_NAME: &str = "kailash-worker";

@@ -3,12 +3,12 @@
 use std::io::Write;
 
 use anyhow::Result;
+use kailash_host_api::listing::Unreadable;
 
 use super::{
     data::text::escaped,
     term::{TermPainter, err},
 };
-use crate::http::listing::Unreadable;
 
 /// Prints a warning to stderr.
 pub(super) fn warn(message: &str) -> Result<()> {

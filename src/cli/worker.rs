@@ -2,15 +2,13 @@
 
 use std::{io::Write, net::SocketAddr, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 
-use crate::{
-    host::{config::Layers, trace::Spans},
-    http::Listener,
-};
 use anyhow::{Context, Result};
 use kailash_core::{
     Error,
     exec::{capability_queue, check_queue},
 };
+use kailash_host_api::Listener;
+use kailash_host_base::{config::Layers, trace::Spans};
 use kailash_nodes::policy::NodePolicy;
 use kailash_runtime::{Queue, Worker, WorkerSettings, task};
 use tokio_util::sync::CancellationToken;

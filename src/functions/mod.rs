@@ -24,10 +24,9 @@ pub use kailash_functions::*;
 pub use kailash_nodes::ops::{CacheSettings, EdgeCache, EdgeCacheStats};
 
 #[cfg(feature = "serve")]
-pub use {
-    self::scheduler::{EdgeScheduler, SchedulerSummary},
-    crate::host::schedules::machine::{ScheduleFailure, ScheduleProgress, ScheduleRule},
-};
+pub use self::scheduler::{EdgeScheduler, SchedulerSummary};
+#[cfg(feature = "serve")]
+pub use kailash_host_fleet::schedules::machine::{ScheduleFailure, ScheduleProgress, ScheduleRule};
 
 #[cfg(feature = "edge")]
 pub use {

@@ -3,10 +3,10 @@
 use std::sync::Mutex;
 
 use kailash_core::{Error, ErrorKind, Result, Text, Value, exec::Timestamp, locks::MutexExt};
+use kailash_host_fleet::schedules::machine::{ScheduleProgress, ScheduleRule, jitter};
 use serde::Serialize;
 
 use super::EdgeCluster;
-use crate::host::schedules::machine::{ScheduleProgress, ScheduleRule, jitter};
 
 /// Calls functions once, at intervals or at cron times, by the clock of its cluster. It has no thread: call
 /// [`tick`](Self::tick).

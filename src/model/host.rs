@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use kailash_core::Result;
+use kailash_host::lifecycle::Host;
 
 use super::{ModelService, ModelSource};
-use crate::host::Host;
 
 impl ModelSource for Host {
     fn model_service(&self) -> Result<ModelService> {

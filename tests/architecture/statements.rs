@@ -31,8 +31,17 @@ fn packed_bindings(code: TokenStream) -> Vec<String> {
 
 #[test]
 fn statements_pack_no_bindings_into_a_tuple() {
-    let trees =
-        ["benches", "examples", "kailash-core", "kailash-edge", "kailash-runtime", "nodes", "src", "tests"];
+    let trees = [
+        "benches",
+        "examples",
+        "host",
+        "kailash-core",
+        "kailash-edge",
+        "kailash-runtime",
+        "nodes",
+        "src",
+        "tests",
+    ];
     let mut packed = Vec::new();
     for (path, text) in trees.into_iter().flat_map(sources) {
         // The program of a release stays as it was written.

@@ -53,8 +53,7 @@ fn links_point_to_existing_files_and_headings() {
 
 #[test]
 fn contributor_pages_name_existing_source_files() {
-    let bases =
-        ["", "kailash-runtime/src", "kailash-edge", "kailash-edge/cluster/src/coordination", "src/host"];
+    let bases = ["", "kailash-runtime/src", "kailash-edge", "kailash-edge/cluster/src/coordination"];
     for page in ["architecture.md", "design-decisions.md"] {
         let text = prose(&Path::new(ROOT).join("guides").join(page));
         for path in text.split('`').skip(1).step_by(2).filter(|code| code.contains('/')) {

@@ -5,7 +5,7 @@ import re
 
 import rust
 
-FOLDERS = ("src/host/config", "nodes/kit/src/policy")
+FOLDERS = ("host/base/src/config", "nodes/kit/src/policy")
 # Stands for the name that the user gives to a table, as in `[schedules.NAME]`.
 PLACEHOLDER = "NAME"
 # `Config` stores this key outside its table, in `overlapping_schedules`.

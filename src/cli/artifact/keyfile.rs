@@ -8,9 +8,9 @@ use std::{
 };
 
 use kailash_core::{Error, Result};
+use kailash_host_base::artifacts::SigningKey;
 
 use super::download::exists_error;
-use crate::host::artifacts::SigningKey;
 
 const MAX_FILE_BYTES: u64 = 1024;
 

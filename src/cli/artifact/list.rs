@@ -4,6 +4,7 @@ use std::io::Write;
 
 use anyhow::Result;
 use kailash_core::artifact::{ArtifactHash, ArtifactInfo, PartInfo};
+use kailash_host_api::artifacts::ArtifactPage;
 use serde_json::json;
 
 use super::{
@@ -12,14 +13,11 @@ use super::{
     print_line,
     transfer::ArtifactClient,
 };
-use crate::{
-    cli::{
-        journal::block_on,
-        refusal::Refusal,
-        remote::{ClientError, HostClient},
-        term::{aligned, err, format_bytes},
-    },
-    http::artifacts::ArtifactPage,
+use crate::cli::{
+    journal::block_on,
+    refusal::Refusal,
+    remote::{ClientError, HostClient},
+    term::{aligned, err, format_bytes},
 };
 
 const PAGE_SIZE: usize = 5000;

@@ -18,6 +18,7 @@ use std::{
 use anyhow::Result;
 use clap::Subcommand;
 use kailash_core::artifact::{ArtifactHash, ArtifactInfo};
+use kailash_host_base::artifacts::SignerKey;
 use serde_json::json;
 
 use self::{manifest::DatasetManifest, transfer::ArtifactClient};
@@ -28,7 +29,6 @@ use super::{
     remote::{ClientError, HostOptions},
     term::{err, format_bytes, out},
 };
-use crate::host::artifacts::SignerKey;
 
 const DEFAULT_RETRY_SECONDS: u64 = 60;
 

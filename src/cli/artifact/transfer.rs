@@ -11,18 +11,16 @@ use kailash_core::{
     Error,
     artifact::{ArtifactHash, ArtifactInfo, PartInfo},
 };
+use kailash_host_api::{ContentRange, read_signature, signature_headers};
 use reqwest::{
     Method, Response, StatusCode,
     header::{CONTENT_RANGE, CONTENT_TYPE, RANGE},
 };
 
 use super::progress::TransferProgress;
-use crate::{
-    cli::{
-        remote::{ClientError, HostClient},
-        term::format_bytes,
-    },
-    http::{ContentRange, read_signature, signature_headers},
+use crate::cli::{
+    remote::{ClientError, HostClient},
+    term::format_bytes,
 };
 
 const BINARY: &str = "application/octet-stream";

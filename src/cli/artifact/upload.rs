@@ -10,13 +10,14 @@ use kailash_core::{
     Error,
     artifact::{ArtifactHash, ArtifactInfo},
 };
+use kailash_host_base::artifacts::SigningKey;
 
 use super::{
     TransferReport,
     manifest::{DatasetManifest, hash_file},
     transfer::{ArtifactClient, UploadSource},
 };
-use crate::{cli::remote::ClientError, host::artifacts::SigningKey};
+use crate::cli::remote::ClientError;
 
 pub(super) async fn put(
     client: &mut ArtifactClient,

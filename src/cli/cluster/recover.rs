@@ -3,14 +3,12 @@
 use std::{io::Write as _, path::PathBuf, process::ExitCode};
 
 use anyhow::Result;
+use kailash_host_base::recovery::{open_survivor, recover_cluster};
 
-use crate::{
-    cli::{
-        journal::block_on,
-        refusal::Refusal,
-        term::{err, out, sanitize},
-    },
-    host::recovery::{open_survivor, recover_cluster},
+use crate::cli::{
+    journal::block_on,
+    refusal::Refusal,
+    term::{err, out, sanitize},
 };
 
 const EXAMPLES: &str = "\

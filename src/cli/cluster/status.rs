@@ -4,16 +4,14 @@ use std::{fmt::Write as _, io::Write as _, process::ExitCode, time::Duration};
 
 use anyhow::Result;
 use kailash_core::exec::{Clock, SystemClock};
+use kailash_host_api::cluster::{ClusterStatus, LeaseInfo, LeaseList, MemberStatus, SnapshotInfo};
 use serde_json::Value as Json;
 
-use crate::{
-    cli::{
-        journal::block_on,
-        refusal::Refusal,
-        remote::{ClientError, HostClient, HostOptions},
-        term::{TermPainter, columns, out, padded, sanitize},
-    },
-    http::cluster::{ClusterStatus, LeaseInfo, LeaseList, MemberStatus, SnapshotInfo},
+use crate::cli::{
+    journal::block_on,
+    refusal::Refusal,
+    remote::{ClientError, HostClient, HostOptions},
+    term::{TermPainter, columns, out, padded, sanitize},
 };
 
 /// The maximum number of leases to show.

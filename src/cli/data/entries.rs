@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use kailash_core::{Value, value};
 use kailash_edge::sync::{Conflict, Entry};
+use kailash_host_api::data::{reads::ReadEntryResponse, writes::WriteEntryResponse};
 use reqwest::Method;
 
 use super::{
@@ -12,10 +13,7 @@ use super::{
     client::{DataClient, entry_path},
     text::{escaped, json_text},
 };
-use crate::{
-    cli::{diagnostics::plural, refusal::Refusal, warning::warn},
-    http::data::{reads::ReadEntryResponse, writes::WriteEntryResponse},
-};
+use crate::cli::{diagnostics::plural, refusal::Refusal, warning::warn};
 
 pub(super) async fn get(client: &DataClient, entry: &EntryArgs, consistency: &str) -> Result<ExitCode> {
     let path = entry_path(entry, "entries")?;

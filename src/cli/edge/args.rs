@@ -3,8 +3,9 @@
 use std::{net::IpAddr, path::PathBuf};
 
 use clap::{ArgAction, Subcommand};
+use kailash_host_base::config::Endpoint;
 
-use crate::{cli::params::text_with_paths, host::config::Endpoint};
+use crate::cli::params::text_with_paths;
 
 const EXAMPLES: &str = "\
 Examples:

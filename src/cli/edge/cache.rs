@@ -4,6 +4,8 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use kailash_core::{Value, value};
+use kailash_host_api::device::CachedPipelineList;
+use kailash_host_devices::device::CachedPipeline;
 use reqwest::Method;
 use serde_json::json;
 
@@ -13,7 +15,7 @@ use super::{
     output::{EdgeOutput, counted},
     pipeline_file::{PipelineFile, includes_value, pipeline_path},
 };
-use crate::{cli::term::format_bytes, host::device::CachedPipeline, http::device::CachedPipelineList};
+use crate::cli::term::format_bytes;
 
 pub(super) async fn add(args: &CacheArgs, device: &DeviceClient, output: EdgeOutput) -> Result<ExitCode> {
     let file = PipelineFile::read(&args.file, device).await?;

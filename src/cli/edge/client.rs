@@ -5,20 +5,19 @@ use std::{io, os::unix::net::UnixStream, sync::Arc};
 use axum::http::Request;
 use bytes::Bytes;
 use kailash_core::{Error, ErrorKind, Value, from_value, validate::Issue};
+use kailash_host::lifecycle::Host;
+use kailash_host_api::{OwnerApi, SocketPath};
+use kailash_host_base::{config::Config, service::HostPurpose};
 use reqwest::{Client, Method, StatusCode, header};
 use serde::{Deserialize, de::DeserializeOwned};
 
 use super::{settings::DeviceSettings, turn::FolderTurn};
-use crate::{
-    cli::{
-        load,
-        refusal::Refusal,
-        remote::{ClientError, parse_response},
-        serve,
-        warning::warn,
-    },
-    host::{Host, HostPurpose, config::Config},
-    http::{OwnerApi, SocketPath},
+use crate::cli::{
+    load,
+    refusal::Refusal,
+    remote::{ClientError, parse_response},
+    serve,
+    warning::warn,
 };
 
 /// The API of the device in one data folder.

@@ -4,6 +4,8 @@ use std::{fs, io, path::Path, process::ExitCode};
 
 use anyhow::Result;
 use kailash_core::{Error, path_text, secrets::mask_json};
+use kailash_host::edge_runtime::fields::{ConfigField, FIELDS, FieldKind, with_field_name};
+use kailash_host_base::files::write_atomically;
 use kailash_nodes::SecretRef;
 use serde_json::{Value as Json, json};
 use toml::{Table, Value};
@@ -13,11 +15,7 @@ use super::{
     output::EdgeOutput,
     settings::{DeviceSettings, SettingChange, host_key},
 };
-use crate::{
-    cli::{refusal::Refusal, term::aligned},
-    edge_runtime::fields::{ConfigField, FIELDS, FieldKind, with_field_name},
-    host::write_atomically,
-};
+use crate::cli::{refusal::Refusal, term::aligned};
 
 pub(super) fn main(
     action: Option<&ConfigAction>,

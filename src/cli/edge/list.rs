@@ -5,6 +5,8 @@ use std::process::ExitCode;
 use anyhow::Result;
 use kailash_core::{Map, Value, value};
 use kailash_edge::sync::Conflict;
+use kailash_host_api::device::ResultResponse;
+use kailash_host_devices::device::{CachedPipeline, DeadLetter, DeviceStatus, PipelineOrigin};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::json;
 
@@ -13,13 +15,9 @@ use super::{
     client::{DeviceClient, decode},
     output::{EdgeOutput, time_text},
 };
-use crate::{
-    cli::{
-        refusal::Refusal,
-        term::{aligned, format_bytes, one_line},
-    },
-    host::device::{CachedPipeline, DeadLetter, DeviceStatus, PipelineOrigin},
-    http::device::ResultResponse,
+use crate::cli::{
+    refusal::Refusal,
+    term::{aligned, format_bytes, one_line},
 };
 
 /// The width at which a message in a cell is cut off.

@@ -25,13 +25,13 @@ use std::{process::ExitCode, time::Duration};
 
 use anyhow::{Context, Result};
 use futures_util::FutureExt;
+use kailash_host_base::service::HostPurpose::{self, Access, Run};
 
 pub(super) use self::args::Args;
 use self::{
     args::EdgeCommand, client::DeviceClient, output::EdgeOutput, settings::DeviceSettings, turn::FolderTurn,
 };
 use super::{entry::report_error, refusal::Refusal};
-use crate::host::HostPurpose::{self, Access, Run};
 
 /// Runs the command.
 pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {

@@ -8,14 +8,12 @@ use kailash_core::{
     validate::Issues,
     workflow::Dialect,
 };
+use kailash_host_api::device::CachedPipelineList;
+use kailash_host_devices::device::CachedPipeline;
 use kailash_nodes::pipeline::{self, FolderSource, Includes, PipelineSource};
 
 use super::client::{DeviceClient, decode};
-use crate::{
-    cli::{refusal::Refusal, remote::encode_segment, source::SourceText},
-    host::device::CachedPipeline,
-    http::device::CachedPipelineList,
-};
+use crate::cli::{refusal::Refusal, remote::encode_segment, source::SourceText};
 
 /// A pipeline or a workflow document, in the form in which a device takes it.
 pub(super) struct PipelineFile {

@@ -4,6 +4,8 @@ use std::{io::Write, pin::pin, process::ExitCode, time::Duration};
 
 use anyhow::Result;
 use kailash_core::{Error, Map, RunStatus, Value, validate::Issues};
+use kailash_host_api::device::ResultResponse;
+use kailash_host_base::files::random_hex;
 use reqwest::Method;
 
 use super::{
@@ -12,18 +14,14 @@ use super::{
     output::EdgeOutput,
     pipeline_file::{PipelineFile, includes_value},
 };
-use crate::{
-    cli::{
-        data::text::{escape_json_controls, json_text, parse_json},
-        entry::exit_with,
-        file,
-        refusal::Refusal,
-        signals::StopSignals,
-        source::SourceText,
-        term::{TermPainter, err, sanitize},
-    },
-    host::random_hex,
-    http::device::ResultResponse,
+use crate::cli::{
+    data::text::{escape_json_controls, json_text, parse_json},
+    entry::exit_with,
+    file,
+    refusal::Refusal,
+    signals::StopSignals,
+    source::SourceText,
+    term::{TermPainter, err, sanitize},
 };
 
 /// How often the status of a run is read while it waits for a timer or a signal.

@@ -6,19 +6,19 @@ use std::{
 };
 
 use kailash_core::{Error, Result, nearest, path_text};
+use kailash_host::edge_runtime::{
+    EdgeConfig,
+    fields::{self, ConfigField, FIELDS},
+};
+use kailash_host_base::{
+    config::{Config, Layers},
+    files::private_folder,
+};
 use rustix::fs::{Access, access};
 use toml::{Table, Value};
 
 use super::args::{Args, EdgeCommand, ModelArgs};
-use crate::{
-    EdgeConfig,
-    cli::serve::env_variables,
-    edge_runtime::fields::{self, ConfigField, FIELDS},
-    host::{
-        config::{Config, Layers},
-        private_folder,
-    },
-};
+use crate::cli::serve::env_variables;
 
 /// FlowMason's port, on an address that needs no API key.
 const DEFAULT_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 8080);

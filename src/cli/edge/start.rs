@@ -3,12 +3,10 @@
 use std::{net::SocketAddr, process::ExitCode};
 
 use anyhow::Result;
+use kailash_host_base::config::LogFormat;
 
 use super::{args::StartArgs, client::wait_for_commands, settings::DeviceSettings};
-use crate::{
-    cli::{refusal::Refusal, serve},
-    host::config::LogFormat,
-};
+use crate::cli::{refusal::Refusal, serve};
 
 pub(super) fn main(
     args: &StartArgs,

@@ -4,16 +4,14 @@ use std::{process::ExitCode, time::Duration};
 
 use anyhow::Result;
 use kailash_core::{Value, path_text};
+use kailash_host_api::device::StatusResponse;
+use kailash_host_devices::device::{DeviceStatus, HubConnection, SyncPhase, SyncState};
 
 use super::{
     client::{DeviceClient, decode},
     output::{EdgeOutput, counted, time_text},
 };
-use crate::{
-    cli::term::{aligned, format_bytes},
-    host::device::{DeviceStatus, HubConnection, SyncPhase, SyncState},
-    http::device::StatusResponse,
-};
+use crate::cli::term::{aligned, format_bytes};
 
 pub(super) async fn main(device: &DeviceClient, output: EdgeOutput) -> Result<ExitCode> {
     let response = device.get("/status").await?;

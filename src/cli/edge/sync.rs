@@ -4,6 +4,10 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use kailash_core::validate::Issue;
+use kailash_host::exposure::is_plain_and_remote;
+use kailash_host_api::device::SyncResponse;
+use kailash_host_base::config::Endpoint;
+use kailash_host_devices::device;
 use reqwest::Method;
 use serde_json::json;
 
@@ -13,11 +17,7 @@ use super::{
     output::{EdgeOutput, counted, time_text},
     settings::DeviceSettings,
 };
-use crate::{
-    cli::{entry::exit_with, refusal::Refusal, warning::warn},
-    host::{config::Endpoint, device, exposure::is_plain_and_remote},
-    http::device::SyncResponse,
-};
+use crate::cli::{entry::exit_with, refusal::Refusal, warning::warn};
 
 pub(super) async fn main(args: &SyncArgs, device: &DeviceClient, output: EdgeOutput) -> Result<ExitCode> {
     if args.retry_rejected {

@@ -9,6 +9,8 @@ use std::{
 use anyhow::{Context, Result};
 use kailash_core::{Error, Text, artifact::ArtifactHash};
 use kailash_functions::{FolderGrant, FunctionSpec};
+use kailash_host_api::functions::DeploymentResponse;
+use kailash_host_fleet::functions::{FunctionLanguage, check_name};
 use reqwest::Method;
 use serde_json::json;
 
@@ -16,17 +18,13 @@ use super::{
     code::{is_python, read_source},
     manifest::{Manifest, project_folder},
 };
-use crate::{
-    cli::{
-        artifact,
-        journal::block_on,
-        refusal::Refusal,
-        remote::HostOptions,
-        rollout::{self, RolloutFlags},
-        term::{err, sanitize},
-    },
-    host::functions::{FunctionLanguage, check_name},
-    http::functions::DeploymentResponse,
+use crate::cli::{
+    artifact,
+    journal::block_on,
+    refusal::Refusal,
+    remote::HostOptions,
+    rollout::{self, RolloutFlags},
+    term::{err, sanitize},
 };
 
 #[derive(Debug, clap::Args)]

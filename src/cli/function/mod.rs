@@ -11,6 +11,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Subcommand;
+use kailash_host_fleet::functions::check_name;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -78,5 +79,5 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
 }
 
 fn parse_name(name: &str) -> kailash_core::Result<String> {
-    crate::host::functions::check_name(name).map(|()| name.to_owned())
+    check_name(name).map(|()| name.to_owned())
 }

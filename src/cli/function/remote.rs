@@ -4,18 +4,16 @@ use std::{io::Write, process::ExitCode, time::Duration};
 
 use anyhow::Result;
 use kailash_core::Error;
+use kailash_host_api::functions::{FunctionList, FunctionLogResponse};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
 use super::{code::read_text, parse_name};
-use crate::{
-    cli::{
-        journal::block_on,
-        refusal::Refusal,
-        remote::HostOptions,
-        term::{aligned, err, out, sanitize},
-    },
-    http::functions::{FunctionList, FunctionLogResponse},
+use crate::cli::{
+    journal::block_on,
+    refusal::Refusal,
+    remote::HostOptions,
+    term::{aligned, err, out, sanitize},
 };
 
 /// The host ends a call at its timeout, which is at most a day.

@@ -4,9 +4,9 @@ mod text;
 
 use std::{path::PathBuf, process::ExitCode};
 
-use crate::graph::{MAX_DRAWN, Picture};
 use anyhow::Result;
 use kailash_core::validate::Issue;
+use kailash_graph::{MAX_DRAWN, Picture};
 
 use super::{file, load, refusal::Refusal, warning::warn};
 

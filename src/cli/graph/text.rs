@@ -1,6 +1,6 @@
 //! Renders a workflow as plain text: each node with its outgoing connections.
 
-use crate::graph::Picture;
+use kailash_graph::Picture;
 
 use crate::cli::term::{columns, padded, sanitize};
 

@@ -4,19 +4,17 @@ use std::{io::Write, process::ExitCode};
 
 use anyhow::Result;
 use kailash_core::{Text, Value, to_value, value};
+use kailash_host_devices::{
+    hub::{CodeRequest, DevicePage, DeviceSummary, DeviceUpdate, EnrolmentCode, HubBackup, NewDevice},
+    uplink::DeviceCredentials,
+};
 use reqwest::Method;
 
 use super::{args::NewDeviceArgs, device_path, or_dash, pairs, seconds};
-use crate::{
-    cli::{
-        data::{client::DataClient, text::escaped},
-        refusal::Refusal,
-        term::{aligned, err, format_bytes, one_line},
-    },
-    host::{
-        hub::{CodeRequest, DevicePage, DeviceSummary, DeviceUpdate, EnrolmentCode, HubBackup, NewDevice},
-        uplink::DeviceCredentials,
-    },
+use crate::cli::{
+    data::{client::DataClient, text::escaped},
+    refusal::Refusal,
+    term::{aligned, err, format_bytes, one_line},
 };
 
 const PAGE_SIZE: usize = 1000;

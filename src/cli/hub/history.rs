@@ -4,16 +4,14 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use kailash_core::{Value, value};
+use kailash_host_devices::hub::{MAX_PAGE_SIZE, StoredEvent, StoredResult};
 use serde::{Deserialize, de::DeserializeOwned};
 
 use super::{args::HistoryPageArgs, device_path, seconds};
-use crate::{
-    cli::{
-        data::{client::DataClient, text::json_text},
-        refusal::Refusal,
-        term::{aligned, one_line},
-    },
-    host::hub::{MAX_PAGE_SIZE, StoredEvent, StoredResult},
+use crate::cli::{
+    data::{client::DataClient, text::json_text},
+    refusal::Refusal,
+    term::{aligned, one_line},
 };
 
 /// The widths at which a name and a value are cut off. `--json` prints them whole.

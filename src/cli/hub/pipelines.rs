@@ -11,6 +11,10 @@ use kailash_core::{
     value,
     workflow::Dialect,
 };
+use kailash_host_api::hub::HubPipelinesResponse;
+use kailash_host_devices::hub::{
+    PipelineAssignment, PipelineDetails, PipelineDraft, PipelineSummary, PipelineVersion, TestReport,
+};
 use kailash_nodes::pipeline::{FolderSource, includes, is_pipeline, translate};
 use reqwest::Method;
 
@@ -18,22 +22,16 @@ use super::{
     args::{self, AssignmentArgs, PipelineVersionArgs},
     or_dash, pairs, seconds,
 };
-use crate::{
-    cli::{
-        data::{
-            client::DataClient,
-            text::{escaped, json_text, parse_json},
-        },
-        entry::exit_with,
-        refusal::Refusal,
-        remote::encode_segment,
-        source::SourceText,
-        term::aligned,
+use crate::cli::{
+    data::{
+        client::DataClient,
+        text::{escaped, json_text, parse_json},
     },
-    host::hub::{
-        PipelineAssignment, PipelineDetails, PipelineDraft, PipelineSummary, PipelineVersion, TestReport,
-    },
-    http::hub::HubPipelinesResponse,
+    entry::exit_with,
+    refusal::Refusal,
+    remote::encode_segment,
+    source::SourceText,
+    term::aligned,
 };
 
 pub(super) async fn push(

@@ -6,10 +6,9 @@ use std::{
 };
 
 use kailash_core::{Map, Value, locks::MutexExt, value};
+use kailash_host_devices::device::Device;
 use tracing::{Event, Level, Metadata, Subscriber, field::Field};
 use tracing_subscriber::{Layer, field::Visit, layer::Context};
-
-use crate::host::device::Device;
 
 /// The most lines that wait for the device to open.
 const MAX_EARLY_LINES: usize = 100;

@@ -6,6 +6,7 @@ use kailash_edge::{
     desired::DeploymentStrategy,
     fleet::{FleetHost, FleetHostStatus, HEARTBEAT_TIMEOUT, is_healthy},
 };
+use kailash_host_fleet::rollouts::{RolloutHostStatus, RolloutStatus};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
@@ -13,10 +14,7 @@ use super::{
     parameter::ToolArguments,
     request::{ToolFailure, get},
 };
-use crate::{
-    cli::remote::HostClient,
-    host::rollouts::{RolloutHostStatus, RolloutStatus},
-};
+use crate::cli::remote::HostClient;
 
 /// Schedules with `at`, `every_s` and `cron`.
 const SCHEDULE_TYPES: [&str; 3] = ["once", "interval", "cron_like"];

@@ -17,6 +17,7 @@ use clap::{
     builder::{PossibleValuesParser, TypedValueParser},
 };
 use kailash_edge::orchestration::MigrationStrategy;
+use kailash_host_api::migrations::{MigrationList, MigrationResponse};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
@@ -28,7 +29,6 @@ use super::{
     signals::StopSignals,
     term::{err, sanitize},
 };
-use crate::http::migrations::{MigrationList, MigrationResponse};
 
 const EXAMPLES: &str = "\
 Examples:

@@ -1,8 +1,7 @@
 //! Interprets the phase of a migration.
 
 use kailash_edge::orchestration::MigrationControl;
-
-use crate::http::migrations::MigrationResponse;
+use kailash_host_api::migrations::MigrationResponse;
 
 pub(super) fn has_failed(migration: &MigrationResponse) -> bool {
     migration.phase == "failed"

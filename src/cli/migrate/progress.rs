@@ -8,15 +8,13 @@ use std::{
 
 use anyhow::{Result, bail};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use kailash_host_api::migrations::MigrationResponse;
 use serde_json::Value as Json;
 
 use super::{phase, report};
-use crate::{
-    cli::{
-        remote::{HostClient, encode_segment},
-        term::{err, format_bytes, sanitize},
-    },
-    http::migrations::MigrationResponse,
+use crate::cli::{
+    remote::{HostClient, encode_segment},
+    term::{err, format_bytes, sanitize},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

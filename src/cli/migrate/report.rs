@@ -3,13 +3,11 @@
 use std::io::Write;
 
 use anyhow::Result;
+use kailash_host_api::migrations::MigrationResponse;
 use serde::Serialize;
 
 use super::phase;
-use crate::{
-    cli::term::{TermPainter, aligned, err, format_bytes, one_line, out, sanitize},
-    http::migrations::MigrationResponse,
-};
+use crate::cli::term::{TermPainter, aligned, err, format_bytes, one_line, out, sanitize};
 
 /// The width at which a list of workloads is cut off.
 const WORKLOADS_WIDTH: usize = 60;

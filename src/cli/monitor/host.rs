@@ -1,15 +1,13 @@
 //! Fetches the snapshot of a remote machine from its host.
 
+use kailash_host_api::monitor::AlertList;
 use serde::Deserialize;
 
 use super::{
     rows::COLUMN_SECONDS,
     snapshot::{HISTORY_MINUTES, MachineSnapshot, MetricSample},
 };
-use crate::{
-    cli::remote::{ClientError, HostClient},
-    http::monitor::AlertList,
-};
+use crate::cli::remote::{ClientError, HostClient};
 
 /// The maximum numbers of samples and alerts to request.
 const MAX_SAMPLES: usize = 10_000;

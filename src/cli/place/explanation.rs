@@ -1,11 +1,9 @@
 //! Formats the response of `POST /placement`: the host of each part, and the verdict on every host.
 
 use kailash_edge::placement::ScorePart;
+use kailash_host_api::placement::{PartPlacement, PlacementResponse};
 
-use crate::{
-    cli::term::aligned,
-    http::placement::{PartPlacement, PlacementResponse},
-};
+use crate::cli::term::aligned;
 
 /// Returns whether some host is eligible for every part.
 pub(super) fn is_complete(placement: &PlacementResponse) -> bool {

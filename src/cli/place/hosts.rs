@@ -3,16 +3,14 @@
 use std::{io::Write, process::ExitCode};
 
 use anyhow::Result;
+use kailash_host_api::placement::{HostList, HostResponse};
 use serde_json::Value as Json;
 
-use crate::{
-    cli::{
-        journal::block_on,
-        refusal::Refusal,
-        remote::HostOptions,
-        term::{aligned, out},
-    },
-    http::placement::{HostList, HostResponse},
+use crate::cli::{
+    journal::block_on,
+    refusal::Refusal,
+    remote::HostOptions,
+    term::{aligned, out},
 };
 
 const HEADERS: [&str; 9] =

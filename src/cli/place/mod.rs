@@ -13,6 +13,7 @@ use std::{
 use anyhow::Result;
 use clap::Subcommand;
 use kailash_core::validate::Issue;
+use kailash_host_api::{flows::FlowList, placement::PlacementResponse};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
@@ -26,7 +27,6 @@ use super::{
     remote::{ClientError, HostClient, HostOptions},
     term::{err, out},
 };
-use crate::http::{flows::FlowList, placement::PlacementResponse};
 
 const EXAMPLES: &str = "\
 Examples:

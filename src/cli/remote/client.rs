@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use crate::host::{
-    client_builder,
-    exposure::{is_loopback, is_plain_and_remote},
-};
 use kailash_core::{Error, validate::Issue};
+use kailash_host::exposure::{is_loopback, is_plain_and_remote};
+use kailash_host_base::http_client::client_builder;
 use kailash_nodes::SecretRef;
 use reqwest::{
     Client as Http, Method, RequestBuilder, Response, Url,

@@ -1,7 +1,7 @@
 //! The errors of requests to a host, classified as transient or permanent.
 
-use crate::host::keys::Scope;
 use kailash_core::{Error, ErrorKind, validate::Issue};
+use kailash_host_base::keys::Scope;
 use reqwest::StatusCode;
 use serde::Deserialize;
 

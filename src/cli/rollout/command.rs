@@ -5,6 +5,8 @@ use std::{io::Write, path::PathBuf, process::ExitCode};
 use anyhow::Result;
 use clap::{Subcommand, ValueEnum};
 use kailash_core::validate::Issue;
+use kailash_host_api::rollouts::{PlacedFlowVersion, RolloutList};
+use kailash_host_fleet::rollouts::{RolloutState, RolloutStatus};
 use kailash_nodes::pipeline;
 use reqwest::Method;
 use serde::Serialize;
@@ -15,18 +17,14 @@ use super::{
     progress::{follow, path_of},
     report,
 };
-use crate::{
-    cli::{
-        journal::block_on,
-        load::HostDocument,
-        params::ParamArgs,
-        refusal::Refusal,
-        remote::{HostClient, HostOptions},
-        term::{aligned, err, out, sanitize},
-        warning::warn_of_unreadable,
-    },
-    host::rollouts::{RolloutState, RolloutStatus},
-    http::rollouts::{PlacedFlowVersion, RolloutList},
+use crate::cli::{
+    journal::block_on,
+    load::HostDocument,
+    params::ParamArgs,
+    refusal::Refusal,
+    remote::{HostClient, HostOptions},
+    term::{aligned, err, out, sanitize},
+    warning::warn_of_unreadable,
 };
 
 const EXAMPLES: &str = "\

@@ -4,19 +4,17 @@ use std::{collections::BTreeMap, io::Write, process::ExitCode};
 
 use anyhow::Result;
 use clap::Subcommand;
+use kailash_host_api::rollouts::fleet::FleetMoves;
+use kailash_host_fleet::rollouts::{FleetHost, FunctionMove};
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::Value as Json;
 
-use crate::{
-    cli::{
-        journal::block_on,
-        refusal::Refusal,
-        remote::{HostOptions, encode_segment},
-        term::{aligned, err, one_line, out, sanitize},
-    },
-    host::rollouts::{FleetHost, FunctionMove},
-    http::rollouts::fleet::FleetMoves,
+use crate::cli::{
+    journal::block_on,
+    refusal::Refusal,
+    remote::{HostOptions, encode_segment},
+    term::{aligned, err, one_line, out, sanitize},
 };
 
 const EXAMPLES: &str = "\

@@ -7,16 +7,14 @@ use std::{
 };
 
 use anyhow::{Result, bail};
+use kailash_host_fleet::rollouts::{RolloutState, RolloutStatus};
 use serde_json::Value as Json;
 
 use super::report;
-use crate::{
-    cli::{
-        refusal::Refusal,
-        remote::{HostClient, encode_segment},
-        term::{err, sanitize},
-    },
-    host::rollouts::{RolloutState, RolloutStatus},
+use crate::cli::{
+    refusal::Refusal,
+    remote::{HostClient, encode_segment},
+    term::{err, sanitize},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -1,11 +1,9 @@
 //! Formats the status of a rollout.
 
 use kailash_core::Text;
+use kailash_host_fleet::rollouts::{RolloutState, RolloutStatus};
 
-use crate::{
-    cli::term::{aligned, one_line},
-    host::rollouts::{RolloutState, RolloutStatus},
-};
+use crate::cli::term::{aligned, one_line};
 
 /// The maximum length of a reason, which may quote a document.
 const MAX_REASON_COLUMNS: usize = 400;

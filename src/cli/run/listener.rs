@@ -18,6 +18,7 @@ use std::{
 };
 
 use kailash_core::{Event, Text, Workflow, event::EventKind, locks::MutexExt};
+use kailash_host_base::trace::log_hook;
 use kailash_runtime::Hook;
 
 use super::progress;
@@ -71,7 +72,7 @@ impl RunListener {
 
     /// Returns the hooks for the run's settings.
     pub(super) fn hooks(&self) -> Vec<Hook> {
-        self.hooks.iter().cloned().chain(crate::host::trace::log_hook()).collect()
+        self.hooks.iter().cloned().chain(log_hook()).collect()
     }
 
     /// Waits until all events are written, and returns the node durations. Call it after the run has ended or failed to

@@ -4,13 +4,11 @@ use std::{io::Write, process::ExitCode};
 
 use anyhow::Result;
 use kailash_core::RunId;
+use kailash_host_api::run_response::RunOverview;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
-use crate::{
-    cli::{journal, refusal::Refusal, remote::HostOptions, term::out},
-    http::run_response::RunOverview,
-};
+use crate::cli::{journal, refusal::Refusal, remote::HostOptions, term::out};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {

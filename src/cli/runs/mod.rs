@@ -10,10 +10,10 @@ mod watch;
 
 use std::{io::Write, path::PathBuf, process::ExitCode};
 
-use crate::host::runs::RunOrigin;
 use anyhow::Result;
 use clap::Subcommand;
 use kailash_core::{RunStatus, validate::Issue};
+use kailash_host_runs::runs::RunOrigin;
 use kailash_runtime::{Journal, Summary};
 use serde_json::{Value as Json, json};
 

@@ -16,7 +16,7 @@ use crate::{
     http_client,
 };
 
-#[path = "../../../src/host/lifecycle/tests/otlp/collector.rs"]
+#[path = "../../../host/src/lifecycle/tests/otlp/collector.rs"]
 mod collector;
 
 use self::collector::{ExportRequest, ExportedSpan, collector};

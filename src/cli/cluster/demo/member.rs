@@ -9,6 +9,8 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use kailash_core::validate::Issue;
+use kailash_host_api::cluster::ClusterStatus;
+use kailash_host_base::files::private_folder;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::{
     process::{Child, Command},
@@ -17,10 +19,7 @@ use tokio::{
 };
 
 use super::{super::status::fetch_status, POLL_INTERVAL, START_STOP_TIMEOUT, print_line};
-use crate::{
-    cli::{refusal::Refusal, remote::HostClient, term::sanitize},
-    http::cluster::ClusterStatus,
-};
+use crate::cli::{refusal::Refusal, remote::HostClient, term::sanitize};
 
 /// A host of the demo.
 pub(super) struct DemoMember {
@@ -37,7 +36,7 @@ impl DemoMember {
         let name = format!("edge-{number}");
         let data = root.join(&name);
         let http = free_address()?;
-        crate::host::private_folder(&data).map_err(Refusal::from)?;
+        private_folder(&data).map_err(Refusal::from)?;
         let peers = (peers.to_owned(), first.to_owned());
         let child = spawn(&name, &data, &peers, &http)?;
         Ok(Self { name, data, peers, http, child })
@@ -102,7 +101,7 @@ pub(super) fn addresses(root: &Path, hosts: u8) -> Result<Vec<String>> {
     while addresses.len() < usize::from(hosts) {
         addresses.push(free_address()?);
     }
-    crate::host::private_folder(root).map_err(Refusal::from)?;
+    private_folder(root).map_err(Refusal::from)?;
     std::fs::write(&file, serde_json::to_vec(&addresses)?).with_context(|| file.display().to_string())?;
     Ok(addresses)
 }

@@ -11,6 +11,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
+use kailash_host_api::cluster::ClusterStatus;
 use tokio::time::{Instant, sleep};
 
 use self::{
@@ -18,12 +19,9 @@ use self::{
     output::DemoReporter,
 };
 use super::status::fetch_status;
-use crate::{
-    cli::{
-        journal::block_on,
-        term::{TermPainter, out, sanitize},
-    },
-    http::cluster::ClusterStatus,
+use crate::cli::{
+    journal::block_on,
+    term::{TermPainter, out, sanitize},
 };
 
 /// The interval between status polls.

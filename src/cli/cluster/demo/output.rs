@@ -2,12 +2,10 @@
 
 use std::{process::ExitStatus, time::Duration};
 
+use kailash_host_api::cluster::ClusterStatus;
 use tokio::time::Instant;
 
-use crate::{
-    cli::term::{TermPainter, sanitize},
-    http::cluster::ClusterStatus,
-};
+use crate::cli::term::{TermPainter, sanitize};
 
 /// How long the quorum must be missing before that is reported. An election takes less.
 const QUORUM_LOSS_GRACE: Duration = Duration::from_secs(2);

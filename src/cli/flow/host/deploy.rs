@@ -13,6 +13,8 @@ use kailash_core::{
     validate::Issue,
     workflow::{ALL_NODES, PlaceSection},
 };
+use kailash_host_api::flows::FlowResponse;
+use kailash_host_base::files::random_hex;
 use kailash_nodes::policy::NodePolicy;
 use kailash_runtime::FlowRuntime;
 use reqwest::Method;
@@ -20,20 +22,16 @@ use serde::de::IgnoredAny;
 use serde_json::json;
 
 use super::{super::IsolationMode, engines::EngineOptions, print_status};
-use crate::{
-    cli::{
-        entry::report_error,
-        journal::block_on,
-        load::HostDocument,
-        params,
-        place::parse_rules,
-        refusal::Refusal,
-        remote::{ClientError, HostClient, encode_segment},
-        term::err,
-        warning::warn,
-    },
-    host::random_hex,
-    http::flows::FlowResponse,
+use crate::cli::{
+    entry::report_error,
+    journal::block_on,
+    load::HostDocument,
+    params,
+    place::parse_rules,
+    refusal::Refusal,
+    remote::{ClientError, HostClient, encode_segment},
+    term::err,
+    warning::warn,
 };
 
 const EXAMPLES: &str = "\

@@ -7,6 +7,7 @@ mod parts;
 use std::{io::Write, process::ExitCode};
 
 use anyhow::Result;
+use kailash_host_api::flows::{FlowList, FlowNote, FlowOverview, FlowResponse};
 use kailash_runtime::NodeStats;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
@@ -17,14 +18,11 @@ use super::{
     live::{LiveTable, REFRESH_INTERVAL},
     table,
 };
-use crate::{
-    cli::{
-        journal::block_on,
-        refusal::Refusal,
-        remote::{ClientError, HostClient, HostOptions, encode_segment},
-        term::{TermPainter, columns, err, one_line, out, padded, sanitize, width},
-    },
-    http::flows::{FlowList, FlowNote, FlowOverview, FlowResponse},
+use crate::cli::{
+    journal::block_on,
+    refusal::Refusal,
+    remote::{ClientError, HostClient, HostOptions, encode_segment},
+    term::{TermPainter, columns, err, one_line, out, padded, sanitize, width},
 };
 
 /// The arguments that select a deployed flow.

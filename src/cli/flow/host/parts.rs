@@ -1,9 +1,8 @@
 //! Formats where the nodes of a placed flow run.
 
-use crate::{
-    cli::term::aligned,
-    http::flows::{FlowOverview, PartResponse},
-};
+use kailash_host_api::flows::{FlowOverview, PartResponse};
+
+use crate::cli::term::aligned;
 
 /// Returns an indented line for each node with its host, status and standbys. Other flows have none.
 pub(super) fn lines(flow: &FlowOverview) -> Vec<String> {

@@ -1,16 +1,14 @@
 //! The host requests that `kailash runs watch` uses.
 
 use kailash_core::{RunId, RunStatus, Text, exec::Timestamp, validate::Issue};
+use kailash_host_api::{
+    run_response::RunOverview,
+    runs::{HistoryPage, RunPage},
+};
 use reqwest::Response;
 use serde::Deserialize;
 
-use crate::{
-    cli::remote::{ClientError, HostClient},
-    http::{
-        run_response::RunOverview,
-        runs::{HistoryPage, RunPage},
-    },
-};
+use crate::cli::remote::{ClientError, HostClient};
 
 /// The maximum number of runs per page.
 pub(super) const PAGE_SIZE: usize = 1000;

@@ -7,14 +7,12 @@ use kailash_core::{
     exec::{Backoff, Jitter, RetryPolicy},
     validate::Issue,
 };
+use kailash_host_api::run_response::RunOverview;
 use reqwest::Response;
 use tokio::{sync::mpsc::Sender, time::Instant};
 
 use super::client::{PAGE_SIZE, UnitHistoryEntry};
-use crate::{
-    cli::remote::{ClientError, HostClient, MessageTooLong, SseMessage, SseParser},
-    http::run_response::RunOverview,
-};
+use crate::cli::remote::{ClientError, HostClient, MessageTooLong, SseMessage, SseParser};
 
 /// The backoff between connection attempts.
 const RECONNECT_POLICY: RetryPolicy = RetryPolicy {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use insta::assert_snapshot;
 use kailash_core::{ErrorKind, Event, RunId, RunStatus, event::EventKind, exec::Timestamp};
+use kailash_host_api::run_response::RunOverview;
 
 use super::{
     client::UnitHistoryEntry,
@@ -11,10 +12,7 @@ use super::{
     model::WatchModel,
     render::{WatchRenderer, format_duration},
 };
-use crate::{
-    cli::{remote::SseMessage, term::TermPainter},
-    http::run_response::RunOverview,
-};
+use crate::cli::{remote::SseMessage, term::TermPainter};
 
 const URL: &str = "http://127.0.0.1:8470";
 const A: RunId = RunId::from_u128(0xa);

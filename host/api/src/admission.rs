@@ -1,0 +1,187 @@
+//! The checks that admit a request: the Host and Origin headers, concurrency, the API key and the rate limit.
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    num::NonZeroU32,
+    sync::Arc,
+};
+
+use axum::http::{HeaderMap, StatusCode};
+use governor::{DefaultKeyedRateLimiter, Quota};
+use kailash_core::{Error, ErrorKind};
+use kailash_host_base::{
+    config::HttpSection,
+    keys::{Key, KeyRates, Keys},
+};
+use kailash_nodes_kit::server::origin::{is_allowed_host, is_cross_origin};
+use kailash_runtime::task;
+use tokio::sync::Semaphore;
+
+#[cfg(feature = "sql")]
+use crate::device_gate::DeviceGate;
+use crate::{
+    caller::{Caller, ClientId},
+    connections::ClientConnection,
+    problem::Problem,
+};
+
+/// How many keys of release 0.1.0 are checked with Argon2 concurrently. Each check takes 19 MiB and tens of
+/// milliseconds.
+const MAX_CONCURRENT_HASHES: usize = 1;
+
+/// The limits and settings of the request middleware.
+pub(crate) struct RequestGuard {
+    allowed_hosts: Vec<String>,
+    key_requirement: KeyRequirement,
+    pub(crate) requests: Semaphore,
+    hashing: Arc<Semaphore>,
+    /// Permits for requests that wait for hashing, so that guessed tokens leave capacity for valid ones.
+    hashing_queue: Semaphore,
+    /// The rate limiter of addresses and devices.
+    rate: Option<DefaultKeyedRateLimiter<ClientId>>,
+    key_rates: KeyRates,
+    #[cfg(feature = "sql")]
+    pub(crate) devices: DeviceGate,
+}
+
+/// When a request needs an API key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum KeyRequirement {
+    Always,
+    AfterFirstKey,
+    Never,
+}
+
+impl RequestGuard {
+    /// Creates the guard of a listener at `address`.
+    pub(crate) fn new(section: &HttpSection, address: SocketAddr, keys: &Keys, key_rates: &KeyRates) -> Self {
+        let key_requirement = if section.require_key || !address.ip().is_loopback() {
+            KeyRequirement::Always
+        } else if section.trust_loopback || keys.is_legacy_folder() {
+            KeyRequirement::Never
+        } else {
+            KeyRequirement::AfterFirstKey
+        };
+        let rate = NonZeroU32::new(section.rate_per_s)
+            .map(|rate| DefaultKeyedRateLimiter::keyed(Quota::per_second(rate)));
+        Self {
+            allowed_hosts: section.names.iter().map(|name| name.to_ascii_lowercase()).collect(),
+            key_requirement,
+            requests: Semaphore::new(section.max_requests),
+            hashing: Arc::new(Semaphore::new(MAX_CONCURRENT_HASHES)),
+            hashing_queue: Semaphore::new(section.max_requests.div_ceil(2)),
+            rate,
+            key_rates: key_rates.clone(),
+            #[cfg(feature = "sql")]
+            devices: DeviceGate::new(section),
+        }
+    }
+
+    /// Returns whether requests need an API key.
+    pub(crate) fn key_needed(&self, keys: &Keys) -> bool {
+        match self.key_requirement {
+            KeyRequirement::Always => true,
+            KeyRequirement::AfterFirstKey => keys.were_issued().unwrap_or(true),
+            KeyRequirement::Never => false,
+        }
+    }
+
+    /// Returns whether a caller that was admitted earlier would still be admitted.
+    pub(crate) fn is_still_authorised(&self, keys: &Keys, caller: &Caller) -> bool {
+        caller.key.as_ref().map_or_else(|| !self.key_needed(keys), |key| keys.is_valid(key))
+    }
+
+    pub(crate) fn check_host_and_origin(&self, headers: &HeaderMap) -> Result<(), Problem> {
+        if !is_allowed_host(headers, &self.allowed_hosts) {
+            let error = Error::new(ErrorKind::Denied, "http.host", "the Host header does not name this host");
+            return Err(error.with_hint("use its address, or add the name to `http.allowed_hosts`").into());
+        }
+        if is_cross_origin(headers) {
+            let error = Error::new(ErrorKind::Denied, "http.origin", "cross-origin requests are not allowed");
+            return Err(error.into());
+        }
+        Ok(())
+    }
+
+    /// Identifies the caller. Returns `None` if a key is required and the request has none; only open routes serve such
+    /// a request.
+    pub(crate) async fn caller(
+        &self,
+        keys: &Keys,
+        headers: &HeaderMap,
+        connection: &ClientConnection,
+        route: &'static str,
+    ) -> Result<Option<Caller>, Problem> {
+        let key = match extract_token(headers) {
+            Some(token) => Some(self.authenticate(keys, token, connection.address()).await?),
+            None => None,
+        };
+        self.check_rate(key.as_deref(), connection.address())?;
+        match &key {
+            Some(key) => connection.set_key(&key.id),
+            None if self.key_needed(keys) => return Ok(None),
+            None => {}
+        }
+        Ok(Some(Caller { key, connection: connection.clone(), route }))
+    }
+
+    async fn authenticate(&self, keys: &Keys, token: &str, address: IpAddr) -> Result<Arc<Key>, Problem> {
+        let checked = keys.check_quickly(token);
+        if let Ok(Some(key)) = checked {
+            return Ok(key);
+        }
+        self.check_rate(None, address)?;
+        checked.map_err(|error| unauthorized(&error))?;
+        // Only a key that still has an Argon2 hash gets here.
+        let _queued = self
+            .hashing_queue
+            .try_acquire()
+            .map_err(|_| Problem::busy("http.requests", "too many API keys are being checked"))?;
+        let permit = Arc::clone(&self.hashing).acquire_owned().await;
+        let keys = keys.clone();
+        let token = token.to_owned();
+        let check = move || {
+            let checked = keys.check(&token);
+            // The permit is held until hashing ends, even if the client disconnects.
+            drop(permit);
+            checked
+        };
+        let checked = task::blocking(check).await;
+        checked.map(Arc::new).map_err(|error| unauthorized(&error))
+    }
+
+    pub(crate) fn check_rate(&self, key: Option<&Key>, address: IpAddr) -> Result<(), Problem> {
+        match key {
+            Some(key) if self.key_rates.admit(&key.id, &key.restrictions) => Ok(()),
+            Some(_) => Err(rate_exceeded()),
+            None => self.check_client_rate(|| ClientId::Address(address)),
+        }
+    }
+
+    /// Counts a request against `http.rate_per_s`.
+    pub(crate) fn check_client_rate(&self, client: impl FnOnce() -> ClientId) -> Result<(), Problem> {
+        let Some(limiter) = &self.rate else { return Ok(()) };
+        if limiter.len() > 10_000 {
+            limiter.retain_recent();
+        }
+        limiter.check_key(&client()).map_err(|_| rate_exceeded())
+    }
+}
+
+fn rate_exceeded() -> Problem {
+    Problem::busy("http.rate", "too many requests in this second")
+}
+
+pub(crate) fn extract_token(headers: &HeaderMap) -> Option<&str> {
+    let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
+    let bearer = text("authorization").and_then(|value| {
+        let (scheme, token) = value.split_once(' ')?;
+        scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+    });
+    bearer.or_else(|| text("x-api-key"))
+}
+
+pub(crate) fn unauthorized(error: &Error) -> Problem {
+    let problem = Problem::from(error);
+    if error.kind() == ErrorKind::Denied { problem.with_status(StatusCode::UNAUTHORIZED) } else { problem }
+}

@@ -1,0 +1,130 @@
+//! The caller of a request, and what its API key allows.
+
+use std::{net::IpAddr, sync::Arc};
+
+use axum::{
+    extract::FromRequestParts,
+    http::{StatusCode, request::Parts},
+};
+use kailash_core::{Error, ErrorKind, RunId};
+use kailash_edge::orchestration::Workload;
+use kailash_host::lifecycle::Host;
+use kailash_host_base::{
+    caller_params::InputRights,
+    config::HttpSection,
+    keys::{Key, Restrictions, Scope},
+};
+use kailash_host_runs::runs::Submitter;
+
+use crate::{connections::ClientConnection, problem::Problem};
+
+/// The sender of a request that has passed the guard.
+#[derive(Clone)]
+pub(crate) struct Caller {
+    /// `None` on a loopback address where no key is required; such a caller has all scopes.
+    pub(crate) key: Option<Arc<Key>>,
+    pub(crate) connection: ClientConnection,
+    /// The path of the route that it calls, with placeholders.
+    pub(crate) route: &'static str,
+}
+
+/// The identity by which per-client limits are counted.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum ClientId {
+    Key(String),
+    Address(IpAddr),
+}
+
+impl Caller {
+    pub(crate) fn allows(&self, scope: Scope) -> bool {
+        self.key.as_ref().is_none_or(|key| key.scopes.allow(scope))
+    }
+
+    pub(crate) fn restrictions(&self) -> Option<&Restrictions> {
+        self.key.as_ref().map(|key| &key.restrictions)
+    }
+
+    /// Returns the caller's key, if it has one, and its address.
+    pub(crate) fn clients(&self) -> impl Iterator<Item = ClientId> + use<> {
+        let key = self.key.as_ref().map(|key| ClientId::Key(key.id.clone()));
+        key.into_iter().chain([ClientId::Address(self.connection.address())])
+    }
+
+    pub(crate) fn can_see_workflow(&self, name: &str) -> bool {
+        self.restrictions().is_none_or(|restrictions| restrictions.allow_workflow(name))
+    }
+
+    pub(crate) fn can_see_run(&self, host: &Host, run: RunId) -> bool {
+        !self.has_workflow_list()
+            || host.runs.summary(run).is_ok_and(|summary| self.can_see_workflow(&summary.workflow))
+    }
+
+    /// Data sets and models belong to no workflow, so a key that lists its workflows does not see them.
+    pub(crate) fn can_see_workload(&self, host: &Host, workload: &Workload) -> bool {
+        match (workload, workload.flow()) {
+            (_, Some(flow)) => self.can_see_workflow(flow),
+            (Workload::Run(run), _) => self.can_see_run(host, *run),
+            _ => !self.has_workflow_list(),
+        }
+    }
+
+    /// Returns whether the caller may read outputs and error messages, which may quote values.
+    pub(crate) fn can_see_outputs(&self) -> bool {
+        self.restrictions().is_none_or(|restrictions| !restrictions.hide_outputs)
+    }
+
+    /// Returns which inputs of a registered workflow the caller may set.
+    pub(crate) fn input_rights(&self, config: &HttpSection) -> InputRights {
+        if self.allows(Scope::Manage) {
+            InputRights::All
+        } else if config.execute_overrides_config {
+            InputRights::AllButCode
+        } else {
+            InputRights::Open
+        }
+    }
+
+    /// Returns the origin of a run that the request starts. Only `POST` starts runs.
+    pub(crate) fn submitter(&self) -> Submitter {
+        let route = ["POST ", self.route].concat().into();
+        Submitter { key: self.key.clone(), address: Some(self.connection.address()), route }
+    }
+
+    /// Rejects a caller without `scope`.
+    pub(crate) fn require(&self, scope: Scope) -> Result<(), Problem> {
+        if self.allows(scope) {
+            return Ok(());
+        }
+        Err(denied("key.scope", format!("the API key lacks the scope `{}`", scope.as_str())))
+    }
+
+    /// Rejects a workflow that the key does not list, whether or not it exists.
+    pub(crate) fn require_workflow(&self, name: &str) -> Result<(), Problem> {
+        if self.can_see_workflow(name) {
+            return Ok(());
+        }
+        Err(denied("key.workflow", format!("the API key does not list the workflow `{name}`")))
+    }
+
+    pub(crate) fn has_workflow_list(&self) -> bool {
+        self.restrictions().is_some_and(|restrictions| restrictions.workflows.is_some())
+    }
+}
+
+pub(crate) fn denied(code: &'static str, message: String) -> Problem {
+    Error::new(ErrorKind::Denied, code, message).into()
+}
+
+pub(crate) fn key_required() -> Problem {
+    let error = Error::new(ErrorKind::Denied, "key.none", "this route requires an API key");
+    let error = error.with_hint("send `Authorization: Bearer KEY`; `kailash keys add` creates a key");
+    Problem::from(error).with_status(StatusCode::UNAUTHORIZED)
+}
+
+impl<S: Sync> FromRequestParts<S> for Caller {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+        parts.extensions.remove::<Self>().ok_or_else(key_required)
+    }
+}

@@ -1,0 +1,291 @@
+//! Handlers for flows, the streaming workflows that the host or its cluster keeps running.
+
+mod response;
+
+use std::collections::BTreeMap;
+
+use axum::{
+    Extension,
+    extract::{Request, State},
+    http::{StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use hyper_util::rt::TokioIo;
+use kailash_core::{Error, ErrorKind, Map, Retry, Text, workflow::PlaceSection};
+use kailash_host::lifecycle::Host;
+use kailash_host_base::keys::Scope::{Manage, Read};
+use kailash_host_fleet::placement::{PartState, PlacedFlow};
+use kailash_host_runs::flows::{FlowState, Isolate, NodePlacement, PROTOCOL, RemoteNodes, SECRET_HEADER};
+use kailash_runtime::task;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::json;
+
+pub use self::response::{FlowList, FlowOverview, FlowResponse};
+pub use self::response::{FlowNote, PartResponse};
+use crate::{
+    access::Visibility::ByWorkflow,
+    body::RequestBody,
+    caller::Caller,
+    connections::ClientConnection,
+    openapi::{Operation, ROLLED_OUT, place_section, workflow_in_path},
+    path::PathParams,
+    problem::Problem,
+    route::{Route, Topic},
+    run_response::json_response,
+    state::App,
+    submit::{deserialize_version, find_workflow},
+};
+
+pub(crate) const TOPIC: Topic = Topic {
+    name: "flows",
+    description: "Streaming workflows that the host keeps running.",
+    routes: &[routes],
+};
+
+fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/flows", list).access(Read, ByWorkflow).describe(|api| {
+            api.named("listFlows", "List flows, ordered by name").returns::<FlowList>(200, "The flows.")
+        }),
+        Route::get("/flows/{name}", get).access(Read, ByWorkflow).describe(|api| {
+            api.named("getFlow", "Get the status of a flow and its nodes")
+                .with(flow_in_path)
+                .returns::<FlowResponse>(200, "The flow.")
+        }),
+        Route::put("/flows/{name}", deploy).access(Manage, ByWorkflow).describe(|api| {
+            api.named("deployFlow", "Deploy a registered workflow as a flow")
+                .description(DEPLOY_DESCRIPTION)
+                .with(workflow_in_path)
+                .body::<DeployFlowRequest>()
+                .example(&json!({ "parameters": { "read": { "file_path": "today.jsonl" } } }))
+                .returns::<FlowResponse>(200, "The flow was started.")
+                .error(404, "There is no such workflow or version.")
+                .error(409, DEPLOY_CONFLICT)
+        }),
+        Route::delete("/flows/{name}", remove).access(Manage, ByWorkflow).describe(|api| {
+            api.named("removeFlow", "Stop a flow and delete it, including the items in its durable links")
+                .with(flow_in_path)
+                .returns_empty(204, "The flow was deleted.")
+                .error(409, ROLLED_OUT)
+        }),
+        Route::get("/flows/{name}/links", links).open().describe(|api| {
+            api.named("openLinks", "Open the links of a flow to another host")
+                .description("For the other hosts of the flow, which authenticate with its secret.")
+                .with(workflow_in_path)
+                .returns_empty(101, "The connection was upgraded to `kailash-flow`.")
+                .error(404, "No flow with this name has this secret.")
+                .error(422, "The request is not an upgrade to the protocol `kailash-flow`.")
+        }),
+        Route::post("/flows/{name}/stop", stop)
+            .access(Manage, ByWorkflow)
+            .describe(|api| api.named("stopFlow", "Stop a flow until it is restarted").with(changes_flow)),
+        Route::post("/flows/{name}/restart", restart).access(Manage, ByWorkflow).describe(|api| {
+            api.named("restartFlow", "Restart a flow, or start a stopped one").with(changes_flow)
+        }),
+    ]
+}
+
+const DEPLOY_DESCRIPTION: &str = "\
+A running flow is updated. If its links are unchanged, only the changed nodes restart; otherwise the whole flow does. \
+Items in durable links are preserved. The flow starts whenever the host starts.
+
+With `place` in the request or in the document, the cluster places the nodes on its hosts, and every member serves the \
+flow. Such a flow is updated part by part, and its nodes and links cannot change.";
+
+const DEPLOY_CONFLICT: &str = "\
+The workflow cannot run as a flow with these parameters or hosts, other durable links still hold items, or a rollout \
+owns the name. A placed flow is refused without a cluster (`place.no_cluster`), if no host satisfies its rules, or if \
+the name belongs to a flow of this host, and the reverse (`flow.placed`).";
+
+fn flow_in_path(api: Operation) -> Operation {
+    api.with(workflow_in_path).error(404, "There is no such flow.")
+}
+
+fn changes_flow(api: Operation) -> Operation {
+    api.with(flow_in_path)
+        .returns::<FlowResponse>(200, "The new status of the flow.")
+        .error(409, "The flow can no longer be started.")
+}
+
+/// How to deploy a flow.
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schemars(title = "WantedFlow")]
+struct DeployFlowRequest {
+    /// The version of the workflow; the latest by default.
+    #[serde(deserialize_with = "deserialize_version")]
+    #[schemars(range(min = 1, max = u32::MAX))]
+    version: Option<u32>,
+    /// Input values, by node or for all nodes that have the input.
+    parameters: Map,
+    /// The nodes that run on other hosts, each with the URL of its host, or `redis` to connect through the configured
+    /// Redis.
+    hosts: BTreeMap<Text, String>,
+    /// The secret that all hosts of the flow share. A flow on several hosts needs at least 32 characters.
+    secret: String,
+    /// Whether each node runs in a separate process.
+    #[schemars(with = "Option<String>", extend("enum" = ["process", null]))]
+    isolate: Option<Isolate>,
+    /// Placement rules by node or `*`, which override those of the document; `{}` places automatically. It excludes
+    /// `hosts` and `isolate`.
+    #[schemars(schema_with = "place_section")]
+    place: Option<PlaceSection>,
+}
+
+/// A flow of this host, or one whose nodes the cluster places.
+struct FlowReport {
+    flow: FlowState,
+    /// `None` for a flow of this host.
+    parts: Option<Vec<PartState>>,
+}
+
+impl From<FlowState> for FlowReport {
+    fn from(flow: FlowState) -> Self {
+        Self { flow, parts: None }
+    }
+}
+
+impl From<PlacedFlow> for FlowReport {
+    fn from(placed: PlacedFlow) -> Self {
+        Self { flow: placed.flow, parts: Some(placed.parts) }
+    }
+}
+
+async fn list(caller: Caller, State(app): State<App>) -> Result<Response, Problem> {
+    let placed = app.0.host.placement.flows().await.into_iter().map(FlowReport::from);
+    let mut reports: Vec<_> =
+        app.0.host.flows.all().into_iter().map(FlowReport::from).chain(placed).collect();
+    reports.retain(|report| caller.can_see_workflow(&report.flow.name));
+    reports.sort_by(|a, b| a.flow.name.cmp(&b.flow.name));
+    let flows = reports.into_iter().map(|report| FlowOverview::of(&redact(report, &caller))).collect();
+    json_response(StatusCode::OK, &FlowList { flows })
+}
+
+async fn get(
+    caller: Caller,
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+) -> Result<Response, Problem> {
+    let host = &app.0.host;
+    let report = match is_placed(host, &name) {
+        true => host.placement.flow(&name).await?.into(),
+        false => host.flows.get(&name)?.into(),
+    };
+    flow_response(&redact(report, &caller))
+}
+
+async fn deploy(
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+    content: RequestBody,
+) -> Result<Response, Problem> {
+    let DeployFlowRequest { version, parameters, hosts, secret, isolate, place } = content.json()?;
+    let host = &app.0.host;
+    let (workflow, version) = find_workflow(&app, &name, version)?;
+    let remove_first = format!("remove it first: `kailash flow remove {name}`");
+    if place.is_none() && workflow.document().place.is_none() {
+        if is_placed(host, &name) {
+            let hint = format!("update it with `--place`, or {remove_first}");
+            return Err(placement_conflict(format!("the cluster places the flow `{name}`"), hint));
+        }
+        let placement = NodePlacement { elsewhere: RemoteNodes { hosts, secret }, isolate };
+        return flow_response(&host.flows.deploy(&name, Some(version), parameters, placement).await?.into());
+    }
+    if !hosts.is_empty() || isolate.is_some() {
+        let message = format!("the cluster places the flow `{name}`, so it cannot have `hosts` or `isolate`");
+        return Err(placement_conflict(message, "omit them, or remove `place`".to_owned()));
+    }
+    if host.flows.get(&name).is_ok() {
+        let message = format!("this host already has a flow `{name}` that is not placed");
+        return Err(placement_conflict(message, remove_first));
+    }
+    flow_response(&host.placement.deploy(&workflow, parameters, place.unwrap_or_default()).await?.into())
+}
+
+async fn stop(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
+    let host = &app.0.host;
+    flow_response(&match is_placed(host, &name) {
+        true => host.placement.stop(&name).await?.into(),
+        false => host.flows.stop(&name).await?.into(),
+    })
+}
+
+async fn restart(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
+    let host = &app.0.host;
+    flow_response(&match is_placed(host, &name) {
+        true => host.placement.restart(&name).await?.into(),
+        false => host.flows.restart(&name).await?.into(),
+    })
+}
+
+async fn remove(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
+    let host = &app.0.host;
+    match is_placed(host, &name) {
+        true => host.placement.remove(&name).await?,
+        false => host.flows.remove(&name).await?,
+    }
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Returns whether `name` means a placed flow. Another member may have placed a flow under the name of one of this host.
+/// The name then means the local flow, which no other host could reach.
+fn is_placed(host: &Host, name: &str) -> bool {
+    host.placement.has_flow(name) && host.flows.get(name).is_err()
+}
+
+pub(crate) fn placement_conflict(message: String, hint: String) -> Problem {
+    Error::new(ErrorKind::Conflict, "flow.placed", message).with_retry(Retry::Never).with_hint(hint).into()
+}
+
+/// Upgrades the connection to the link protocol and serves the flow's links to another host.
+async fn links(
+    State(app): State<App>,
+    Extension(connection): Extension<ClientConnection>,
+    PathParams(name): PathParams<String>,
+    mut request: Request,
+) -> Result<Response, Problem> {
+    let header = |name: &str| request.headers().get(name).and_then(|value| value.to_str().ok());
+    let links = app.0.host.flows.links(&name, header(SECRET_HEADER).unwrap_or_default())?;
+    if !header("upgrade").is_some_and(|protocol| protocol.eq_ignore_ascii_case(PROTOCOL)) {
+        let message =
+            format!("this route is for other hosts and requires an upgrade to the protocol `{PROTOCOL}`");
+        return Err(Error::invalid("http.upgrade", message).into());
+    }
+    let upgraded = hyper::upgrade::on(&mut request);
+    let in_use = connection.hold();
+    task::spawn(async move {
+        let serving = async {
+            let stream = upgraded.await.map_err(|error| Error::internal(error.to_string()))?;
+            links.serve(Box::new(TokioIo::new(stream))).await
+        };
+        tokio::select! {
+            served = serving => if let Err(error) = served {
+                tracing::debug!(
+                    target: "kailash::http::flows",
+                    flow = name,
+                    %error,
+                    "link connection to another host closed"
+                );
+            },
+            () = app.0.stopping.cancelled() => {}
+        }
+        drop(in_use);
+    });
+    let headers = [(header::CONNECTION, "upgrade"), (header::UPGRADE, PROTOCOL)];
+    Ok((StatusCode::SWITCHING_PROTOCOLS, headers).into_response())
+}
+
+/// Removes results, and messages that may quote values, if the caller may not read outputs.
+fn redact(mut report: FlowReport, caller: &Caller) -> FlowReport {
+    if !caller.can_see_outputs() {
+        (report.flow.results, report.flow.notes) = Default::default();
+        report.flow.nodes.iter_mut().for_each(|node| node.error = None);
+        report.parts.iter_mut().flatten().for_each(|part| part.error = None);
+    }
+    report
+}
+
+fn flow_response(report: &FlowReport) -> Result<Response, Problem> {
+    json_response(StatusCode::OK, &FlowResponse::of(report))
+}

@@ -1,0 +1,206 @@
+//! The responses about flows, which the command line also reads.
+
+use std::{cell::Cell, collections::BTreeMap, time::Duration};
+
+use kailash_core::{Error, Text, exec::Timestamp, json::Lenient};
+use kailash_host_fleet::placement::PartState;
+use kailash_runtime::NodeStats;
+use schemars::{JsonSchema, Schema};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
+
+use super::FlowReport;
+use crate::openapi::workflow_name;
+
+/// All flows.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "Flows")]
+pub struct FlowList {
+    /// Ordered by name.
+    pub flows: Vec<FlowOverview>,
+}
+
+/// The summary of a flow.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "FlowGlance")]
+pub struct FlowOverview {
+    /// The name of the workflow.
+    #[schemars(schema_with = "workflow_name")]
+    pub name: Text,
+    /// The version of the workflow.
+    #[schemars(range(min = 1))]
+    pub version: u32,
+    /// The status.
+    #[schemars(extend("enum" = ["running", "ended", "stopped", "failed"]))]
+    pub status: String,
+    /// When the flow entered this status.
+    pub since: Timestamp,
+    /// The number of restarts after a failure.
+    pub restarts: u32,
+    /// The latest entry of the flow's log.
+    pub note: Option<String>,
+    /// Present if the cluster places the nodes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schemars(extend("const" = true))]
+    pub placed: bool,
+    /// In a placed flow, the id of the host of each node. Otherwise the nodes that run on other hosts, each with the
+    /// URL of its host.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "BTreeMap<Text, String>")]
+    hosts: Option<BTreeMap<Text, String>>,
+    /// The parts of a placed flow, ordered by name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parts: Option<Vec<PartResponse>>,
+}
+
+impl FlowOverview {
+    pub(super) fn of(FlowReport { flow, parts }: &FlowReport) -> Self {
+        Self {
+            name: flow.name.clone(),
+            version: flow.version,
+            status: flow.standing.as_str().to_owned(),
+            since: flow.since,
+            restarts: flow.restarts,
+            note: flow.notes.last().map(|note| note.what.clone()),
+            placed: parts.is_some(),
+            hosts: parts.is_some().then(|| flow.hosts.clone()),
+            parts: parts.as_ref().map(|parts| parts.iter().map(PartResponse::of).collect()),
+        }
+    }
+}
+
+/// A flow.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "Flow", transform = require_hosts)]
+pub struct FlowResponse {
+    /// The summary.
+    #[serde(flatten)]
+    pub overview: FlowOverview,
+    /// The declared outputs, or else the outputs by node and output name, if the flow has ended.
+    #[serde(default)]
+    #[schemars(extend("type" = "object"))]
+    results: Json,
+    /// The statistics of the nodes.
+    pub nodes: Vec<FlowNodeResponse>,
+    /// The log of the flow, oldest entry first.
+    pub notes: Vec<FlowNote>,
+}
+
+impl FlowResponse {
+    pub(super) fn of(report: &FlowReport) -> Self {
+        let flow = &report.flow;
+        Self {
+            overview: FlowOverview { hosts: Some(flow.hosts.clone()), ..FlowOverview::of(report) },
+            results: json!(Lenient(&flow.results.clone().into(), &Cell::new(0))),
+            nodes: flow.nodes.iter().map(FlowNodeResponse::of).collect(),
+            notes: flow.notes.iter().map(|note| FlowNote { at: note.at, what: note.what.clone() }).collect(),
+        }
+    }
+}
+
+/// Only a summary may omit `hosts`.
+fn require_hosts(schema: &mut Schema) {
+    if let Some(Json::Array(required)) = schema.get_mut("required") {
+        required.push("hosts".into());
+    }
+}
+
+/// An entry in the log of a flow.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct FlowNote {
+    /// The time of the entry.
+    pub at: Timestamp,
+    /// The message.
+    pub what: String,
+}
+
+/// The unit of placement: one node, or the nodes of a cycle.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(title = "FlowPart")]
+pub struct PartResponse {
+    /// The id of its first node.
+    name: Text,
+    /// The ids of its nodes.
+    pub nodes: Vec<Text>,
+    /// The host that owns it, once it is placed.
+    pub host: Option<Text>,
+    /// The status.
+    #[schemars(extend("enum" = ["pending", "starting", "running", "stopped", "ended", "failed", "unreachable"]))]
+    pub status: String,
+    /// The number of its starts, which is its fencing token.
+    epoch: u64,
+    /// The version of the flow that it runs.
+    version: Option<u32>,
+    /// The hosts with a standby copy. Only one that is in sync can take over.
+    #[schemars(extend("additionalProperties" = { "enum": ["in_sync", "joining", "failed"] }))]
+    pub standbys: BTreeMap<Text, String>,
+    /// The host that a migration moves it to.
+    pub moving_to: Option<Text>,
+    /// The size of its stored state and durable links.
+    state_bytes: u64,
+    /// Why it does not run.
+    pub error: Option<String>,
+}
+
+impl PartResponse {
+    fn of(part: &PartState) -> Self {
+        Self {
+            name: part.name.clone(),
+            nodes: part.nodes.clone(),
+            host: part.host.clone(),
+            status: part.status.as_str().to_owned(),
+            epoch: part.epoch,
+            version: part.version,
+            standbys: part.standbys.iter().map(|(host, copy)| (host.clone(), copy.as_str().into())).collect(),
+            moving_to: part.moving_to.clone(),
+            state_bytes: part.state_bytes,
+            error: part.error.as_ref().map(ToString::to_string),
+        }
+    }
+}
+
+/// The statistics of one node of a flow.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "FlowNode")]
+pub struct FlowNodeResponse {
+    /// The id of the node.
+    pub node: Text,
+    /// The number of items received.
+    taken: u64,
+    /// The number of items emitted.
+    given: u64,
+    /// The number of items dropped: newer ones arrived while the node was busy, or their counterparts at other inputs
+    /// never arrived.
+    missed: u64,
+    /// The number of items on which the node failed.
+    pub failed: u64,
+    /// The number of items queued for the node.
+    waiting: usize,
+    /// The median age of items when the node receives them, in ms.
+    age_p50_ms: f64,
+    /// The 99th percentile of that age, in ms.
+    age_p99_ms: f64,
+    ended: bool,
+    /// The last error of the node.
+    pub error: Option<String>,
+}
+
+impl FlowNodeResponse {
+    fn of(stats: &NodeStats) -> Self {
+        let NodeStats { node, taken, given, failed, missed, waiting, age, error, ended } = stats.clone();
+        let [age_p50_ms, age_p99_ms] = age.map(|age| age.as_secs_f64() * 1e3);
+        let error = error.as_ref().map(ToString::to_string);
+        Self { node, taken, given, missed, failed, waiting, age_p50_ms, age_p99_ms, ended, error }
+    }
+}
+
+impl From<FlowNodeResponse> for NodeStats {
+    fn from(node: FlowNodeResponse) -> Self {
+        let from_millis = |ms: f64| Duration::try_from_secs_f64(ms / 1e3).unwrap_or_default();
+        let age = [from_millis(node.age_p50_ms), from_millis(node.age_p99_ms)];
+        let FlowNodeResponse { node, taken, given, missed, failed, waiting, ended, error, .. } = node;
+        let error = error.map(|message| Error::node("flow.node", message));
+        Self { node, taken, given, failed, missed, waiting, age, error, ended }
+    }
+}

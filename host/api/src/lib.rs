@@ -1,0 +1,67 @@
+//! The HTTP API of a host.
+//!
+//! ```text
+//! connection ──> server (limits) ──> guard (authentication, audit) ──> route (scope, visibility) ──> handler ──> host
+//! ```
+//! Each topic declares its routes beside their handlers. `app` lists the topics, and builds the router and the OpenAPI
+//! document from them.
+//!
+//! # Life of a request
+//!
+//! 1. The host binds its address before it starts any run, so a failed start leaves nothing running.
+//! 2. Each route is declared once, beside its handler. The router, the guard, the audit log and the OpenAPI document
+//!    read that declaration.
+//! 3. `guard.rs` authenticates the caller and limits its rate. `access.rs` applies the scopes and restrictions of its
+//!    key, and `audit.rs` records changes.
+//! 4. The handler calls the host, and answers with a type that the command line also reads.
+
+mod access;
+mod admission;
+mod app;
+pub mod artifacts;
+mod audit;
+mod body;
+mod caller;
+pub mod cluster;
+pub mod data;
+pub mod device;
+#[cfg(feature = "sql")]
+mod device_gate;
+mod events;
+mod execute;
+pub mod flows;
+pub mod functions;
+mod guard;
+#[cfg(feature = "sql")]
+pub mod hub;
+pub mod listing;
+mod masking;
+pub mod migrations;
+pub mod monitor;
+mod nodes;
+mod openapi;
+mod owner;
+mod page;
+mod path;
+pub mod placement;
+mod problem;
+pub mod rollouts;
+mod route;
+mod run_outputs;
+pub mod run_response;
+mod run_status;
+pub mod runs;
+pub mod schedules;
+mod server;
+mod state;
+mod streams;
+mod submit;
+mod system;
+#[cfg(feature = "redis")]
+mod worker;
+mod workflows;
+
+pub use artifacts::{ContentRange, read_signature, signature_headers};
+use kailash_nodes_kit::server::connections;
+pub use owner::{ControlSocket, OwnerApi, SocketPath};
+pub use server::{Listener, Socket};

@@ -1,0 +1,73 @@
+//! Serves the web UI without a key, under a content security policy that forbids external resources.
+
+use axum::{
+    extract::Path,
+    http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use kailash_core::Error;
+
+use super::files::{FILES, ON_DEMAND_FILES, StaticFile};
+use crate::{problem::Problem, route::Route};
+
+/// Allows scripts, styles and connections only from this host, and images also from blobs. Scripts cannot turn text
+/// into markup (Trusted Types), and no other page may frame this one.
+const SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob:; \
+    connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+    require-trusted-types-for 'script'; trusted-types 'none'";
+
+const SECURITY_HEADERS: [(HeaderName, HeaderValue); 6] = [
+    (header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(SECURITY_POLICY)),
+    (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
+    (header::REFERRER_POLICY, HeaderValue::from_static("no-referrer")),
+    (header::X_FRAME_OPTIONS, HeaderValue::from_static("DENY")),
+    (HeaderName::from_static("cross-origin-opener-policy"), HeaderValue::from_static("same-origin")),
+    (HeaderName::from_static("cross-origin-resource-policy"), HeaderValue::from_static("same-origin")),
+];
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![Route::get("/", index).open(), Route::get("/page/{file}", file).open()]
+}
+
+async fn index(headers: HeaderMap) -> Response {
+    file_response(&FILES[0], &headers)
+}
+
+async fn file(Path(name): Path<String>, headers: HeaderMap) -> Result<Response, Problem> {
+    let found = FILES[1..].iter().chain(&ON_DEMAND_FILES).find(|file| file.name == name);
+    let file = found.ok_or_else(|| Error::missing("http.path", "the page has no such file"))?;
+    Ok(file_response(file, &headers))
+}
+
+/// Returns the file, or 304 if the client's ETag matches.
+fn file_response(file: &StaticFile, request_headers: &HeaderMap) -> Response {
+    let tag = format!("\"{}\"", &blake3::hash(file.text.as_bytes()).to_hex()[..16]);
+    let is_cached =
+        request_headers.get(header::IF_NONE_MATCH).is_some_and(|etag| etag.as_bytes() == tag.as_bytes());
+    let mut response = match is_cached {
+        true => StatusCode::NOT_MODIFIED.into_response(),
+        false => {
+            ([(header::CONTENT_TYPE, HeaderValue::from_static(file.media_type))], file.text).into_response()
+        }
+    };
+    let headers = response.headers_mut();
+    headers.extend(SECURITY_HEADERS);
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    headers.extend(HeaderValue::try_from(tag).ok().map(|tag| (header::ETAG, tag)));
+    response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cached_file_is_not_sent_again() {
+        let first = file_response(&FILES[0], &HeaderMap::new());
+        assert_eq!(first.status(), StatusCode::OK);
+        let tag = first.headers()[header::ETAG].clone();
+        let second = file_response(&FILES[0], &HeaderMap::from_iter([(header::IF_NONE_MATCH, tag)]));
+        assert_eq!(second.status(), StatusCode::NOT_MODIFIED);
+        assert!(second.headers().contains_key(header::CONTENT_SECURITY_POLICY));
+    }
+}

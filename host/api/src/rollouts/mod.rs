@@ -1,0 +1,199 @@
+//! Handlers that start, show and steer rollouts, and those of the fleet. No response contains a payload.
+
+pub mod fleet;
+mod start;
+
+use axum::{
+    extract::State,
+    http::StatusCode,
+    response::{IntoResponse, Response},
+};
+use kailash_core::{Error, ErrorKind};
+use kailash_host_base::keys::Scope::{Manage, Read};
+use kailash_host_fleet::{
+    placement::PlacedFlow,
+    rollouts::{DocumentKind, RolloutStatus},
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::{
+    access::Visibility::ByWorkflow,
+    caller::Caller,
+    listing::Unreadable,
+    openapi::{Operation, workflow_name},
+    path::PathParams,
+    problem::Problem,
+    route::{Route, Topic},
+    run_response::json_response,
+    state::App,
+};
+
+pub(crate) const TOPIC: Topic = Topic {
+    name: "rollouts",
+    description: "Bringing versions to many hosts, and the hosts that get them.",
+    routes: &[routes, start::routes, fleet::routes],
+};
+
+fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/rollouts", list).access(Read, ByWorkflow).describe(|api| {
+            api.named("listRollouts", "List the latest rollout of each name")
+                .returns::<RolloutList>(200, "The rollouts, and the versions of placed flows.")
+        }),
+        Route::get("/rollouts/{kind}/{name}", get).access(Read, ByWorkflow).describe(|api| {
+            api.named("getRollout", "Get the status of a rollout and its hosts").with(returns_status)
+        }),
+        Route::delete("/rollouts/{kind}/{name}", remove).access(Manage, ByWorkflow).describe(|api| {
+            api.named("removeRollout", "Delete a rollout, and its versions on all hosts")
+                .description(
+                    "Each host returns to what it had under the name before the first rollout, if \
+                     anything.",
+                )
+                .with(rollout_in_path)
+                .returns_empty(204, "The rollout was deleted.")
+        }),
+        Route::post("/rollouts/{kind}/{name}/pause", pause).access(Manage, ByWorkflow).describe(|api| {
+            api.named("pauseRollout", "Stop further hosts from switching").with(returns_status)
+        }),
+        Route::post("/rollouts/{kind}/{name}/resume", resume).access(Manage, ByWorkflow).describe(|api| {
+            api.named("resumeRollout", "Continue a paused or failed rollout").with(returns_status)
+        }),
+        Route::post("/rollouts/{kind}/{name}/undo", undo).access(Manage, ByWorkflow).describe(|api| {
+            api.named("undoRollout", "Return all hosts to the previous version").with(returns_status)
+        }),
+    ]
+}
+
+fn rollout_in_path(api: Operation) -> Operation {
+    let kinds = json!({ "enum": ["workflow", "flow", "pipeline", "function"] });
+    api.parameter("path", "kind", "What is rolled out.", kinds)
+        .path::<String>("name", "Its name.")
+        .error(404, "There is no such rollout.")
+}
+
+fn returns_status(mut api: Operation) -> Operation {
+    // A status repeats the options of its request, and this form of the schema has their defaults.
+    let status = api.request_schema::<RolloutStatus>();
+    api.with(rollout_in_path)
+        .returns_as(200, "The status of the rollout.", "application/json", status)
+        .error(409, "The state of the rollout does not allow this, or this release cannot read it.")
+}
+
+/// All rollouts.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "Rollouts")]
+pub struct RolloutList {
+    /// Ordered by kind and name.
+    pub rollouts: Vec<RolloutStatus>,
+    /// The placed flows, which `PUT /flows/{name}` updates part by part.
+    pub placed_flows: Vec<PlacedFlowVersion>,
+    /// The rollouts that cannot be read, by kind and name, if there are any.
+    #[serde(default, skip_serializing_if = "Unreadable::is_empty")]
+    pub unreadable: Unreadable,
+}
+
+/// How far the update of a placed flow has come.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct PlacedFlowVersion {
+    /// The name of the flow.
+    #[schemars(schema_with = "workflow_name")]
+    pub name: String,
+    /// Its status.
+    pub status: String,
+    /// Its newest version.
+    pub version: u32,
+    /// The number of its parts.
+    pub parts: usize,
+    /// The number of parts that run that version.
+    pub updated_parts: usize,
+}
+
+/// The kind and the name in a path.
+type RolloutPath = PathParams<(String, String)>;
+
+async fn list(caller: Caller, State(app): State<App>) -> Result<Response, Problem> {
+    let host = &app.0.host;
+    let (rollouts, placed) = tokio::join!(host.rollouts.list(), host.placement.flows());
+    let visible = rollouts?.into_iter().filter(|status| can_see(&caller, &status.kind, &status.name));
+    let rollouts: Vec<_> = visible.map(|status| redact(status, &caller)).collect();
+    let placed = placed.iter().filter(|placed| caller.can_see_workflow(&placed.flow.name));
+    let placed_flows = placed.map(placed_version).collect();
+    let unreadable = host.rollouts.unreadable(|kind, name| can_see(&caller, kind, name));
+    let unreadable = unreadable.into_iter().map(|(name, error)| (name, (&error).into())).collect();
+    json_response(StatusCode::OK, &RolloutList { rollouts, placed_flows, unreadable })
+}
+
+async fn get(
+    caller: Caller,
+    State(app): State<App>,
+    PathParams((kind, name)): RolloutPath,
+) -> Result<Response, Problem> {
+    if !can_see(&caller, &kind, &name) {
+        let message =
+            "the API key is restricted to certain workflows, and this rollout belongs to none of them";
+        return Err(Error::new(ErrorKind::Denied, "key.workflow", message).into());
+    }
+    respond(app.0.host.rollouts.status(&kind, &name).await?, &caller)
+}
+
+async fn remove(State(app): State<App>, PathParams((kind, name)): RolloutPath) -> Result<Response, Problem> {
+    app.0.host.rollouts.remove(&kind, &name).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+async fn pause(
+    caller: Caller,
+    State(app): State<App>,
+    PathParams((kind, name)): RolloutPath,
+) -> Result<Response, Problem> {
+    respond(app.0.host.rollouts.pause(&kind, &name).await?, &caller)
+}
+
+async fn resume(
+    caller: Caller,
+    State(app): State<App>,
+    PathParams((kind, name)): RolloutPath,
+) -> Result<Response, Problem> {
+    respond(app.0.host.rollouts.resume(&kind, &name).await?, &caller)
+}
+
+async fn undo(
+    caller: Caller,
+    State(app): State<App>,
+    PathParams((kind, name)): RolloutPath,
+) -> Result<Response, Problem> {
+    respond(app.0.host.rollouts.undo(&kind, &name).await?, &caller)
+}
+
+/// A function is no workflow, so a key that lists its workflows does not see it.
+fn can_see(caller: &Caller, kind: &str, name: &str) -> bool {
+    match DocumentKind::named(kind) {
+        Some(_) => caller.can_see_workflow(name),
+        None => !caller.has_workflow_list(),
+    }
+}
+
+fn respond(status: RolloutStatus, caller: &Caller) -> Result<Response, Problem> {
+    json_response(StatusCode::OK, &redact(status, caller))
+}
+
+/// Removes messages, which may quote values, if the caller may not read outputs.
+fn redact(mut status: RolloutStatus, caller: &Caller) -> RolloutStatus {
+    if !caller.can_see_outputs() {
+        status.reason = None;
+        status.hosts.iter_mut().for_each(|host| host.error = None);
+    }
+    status
+}
+
+fn placed_version(PlacedFlow { flow, parts, .. }: &PlacedFlow) -> PlacedFlowVersion {
+    PlacedFlowVersion {
+        name: flow.name.to_string(),
+        status: flow.standing.as_str().to_owned(),
+        version: flow.version,
+        parts: parts.len(),
+        updated_parts: parts.iter().filter(|part| part.version == Some(flow.version)).count(),
+    }
+}

@@ -1,0 +1,274 @@
+//! The JSON representation of a run, with one shape for every status.
+
+use axum::{
+    http::{HeaderName, HeaderValue, StatusCode, header},
+    response::Response,
+};
+use kailash_core::{Error, ErrorKind, RunId, RunStatus, Text, exec::Timestamp};
+use kailash_host_base::config::FailedRunStatus;
+use kailash_host_runs::runs::{RunOrigin, RunOutcome, RunSummary};
+use kailash_runtime::{NodeError, ResumeCondition};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+
+use crate::{
+    caller::Caller,
+    problem::Problem,
+    run_outputs::{RunOutputs, outputs_schema},
+    run_status::failure_status,
+    state::App,
+};
+
+/// Replaces a message that the caller's key may not read.
+pub(crate) const REDACTED_MESSAGE: &str = "hidden from this API key";
+
+/// What every response about a run has.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct RunOverview {
+    /// The id of the run.
+    pub run_id: RunId,
+    /// The status.
+    pub status: RunStatus,
+    /// The workflow's name.
+    pub workflow_id: Text,
+    /// When the run started.
+    pub began: Timestamp,
+    /// When the run ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ended: Option<Timestamp>,
+}
+
+/// A run.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "Run")]
+pub(crate) struct RunResponse<'a> {
+    #[serde(flatten)]
+    overview: RunOverview,
+    /// The same as `run_id`, under the name that clients of Kailash's workflow API expect.
+    #[schemars(with = "String", extend("format" = "uuid"))]
+    execution_id: RunId,
+    /// The workflow's version; 0 for a document that was sent with the request.
+    version: u32,
+    /// The duration of the run, in seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0))]
+    execution_time: Option<f64>,
+    /// The outputs of the run. NaN and infinite numbers are null.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "outputs_schema")]
+    outputs: Option<RunOutputs<'a>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(min = 1))]
+    errors: Vec<RunFailure>,
+    /// Nodes that were not run.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(min = 1))]
+    skipped: Vec<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waits: Option<&'a ResumeCondition>,
+    /// Who started the run. Present only in the status of a single run, and only with a journal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    started_by: Option<RunOrigin>,
+    /// The run was active during `runs.max_crashes` consecutive crashes of the host, and waits to be resumed or
+    /// cancelled.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schemars(extend("const" = true))]
+    quarantined: bool,
+}
+
+/// An error of a node, or of the run itself.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "Failure")]
+struct RunFailure {
+    node: Option<Text>,
+    kind: ErrorKind,
+    code: Text,
+    message: String,
+    #[schemars(with = "Json", extend("$ref" = "#/components/schemas/Retry"))]
+    retry: &'static str,
+    place: Option<String>,
+    hint: Option<String>,
+}
+
+impl<'a> RunResponse<'a> {
+    /// Describes a run that has ended or is suspended.
+    pub(crate) fn from_outcome(outcome: &'a RunOutcome) -> Self {
+        let has_ended = outcome.status.is_end();
+        let outputs = outcome.results.as_ref().filter(|_| has_ended).map(RunOutputs::of).transpose();
+        let mut failures = run_failures(&outcome.errors, outcome.error.as_ref());
+        failures.extend(run_failures(&[], outputs.as_ref().err()));
+        Self {
+            overview: RunOverview {
+                run_id: outcome.run,
+                status: outcome.status,
+                workflow_id: outcome.workflow.clone(),
+                began: outcome.began,
+                ended: has_ended.then_some(outcome.at),
+            },
+            execution_id: outcome.run,
+            version: outcome.version,
+            execution_time: has_ended.then(|| outcome.at.saturating_since(outcome.began).as_secs_f64()),
+            outputs: outputs.ok().flatten(),
+            errors: failures,
+            skipped: match &outcome.results {
+                Some(results) if has_ended => results.skipped().map(|node| node.as_str()).collect(),
+                _ => Vec::new(),
+            },
+            waits: outcome.wait.as_ref(),
+            started_by: None,
+            quarantined: false,
+        }
+    }
+
+    /// Describes a suspended run and its resume condition.
+    pub(crate) fn suspended(run: RunId, summary: &'a RunSummary, wait: Option<&'a ResumeCondition>) -> Self {
+        Self { waits: wait, ..Self::from_summary(run, summary) }
+    }
+
+    /// Describes a run from its summary alone.
+    pub(crate) fn from_summary(run: RunId, summary: &'a RunSummary) -> Self {
+        Self {
+            overview: RunOverview {
+                run_id: run,
+                status: summary.status,
+                workflow_id: summary.workflow.clone(),
+                began: summary.began,
+                ended: summary.ended,
+            },
+            execution_id: run,
+            version: summary.version,
+            execution_time: summary.ended.map(|ended| ended.saturating_since(summary.began).as_secs_f64()),
+            outputs: None,
+            errors: Vec::new(),
+            skipped: Vec::new(),
+            waits: None,
+            started_by: None,
+            quarantined: false,
+        }
+    }
+
+    pub(crate) fn started_by(self, origin: Option<RunOrigin>) -> Self {
+        Self { started_by: origin, ..self }
+    }
+
+    pub(crate) fn quarantined(self, quarantined: bool) -> Self {
+        Self { quarantined, ..self }
+    }
+
+    /// Removes outputs, and messages that may quote values, unless `caller` may read them.
+    pub(crate) fn visible_to(mut self, caller: &Caller) -> Self {
+        if !caller.can_see_outputs() {
+            self.outputs = None;
+            for error in &mut self.errors {
+                REDACTED_MESSAGE.clone_into(&mut error.message);
+                error.place = None;
+                error.hint = None;
+            }
+        }
+        self
+    }
+}
+
+/// Returns the errors of the failed nodes, or the run's own error if no node failed.
+fn run_failures(nodes: &[NodeError], run_error: Option<&Error>) -> Vec<RunFailure> {
+    let failure = |node: Option<&str>, error: &Error| RunFailure {
+        node: node.map(Text::from),
+        kind: error.kind(),
+        code: error.code().into(),
+        message: error.message().to_owned(),
+        retry: error.retry().as_str(),
+        place: error.place().map(str::to_owned),
+        hint: error.hint().map(str::to_owned),
+    };
+    if nodes.is_empty() {
+        return run_error.map(|error| failure(None, error)).into_iter().collect();
+    }
+    nodes.iter().map(|failed| failure(Some(&failed.node), &failed.error)).collect()
+}
+
+/// Builds the response to a synchronous execution.
+pub(crate) fn outcome_response(
+    outcome: &RunOutcome,
+    on_failure: FailedRunStatus,
+) -> Result<Response, Problem> {
+    match outcome.status {
+        RunStatus::Completed => json_response(StatusCode::OK, &RunResponse::from_outcome(outcome)),
+        RunStatus::Suspended => Ok(with_status_location(
+            outcome.run,
+            json_response(StatusCode::ACCEPTED, &RunResponse::from_outcome(outcome))?,
+        )),
+        _ => {
+            let fallback = Error::internal("the run ended without a result or an error");
+            let error = outcome.error.as_ref().unwrap_or(&fallback);
+            let status = failure_status(on_failure, error, &outcome.errors);
+            let mut problem = Problem::from(error).with_status(status);
+            if status.as_u16() != error.kind().http_status() {
+                // The title of the kind could blame the request.
+                problem = problem.with("title", "the run failed");
+            }
+            let body = serde_json::to_value(RunResponse::from_outcome(outcome))
+                .map_err(|error| encode_error(&error))?;
+            let members = body.as_object().into_iter().flatten().filter(|(name, _)| *name != "status");
+            let problem = members.fold(problem, |problem, (name, value)| problem.with(name, value.clone()));
+            Err(problem.with("run_status", outcome.status.as_str()))
+        }
+    }
+}
+
+/// Adds a `Location` header with the status URL of the run.
+pub(crate) fn with_status_location(run: RunId, mut response: Response) -> Response {
+    if let Ok(location) = HeaderValue::try_from(format!("/status/{run}")) {
+        response.headers_mut().insert(header::LOCATION, location);
+    }
+    response
+}
+
+/// Marks the response as the replay of an earlier request with the same idempotency key.
+pub(crate) fn mark_replayed(mut response: Response) -> Response {
+    let name = HeaderName::from_static("idempotency-replayed");
+    response.headers_mut().insert(name, HeaderValue::from_static("true"));
+    response
+}
+
+/// Builds a JSON response.
+pub(crate) fn json_response(status: StatusCode, content: &impl Serialize) -> Result<Response, Problem> {
+    // Enough for the response about a small run, which would otherwise reallocate twice.
+    let mut json = Vec::with_capacity(512);
+    serde_json::to_writer(&mut json, content).map_err(|error| encode_error(&error))?;
+    let mut response = Response::new(json.into());
+    *response.status_mut() = status;
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    Ok(response)
+}
+
+fn encode_error(error: &serde_json::Error) -> Problem {
+    Error::internal(format!("cannot encode the response: {error}")).into()
+}
+
+pub(crate) async fn status_response(app: &App, caller: &Caller, run: RunId) -> Result<Response, Problem> {
+    with_status(app, caller, run, |response| json_response(StatusCode::OK, response)).await
+}
+
+/// Passes the status of `run`, as `caller` may see it, to `encode`.
+pub(crate) async fn with_status<T>(
+    app: &App,
+    caller: &Caller,
+    run: RunId,
+    encode: fn(&RunResponse<'_>) -> Result<T, Problem>,
+) -> Result<T, Problem> {
+    let runs = &app.0.host.runs;
+    let summary = runs.summary(run)?;
+    let origin = runs.origin(run).await;
+    let respond = |response: RunResponse<'_>| encode(&response.started_by(origin).visible_to(caller));
+    match summary.status {
+        status if status.is_end() => respond(RunResponse::from_outcome(&*runs.load_outcome(run).await?)),
+        RunStatus::Suspended => {
+            let wait = runs.waits_for(run).await?;
+            respond(
+                RunResponse::suspended(run, &summary, wait.as_ref()).quarantined(runs.is_quarantined(run)),
+            )
+        }
+        _ => respond(RunResponse::from_summary(run, &summary)),
+    }
+}

@@ -1,0 +1,275 @@
+//! Handlers that list, show, cancel, resume, signal and delete runs.
+
+use axum::{
+    extract::{Query, State, rejection::QueryRejection},
+    http::StatusCode,
+    response::{IntoResponse, Response},
+};
+use kailash_core::{Error, RunId, RunStatus, Text, Value};
+use kailash_host_base::{
+    caller_params::check_connected_code,
+    keys::Scope::{Execute, Manage, Read},
+};
+use kailash_host_runs::runs::Filter;
+use kailash_runtime::TimedHistoryEntry;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::{
+    access::Visibility::ByWorkflow,
+    audit::Audit,
+    body::RequestBody,
+    caller::Caller,
+    device,
+    openapi::{Operation, workflow_in_path},
+    path::{PathParams, page_limit, parse_query, resolve_run, run_in_path},
+    problem::Problem,
+    route::{Route, Topic},
+    run_response::{REDACTED_MESSAGE, RunResponse, json_response, status_response},
+    state::App,
+};
+
+pub(crate) const TOPIC: Topic =
+    Topic { name: "runs", description: "The status, outputs and control of runs.", routes: &[routes] };
+
+fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/workflows/{name}/status/{run}", workflow_run_status).access(Read, ByWorkflow).describe(
+            |api| {
+                api.named("getWorkflowStatus", "Get the status of a run of this workflow")
+                    .with(workflow_in_path)
+                    .with(returns_status)
+            },
+        ),
+        Route::get("/status/{run}", device::run_status).access(Read, ByWorkflow).describe(|api| {
+            api.named("getStatus", "Get the status of a run").with(returns_status).with(device::extend_status)
+        }),
+        Route::get("/runs", list).access(Read, ByWorkflow).describe(|api| {
+            api.named("listRuns", "List runs, newest first")
+                .query::<ListRunsQuery>()
+                .returns::<RunPage<RunResponse<'_>>>(200, "A page of runs, without their outputs.")
+        }),
+        Route::get("/runs/{run}", status).access(Read, ByWorkflow).describe(|api| {
+            api.named("getRun", "Get the status of a run")
+                .description("The same as `/status/{run}`.")
+                .with(returns_status)
+        }),
+        Route::delete("/runs/{run}", delete).access(Manage, ByWorkflow).describe(|api| {
+            api.named("forgetRun", "Delete a run that has ended")
+                .with(run_in_path)
+                .returns_empty(204, "The run was deleted.")
+                .error(409, "The run has not ended.")
+        }),
+        Route::get("/runs/{run}/history", history).access(Read, ByWorkflow).describe(|api| {
+            api.named("getHistory", "Get the history of a run from the journal")
+                .description("Empty if the host has no journal.")
+                .with(run_in_path)
+                .query::<HistoryQuery>()
+                .returns::<HistoryPage<TimedHistoryEntry>>(200, "A page of the history.")
+        }),
+        Route::post("/runs/{run}/cancel", cancel)
+            .access(Execute, ByWorkflow)
+            .audit(Audit::Activity)
+            .describe(|api| {
+                api.named("cancelRun", "Cancel a run and wait until it has ended")
+                    .with(run_in_path)
+                    .returns::<RunResponse<'_>>(200, "The run has ended; it may have completed just before.")
+                    .error(409, "The run has already ended.")
+            }),
+        Route::post("/runs/{run}/resume", resume).access(Manage, ByWorkflow).describe(|api| {
+            api.named("resumeRun", "Resume a quarantined run")
+                .with(run_in_path)
+                .returns::<RunResponse<'_>>(202, "The run was resumed.")
+                .error(409, "The run is not quarantined, or cannot be resumed.")
+        }),
+        Route::post("/runs/{run}/signal", signal)
+            .access(Execute, ByWorkflow)
+            .audit(Audit::Activity)
+            .describe(|api| {
+                api.named("signalRun", "Send a signal to a run")
+                    .description(SIGNAL_DESCRIPTION)
+                    .with(run_in_path)
+                    .body::<SignalRequest>()
+                    .example(&json!({ "name": "approved", "value": { "by": "Ada" } }))
+                    .returns_empty(204, "The signal is in the journal.")
+                    .error(409, "The run has already ended, or is quarantined.")
+            }),
+    ]
+}
+
+const SIGNAL_DESCRIPTION: &str = "\
+The signal is delivered to the node that waits for it, now or later. A run buffers up to 1024 undelivered signals with \
+16 MiB in total; further signals are rejected with `run.signals`.";
+
+fn returns_status(api: Operation) -> Operation {
+    api.with(run_in_path)
+        .returns::<RunResponse<'_>>(200, "The status of the run, with its outputs if it has ended.")
+}
+
+/// A page of runs.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "Runs")]
+pub struct RunPage<R> {
+    /// The runs, newest first.
+    pub runs: Vec<R>,
+    /// The value of `before` for the next page; null on the last page.
+    #[schemars(with = "Option<String>", extend("format" = "uuid"))]
+    next: Option<RunId>,
+}
+
+/// A page of a run's history.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "History")]
+pub struct HistoryPage<E> {
+    /// The entries, oldest first.
+    pub history: Vec<E>,
+    /// The value of `from` for the next page; null on the last page.
+    pub next: Option<u64>,
+}
+
+const DEFAULT_PAGE_SIZE: usize = 50;
+const MAX_PAGE_SIZE: usize = 1000;
+
+/// The query parameters of `GET /runs`.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct ListRunsQuery {
+    /// Only runs of this workflow.
+    workflow: Option<String>,
+    /// Only runs with this status.
+    status: Option<RunStatus>,
+    /// Only runs that started before this one: `next` of the previous page.
+    before: Option<RunId>,
+    /// The maximum number of runs in the page.
+    #[schemars(range(min = 1, max = MAX_PAGE_SIZE), extend("default" = DEFAULT_PAGE_SIZE))]
+    limit: Option<usize>,
+}
+
+async fn list(
+    caller: Caller,
+    State(app): State<App>,
+    params: Result<Query<ListRunsQuery>, QueryRejection>,
+) -> Result<Response, Problem> {
+    let params = parse_query(params)?;
+    let limit = page_limit(params.limit, DEFAULT_PAGE_SIZE, MAX_PAGE_SIZE)?;
+    let filter = Filter { workflow: params.workflow, status: params.status, before: params.before };
+    let runs =
+        app.0.host.runs.list_for_workflows(&filter, limit, |workflow| caller.can_see_workflow(workflow));
+    let next = runs.last().filter(|_| runs.len() == limit).map(|(run, _)| *run);
+    let page: Vec<RunResponse<'_>> = runs
+        .iter()
+        .map(|(run, summary)| {
+            RunResponse::from_summary(*run, summary).quarantined(app.0.host.runs.is_quarantined(*run))
+        })
+        .collect();
+    json_response(StatusCode::OK, &RunPage { runs: page, next })
+}
+
+async fn status(
+    caller: Caller,
+    State(app): State<App>,
+    PathParams(run): PathParams<String>,
+) -> Result<Response, Problem> {
+    status_response(&app, &caller, resolve_run(&app, &run).await?).await
+}
+
+async fn workflow_run_status(
+    caller: Caller,
+    State(app): State<App>,
+    PathParams((name, run)): PathParams<(String, String)>,
+) -> Result<Response, Problem> {
+    let run = resolve_run(&app, &run).await?;
+    if *app.0.host.runs.summary(run)?.workflow != *name {
+        let message = format!("workflow `{name}` has no run {run}");
+        return Err(Error::missing("run.unknown", message).into());
+    }
+    status_response(&app, &caller, run).await
+}
+
+async fn history(
+    caller: Caller,
+    State(app): State<App>,
+    PathParams(run): PathParams<String>,
+    params: Result<Query<HistoryQuery>, QueryRejection>,
+) -> Result<Response, Problem> {
+    let HistoryQuery { from, limit } = parse_query(params)?;
+    let limit = page_limit(limit, MAX_PAGE_SIZE, MAX_PAGE_SIZE)?;
+    let mut history = app.0.host.runs.timed_history(resolve_run(&app, &run).await?, from, limit).await?;
+    if !caller.can_see_outputs() {
+        history
+            .iter_mut()
+            .filter_map(|timed| timed.entry.message.as_mut())
+            .for_each(|message| REDACTED_MESSAGE.clone_into(message));
+    }
+    let next = history.last().filter(|_| history.len() == limit).map(|last| last.entry.seq + 1);
+    json_response(StatusCode::OK, &HistoryPage { history, next })
+}
+
+/// The query parameters of `GET /runs/{run}/history`.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct HistoryQuery {
+    /// The position of the first entry: `next` of the previous page.
+    #[serde(default)]
+    from: u64,
+    /// The maximum number of entries in the page.
+    #[schemars(range(min = 1, max = MAX_PAGE_SIZE), extend("default" = MAX_PAGE_SIZE))]
+    limit: Option<usize>,
+}
+
+async fn cancel(
+    caller: Caller,
+    State(app): State<App>,
+    PathParams(run): PathParams<String>,
+) -> Result<Response, Problem> {
+    let ended = app.0.host.runs.cancel(resolve_run(&app, &run).await?).await?;
+    json_response(StatusCode::OK, &RunResponse::from_outcome(&ended).visible_to(&caller))
+}
+
+async fn resume(State(app): State<App>, PathParams(run): PathParams<String>) -> Result<Response, Problem> {
+    let runs = &app.0.host.runs;
+    let run = resolve_run(&app, &run).await?;
+    runs.resume_quarantined(run).await?;
+    json_response(StatusCode::ACCEPTED, &RunResponse::from_summary(run, &runs.summary(run)?))
+}
+
+/// The body of `POST /runs/{run}/signal`.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(title = "Signal")]
+struct SignalRequest {
+    /// At most 255 bytes in UTF-8.
+    #[schemars(length(min = 1, max = 255))]
+    name: Text,
+    /// The value that the waiting node receives.
+    #[serde(default)]
+    value: Value,
+}
+
+async fn signal(
+    caller: Caller,
+    State(app): State<App>,
+    PathParams(run): PathParams<String>,
+    content: RequestBody,
+) -> Result<Response, Problem> {
+    let run = resolve_run(&app, &run).await?;
+    let SignalRequest { name, value } = content.json()?;
+    if name.is_empty() || name.len() > 255 {
+        return Err(Error::invalid("signal.name", "a signal name must have 1 to 255 bytes")
+            .at("name")
+            .into());
+    }
+    if !caller.allows(Manage)
+        && let Some(workflow) = app.0.host.runs.unfinished_workflow(run).await?
+    {
+        check_connected_code(&workflow)?;
+    }
+    app.0.host.runs.signal(run, name, value).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+async fn delete(State(app): State<App>, PathParams(run): PathParams<String>) -> Result<Response, Problem> {
+    app.0.host.runs.delete(resolve_run(&app, &run).await?).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}

@@ -1,0 +1,214 @@
+//! Handlers for schedules.
+
+use axum::{extract::State, http::StatusCode, response::Response};
+use kailash_core::{RunId, Value, exec::Timestamp};
+use kailash_host_base::keys::Scope::{self, Execute, Read};
+use kailash_host_fleet::schedules::{ListedSchedule, ScheduleDefinition, machine::ScheduleFailure};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::{
+    access::Visibility::ByWorkflow,
+    body::RequestBody,
+    caller::Caller,
+    listing::Unreadable,
+    openapi::Operation,
+    path::PathParams,
+    problem::Problem,
+    route::{Route, Topic},
+    run_response::json_response,
+    state::App,
+};
+
+pub(crate) const TOPIC: Topic = Topic {
+    name: "schedules",
+    description: "Runs of workflows and functions at set times.",
+    routes: &[routes],
+};
+
+fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/schedules", list).access(Read, ByWorkflow).describe(|api| {
+            api.named("listSchedules", "List the stored schedules and those of the config")
+                .returns::<ScheduleList>(200, "The schedules, by name.")
+        }),
+        Route::get("/schedules/{schedule}", get).access(Read, ByWorkflow).describe(|api| {
+            api.named("getSchedule", "Get a schedule").with(schedule_in_path).returns::<ScheduleResponse>(200, "The schedule.")
+        }),
+        Route::put("/schedules/{schedule}", put).access(Execute, ByWorkflow).describe(|api| {
+            api.named("putSchedule", "Create or replace a schedule")
+                .description(
+                    "Its runs have the rights and limits of the caller's key. Without the scope `manage`, a key \
+                     changes only its own schedules. An unchanged definition keeps its progress.",
+                )
+                .with(changes_schedule)
+                .body::<ScheduleDefinition>()
+                .example(&json!({ "workflow": "report", "cron": "30 6 * * *" }))
+                .returns::<ScheduleResponse>(201, "The schedule is new.")
+                .error(404, "There is no such workflow or function.")
+        }),
+        Route::delete("/schedules/{schedule}", remove).access(Execute, ByWorkflow).describe(|api| {
+            api.named("deleteSchedule", "Delete a schedule; an open run continues")
+                .with(schedule_in_path).returns_empty(204, "It is deleted.").error(409, READ_ONLY)
+        }),
+        Route::post("/schedules/{schedule}/pause", set_paused::<true>).access(Execute, ByWorkflow).describe(|api| {
+            api.named("pauseSchedule", "Pause a schedule; an open run continues").with(changes_schedule)
+        }),
+        Route::post("/schedules/{schedule}/resume", set_paused::<false>).access(Execute, ByWorkflow).describe(|api| {
+            api.named("resumeSchedule", "Resume a schedule").with(changes_schedule)
+        }),
+    ]
+}
+
+const READ_ONLY: &str = "The schedule comes from the config.";
+
+fn schedule_in_path(api: Operation) -> Operation {
+    let schema = json!({ "type": "string", "minLength": 1 });
+    api.parameter("path", "schedule", "The name of the schedule.", schema)
+        .error(404, "There is no such schedule.")
+}
+
+fn changes_schedule(api: Operation) -> Operation {
+    api.with(schedule_in_path).returns::<ScheduleResponse>(200, "The schedule.").error(409, READ_ONLY)
+}
+
+/// The schedules.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "Schedules")]
+pub struct ScheduleList {
+    /// Ordered by name.
+    pub schedules: Vec<ScheduleResponse>,
+    /// The schedules that cannot be read, by name, if there are any.
+    #[serde(default, skip_serializing_if = "Unreadable::is_empty")]
+    pub unreadable: Unreadable,
+}
+
+/// A schedule with its progress.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(title = "Schedule")]
+pub struct ScheduleResponse {
+    /// The name.
+    pub name: String,
+    /// A schedule of the config is read-only, and has no counts.
+    #[schemars(extend("enum" = ["config", "stored"]))]
+    pub source: String,
+    /// `completed` and `failed` are final.
+    #[schemars(extend("enum" = ["waiting", "running", "paused", "completed", "failed"]))]
+    pub state: String,
+    /// What it runs, and when.
+    #[serde(flatten)]
+    pub definition: ScheduleDefinition,
+    /// The id of the API key that set it.
+    key: Option<String>,
+    /// When the next run or retry is due.
+    pub next_run: Option<Timestamp>,
+    /// The host that has an open run.
+    running_on: Option<String>,
+    /// When the last run started.
+    last_run: Option<Timestamp>,
+    /// The id of the last run that the host accepted.
+    #[schemars(with = "Option<String>")]
+    last_run_id: Option<RunId>,
+    /// The successful runs.
+    pub run_count: Option<u64>,
+    /// The failed runs since the last success.
+    failures: Option<u32>,
+    /// The error of the last run.
+    pub last_error: Option<ScheduleFailure>,
+}
+
+async fn list(caller: Caller, State(app): State<App>) -> Result<Response, Problem> {
+    let mut schedules = Vec::new();
+    let mut unreadable = Unreadable::new();
+    for (name, schedule) in app.0.host.schedules.list(caller.key.as_deref()).await? {
+        match schedule {
+            Ok(schedule) => schedules.push(schedule_response(&name, &schedule, &caller)),
+            Err(error) => drop(unreadable.insert(name.to_string(), (&error).into())),
+        }
+    }
+    json_response(StatusCode::OK, &ScheduleList { schedules, unreadable })
+}
+
+async fn get(
+    caller: Caller,
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+) -> Result<Response, Problem> {
+    let schedule = app.0.host.schedules.get(&name, caller.key.as_deref()).await?;
+    json_response(StatusCode::OK, &schedule_response(&name, &schedule, &caller))
+}
+
+async fn put(
+    caller: Caller,
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+    content: RequestBody,
+) -> Result<Response, Problem> {
+    let definition = content.json()?;
+    let rights = caller.input_rights(&app.0.config);
+    let (record, is_new) = app.0.host.schedules.put(&name, definition, caller.key.as_deref(), rights).await?;
+    let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
+    json_response(status, &schedule_response(&name, &ListedSchedule::Stored(record.into()), &caller))
+}
+
+async fn remove(
+    caller: Caller,
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+) -> Result<StatusCode, Problem> {
+    app.0.host.schedules.remove(&name, caller.key.as_deref()).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn set_paused<const PAUSED: bool>(
+    caller: Caller,
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+) -> Result<Response, Problem> {
+    let record = app.0.host.schedules.set_paused(&name, PAUSED, caller.key.as_deref()).await?;
+    json_response(StatusCode::OK, &schedule_response(&name, &ListedSchedule::Stored(record.into()), &caller))
+}
+
+fn schedule_response(name: &str, schedule: &ListedSchedule, caller: &Caller) -> ScheduleResponse {
+    let (source, record, next_run) = match schedule {
+        ListedSchedule::Config { next_run, .. } => ("config", None, *next_run),
+        ListedSchedule::Stored(record) => ("stored", Some(&**record), record.progress.due_at()),
+    };
+    let progress = record.map(|record| &record.progress);
+    let running_on = record.and_then(|record| record.running_on());
+    let state = match progress {
+        Some(progress) if progress.paused => "paused",
+        _ if running_on.is_some() => "running",
+        _ if next_run.is_some() => "waiting",
+        Some(progress) if progress.last_error.is_some() => "failed",
+        _ => "completed",
+    };
+    let key = record.and_then(|record| record.key());
+    // An input may be confidential.
+    let sees_input =
+        caller.allows(Scope::Manage) || caller.key.as_ref().is_some_and(|own| key == Some(&own.id));
+    let mut definition = schedule.definition().clone();
+    if !sees_input {
+        definition.input = Value::Null;
+    }
+    let mut last_error = progress.and_then(|progress| progress.last_error.clone());
+    if let Some(error) = last_error.as_mut().filter(|_| !caller.can_see_outputs()) {
+        "the API key hides error messages".clone_into(&mut error.message);
+    }
+    ScheduleResponse {
+        name: name.to_owned(),
+        source: source.to_owned(),
+        state: state.to_owned(),
+        definition,
+        key: key.map(str::to_owned),
+        next_run,
+        running_on: running_on.map(str::to_owned),
+        last_run: progress.and_then(|progress| progress.last_run),
+        last_run_id: record.and_then(|record| record.last_run_id),
+        run_count: progress.map(|progress| progress.run_count),
+        failures: progress.map(|progress| progress.failures),
+        last_error,
+    }
+}

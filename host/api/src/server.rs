@@ -1,0 +1,153 @@
+//! The HTTP listener: accepts connections within limits and serves them until the host stops.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use futures_util::{FutureExt, future::BoxFuture};
+use kailash_core::{Error, ErrorKind, Result, Retry};
+use kailash_host::lifecycle::Host;
+use kailash_host_base::{config::HttpSection, keys::Keys, tls::Tls};
+use kailash_nodes_kit::server::{HttpServer, LogTarget, ServerLimits};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::CancellationToken;
+
+use crate::{app, connections::ClientConnection, state::App};
+
+/// The number of connections that may be open beyond `max_connections`, so that some are always idle. Evicting one of
+/// those admits a health check under any load.
+const SPARE_CONNECTIONS: usize = 64;
+
+/// A socket that is bound before the rest of the host starts.
+pub struct Socket {
+    listener: TcpListener,
+    address: SocketAddr,
+}
+
+impl Socket {
+    /// Binds the address in `section`.
+    ///
+    /// # Errors
+    /// Kind `Denied`, code `http.open`, if the address is not a loopback address and no API key exists. Code
+    /// `http.bind` if the address cannot be bound.
+    pub async fn bind(section: &HttpSection, keys: &Keys) -> Result<Self> {
+        // While the keys cannot be read, every request that needs one is rejected.
+        if !section.listen.ip().is_loopback() && keys.any().is_ok_and(|any| !any) {
+            let message =
+                format!("{} is reachable from other machines, and there is no API key", section.listen);
+            let add = format!("kailash keys add NAME --data {}", keys.folder().display());
+            return Err(Error::new(ErrorKind::Denied, "http.open", message)
+                .with_hint(format!("create a key with `{add}`, or listen on 127.0.0.1")));
+        }
+        Self::bind_address(section.listen).await
+    }
+
+    async fn bind_address(address: SocketAddr) -> Result<Self> {
+        let bound = TcpListener::bind(address).await;
+        let bind_error = |error: std::io::Error| {
+            Error::new(ErrorKind::Unavailable, "http.bind", format!("{address}: {error}"))
+                .with_retry(Retry::Never)
+                .with_hint("the port may be in use; `--listen 127.0.0.1:0` picks a free one")
+        };
+        let listener = bound.map_err(bind_error)?;
+        let address = listener.local_addr().map_err(bind_error)?;
+        Ok(Self { listener, address })
+    }
+}
+
+/// The HTTP API of a host, bound to its address.
+pub struct Listener {
+    listener: TcpListener,
+    address: SocketAddr,
+    server: HttpServer,
+    head_timeout: Duration,
+    /// `None` for plain HTTP.
+    tls: Option<TlsAcceptor>,
+}
+
+impl Listener {
+    /// Binds the address in the host's config.
+    ///
+    /// # Errors
+    /// As [`Socket::bind`].
+    pub async fn bind(host: Arc<Host>) -> Result<Self> {
+        let socket = Socket::bind(&host.config.http, &host.keys).await?;
+        Self::on(socket, host)
+    }
+
+    /// Creates the API of `host` on a socket that is already bound.
+    ///
+    /// # Errors
+    /// Never in practice.
+    pub fn on(Socket { listener, address }: Socket, host: Arc<Host>) -> Result<Self> {
+        let tls = host.identity.tls.as_ref().map(Tls::acceptor).transpose()?;
+        let stopping = CancellationToken::new();
+        let limits = limits(&host.config.http);
+        let router = app::router(App::new(host, address, stopping.clone()));
+        let server = HttpServer::new(router, limits, stopping, LogTarget::Host);
+        Ok(Self { listener, address, server, head_timeout: limits.head_timeout, tls })
+    }
+
+    /// Creates a listener on `address` for routes that need no host.
+    #[cfg(feature = "redis")]
+    pub(crate) async fn without_host(address: SocketAddr, router: axum::Router) -> Result<Self> {
+        let Socket { listener, address } = Socket::bind_address(address).await?;
+        let limits = limits(&HttpSection::default());
+        let server = HttpServer::new(router, limits, CancellationToken::new(), LogTarget::Host);
+        Ok(Self { listener, address, server, head_timeout: limits.head_timeout, tls: None })
+    }
+
+    /// Returns the bound address.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Returns the base URL of the API.
+    #[must_use]
+    pub fn url(&self) -> String {
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        format!("{scheme}://{}", self.address)
+    }
+
+    /// Serves connections until `stop` is cancelled, then drains in-flight requests for at most `drain_timeout`.
+    pub async fn serve(self, stop: CancellationToken, drain_timeout: Duration) {
+        let serve = |stream, connection| self.serve_connection(stream, connection);
+        stop.run_until_cancelled(self.server.accept(&self.listener, &serve)).await;
+        drop(self.listener);
+        if !self.server.drain(drain_timeout).await {
+            tracing::warn!(target: "kailash::http::server", "closed connections with requests still in flight");
+        }
+    }
+
+    fn serve_connection(&self, stream: TcpStream, connection: ClientConnection) -> BoxFuture<'static, ()> {
+        let server = self.server.clone();
+        let Some(tls) = &self.tls else { return server.serve(stream, connection).boxed() };
+        let handshake = tokio::time::timeout(self.head_timeout, tls.accept(stream));
+        Box::pin(async move {
+            let handshake = tokio::select! {
+                handshake = handshake => handshake,
+                () = server.stopping.cancelled() => return,
+                () = connection.evicted() => return,
+            };
+            let peer = connection.address();
+            match handshake {
+                Ok(Ok(stream)) => server.serve(stream, connection).await,
+                Ok(Err(error)) => {
+                    tracing::debug!(target: "kailash::http::server", %peer, %error, "TLS handshake failed")
+                }
+                Err(_) => tracing::debug!(target: "kailash::http::server", %peer, "TLS handshake timed out"),
+            }
+        })
+    }
+}
+
+pub(crate) fn limits(section: &HttpSection) -> ServerLimits {
+    ServerLimits {
+        max_open: section.max_connections + SPARE_CONNECTIONS,
+        max_in_use: section.max_connections,
+        max_idle_per_client: section.max_idle_per_client,
+        head_timeout: Duration::from_secs(section.head_timeout_s),
+        // The host limits the drain as a whole.
+        shutdown_timeout: Duration::MAX,
+    }
+}

@@ -1,0 +1,112 @@
+//! Rejects a data folder whose `formats.json` lists a newer major version for a file without a version field.
+//!
+//! A release that changes such a file incompatibly records the new version in `formats.json`, such as `{"keys":
+//! "2.0"}`. A format that is not listed there has major version 1, so this release does not write the file.
+
+use std::{collections::BTreeMap, io, path::Path};
+
+use kailash_core::{Error, FormatVersion, Result};
+
+use crate::files::open_regular;
+
+const FILE: &str = "formats.json";
+
+const HOST_ID: FormatVersion = FormatVersion::new(1, 0);
+/// 1.1 adds kinds of hashes.
+const KEYS: FormatVersion = FormatVersion::new(1, 1);
+const KEY_RESTRICTIONS: FormatVersion = FormatVersion::new(1, 0);
+const KEYS_REQUIRED: FormatVersion = FormatVersion::new(1, 0);
+const AUDIT: FormatVersion = FormatVersion::new(1, 0);
+const RESUMED: FormatVersion = FormatVersion::new(1, 0);
+const CLOCK: FormatVersion = FormatVersion::new(1, 0);
+const WORKFLOWS: FormatVersion = FormatVersion::new(1, 0);
+/// 1.1 marks a flow whose host has left its rollout.
+const FLOWS: FormatVersion = FormatVersion::new(1, 1);
+const CLUSTER: FormatVersion = FormatVersion::new(1, 0);
+/// 1.1 stores the parameters of records verbatim.
+const PLACED: FormatVersion = FormatVersion::new(1, 1);
+const RESOURCES: FormatVersion = FormatVersion::new(1, 0);
+const WARMING: FormatVersion = FormatVersion::new(1, 0);
+const ARTIFACTS: FormatVersion = FormatVersion::new(1, 0);
+/// 1.1 adds unproven versions, and the marks of removed flows.
+const ROLLOUTS: FormatVersion = FormatVersion::new(1, 1);
+const SCHEDULES: FormatVersion = FormatVersion::new(1, 0);
+const ORIGIN: FormatVersion = FormatVersion::new(1, 0);
+
+const FORMATS: [(&str, FormatVersion); 17] = [
+    ("host-id", HOST_ID),
+    ("keys", KEYS),
+    ("key-restrictions", KEY_RESTRICTIONS),
+    ("keys-required", KEYS_REQUIRED),
+    ("audit", AUDIT),
+    ("resumed", RESUMED),
+    ("clock", CLOCK),
+    ("workflows", WORKFLOWS),
+    ("flows", FLOWS),
+    ("cluster", CLUSTER),
+    ("placed", PLACED),
+    ("resources", RESOURCES),
+    ("warming", WARMING),
+    ("artifacts", ARTIFACTS),
+    ("rollouts", ROLLOUTS),
+    ("schedules", SCHEDULES),
+    ("origin", ORIGIN),
+];
+
+/// Checks that this release can read the data folder. Ignores unknown formats, because this release never opens their
+/// files. Blocks.
+///
+/// # Errors
+/// Code `format.newer`.
+pub fn check(data: &Path) -> Result<()> {
+    let path = data.join(FILE);
+    let read = open_regular(&path).and_then(|file| Ok(serde_json::from_reader(io::BufReader::new(file))?));
+    let stored: BTreeMap<String, FormatVersion> = match read {
+        Ok(stored) => stored,
+        Err(error) => {
+            // One damaged file must not stop a host.
+            if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) {
+                tracing::warn!(
+                    target: "kailash::host::formats",
+                    file = %path.display(),
+                    %error,
+                    "cannot read the format versions; assuming major version 1"
+                );
+            }
+            return Ok(());
+        }
+    };
+    for (name, supported) in FORMATS {
+        if let Some(written) = stored.get(name).filter(|written| supported.check(**written).is_err()) {
+            let message =
+                format!("`{name}` is stored in format {written}, and this release reads up to {supported}");
+            return Err(Error::invalid("format.newer", message)
+                .at(path.display().to_string())
+                .with_hint("use the newer Kailash that wrote this data folder, or restore a backup"));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn only_a_newer_major_of_a_known_format_is_rejected() {
+        let data = tempfile::tempdir().unwrap();
+        check(data.path()).unwrap();
+        let checked = |text: &str| {
+            fs::write(data.path().join(FILE), text).unwrap();
+            check(data.path())
+        };
+        for text in [r#"{"keys": "1.7", "models": "3.0"}"#, "", "{"] {
+            checked(text).unwrap();
+        }
+        let error = checked(r#"{"audit": "1.0", "keys": "2.0"}"#).unwrap_err();
+        assert_eq!(error.code(), "format.newer");
+        assert!(error.message().contains("`keys` is stored in format 2.0"), "{error}");
+    }
+}

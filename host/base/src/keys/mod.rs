@@ -1,0 +1,365 @@
+//! API keys and their scopes. The host stores only hashes of the secrets.
+
+mod deprecated;
+mod file;
+mod hash;
+mod loopback;
+mod rate;
+mod restrictions;
+mod scope;
+
+use std::{
+    collections::HashMap,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard},
+    time::Instant,
+};
+
+use kailash_core::{
+    Error, ErrorKind, Result,
+    exec::{Clock, SystemClock, Timestamp},
+    locks::MutexExt,
+};
+use serde::{Deserialize, Serialize};
+
+pub(crate) use self::loopback::prepare_folder;
+pub use self::{
+    rate::KeyRates,
+    restrictions::{FUNCTION_PREFIX, Restrictions},
+    scope::{Scope, Scopes},
+};
+use crate::files::random_hex;
+
+/// The prefix of every token.
+const PREFIX: &str = "kls_";
+
+/// A stored API key.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Key {
+    /// The id, which is the non-secret part of the token.
+    pub id: String,
+    /// The human-readable name.
+    pub name: String,
+    /// The granted scopes.
+    pub scopes: Scopes,
+    /// The creation time.
+    pub created: Timestamp,
+    /// The restrictions in addition to the scopes.
+    #[serde(skip)]
+    pub restrictions: Restrictions,
+    /// The hash of the secret.
+    hash: String,
+}
+
+impl Key {
+    /// Returns a key without scopes or a secret, which counts runs against the limits of the key `id`.
+    #[doc(hidden)]
+    pub fn stand_in(id: &str, restrictions: Restrictions, created: Timestamp) -> Self {
+        let (name, hash) = Default::default();
+        Self { id: id.to_owned(), name, scopes: Scopes::new([]), created, restrictions, hash }
+    }
+
+    fn check_expiry(&self) -> Result<()> {
+        match self.restrictions.expires {
+            Some(expires) if self.restrictions.is_expired(SystemClock::default().now()) => {
+                let error =
+                    Error::new(ErrorKind::Denied, "key.expired", format!("the API key expired at {expires}"));
+                Err(error.with_hint("create a new key with `kailash keys add`"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// A handle to the keys in a data folder. Changes by another process take effect at the next request.
+#[derive(Clone)]
+pub struct Keys(Arc<Inner>);
+
+struct Inner {
+    path: PathBuf,
+    is_legacy_folder: bool,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    stored: file::StoredKeys,
+    /// The revision of the files that `stored` comes from.
+    revision: Option<file::Revision>,
+    /// When the revision was last compared with that of the file.
+    checked: Option<Instant>,
+    /// By id, the keys whose secret has a known digest. Those with an Argon2 hash are added when they are first used.
+    digests: HashMap<String, (blake3::Hash, Arc<Key>)>,
+}
+
+impl State {
+    fn new(stored: file::StoredKeys, revision: Option<file::Revision>) -> Self {
+        let entry = |key: &Arc<Key>| Some((key.id.clone(), (hash::stored_digest(key)?, Arc::clone(key))));
+        Self { digests: stored.keys.iter().filter_map(entry).collect(), stored, revision, checked: None }
+    }
+
+    fn argon2_key(&self, id: &str) -> Option<&Arc<Key>> {
+        self.stored.keys.iter().find(|key| key.id == id && hash::is_argon2(key))
+    }
+}
+
+impl Keys {
+    /// Opens the keys in `data`. Blocks.
+    ///
+    /// # Errors
+    /// A file that cannot be read.
+    pub fn open(data: &Path) -> Result<Self> {
+        crate::formats::check(data)?;
+        let keys = Self::open_unchecked(data);
+        keys.file_error().map_or(Ok(keys), Err)
+    }
+
+    /// Like [`Keys::open`], but succeeds even if a file cannot be read, so that a host can start. The keys that depend
+    /// on that file are rejected until it is repaired. Blocks.
+    #[must_use]
+    pub fn open_unchecked(data: &Path) -> Self {
+        let path = data.join("keys.json");
+        let is_legacy_folder = loopback::is_legacy_folder(data);
+        Self(Arc::new(Inner { path, is_legacy_folder, state: Mutex::default() }))
+    }
+
+    /// Returns the error that currently prevents reading the keys or their restrictions.
+    pub(crate) fn file_error(&self) -> Option<Error> {
+        self.refreshed_state().map_or_else(Some, |state| state.stored.restrictions_error.clone())
+    }
+
+    /// Returns the data folder that stores the keys.
+    #[must_use]
+    pub fn folder(&self) -> &Path {
+        self.0.path.parent().unwrap_or(&self.0.path)
+    }
+
+    /// Returns every key, in creation order.
+    ///
+    /// # Errors
+    /// A file that cannot be read.
+    pub fn list(&self) -> Result<Vec<Key>> {
+        let stored = &self.refreshed_state()?.stored;
+        stored.restrictions_error.clone().map_or(Ok(()), Err)?;
+        Ok(stored.keys.iter().map(|key| Key::clone(key)).collect())
+    }
+
+    /// Creates a key. The token is returned only once and is not stored. Blocks.
+    ///
+    /// # Errors
+    /// Kind `Invalid` for a name that is empty or too long; a file that cannot be written.
+    pub fn add(&self, name: &str, scopes: Scopes) -> Result<(Key, String)> {
+        self.add_restricted(name, scopes, Restrictions::default())
+    }
+
+    /// Like [`Keys::add`], for a key with restrictions.
+    ///
+    /// # Errors
+    /// As [`Keys::add`]; code `key.restriction` for an expiry in the past, and for workflows or hidden data with `manage`.
+    pub fn add_restricted(
+        &self,
+        name: &str,
+        scopes: Scopes,
+        restrictions: Restrictions,
+    ) -> Result<(Key, String)> {
+        if name.trim().is_empty() || name.len() > 100 || name.chars().any(char::is_control) {
+            return Err(Error::invalid("key.name", "a key name must have 1 to 100 printable characters"));
+        }
+        let created = SystemClock::default().now();
+        restrictions.check(&scopes, created)?;
+        let id = random_hex::<8>()?;
+        let secret = random_hex::<32>()?;
+        let key = Key {
+            hash: hash::encode(&secret, &restrictions),
+            id,
+            name: name.to_owned(),
+            scopes,
+            created,
+            restrictions,
+        };
+        let token = format!("{PREFIX}{}_{secret}", key.id);
+        prepare_folder(self.folder())?;
+        self.change(|keys| {
+            keys.push(Arc::new(key.clone()));
+            Ok(())
+        })?;
+        Ok((key, token))
+    }
+
+    /// Revokes the key with the name or id `name`. Blocks.
+    ///
+    /// # Errors
+    /// Kind `Missing`, code `key.unknown`; kind `Conflict`, code `key.ambiguous`, if several have the name.
+    pub fn revoke(&self, name: &str) -> Result<Key> {
+        self.change(|keys| {
+            let matches: Vec<usize> = (0..keys.len())
+                .filter(|index| keys[*index].id == name || keys[*index].name == name)
+                .collect();
+            match matches.as_slice() {
+                [index] => Ok(Arc::unwrap_or_clone(keys.remove(*index))),
+                [] => Err(Error::missing("key.unknown", format!("there is no key `{name}`"))),
+                _ => {
+                    let message = format!("several keys are called `{name}`");
+                    Err(Error::new(ErrorKind::Conflict, "key.ambiguous", message)
+                        .with_hint("use the id of the key"))
+                }
+            }
+        })
+    }
+
+    /// Applies `change` to the keys in the file, under the file lock. Does not block concurrent requests. Blocks.
+    fn change<T>(&self, change: impl FnOnce(&mut Vec<Arc<Key>>) -> Result<T>) -> Result<T> {
+        let _lock = file::lock(&self.0.path)?;
+        let before = file::read(&self.0.path)?;
+        let mut keys = before.keys.clone();
+        let changed = change(&mut keys)?;
+        file::write(&self.0.path, &before, &keys)?;
+        *self.0.state.locked() = State::default();
+        Ok(changed)
+    }
+
+    /// Returns whether any key exists.
+    ///
+    /// # Errors
+    /// A file that cannot be read.
+    pub fn any(&self) -> Result<bool> {
+        Ok(!self.refreshed_state()?.stored.keys.is_empty())
+    }
+
+    /// Returns whether a key was ever created in this folder. Revoking the last key does not reset this, because that
+    /// would open the host.
+    ///
+    /// # Errors
+    /// A file that cannot be read.
+    pub fn were_issued(&self) -> Result<bool> {
+        Ok(self.refreshed_state()?.revision.is_some())
+    }
+
+    /// Returns whether a host has ever started in the data folder. Blocks.
+    #[must_use]
+    pub fn has_host(&self) -> bool {
+        loopback::was_used_by_host(self.folder())
+    }
+
+    /// Returns whether release 0.1.0 created the data folder. In that case, callers on a loopback address need no key,
+    /// even if keys exist.
+    #[must_use]
+    pub fn is_legacy_folder(&self) -> bool {
+        self.0.is_legacy_folder
+    }
+
+    /// Returns whether `key` is neither revoked nor expired.
+    #[doc(hidden)]
+    pub fn is_valid(&self, key: &Key) -> bool {
+        key.check_expiry().is_ok()
+            && self
+                .refreshed_state()
+                .is_ok_and(|state| state.digests.contains_key(&key.id) || state.argon2_key(&key.id).is_some())
+    }
+
+    /// Returns the key of `token` without slow hashing. Returns `None` if the token is wrong, or needs the slow first
+    /// check of a key of release 0.1.0.
+    ///
+    /// # Errors
+    /// A file that cannot be read; kind `Denied`, code `key.expired`.
+    pub fn check_cached(&self, token: &str) -> Result<Option<Key>> {
+        match self.check_quickly(token) {
+            Err(error) if error.code() == "key.wrong" => Ok(None),
+            checked => Ok(checked?.map(Arc::unwrap_or_clone)),
+        }
+    }
+
+    /// Like [`Keys::check`], but returns `None` if the check would need Argon2.
+    #[doc(hidden)]
+    pub fn check_quickly(&self, token: &str) -> Result<Option<Arc<Key>>> {
+        let (id, secret) = split_token(token)?;
+        let digest = hash::digest(secret);
+        let state = self.refreshed_state().map_err(unreadable)?;
+        match state.digests.get(id) {
+            Some((expected, key)) if *expected == digest => {
+                key.check_expiry().map(|()| Some(Arc::clone(key)))
+            }
+            None if state.argon2_key(id).is_some() => Ok(None),
+            _ => Err(wrong_key()),
+        }
+    }
+
+    /// Checks `token` and returns its key. The first check of a key of release 0.1.0 blocks for tens of milliseconds, and
+    /// replaces its Argon2 hash.
+    ///
+    /// # Errors
+    /// Kind `Denied`, code `key.wrong` or `key.expired`; kind `Unavailable`, code `key.file`.
+    pub fn check(&self, token: &str) -> Result<Key> {
+        let (id, secret) = split_token(token)?;
+        let old = {
+            let state = self.refreshed_state().map_err(unreadable)?;
+            state.argon2_key(id).filter(|_| !state.digests.contains_key(id)).cloned()
+        };
+        if let Some(old) = old.filter(|old| hash::verify_argon2(secret, old)) {
+            self.upgrade(&old, secret)?;
+        }
+        // The key may have been revoked meanwhile.
+        self.check_quickly(token)?.map(Arc::unwrap_or_clone).ok_or_else(wrong_key)
+    }
+
+    /// Replaces the Argon2 hash of `old`, if the file still has that key. If the file cannot be written, caches the new
+    /// hash in memory.
+    fn upgrade(&self, old: &Key, secret: &str) -> Result<()> {
+        let is_same = |key: &Key| key.id == old.id && key.hash == old.hash && hash::is_argon2(key);
+        let stored = self.change(|keys| {
+            for key in keys.iter_mut().filter(|key| is_same(key)) {
+                let key = Arc::make_mut(key);
+                key.hash = hash::encode(secret, &key.restrictions);
+            }
+            Ok(())
+        });
+        if let Err(error) = stored {
+            tracing::warn!(
+                target: "kailash::host::keys",
+                key = old.id,
+                %error,
+                "cannot store the new hash of an API key"
+            );
+            let mut state = self.refreshed_state().map_err(unreadable)?;
+            if let Some(key) = state.argon2_key(&old.id).filter(|key| is_same(key)).cloned() {
+                state.digests.insert(key.id.clone(), (hash::digest(secret), key));
+            }
+        }
+        Ok(())
+    }
+
+    /// Locks the state, and reloads it if the files have changed.
+    fn refreshed_state(&self) -> Result<MutexGuard<'_, State>> {
+        let mut state = self.0.state.locked();
+        let now = Instant::now();
+        if state.checked.is_some_and(|checked| now - checked < file::CHECK_INTERVAL) {
+            return Ok(state);
+        }
+        let revision = file::revision(&self.0.path)?;
+        if revision != state.revision {
+            *state = State::new(file::read(&self.0.path)?, revision);
+        }
+        state.checked = Some(now);
+        Ok(state)
+    }
+}
+
+/// Splits a token into its id and its secret.
+fn split_token(token: &str) -> Result<(&str, &str)> {
+    token.strip_prefix(PREFIX).and_then(|rest| rest.split_once('_')).ok_or_else(wrong_key)
+}
+
+fn wrong_key() -> Error {
+    Error::new(ErrorKind::Denied, "key.wrong", "unknown API key")
+}
+
+/// Builds the error for unreadable key files. The message names no file, because the caller is not authenticated.
+fn unreadable(cause: Error) -> Error {
+    Error::new(ErrorKind::Unavailable, "key.file", "the host cannot read its API keys")
+        .with_hint("`kailash keys list` on the host shows the reason")
+        .with_source(cause)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,174 @@
+//! Collects the last contact, the report and the samples of devices, and writes them together every few seconds.
+//!
+//! A device with nothing else to upload therefore causes no transaction of its own. A crash loses those seconds, which
+//! the next contact makes up for, except for the samples.
+
+use std::{
+    collections::HashMap,
+    mem,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use kailash_core::{Result, Text, exec::Timestamp, locks::MutexExt};
+use kailash_host_base::clock::HostClock;
+use kailash_runtime::task;
+use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    DeviceIdentity,
+    database::{HubDatabase, SqlParam, params, to_json},
+    events::{self, EventRow},
+    task_failed,
+};
+use crate::uplink::DeviceReport;
+
+const SAVE_INTERVAL: Duration = Duration::from_secs(5);
+/// The size at which a contact waits until the earlier ones are written.
+const MAX_BUFFERED_BYTES: usize = 16 << 20;
+/// An estimate of the memory of a contact or a sample, without its content.
+const OVERHEAD_BYTES: usize = 128;
+
+const MAX_REPORTED_PIPELINES: usize = 1000;
+const MAX_REPORTED_CHARS: usize = 100;
+
+/// A device is online for this many of its sync intervals, and within the two bounds.
+const ONLINE_INTERVALS: u64 = 3;
+const MIN_ONLINE_SECONDS: u64 = 60;
+const MAX_ONLINE_SECONDS: u64 = 7 * 24 * 3600;
+/// FlowMason's default, for devices that report none.
+const DEFAULT_INTERVAL_SECONDS: u64 = 60;
+
+/// In place of a [`StoredReport`], keeps the stored one.
+const NO_REPORT: &str = "null";
+
+/// The column `report`.
+#[derive(Serialize, Deserialize)]
+pub(super) struct StoredReport {
+    pub(super) report: DeviceReport,
+    pub(super) clock_offset_ms: Option<i64>,
+}
+
+#[derive(Default)]
+struct UnsavedContacts {
+    /// The parameters of the update of each device.
+    devices: HashMap<i64, Vec<SqlParam>>,
+    samples: Vec<EventRow>,
+    bytes: usize,
+}
+
+/// The contacts that are not written yet.
+pub(super) struct ContactBuffer {
+    database: Arc<HubDatabase>,
+    clock: HostClock,
+    unsaved: Mutex<UnsavedContacts>,
+    /// Held during a write, so that a reader can wait for it.
+    saving: tokio::sync::Mutex<()>,
+}
+
+impl ContactBuffer {
+    pub(super) fn new(database: Arc<HubDatabase>, clock: HostClock) -> Self {
+        Self { database, clock, unsaved: Mutex::default(), saving: tokio::sync::Mutex::default() }
+    }
+
+    pub(super) fn note_contact(&self, device: &DeviceIdentity) {
+        let now = self.clock.wall();
+        let contact = params![device.id, now, online_until(now, DEFAULT_INTERVAL_SECONDS), NO_REPORT];
+        // A contact with a report is worth more than one that is a few seconds newer.
+        self.unsaved.locked().devices.entry(device.id).or_insert(contact);
+    }
+
+    /// Notes the report and the samples that `device` has sent at the time `now`.
+    pub(super) async fn note_report(
+        self: &Arc<Self>,
+        device: i64,
+        now: Timestamp,
+        report: DeviceReport,
+        samples: Vec<EventRow>,
+    ) -> Result<()> {
+        let is_full = self.unsaved.locked().bytes >= MAX_BUFFERED_BYTES;
+        if is_full {
+            self.save_contacts().await?;
+        }
+        let online_until = online_until(now, report.sync_interval_s);
+        let clock_offset_ms = report.clock.map(|clock| clock.unix_millis() - now.unix_millis());
+        let report = to_json(&StoredReport { report: bounded(report), clock_offset_ms })?;
+        let sample_bytes: usize = samples.iter().map(|sample| sample.record.len() + OVERHEAD_BYTES).sum();
+        let mut unsaved = self.unsaved.locked();
+        unsaved.bytes += report.len() + OVERHEAD_BYTES + sample_bytes;
+        unsaved.devices.insert(device, params![device, now, online_until, report]);
+        unsaved.samples.extend(samples);
+        Ok(())
+    }
+
+    /// Writes the contacts before an operator reads them. Reading must also work while the disk is full.
+    pub(super) async fn flush(self: &Arc<Self>) {
+        if let Err(error) = self.save_contacts().await {
+            tracing::debug!(
+                target: "kailash::host::hub::contacts",
+                %error,
+                "cannot write the last contacts of devices"
+            );
+        }
+    }
+
+    /// Writes the contacts at intervals. At the stop, it writes them once more and closes the database.
+    pub(super) async fn save_contacts_until(self: Arc<Self>, stop: CancellationToken) -> Result<()> {
+        while !stop.is_cancelled() {
+            stop.run_until_cancelled(tokio::time::sleep(SAVE_INTERVAL)).await;
+            self.flush().await;
+        }
+        // Those that arrived during the last write.
+        self.flush().await;
+        self.database.close().await;
+        Ok(())
+    }
+
+    /// Writes the contacts, or keeps them for the next attempt. A cancelled caller does not interrupt it.
+    async fn save_contacts(self: &Arc<Self>) -> Result<()> {
+        let buffer = Arc::clone(self);
+        let task = task::spawn(async move {
+            let _exclusive = buffer.saving.lock().await;
+            let mut contacts = mem::take(&mut *buffer.unsaved.locked());
+            if contacts.devices.is_empty() {
+                return Ok(());
+            }
+            let written = buffer.write_contacts(&contacts).await;
+            if written.is_err() {
+                let mut unsaved = buffer.unsaved.locked();
+                let newer = mem::take(&mut *unsaved);
+                contacts.devices.extend(newer.devices);
+                contacts.samples.extend(newer.samples);
+                contacts.bytes += newer.bytes;
+                *unsaved = contacts;
+            }
+            written
+        });
+        task.await.map_err(|error| task_failed(&error))?
+    }
+
+    async fn write_contacts(&self, contacts: &UnsavedContacts) -> Result<()> {
+        let sql = "UPDATE hub_devices SET contact_ms = v.column2, online_until_ms = v.column3, \
+                   report = COALESCE(NULLIF(v.column4, 'null'), report) FROM ({rows}) AS v WHERE id = v.column1";
+        let rows = contacts.devices.values().cloned().collect();
+        let mut transaction = self.database.write().await?;
+        transaction.execute_for(sql, rows).await?;
+        events::store(&mut transaction, contacts.samples.clone()).await?;
+        transaction.commit().await
+    }
+}
+
+fn online_until(contact: Timestamp, interval_s: u64) -> Timestamp {
+    let seconds = interval_s.saturating_mul(ONLINE_INTERVALS).clamp(MIN_ONLINE_SECONDS, MAX_ONLINE_SECONDS);
+    contact.after(Duration::from_secs(seconds))
+}
+
+/// Cuts a report down to a size that the hub can keep for every device.
+fn bounded(mut report: DeviceReport) -> DeviceReport {
+    let short = |text: &Text| Text::from(text.chars().take(MAX_REPORTED_CHARS).collect::<String>());
+    report.release = short(&report.release);
+    let pipelines = report.pipelines.iter().take(MAX_REPORTED_PIPELINES);
+    report.pipelines = pipelines.map(|(name, version)| (short(name), short(version))).collect();
+    report
+}

@@ -1,0 +1,76 @@
+//! The methods of [`Hub`] that answer devices.
+
+use kailash_core::{Result, Text, Value};
+
+use super::{DeviceIdentity, FlowmasonResult, Hub};
+use crate::uplink::{DeviceCredentials, SyncReply, SyncRequest, Upload, UploadReply};
+
+impl Hub {
+    /// Exchanges a one-time code for a key, which replaces the device's earlier key.
+    ///
+    /// # Errors
+    /// Kind `Denied`, code `hub.code`, if the code is unknown, used or expired.
+    pub async fn enrol(&self, code: &str) -> Result<DeviceCredentials> {
+        self.0.enrolment.enrol(code).await
+    }
+
+    /// Returns the device that has `key`.
+    ///
+    /// # Errors
+    /// Kind `Denied`, code `hub.key_wrong`, `hub.key_revoked` or `hub.key_expired`.
+    pub async fn authenticate(&self, key: &str) -> Result<DeviceIdentity> {
+        self.0.access.authenticate(key).await
+    }
+
+    /// Notes that `device` is online. The other requests of a device do this themselves.
+    pub fn note_contact(&self, device: &DeviceIdentity) {
+        self.0.contacts.note_contact(device);
+    }
+
+    /// Stores the records of `upload` if they continue what the hub has, and notes the contact.
+    ///
+    /// # Errors
+    /// As [`Hub::authenticate`]. After a storage error, the records may or may not be stored; a repeat is safe.
+    pub async fn upload(&self, device: &DeviceIdentity, upload: Upload) -> Result<UploadReply> {
+        self.0.gateway.upload(device, upload).await
+    }
+
+    /// Stores the changes of `device`, and answers with the hub's, including the pipelines that are assigned to it.
+    ///
+    /// The hub ignores a batch that answers a pull from before its restart. The pull in the reply asks for it again.
+    ///
+    /// # Errors
+    /// As [`Hub::authenticate`]; kind `Invalid`, code `sync.damaged`; kind `Limit`, code `hub.entries`.
+    pub async fn sync(&self, device: &DeviceIdentity, request: SyncRequest) -> Result<SyncReply> {
+        self.0.sync.sync(device, request).await
+    }
+
+    /// Stores a result durably. Returns `false` if the device has sent one with its id before.
+    ///
+    /// # Errors
+    /// As [`Hub::authenticate`]; kind `Invalid`, code `hub.record`, if it is too large or has no id.
+    pub async fn store_flowmason_result(
+        &self,
+        device: &DeviceIdentity,
+        result: FlowmasonResult,
+    ) -> Result<bool> {
+        self.0.gateway.store_flowmason_result(device, result).await
+    }
+
+    /// Returns the names of the published pipelines that are assigned to `device`. Workflow documents are left out,
+    /// because FlowMason would report a run of one as completed without doing anything.
+    ///
+    /// # Errors
+    /// As [`Hub::authenticate`].
+    pub async fn flowmason_pipelines(&self, device: &DeviceIdentity) -> Result<Vec<Text>> {
+        self.0.gateway.flowmason_pipelines(device).await
+    }
+
+    /// Returns the document of one of the [`flowmason_pipelines`](Hub::flowmason_pipelines).
+    ///
+    /// # Errors
+    /// As [`Hub::authenticate`]; kind `Missing`, code `hub.pipeline_unknown`.
+    pub async fn flowmason_pipeline(&self, device: &DeviceIdentity, name: &str) -> Result<Value> {
+        self.0.gateway.flowmason_pipeline(device, name).await
+    }
+}

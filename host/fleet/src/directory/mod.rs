@@ -1,0 +1,11 @@
+//! This host's entry in the directory of hosts, and the hosts that it finds outside its cluster.
+
+mod announcement;
+mod discovery;
+mod load;
+mod mdns;
+mod own_profile;
+
+pub(crate) use discovery::Discovery;
+pub(crate) use load::LoadProbe;
+pub use own_profile::profile;

@@ -1,0 +1,148 @@
+//! Placed flows: flows whose nodes the cluster assigns to hosts, restarts elsewhere and migrates.
+//!
+//! The decisions are those of [`kailash_edge::orchestration`]. This module carries them out.
+//!
+//! ```text
+//! desired state ──reconciler──> view ──┬─> part worker, one for each part here: nodes, standby links
+//!                                      ├─> migrations: the steps of those from this host
+//!                                      └─> controller, on the leader
+//! other hosts ═══ streams ═══> server: links, standby sessions, reports, files
+//! ```
+
+mod agent;
+mod client;
+mod controller;
+mod data_links;
+mod deploy;
+mod files;
+mod function_streams;
+mod lease;
+mod measure;
+mod members;
+mod migrations;
+mod movable;
+mod orchestrator;
+mod part;
+mod peers;
+mod planner;
+mod protocol;
+mod reconciler;
+mod rollout_links;
+mod runs;
+mod server;
+mod service;
+mod spares;
+mod state;
+mod status;
+mod target;
+mod transfers;
+
+use std::sync::Arc;
+
+use kailash_core::{Error, ErrorKind, Result, Retry, Services};
+use kailash_edge::{
+    data::DataService,
+    directory::HostProfile,
+    orchestration::{Orchestration, Orchestrator},
+};
+use kailash_host_base::config::Config;
+use kailash_host_runs::{cluster::Cluster, flows::Flows, runs::Runs, workflows::Workflows};
+
+pub(crate) use self::function_streams::FunctionServer;
+pub(crate) use self::rollout_links::{RolloutLinks, RolloutReporter};
+use self::{agent::Agent, client::ClusterClient};
+pub use self::{
+    data_links::DataLinks,
+    state::{PartState, PartStatus, PlacedFlow},
+};
+use crate::directory::{Discovery, LoadProbe};
+
+/// A handle to the placed flows and the migrations of a host's cluster.
+#[derive(Clone)]
+pub struct Placement(Arc<PlacementService>);
+
+struct PlacementService {
+    profile: HostProfile,
+    probe: LoadProbe,
+    discovery: Discovery,
+    /// `None` on a host that does not listen for cluster peers.
+    agent: Option<Arc<Agent>>,
+}
+
+/// The parts of a host that placement uses.
+pub struct HostParts<'h> {
+    /// The config of the host.
+    pub config: &'h Config,
+    /// What the placer knows about this host.
+    pub profile: HostProfile,
+    /// The cluster of the host.
+    pub cluster: &'h Cluster,
+    /// The registered workflows.
+    pub workflows: &'h Workflows,
+    /// The services of nodes.
+    pub services: &'h Services,
+    /// The runs of the host.
+    pub runs: &'h Runs,
+    /// The flows of the host.
+    pub flows: &'h Flows,
+    /// The service of edge data.
+    pub data: &'h DataService,
+    /// The links of edge data to other hosts.
+    pub data_links: Option<&'h DataLinks>,
+}
+
+impl Placement {
+    /// Starts discovery and, in a cluster, creates the agent that follows the desired state.
+    #[doc(hidden)]
+    pub fn open(host: &HostParts<'_>) -> Result<Self> {
+        let profile = host.profile.clone();
+        let probe = LoadProbe::new(host.config);
+        let discovery = Discovery::start(host.config, &profile)?;
+        let agent =
+            host.cluster.streams().map(|streams| Agent::new(host, streams, profile.clone(), probe.clone()));
+        if let Some(agent) = &agent {
+            if let Some(links) = host.data_links {
+                links.views.get_or_init(|| agent.cluster.views.subscribe());
+            }
+            let weak = Arc::downgrade(agent);
+            host.flows.include_stats(move || {
+                weak.upgrade().map(|agent| agent.parts.flow_stats()).unwrap_or_default()
+            });
+        }
+        let service = Arc::new(PlacementService { profile, probe, discovery, agent });
+        if let Some(orchestration) = host.services.get::<Orchestration>() {
+            orchestration.attach(Arc::downgrade(&service) as _);
+        }
+        Ok(Self(service))
+    }
+
+    /// Returns the service that plans and controls migrations.
+    #[must_use]
+    pub fn orchestrator(&self) -> Arc<dyn Orchestrator> {
+        Arc::clone(&self.0) as _
+    }
+
+    /// Returns whether `name` is a placed flow, as far as this host knows.
+    #[must_use]
+    pub fn has_flow(&self, name: &str) -> bool {
+        self.0.agent.as_ref().is_some_and(|agent| agent.cluster.view().flows.contains_key(name))
+    }
+}
+
+impl PlacementService {
+    fn cluster(&self) -> Result<&ClusterClient> {
+        Ok(&self.agent()?.cluster)
+    }
+
+    fn agent(&self) -> Result<&Arc<Agent>> {
+        self.agent.as_ref().ok_or_else(|| {
+            conflict("place.no_cluster", "this host is not in a cluster, which placement and migration need")
+                .with_hint("set `cluster.listen`, and `cluster.join` on the other hosts")
+        })
+    }
+}
+
+/// Builds an error that a retry would not fix.
+fn conflict(code: &'static str, message: impl Into<String>) -> Error {
+    Error::new(ErrorKind::Conflict, code, message).with_retry(Retry::Never)
+}

@@ -1,0 +1,76 @@
+//! Plans the nodes of a part from the record of its flow.
+
+use std::collections::BTreeSet;
+
+use kailash_core::{
+    Error, Map, Result, Services, SyncBox, Text, Value, Workflow, format::document_of, workflow::Params,
+};
+use kailash_edge::orchestration::FlowSpec;
+use kailash_host_base::caller_params::{self, InputRights};
+use kailash_host_runs::{flows::invalid_flow, workflows::Workflows};
+use kailash_runtime::{FlowRuntime, standby::MovablePart};
+
+/// A part in one version of its flow.
+pub(super) struct PartDefinition {
+    pub(super) version: u32,
+    pub(super) part: MovablePart,
+    /// The other parts that send items to this one.
+    pub(super) producers: BTreeSet<Text>,
+}
+
+impl PartDefinition {
+    /// Builds the nodes of `part`. Blocks.
+    pub(super) fn new(builder: &FlowBuilder, flow: &FlowSpec, part: &Text) -> Result<Self> {
+        let (workflow, params) = builder.build(&flow.document, flow.parameters.clone())?;
+        let nodes =
+            &flow.parts.get(part).ok_or_else(|| Error::internal("a flow lacks one of its parts"))?.nodes;
+        let planned = builder.plan(&workflow, &params, nodes)?;
+        let id = |index: usize| &workflow.nodes()[index].id;
+        let senders: BTreeSet<_> = workflow
+            .edges()
+            .iter()
+            .filter(|edge| nodes.contains(id(edge.to)))
+            .map(|edge| id(edge.from))
+            .collect();
+        let producers = flow
+            .parts
+            .iter()
+            .filter(|(name, spec)| *name != part && spec.nodes.iter().any(|node| senders.contains(node)));
+        Ok(Self {
+            version: flow.version,
+            part: planned,
+            producers: producers.map(|(name, _)| name.clone()).collect(),
+        })
+    }
+}
+
+/// Builds placed flows with the node types, the policy and the services of this host.
+pub(in super::super) struct FlowBuilder {
+    workflows: Workflows,
+    runtime: SyncBox<FlowRuntime>,
+}
+
+impl FlowBuilder {
+    pub(in super::super) fn new(workflows: &Workflows, services: &Services) -> Self {
+        Self { workflows: workflows.clone(), runtime: SyncBox::new(FlowRuntime::new(services.clone())) }
+    }
+
+    /// Builds a stored document and its parameters on this host.
+    pub(in super::super) fn build(&self, document: &Value, parameters: Map) -> Result<(Workflow, Params)> {
+        let build = || {
+            let workflow = self.workflows.build(document_of(document)?)?;
+            let params = caller_params::params(&workflow, parameters, InputRights::All)?;
+            Ok((workflow, params))
+        };
+        build().map_err(|issues: kailash_core::validate::Issues| invalid_flow(&issues.into()))
+    }
+
+    pub(in super::super) fn plan(
+        &self,
+        workflow: &Workflow,
+        params: &Params,
+        nodes: &[Text],
+    ) -> Result<MovablePart> {
+        self.runtime.plan_part(workflow, params, nodes).map_err(|issues| invalid_flow(&issues.into()))
+    }
+}

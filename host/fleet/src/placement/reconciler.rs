@@ -1,0 +1,84 @@
+//! Builds the host's view of the cluster from the desired state, and starts a worker for each part that concerns it.
+
+use std::{collections::BTreeSet, convert::Infallible, path::PathBuf, sync::Arc, time::Duration};
+
+use futures_util::FutureExt;
+use kailash_core::{Error, Result};
+use kailash_edge::{
+    desired::{DesiredState, Reconciler, reconcile},
+    orchestration::ClusterView,
+};
+use kailash_runtime::task;
+use tokio::task::JoinSet;
+
+use super::{
+    members::MemberWatcher,
+    part::{LocalParts, copy_folder, remove_copy, run_part},
+};
+
+/// The interval at which the view is rebuilt while flows run. A change of the membership causes no event.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+
+struct PartReconciler {
+    parts: Arc<LocalParts>,
+    members: Arc<MemberWatcher>,
+    /// The state of the last round, or `None` before the first.
+    previous: Option<DesiredState>,
+    workers: JoinSet<()>,
+}
+
+impl Reconciler for PartReconciler {
+    async fn reconcile(&mut self, state: &DesiredState) -> Result<Option<Duration>> {
+        while let Some(ended) = self.workers.try_join_next() {
+            ended.map_err(|error| Error::internal(format!("the worker of a part failed: {error}")))?;
+        }
+        let cluster = &self.parts.cluster;
+        let mut view = ClusterView::clone(&cluster.view());
+        self.members.update_hosts(&mut view).await?;
+        let previous = self.previous.replace(state.clone());
+        view.update(state, previous.as_ref().unwrap_or(&DesiredState::new()));
+        let view = Arc::new(view);
+        let involved = view
+            .parts
+            .iter()
+            .filter(|(id, part)| part.value.involves(&cluster.host) && view.flow_of(id).is_some());
+        let involved: Vec<_> = involved.map(|(id, _)| id).collect();
+        if previous.is_none() && !view.has_unreadable_flows {
+            let folder = &self.parts.folder;
+            remove_copies_except(folder.clone(), involved.iter().map(|id| copy_folder(folder, id)).collect())
+                .await;
+        }
+        cluster.views.send_if_modified(|current| *std::mem::replace(current, Arc::clone(&view)) != *view);
+        for id in involved {
+            if self.parts.get(id).is_none() {
+                self.workers.spawn(run_part(&self.parts, id.clone()).boxed());
+            }
+        }
+        cluster.rounds.send_modify(|rounds| *rounds += 1);
+        Ok(view.needs_leases().then_some(REFRESH_INTERVAL))
+    }
+}
+
+pub(super) async fn follow_desired_state(
+    parts: Arc<LocalParts>,
+    members: Arc<MemberWatcher>,
+) -> Result<Infallible> {
+    let cluster = Arc::clone(&parts.cluster);
+    let mut reconciler = PartReconciler { parts, members, previous: None, workers: JoinSet::new() };
+    reconcile(&cluster.store, &mut reconciler, &cluster.wakeup).await
+}
+
+/// Deletes the copies that were given up while this host was down.
+async fn remove_copies_except(folder: PathBuf, needed: BTreeSet<PathBuf>) {
+    let removed = task::blocking(move || {
+        let copies = std::fs::read_dir(&folder).into_iter().flatten().flatten().map(|entry| entry.path());
+        copies.filter(|copy| copy.is_dir() && !needed.contains(copy)).try_for_each(|copy| remove_copy(&copy))
+    });
+    if let Err(error) = removed.await {
+        tracing::warn!(
+            target: "kailash::host::placement::reconciler",
+            %error,
+            "cannot delete a copy of a part that has moved"
+        );
+    }
+}

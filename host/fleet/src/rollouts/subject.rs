@@ -1,0 +1,99 @@
+//! [`RolloutSubject`]: what a kind of thing, such as a function, must do on each host to be rolled out.
+
+use std::fmt;
+
+use async_trait::async_trait;
+use kailash_core::{Error, Result, Text, Value};
+use kailash_edge::desired::CallSample;
+use serde::{Deserialize, Serialize};
+
+/// One version of a workflow, function, flow or pipeline.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct SubjectVersion {
+    /// The name of the version, such as `1.2.0`.
+    pub version: Text,
+    /// The hash of its content.
+    pub hash: Text,
+    /// What a host needs to stage it, in at most 400 KiB. It may contain secrets, so no status shows it.
+    pub payload: Value,
+}
+
+impl fmt::Debug for SubjectVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SubjectVersion")
+            .field("version", &self.version)
+            .field("hash", &self.hash)
+            .finish_non_exhaustive()
+    }
+}
+
+/// A kind of rollout whose payload is `{"document": …}`. All of them share the names of workflows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DocumentKind {
+    /// A workflow that callers run.
+    Workflow,
+    /// Its payload may also have `parameters`.
+    Flow,
+    /// A FlowMason pipeline.
+    Pipeline,
+}
+
+impl DocumentKind {
+    /// Returns the kind that has this name.
+    pub fn named(name: &str) -> Option<Self> {
+        [Self::Workflow, Self::Flow, Self::Pipeline].into_iter().find(|kind| kind.as_str() == name)
+    }
+
+    /// Returns the name of the kind.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Workflow => "workflow",
+            Self::Flow => "flow",
+            Self::Pipeline => "pipeline",
+        }
+    }
+}
+
+/// Stages and serves the versions of one kind on this host. Calls for one name never overlap.
+#[async_trait]
+pub trait RolloutSubject: Send + Sync {
+    /// Fetches, validates and compiles `version`, in place of the version that was staged before. It serves nothing,
+    /// is idempotent, and is cancelled if the version is no longer needed.
+    ///
+    /// An error that allows no retry fails the rollout at once. Others are retried until its deadline.
+    async fn stage(&self, name: &str, version: &SubjectVersion) -> Result<()>;
+
+    /// Switches atomically to `version`, which was the last one staged, and drops the others. Idempotent.
+    ///
+    /// `None` removes what rollouts have staged or served under `name`, also before a restart, and nothing else. A
+    /// subject with saved state only stops.
+    async fn serve(&self, name: &str, version: Option<&SubjectVersion>) -> Result<()>;
+
+    /// Returns whether this host may have saved state of a rollout of `name`. Only flows have some.
+    fn has_state(&self, _name: &str) -> bool {
+        false
+    }
+
+    /// Stops serving `name`, and deletes that state.
+    async fn delete_state(&self, _name: &str) -> Result<()> {
+        Ok(())
+    }
+
+    /// Returns whether this host serves something under `name` that no rollout has brought.
+    fn serves_own_version(&self, _name: &str) -> bool {
+        false
+    }
+
+    /// Returns the calls since the last switch to another version.
+    fn observed(&self, name: &str) -> CallSample;
+
+    /// Sets whether failed items are kept for another version. Only flows have items.
+    async fn hold_failed_items(&self, _name: &str, _holds: bool) -> Result<()> {
+        Ok(())
+    }
+
+    /// Returns the error of an item that is kept in this way.
+    fn held_failure(&self, _name: &str) -> Option<Error> {
+        None
+    }
+}

@@ -1,0 +1,128 @@
+//! Turns a deployment into a supervised flow: validates it, and builds its launcher and its definition.
+
+use std::sync::Arc;
+
+use kailash_core::{Error, ErrorKind, Result, Retry, Text, locks::MutexExt, workflow::Params};
+use kailash_host_base::caller_params::{self, InputRights};
+use kailash_runtime::FlowRuntime;
+
+use super::{
+    Flows,
+    launcher::FlowLauncher,
+    peers::HostPeers,
+    store::{Deployment, DesiredState, Isolate},
+    supervisor::{FlowDefinition, SupervisedFlow},
+};
+use crate::workflows::Version;
+
+/// The launcher of a flow, and the connector to its other hosts if it has remote nodes.
+type LauncherWithPeers = (FlowLauncher, Option<Arc<HostPeers>>);
+
+impl Flows {
+    /// Validates a deployment without starting it, and returns its launcher.
+    pub(super) fn validate(
+        &self,
+        name: &str,
+        version: &Version,
+        deployment: &Deployment,
+    ) -> Result<LauncherWithPeers> {
+        let (launcher, peers) = self.build_launcher(name, version, deployment)?;
+        let checked = launcher.check(&version.workflow, &params_of(version, deployment)?);
+        checked.map_err(|issues| invalid_flow(&issues.into()))?;
+        Ok((launcher, peers))
+    }
+
+    /// Returns whether the ledgers of flow `name` belong to other durable links than those of `version`.
+    pub(super) fn has_other_links(
+        &self,
+        name: &str,
+        version: &Version,
+        deployment: &Deployment,
+    ) -> Result<bool> {
+        let (launcher, _) = self.build_launcher(name, version, deployment)?;
+        let checked = launcher.check(&version.workflow, &params_of(version, deployment)?);
+        Ok(checked.is_err_and(|issues| issues.errors().any(|issue| issue.code == "flow.changed")))
+    }
+
+    /// Compiles the WebAssembly modules of a flow, and fails if the compiler refuses one. Its node would wait for it
+    /// without a failed item.
+    pub(super) async fn compile_modules(&self, version: &Version, deployment: &Deployment) -> Result<()> {
+        let params = params_of(version, deployment)?;
+        let reports =
+            FlowRuntime::new(self.0.services.clone()).precompile(&version.workflow, &params).await?;
+        let mut failures = reports.into_iter().filter_map(|report| report.outcome.err());
+        let is_refusal =
+            |error: &Error| matches!(error.code(), "function.compile_limit" | "function.invalid_module");
+        failures.find(is_refusal).map_or(Ok(()), Err)
+    }
+
+    /// Puts a flow under supervision.
+    pub(super) fn supervise(
+        &self,
+        name: &Text,
+        deployment: &Deployment,
+        version: &Version,
+    ) -> Result<Arc<SupervisedFlow>> {
+        let launcher = self.build_launcher(name, version, deployment)?;
+        let definition = definition_of(version, deployment.clone())?;
+        let flow = SupervisedFlow::spawn(name.clone(), launcher, definition, Arc::clone(&self.0.store));
+        self.0.flows.locked().insert(name.clone(), Arc::clone(&flow));
+        Ok(flow)
+    }
+
+    /// Builds the launcher of a flow, and the connector to its other hosts if it has remote nodes.
+    fn build_launcher(
+        &self,
+        name: &str,
+        version: &Version,
+        deployment: &Deployment,
+    ) -> Result<LauncherWithPeers> {
+        let runtime =
+            FlowRuntime::new(self.0.services.clone()).in_folder(self.0.store.links(name)).retain_ledgers();
+        match (deployment.is_multi_host(), deployment.isolate) {
+            (false, None) => return Ok((FlowLauncher::in_process(runtime), None)),
+            (false, Some(Isolate::Process)) => {
+                return Ok((FlowLauncher::isolated(runtime, &self.0.isolation)?, None));
+            }
+            (true, None) => {}
+            (true, Some(_)) => {
+                let message = "a flow that spans several hosts cannot use process isolation";
+                return Err(Error::new(ErrorKind::Conflict, "flow.isolate", message).with_retry(Retry::Never));
+            }
+        }
+        let runtime =
+            if deployment.desired == DesiredState::Ended { runtime.already_ended() } else { runtime };
+        let nodes = version.workflow.nodes().iter().map(|node| node.id.clone());
+        let local_nodes = nodes.filter(|node| !deployment.remote.hosts.contains_key(node));
+        let peers = Arc::new(HostPeers::new(
+            name,
+            &deployment.remote,
+            self.0.isolation.policy.clone(),
+            &self.0.redis,
+        )?);
+        Ok((
+            FlowLauncher::in_process(runtime.only(local_nodes, Arc::clone(&peers) as _).standalone()),
+            Some(peers),
+        ))
+    }
+}
+
+/// Builds the error for a valid workflow that cannot run as a flow with these parameters.
+pub fn invalid_flow(error: &Error) -> Error {
+    let conflict = Error::new(ErrorKind::Conflict, "flow.unfit", error.message()).with_retry(Retry::Never);
+    match error.hint() {
+        Some(hint) => conflict.with_hint(hint),
+        None => conflict,
+    }
+}
+
+/// Builds the definition of a flow that runs `version` with `deployment`.
+pub(super) fn definition_of(version: &Version, deployment: Deployment) -> Result<FlowDefinition> {
+    let params = params_of(version, &deployment)?;
+    Ok(FlowDefinition { deployment, workflow: Some((version.workflow.clone(), params)) })
+}
+
+fn params_of(version: &Version, deployment: &Deployment) -> Result<Params> {
+    let params = caller_params::params(&version.workflow, deployment.parameters.clone(), InputRights::All);
+    params.map_err(|issues| invalid_flow(&issues.into()))
+}

@@ -1,0 +1,221 @@
+//! The deployments that a rollout makes. Each stores the deployment that the first of them replaced.
+
+use kailash_core::{Error, Map, Result, Text, Workflow, exec::Timestamp, locks::MutexExt};
+use kailash_host_base::files::private_folder;
+use kailash_runtime::{ItemAges, ItemHold};
+
+use super::{
+    FlowStatus, Flows, RemoteNodes, STOP_TIMEOUT,
+    prepare::{definition_of, invalid_flow},
+    store::{Deployment, DesiredState, RolloutOrigin},
+    supervisor::SupervisedFlow,
+};
+use crate::workflows::Version;
+
+/// What happens to the saved state of a flow, and to the items in its durable links, when a rollout releases it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum SavedState {
+    /// It stays on disk.
+    Keep,
+    /// It is deleted.
+    Delete,
+}
+
+/// The work of a flow since it was deployed or restarted by request. A reload does not reset it.
+#[derive(Clone, Debug, Default)]
+pub struct FlowCounts {
+    /// The items that its busiest node has received or emitted.
+    pub items: u64,
+    /// The items on which a node failed, and the failures of the whole flow.
+    pub failures: u64,
+    /// The input of each node, in workflow order.
+    pub nodes: Vec<NodeIntake>,
+}
+
+/// The items that a node has received, and those that are queued for it.
+#[derive(Clone, Debug, Default)]
+pub struct NodeIntake {
+    /// The number of items that the node has received.
+    pub received: u64,
+    /// The number of items that wait for it.
+    pub queued: u64,
+    /// The ages of its items.
+    pub ages: ItemAges,
+}
+
+impl FlowCounts {
+    fn of(flow: &SupervisedFlow) -> Self {
+        let stats = flow.stats();
+        let is_failed = flow.state().standing == FlowStatus::Failed;
+        let failed_items: u64 = stats.nodes.iter().map(|node| node.failed).sum();
+        let nodes = stats.nodes.iter().zip(flow.ages());
+        let nodes =
+            nodes.map(|(node, ages)| NodeIntake { received: node.taken, queued: node.waiting as u64, ages });
+        Self {
+            items: stats.nodes.iter().map(|node| node.taken.max(node.given)).max().unwrap_or(0),
+            failures: failed_items + u64::from(stats.restarts) + u64::from(is_failed),
+            nodes: nodes.collect(),
+        }
+    }
+}
+
+impl Flows {
+    /// Checks that `workflow` can run as a flow, in place of the flow of its name.
+    #[doc(hidden)]
+    pub async fn check_rollout(&self, workflow: &Workflow, parameters: Map) -> Result<()> {
+        let name = workflow.name();
+        let current = self.current_deployment(name).await?;
+        if workflow.document().place.is_some() || current.as_ref().is_some_and(Deployment::is_multi_host) {
+            let message =
+                format!("the flow `{name}` spans several hosts, and a rollout runs a whole flow on each");
+            let error =
+                Error::invalid("flow.unfit", message).with_hint("update it with `kailash flow deploy`");
+            return Err(invalid_flow(&error));
+        }
+        self.check_capacity(name)?;
+        let registered = Timestamp::from_unix_millis(0);
+        let version = Version { number: 0, workflow: workflow.clone(), registered };
+        let deployment = successor(current, 0, parameters);
+        if self.has_other_links(name, &version, &deployment)? {
+            return Err(other_links());
+        }
+        self.validate(name, &version, &deployment)?;
+        self.compile_modules(&version, &deployment).await
+    }
+
+    /// Switches a flow to `version`, by a reload if its links allow one. Returns the counts at the switch, or `None` if
+    /// the flow had that version.
+    #[doc(hidden)]
+    pub async fn serve_rollout(&self, version: Version, parameters: Map) -> Result<Option<FlowCounts>> {
+        let name = version.workflow.name().clone();
+        self.change(&name, move |this, name| async move {
+            let current = this.current_deployment(&name).await?;
+            let mut counts = None;
+            if current
+                .as_ref()
+                .is_none_or(|current| current.version != version.number || current.is_unassigned())
+            {
+                counts =
+                    Some(this.switch(&name, successor(current, version.number, parameters), version).await?);
+            }
+            let state = this.get(&name)?;
+            let has_never_run = state.standing == FlowStatus::Failed && state.nodes.is_empty();
+            match state.notes.last().filter(|_| has_never_run) {
+                Some(note) => {
+                    Err(invalid_flow(&Error::invalid("flow.unfit", format!("the flow {}", note.what))))
+                }
+                None => Ok(counts),
+            }
+        })
+        .await
+    }
+
+    /// Restores the deployment that a rollout replaced, or deletes the flow if there was none. Returns false if the flow
+    /// only stops, to keep its state.
+    #[doc(hidden)]
+    pub async fn release_rollout(&self, name: &str, state: SavedState) -> Result<bool> {
+        self.change(name, move |this, name| async move {
+            let Some(mut current) = this.current_deployment(&name).await? else { return Ok(true) };
+            let Some(origin) = current.rollout.take() else { return Ok(true) };
+            // The replaced flow may have outlived its workflow.
+            let replaced = origin
+                .replaced
+                .and_then(|replaced| Some((this.version(&name, Some(replaced.version)).ok()?, *replaced)));
+            let stored = name.clone();
+            if let Some((version, replaced)) = replaced {
+                if this.has_other_links(&name, &version, &replaced)? {
+                    if state == SavedState::Keep {
+                        return Err(other_links());
+                    }
+                    this.find(&name)?.stop(STOP_TIMEOUT).await;
+                    this.blocking(move |store| store.remove_links(&stored)).await?;
+                }
+                return this.switch(&name, replaced, version).await.map(|_| true);
+            }
+            this.find(&name)?.stop(STOP_TIMEOUT).await;
+            if state == SavedState::Keep && this.blocking(move |store| store.has_ledgers(&stored)).await? {
+                current.desired = DesiredState::Stopped;
+                current.rollout = Some(RolloutOrigin { replaced: None, is_unassigned: true });
+                return this.save_deployment(&name, &current).await.map(|()| false);
+            }
+            this.0.flows.locked().remove(&name);
+            this.blocking(move |store| store.remove(&name)).await.map(|()| true)
+        })
+        .await
+    }
+
+    /// Returns the counts of flow `name`.
+    #[doc(hidden)]
+    pub fn counts(&self, name: &str) -> FlowCounts {
+        self.find(name).map(|flow| FlowCounts::of(&flow)).unwrap_or_default()
+    }
+
+    /// Sets the [`ItemHold`] of flow `name`.
+    #[doc(hidden)]
+    pub async fn hold_failed_items(&self, name: &str, holds: bool) -> Result<()> {
+        let links = self.0.store.links(name);
+        // The next version may be the first with durable links.
+        let needs_folder = holds && self.0.flows.locked().contains_key(name);
+        self.blocking(move |_| {
+            if needs_folder {
+                private_folder(&links)?;
+            }
+            ItemHold::in_folder(&links).set(holds)
+        })
+        .await
+    }
+
+    /// Returns the error of an item that a node of flow `name` holds.
+    #[doc(hidden)]
+    pub fn held_failure(&self, name: &str) -> Option<Error> {
+        let nodes = self.find(name).ok()?.stats().nodes;
+        nodes.iter().find_map(|node| Some(ItemHold::cause(node)?.clone().at(format!("node `{}`", node.node))))
+    }
+
+    /// Reloads a running flow with `deployment` if its links are unchanged, and replaces it otherwise. Returns the
+    /// counts from which it continues.
+    pub(super) async fn switch(
+        &self,
+        name: &Text,
+        deployment: Deployment,
+        version: Version,
+    ) -> Result<FlowCounts> {
+        let previous = self.0.flows.locked().get(name).cloned();
+        // Only a restart delivers a held item again.
+        let may_reload = deployment.desired == DesiredState::Running && self.held_failure(name).is_none();
+        if let Some(flow) = previous.filter(|_| may_reload) {
+            let (launcher, _) = self.validate(name, &version, &deployment)?;
+            // Save first: after the reload, the flow may end and store that at any time.
+            self.save_deployment(name, &deployment).await?;
+            if flow.reload(&launcher, definition_of(&version, deployment.clone())?).await {
+                return Ok(FlowCounts::of(&flow));
+            }
+        }
+        self.replace(name.clone(), deployment, version).await.map(|_| FlowCounts::default())
+    }
+
+    async fn current_deployment(&self, name: &Text) -> Result<Option<Deployment>> {
+        let exists = self.0.flows.locked().contains_key(name);
+        if exists { self.load_deployment(name).await.map(Some) } else { Ok(None) }
+    }
+}
+
+fn other_links() -> Error {
+    let error = Error::invalid("flow.unfit", "the flow has other durable links, which may hold items");
+    invalid_flow(
+        &error.with_hint("roll out a version with these links, or remove the rollout to delete them"),
+    )
+}
+
+/// Returns the deployment with which a rollout replaces `current`. Its nodes stay isolated as they were.
+fn successor(current: Option<Deployment>, version: u32, parameters: Map) -> Deployment {
+    let isolate = current.as_ref().and_then(|current| current.isolate);
+    let replaced = match current {
+        Some(Deployment { rollout: Some(origin), .. }) => origin.replaced,
+        outside => outside.map(Box::new),
+    };
+    let origin = RolloutOrigin { replaced, is_unassigned: false };
+    let remote = RemoteNodes::default();
+    let desired = DesiredState::Running;
+    Deployment { version, parameters, remote, isolate, desired, rollout: Some(origin) }
+}

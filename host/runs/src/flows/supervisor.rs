@@ -1,0 +1,377 @@
+//! Supervises one flow: restarts it with backoff after a failure, until it ends or is stopped.
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use kailash_core::{
+    Error, ErrorKind, Map, Result, Text, Workflow,
+    exec::{Clock, SystemClock, Timestamp},
+    locks::MutexExt,
+    validate::Issue,
+    workflow::Params,
+};
+use kailash_host_base::supervisor::RestartBackoff;
+use kailash_runtime::{FlowControl, ItemAges, NodeStats, task};
+use tokio::{sync::watch, task::JoinSet};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    launcher::{FlowLauncher, LaunchedFlow},
+    peers::HostPeers,
+    state::{FlowLogEntry, FlowState, FlowStatus},
+    stats::{FlowStats, accumulate},
+    store::{Deployment, DesiredState, FlowStore},
+};
+
+/// The maximum number of log entries per flow.
+const MAX_LOG_ENTRIES: usize = 100;
+
+/// A flow and the state of its supervisor task.
+pub(super) struct SupervisedFlow {
+    name: Text,
+    /// The definition that is running, or that the next start uses.
+    definition: Mutex<Arc<FlowDefinition>>,
+    stop: CancellationToken,
+    progress: Mutex<FlowProgress>,
+    /// The phase of the supervisor task.
+    phase: watch::Sender<SupervisorPhase>,
+}
+
+/// The deployment of a flow with its resolved workflow.
+pub(super) struct FlowDefinition {
+    pub(super) deployment: Deployment,
+    /// The deployed workflow and its parameters. `None` if they could not be loaded.
+    pub(super) workflow: Option<(Workflow, Params)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum SupervisorPhase {
+    Starting,
+    /// The first start has succeeded or failed.
+    Attempted,
+    /// The supervisor task has exited, or was never needed.
+    Finished,
+}
+
+struct FlowProgress {
+    status: FlowStatus,
+    since: Timestamp,
+    restarts: u32,
+    results: Map,
+    control: Option<LaunchedFlow>,
+    /// The tasks that serve links to other hosts over Redis.
+    serving: JoinSet<()>,
+    /// The node counters accumulated before the last restart.
+    previous_stats: Vec<NodeStats>,
+    log: VecDeque<FlowLogEntry>,
+}
+
+impl FlowProgress {
+    fn nodes(&self) -> Vec<NodeStats> {
+        self.control.as_ref().map(LaunchedFlow::stats).unwrap_or_default()
+    }
+
+    /// Appends a log entry, and evicts the oldest one at the limit.
+    fn append_log(&mut self, message: String) {
+        if self.log.len() == MAX_LOG_ENTRIES {
+            self.log.pop_front();
+        }
+        self.log.push_back(FlowLogEntry { at: now(), what: message });
+    }
+
+    /// Records a start or a restart of the flow.
+    fn record_start(&mut self, control: LaunchedFlow, serving: JoinSet<()>) {
+        self.serving = serving;
+        self.previous_stats = accumulate(self.nodes(), &self.previous_stats);
+        self.control = Some(control);
+    }
+}
+
+/// The failure of a flow.
+struct FlowFailure {
+    error: Error,
+    /// Whether a restart can succeed.
+    is_transient: bool,
+}
+
+impl SupervisedFlow {
+    fn new(name: Text, definition: FlowDefinition, status: FlowStatus, phase: SupervisorPhase) -> Self {
+        let restarts = 0;
+        let results = Map::new();
+        let control = None;
+        let serving = JoinSet::new();
+        let since = now();
+        let previous_stats = Vec::new();
+        let log = VecDeque::new();
+        let progress = Mutex::new(FlowProgress {
+            status,
+            since,
+            restarts,
+            results,
+            control,
+            serving,
+            previous_stats,
+            log,
+        });
+        let stop = CancellationToken::new();
+        let phase = watch::Sender::new(phase);
+        Self { name, definition: Mutex::new(Arc::new(definition)), stop, progress, phase }
+    }
+
+    /// Creates the flow, and spawns its supervisor task if it should run.
+    pub(super) fn spawn(
+        name: Text,
+        (launcher, peers): (FlowLauncher, Option<Arc<HostPeers>>),
+        definition: FlowDefinition,
+        store: Arc<FlowStore>,
+    ) -> Arc<Self> {
+        let (status, phase) = match definition.deployment.desired {
+            DesiredState::Running => (FlowStatus::Running, SupervisorPhase::Starting),
+            DesiredState::Stopped => (FlowStatus::Stopped, SupervisorPhase::Finished),
+            // Other hosts may still need its output, or the notification that it has ended.
+            DesiredState::Ended if definition.deployment.is_multi_host() => {
+                (FlowStatus::Running, SupervisorPhase::Starting)
+            }
+            DesiredState::Ended => (FlowStatus::Ended, SupervisorPhase::Finished),
+        };
+        let this = Arc::new(Self::new(name, definition, status, phase));
+        if phase == SupervisorPhase::Starting {
+            let flow = Arc::clone(&this);
+            task::spawn(async move {
+                flow.supervise(&launcher, peers.as_deref()).await;
+                if flow.progress.locked().status == FlowStatus::Ended {
+                    let name = flow.name.clone();
+                    let deployment = flow.definition().deployment.clone();
+                    let saved = task::spawn_blocking(move || store.mark_ended(&name, deployment)).await;
+                    if let Ok(Err(error)) = saved {
+                        tracing::warn!(
+                            target: "kailash::host::flows::supervisor",
+                            flow = %flow.name,
+                            %error,
+                            "cannot store that the flow has ended"
+                        );
+                    }
+                }
+                flow.phase.send_replace(SupervisorPhase::Finished);
+            });
+        }
+        this
+    }
+
+    /// Creates a failed flow for a deployment that cannot be started.
+    pub(super) fn failed(name: Text, deployment: Deployment, error: &Error) -> Arc<Self> {
+        let this = Self::new(
+            name,
+            FlowDefinition { deployment, workflow: None },
+            FlowStatus::Failed,
+            SupervisorPhase::Finished,
+        );
+        this.set_status(FlowStatus::Failed, &error.to_string());
+        Arc::new(this)
+    }
+
+    fn definition(&self) -> Arc<FlowDefinition> {
+        Arc::clone(&self.definition.locked())
+    }
+
+    /// Reloads a running flow with `definition`. Returns whether that was possible without a restart.
+    pub(super) async fn reload(&self, launcher: &FlowLauncher, definition: FlowDefinition) -> bool {
+        let control = match &*self.progress.locked() {
+            FlowProgress { status: FlowStatus::Running, control: Some(control), .. } => control.clone(),
+            _ => return false,
+        };
+        let Some((workflow, params)) = &definition.workflow else { return false };
+        let is_reloaded = definition.deployment.can_reload_from(&self.definition().deployment)
+            && launcher.reload(&control, workflow, params).await;
+        if is_reloaded {
+            let version = definition.deployment.version;
+            *self.definition.locked() = Arc::new(definition);
+            self.progress.locked().append_log(format!("reloaded as version {version}"));
+        }
+        is_reloaded
+    }
+
+    async fn supervise(&self, launcher: &FlowLauncher, peers: Option<&HostPeers>) {
+        let mut backoff = RestartBackoff::new();
+        loop {
+            let result = self.run(launcher, peers).await;
+            let FlowFailure { error, is_transient } = match result {
+                Ok((results, true)) => {
+                    let definition = self.definition();
+                    let declared = definition
+                        .workflow
+                        .as_ref()
+                        .and_then(|(workflow, _)| workflow.select_outputs(&results));
+                    self.progress.locked().results = declared.unwrap_or(results);
+                    return self.set_status(FlowStatus::Ended, "");
+                }
+                Ok(_) => return self.set_status(FlowStatus::Stopped, ""),
+                Err(_) if self.stop.is_cancelled() => return self.set_status(FlowStatus::Stopped, ""),
+                Err(failure) => failure,
+            };
+            self.set_status(FlowStatus::Failed, &error.to_string());
+            if !is_transient {
+                return;
+            }
+            tokio::select! {
+                () = tokio::time::sleep(backoff.next_delay(error)) => self.progress.locked().restarts += 1,
+                () = self.stop.cancelled() => return self.set_status(FlowStatus::Stopped, ""),
+            }
+            backoff.record_start();
+        }
+    }
+
+    /// Runs the flow once. Returns its results, and whether it ran to its end.
+    async fn run(
+        &self,
+        launcher: &FlowLauncher,
+        peers: Option<&HostPeers>,
+    ) -> Result<(Map, bool), FlowFailure> {
+        let launcher = launcher.clone();
+        let definition = self.definition();
+        // Starting reads the durable links from disk.
+        let started = task::spawn_blocking(move || match &definition.workflow {
+            Some((workflow, params)) => launcher.start(workflow, params),
+            None => Err(Error::internal("the flow has no workflow").into()),
+        });
+        let started = started.await;
+        let started = started
+            .unwrap_or_else(|error| Err(Error::internal(format!("cannot start the flow: {error}")).into()));
+        let (control, mut completion) = started.map_err(|issues| {
+            let kinds = [ErrorKind::Invalid, ErrorKind::Conflict, ErrorKind::Missing];
+            // A cancelled flow may hold the lock on its folder for a while.
+            let is_permanent = |issue: &Issue| kinds.contains(&issue.kind) && issue.code != "log.locked";
+            let is_transient = !issues.errors().any(is_permanent);
+            FlowFailure { is_transient, error: issues.into() }
+        })?;
+        let serving = match (&control, peers) {
+            (LaunchedFlow::InProcess(control), Some(peers)) => peers.serve(control),
+            _ => JoinSet::new(),
+        };
+        self.progress.locked().record_start(control.clone(), serving);
+        self.set_status(FlowStatus::Running, "");
+        let result = tokio::select! {
+            result = &mut completion => result,
+            () = self.stop.cancelled() => {
+                control.stop();
+                completion.await
+            }
+        };
+        if !control.has_ended() || result.is_err() {
+            control.close().await;
+        }
+        // An example of a permanent error is a node that cannot run after a durable link.
+        let is_transient =
+            |error: &Error| error.kind() == ErrorKind::Unavailable || !error.code().starts_with("flow.");
+        let failure = |error: Error| FlowFailure { is_transient: is_transient(&error), error };
+        result.map(|results| (results, control.has_ended())).map_err(failure)
+    }
+
+    fn set_status(&self, status: FlowStatus, reason: &str) {
+        tracing::info!(
+            target: "kailash::host::flows::supervisor",
+            flow = %self.name,
+            status = status.as_str(),
+            reason,
+            "flow status changed"
+        );
+        let mut progress = self.progress.locked();
+        (progress.status, progress.since) = (status, now());
+        progress.append_log(if reason.is_empty() {
+            status.as_str().to_owned()
+        } else {
+            format!("failed: {reason}")
+        });
+        drop(progress);
+        self.phase.send_modify(|phase| *phase = (*phase).max(SupervisorPhase::Attempted));
+    }
+
+    /// Waits until the first start has succeeded or failed.
+    pub(super) async fn wait_for_start(&self) {
+        self.wait_for_phase(SupervisorPhase::Attempted).await;
+    }
+
+    /// Stops the flow and waits for it. Cancels the work that is still in flight after `stop_timeout`.
+    pub(super) async fn stop(&self, stop_timeout: Duration) {
+        self.stop.cancel();
+        if tokio::time::timeout(stop_timeout, self.wait_for_phase(SupervisorPhase::Finished)).await.is_err() {
+            tracing::warn!(
+                target: "kailash::host::flows::supervisor",
+                flow = %self.name,
+                "the flow did not stop in time; cancelling its work in flight"
+            );
+            if let Some(control) = &self.progress.locked().control {
+                control.cancel();
+            }
+            // Work that never checks for cancellation cannot be stopped.
+            drop(tokio::time::timeout(stop_timeout, self.wait_for_phase(SupervisorPhase::Finished)).await);
+        }
+        let (control, serving) = {
+            let mut progress = self.progress.locked();
+            (progress.control.clone(), std::mem::take(&mut progress.serving))
+        };
+        drop(serving);
+        if let Some(control) = control {
+            control.close().await;
+        }
+    }
+
+    async fn wait_for_phase(&self, phase: SupervisorPhase) {
+        // `self` owns the sender, so the channel cannot close.
+        drop(self.phase.subscribe().wait_for(|current| *current >= phase).await);
+    }
+
+    /// Returns whether `secret` is the flow's secret.
+    pub(super) fn verify_secret(&self, secret: &str) -> bool {
+        self.definition().deployment.remote.verify_secret(secret)
+    }
+
+    /// Returns the control that serves the flow's links to other hosts.
+    ///
+    /// # Errors
+    /// Kind `Unavailable`, code `flow.away`, while the flow is not running.
+    pub(super) fn links(&self) -> Result<FlowControl> {
+        let not_running =
+            || Error::new(ErrorKind::Unavailable, "flow.away", "the flow is not running on this host");
+        match &self.progress.locked().control {
+            Some(LaunchedFlow::InProcess(control)) => Ok(control.clone()),
+            _ => Err(not_running()),
+        }
+    }
+
+    pub(super) fn state(&self) -> FlowState {
+        let definition = self.definition();
+        let progress = self.progress.locked();
+        FlowState {
+            name: self.name.clone(),
+            version: definition.deployment.version,
+            hosts: definition.deployment.remote.hosts.clone(),
+            standing: progress.status,
+            since: progress.since,
+            restarts: progress.restarts,
+            results: progress.results.clone(),
+            nodes: progress.nodes(),
+            notes: progress.log.iter().cloned().collect(),
+        }
+    }
+
+    /// Returns the statistics for the metrics.
+    pub(super) fn stats(&self) -> FlowStats {
+        let progress = self.progress.locked();
+        let is_running = progress.status == FlowStatus::Running;
+        let nodes = accumulate(progress.nodes(), &progress.previous_stats);
+        FlowStats { name: self.name.clone(), is_running, restarts: progress.restarts, nodes }
+    }
+
+    /// Returns the ages of the items that each node has received since the last start.
+    pub(super) fn ages(&self) -> Vec<ItemAges> {
+        self.progress.locked().control.as_ref().map(LaunchedFlow::ages).unwrap_or_default()
+    }
+}
+
+fn now() -> Timestamp {
+    SystemClock::default().now()
+}

@@ -1,0 +1,81 @@
+//! The outcome of a run that ended or was suspended, as callers receive it.
+
+use kailash_core::{Error, RunId, RunStatus, Text, exec::Timestamp};
+use kailash_runtime::{NodeError, Results, ResumeCondition, RunError};
+
+use crate::workflows::Workflows;
+
+/// The outcome of a run that ended or was suspended.
+#[derive(Clone, Debug)]
+pub struct RunOutcome {
+    /// The run id.
+    pub run: RunId,
+    /// The workflow's name.
+    pub workflow: Text,
+    /// The version of the workflow; 0 for an inline document.
+    pub version: u32,
+    /// `Completed`, `Failed`, `Cancelled` or `Suspended`.
+    pub status: RunStatus,
+    /// The start time.
+    pub began: Timestamp,
+    /// The time at which the run ended or was suspended.
+    pub at: Timestamp,
+    /// The outputs of the nodes. `None` for a suspended or lost run.
+    pub results: Option<Results>,
+    /// The reason why the run did not complete.
+    pub error: Option<Error>,
+    /// The nodes that failed.
+    pub errors: Vec<NodeError>,
+    /// The resume condition, if the run was suspended.
+    pub wait: Option<ResumeCondition>,
+}
+
+impl RunOutcome {
+    /// Counts a run that completed or failed for the gates of a rollout. Its duration includes suspensions, because
+    /// callers wait for those too. A rejected input says nothing about the version.
+    pub(super) fn count_for_rollout(&self, workflows: &Workflows) {
+        if matches!(self.status, RunStatus::Completed | RunStatus::Failed)
+            && !self.error.as_ref().is_some_and(is_rejected_input)
+        {
+            let duration = self.at.saturating_since(self.began);
+            workflows.record_run(&self.workflow, self.version, duration, self.status == RunStatus::Completed);
+        }
+    }
+}
+
+/// A pipeline has one code for both of its schemas, and only a mismatch of the input is the caller's fault.
+fn is_rejected_input(error: &Error) -> bool {
+    error.code() == "input.rejected"
+        || error.code() == "pipeline.mismatch" && error.message().contains("`input_schema`")
+}
+
+/// The parts of an outcome.
+pub(super) struct OutcomeParts {
+    pub(super) status: RunStatus,
+    pub(super) results: Option<Results>,
+    pub(super) error: Option<Error>,
+    pub(super) errors: Vec<NodeError>,
+    pub(super) wait: Option<ResumeCondition>,
+}
+
+impl From<kailash_runtime::Outcome> for OutcomeParts {
+    fn from(outcome: kailash_runtime::Outcome) -> Self {
+        let empty =
+            Self { status: RunStatus::Failed, results: None, error: None, errors: Vec::new(), wait: None };
+        match outcome {
+            Ok((results, _)) => Self { status: RunStatus::Completed, results: Some(results), ..empty },
+            Err(RunError::Unfinished(unfinished)) => Self {
+                status: unfinished.status,
+                results: Some(unfinished.results),
+                error: Some(unfinished.error),
+                errors: unfinished.errors,
+                wait: None,
+            },
+            Err(RunError::Suspended { wait, .. }) => {
+                Self { status: RunStatus::Suspended, wait: Some(wait), ..empty }
+            }
+            Err(RunError::Lost { error, .. }) => Self { error: Some(error), ..empty },
+            Err(RunError::Refused(issues)) => Self { error: Some(issues.into()), ..empty },
+        }
+    }
+}

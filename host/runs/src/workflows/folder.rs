@@ -1,0 +1,76 @@
+//! Loads the documents in `workflows.folder`, which a host registers at startup.
+
+use std::{
+    collections::BTreeMap,
+    ffi::OsStr,
+    path::{Path, PathBuf},
+};
+
+use kailash_core::{Error, Registry, Text, Value, Workflow, WorkflowBuilder, workflow::Document};
+use kailash_host_base::unusable_files::UnusableFiles;
+use kailash_nodes::pipeline::is_pipeline;
+
+use super::{name, store};
+
+/// The reported consequence for a document that cannot be registered.
+pub(super) const SKIPPED: &str = "the document is skipped; previously registered versions remain";
+
+/// Builds the workflows in `folder`, each paired with its file. A document without a name gets the file's stem. Blocks.
+pub(super) fn workflows(
+    folder: &Path,
+    registry: &Registry,
+    unusable: &UnusableFiles,
+) -> Vec<(PathBuf, Workflow)> {
+    let mut workflows = Vec::new();
+    for (name, documents) in documents_by_name(folder, unusable) {
+        let files: Vec<String> = documents.iter().map(|(file, _)| format!("`{}`", file.display())).collect();
+        for (file, document) in documents {
+            // Skip all duplicates: otherwise each would become a new version of the others at every start.
+            let built = if files.len() > 1 {
+                let message = format!("{} have the same name `{name}`", files.join(" and "));
+                Err(Error::invalid("workflow.twice", message)
+                    .with_hint("remove or rename all but one of them"))
+            } else {
+                name::check(&name).and_then(|()| Ok(WorkflowBuilder::from(document).build(registry)?))
+            };
+            match built {
+                Ok(workflow) => workflows.push((file, workflow)),
+                Err(error) => unusable.report(&file, SKIPPED, error),
+            }
+        }
+    }
+    workflows
+}
+
+fn is_abstract_pipeline(file: &Path) -> bool {
+    let document = store::read_text(file).and_then(|text| Value::from_json(&text));
+    document.is_ok_and(|document| {
+        is_pipeline(&document) && document.get("abstract").is_some_and(Value::is_truthy)
+    })
+}
+
+fn documents_by_name(folder: &Path, unusable: &UnusableFiles) -> BTreeMap<Text, Vec<(PathBuf, Document)>> {
+    let files = store::list_entries(folder).unwrap_or_else(|error| {
+        unusable.report(folder, "the documents in it are skipped", error);
+        Vec::new()
+    });
+    let is_document =
+        |path: &PathBuf| matches!(path.extension().and_then(OsStr::to_str), Some("json" | "yaml" | "yml"));
+    let mut by_name: BTreeMap<Text, Vec<_>> = BTreeMap::new();
+    for file in files.into_iter().filter(is_document) {
+        match store::read_document(&file) {
+            Ok(mut document) => {
+                if document.name.is_empty() {
+                    document.name = file.file_stem().unwrap_or_default().to_string_lossy().as_ref().into();
+                }
+                by_name.entry(document.name.clone()).or_default().push((file, document));
+            }
+            // The cases of `kailash test` are stored beside their document.
+            Err(_) if file.file_stem().is_some_and(|stem| stem.as_encoded_bytes().ends_with(b".test")) => {}
+            // So are the pipelines that exist only to be extended.
+            Err(_) if is_abstract_pipeline(&file) => {}
+            Err(error) => unusable.report(&file, SKIPPED, error),
+        }
+    }
+    by_name
+}

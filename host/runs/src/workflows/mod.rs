@@ -1,0 +1,365 @@
+//! The workflow registry of a host: stores workflows by name and version, ready to run.
+
+mod folder;
+mod name;
+mod rollout;
+mod store;
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard},
+};
+
+use kailash_core::{
+    Error, ErrorKind, Registry, Result, Retry, SyncBox, Text, Workflow, WorkflowBuilder,
+    exec::{Clock, SystemClock, Timestamp},
+    locks::{MutexExt, RwLockExt},
+    validate::Issues,
+    workflow::Document,
+};
+use kailash_host_base::{config::Config, unusable_files::UnusableFiles};
+use kailash_runtime::task;
+
+pub use self::{name::check as check_name, rollout::mark as mark_rollout};
+use self::{
+    rollout::{ObservedRuns, rollout_kind},
+    store::WorkflowStore,
+};
+
+/// The maximum numbers of workflows and of versions per workflow. A new version evicts the oldest.
+const MAX_WORKFLOWS: usize = 10_000;
+const MAX_VERSIONS: usize = 100;
+
+/// A registered version of a workflow.
+#[derive(Clone)]
+pub struct Version {
+    /// The version number, starting at 1.
+    pub number: u32,
+    /// The workflow.
+    pub workflow: Workflow,
+    /// The time of registration.
+    pub registered: Timestamp,
+}
+
+/// Returns the version of a workflow that is deployed as a flow, and so must not be evicted. Blocks.
+pub type DeployedVersion = Box<dyn Fn(&str) -> Option<u32> + Send + Sync>;
+
+/// A handle to the workflows of a host.
+#[derive(Clone)]
+pub struct Workflows(Arc<SyncBox<Inner>>);
+
+struct Inner {
+    registry: Registry,
+    store: WorkflowStore,
+    deployed_version: DeployedVersion,
+    /// Versions by name, the oldest first; never empty.
+    names: RwLock<BTreeMap<Text, Vec<Version>>>,
+    /// The highest version of each name since startup, so that no number is reused.
+    highest: Mutex<HashMap<Text, u32>>,
+    /// Serializes registrations and removals.
+    registering: Arc<tokio::sync::Mutex<()>>,
+    observed: ObservedRuns,
+}
+
+impl Workflows {
+    /// Loads the stored workflows, then registers those in `workflows.folder`. Skips unusable files. Blocks.
+    #[doc(hidden)]
+    pub fn open(
+        registry: Registry,
+        config: &Config,
+        deployed_version: DeployedVersion,
+        unusable: &UnusableFiles,
+    ) -> Self {
+        let store = store_of(config);
+        store.create(unusable);
+        let names = RwLock::new(stored_versions(&store, &registry, unusable));
+        let highest = Mutex::default();
+        let registering = Arc::default();
+        let observed = ObservedRuns::default();
+        let this = Self(Arc::new(SyncBox::new(Inner {
+            registry,
+            store,
+            deployed_version,
+            names,
+            highest,
+            registering,
+            observed,
+        })));
+        if let Some(folder) = &config.workflows.folder {
+            for (file, workflow) in folder::workflows(folder, this.registry(), unusable) {
+                if let Some(kind) = this.owner(workflow.name()) {
+                    tracing::info!(
+                        target: "kailash::host::workflows",
+                        file = %file.display(),
+                        %kind,
+                        "a rollout owns this workflow; the file is skipped"
+                    );
+                } else if let Err(error) = this.put(workflow) {
+                    unusable.report(&file, folder::SKIPPED, error);
+                }
+            }
+        }
+        this
+    }
+
+    /// Returns the registry of node types.
+    #[must_use]
+    pub fn registry(&self) -> &Registry {
+        &self.0.registry
+    }
+
+    /// Builds a workflow from `document` without registering it.
+    ///
+    /// # Errors
+    /// Every problem of the document.
+    pub fn build(&self, document: Document) -> Result<Workflow, Issues> {
+        WorkflowBuilder::from(document).build(&self.0.registry)
+    }
+
+    /// Registers a workflow under its name as a new version, unless it equals the newest one. Also returns whether the
+    /// version is new.
+    ///
+    /// # Errors
+    /// Kind `Invalid`, code `workflow.name`, for an invalid name, and `config.masked` if a mask would replace a stored
+    /// secret; kind `Limit` for too many workflows; kind `Unavailable`, code `workflow.storage`, for a storage failure.
+    /// Its cause is only logged, because it names files of the host. Kind `Conflict`, code `workflow.rolled_out`, if a
+    /// rollout owns the name.
+    pub async fn register(&self, workflow: Workflow) -> Result<(Version, bool)> {
+        self.check_masks(&workflow)?;
+        self.change(move |this| this.put(workflow)).await
+    }
+
+    /// Rejects a workflow in which a mask would replace a stored secret.
+    #[doc(hidden)]
+    pub fn check_masks(&self, workflow: &Workflow) -> Result<()> {
+        // Otherwise it stays a warning, because a document that redacts data contains the same text.
+        let has_secret =
+            |stored: Version| stored.workflow.warnings().iter().any(|issue| issue.code == "config.secret");
+        match workflow.warnings().iter().find(|issue| issue.code == "config.masked") {
+            Some(masked) if self.newest(workflow.name()).is_ok_and(has_secret) => Err(masked.clone().into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Applies a change on a thread that may block, after all earlier changes.
+    async fn change<T: Send + 'static>(
+        &self,
+        change: impl FnOnce(&Self) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let guard = Arc::clone(&self.0.registering).lock_owned().await;
+        let this = self.clone();
+        let changed = task::blocking(move || {
+            let changed = change(&this);
+            // Held until the write completes, even if the caller is cancelled.
+            drop(guard);
+            changed
+        });
+        changed.await.map_err(|error| {
+            if error.code().split('.').next() == Some("io") { storage_error(&error) } else { error }
+        })
+    }
+
+    fn put(&self, workflow: Workflow) -> Result<(Version, bool)> {
+        self.check_owner(workflow.name(), None)?;
+        self.append(self.unmarked(workflow)?)
+    }
+
+    fn append(&self, workflow: Workflow) -> Result<(Version, bool)> {
+        let name = workflow.name().clone();
+        name::check(&name)?;
+        let newest = {
+            let names = self.read();
+            if names.len() >= MAX_WORKFLOWS && !names.contains_key(&name) {
+                return Err(limit_error(format!("there are {MAX_WORKFLOWS} workflows already")));
+            }
+            names.get(&name).and_then(|versions| versions.last()).cloned()
+        };
+        if let Some(newest) = &newest
+            && newest.workflow.document() == workflow.document()
+        {
+            return Ok((newest.clone(), false));
+        }
+        let highest = self.highest().get(&name).copied().unwrap_or_default();
+        let highest = highest.max(newest.map_or(0, |newest| newest.number));
+        let number = self.0.store.next_number(&name, highest);
+        let registered = SystemClock::default().now();
+        self.0.store.save(&name, number, registered, workflow.document())?;
+        let version = Version { number, workflow, registered };
+        self.record_highest(&name, number);
+        self.write().entry(name.clone()).or_default().push(version.clone());
+        self.evict_old_versions(&name);
+        Ok((version, true))
+    }
+
+    /// Deletes the oldest versions beyond the limit, except the one that a flow uses. Runs have their own copies. Blocks.
+    fn evict_old_versions(&self, name: &str) {
+        let versions = self.versions(name).unwrap_or_default();
+        if versions.len() <= MAX_VERSIONS {
+            return;
+        }
+        let deployed = (self.0.deployed_version)(name);
+        // A rollout deletes only its own versions, because it may return to the others.
+        let is_owned = self.owner(name).is_some();
+        let older = versions[..versions.len() - 1].iter();
+        let evictable = older.filter(|version| !is_owned || rollout_kind(&version.workflow).is_some());
+        let unused = evictable.map(|version| version.number).filter(|number| Some(*number) != deployed);
+        for number in unused.take(versions.len() - MAX_VERSIONS) {
+            if let Err(error) = self.remove_version(name, number) {
+                tracing::warn!(
+                    target: "kailash::host::workflows",
+                    workflow = name,
+                    version = number,
+                    %error,
+                    "cannot delete an old version"
+                );
+            }
+        }
+    }
+
+    fn remove_version(&self, name: &str, number: u32) -> Result<()> {
+        self.0.store.remove(name, number)?;
+        let mut names = self.write();
+        if let Some(versions) = names.get_mut(name) {
+            versions.retain(|version| version.number != number);
+            if versions.is_empty() {
+                names.remove(name);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the workflow names, sorted.
+    #[must_use]
+    pub fn names(&self) -> Vec<Text> {
+        self.read().keys().cloned().collect()
+    }
+
+    /// Returns the versions of workflow `name`, oldest first.
+    ///
+    /// # Errors
+    /// Kind `Missing`, code `workflow.unknown`.
+    pub fn versions(&self, name: &str) -> Result<Vec<Version>> {
+        let versions = self.read().get(name).cloned();
+        versions.ok_or_else(|| self.unknown(name))
+    }
+
+    /// Returns the newest version of workflow `name`.
+    ///
+    /// # Errors
+    /// Kind `Missing`, code `workflow.unknown`.
+    pub fn newest(&self, name: &str) -> Result<Version> {
+        let newest = self.read().get(name).and_then(|versions| versions.last()).cloned();
+        newest.ok_or_else(|| self.unknown(name))
+    }
+
+    /// Returns version `number` of workflow `name`.
+    ///
+    /// # Errors
+    /// Kind `Missing`, code `workflow.unknown`.
+    pub fn version(&self, name: &str, number: u32) -> Result<Version> {
+        let versions = self.versions(name)?;
+        let found = versions.iter().find(|version| version.number == number).cloned();
+        found.ok_or_else(|| {
+            Error::missing("workflow.unknown", format!("workflow `{name}` has no version {number}"))
+        })
+    }
+
+    /// Deletes workflow `name`, or only its version `number`. Runs that have started are not affected.
+    ///
+    /// # Errors
+    /// Kind `Missing`, code `workflow.unknown`; code `workflow.rolled_out` if a rollout owns the name; a storage failure.
+    pub async fn remove(&self, name: &str, number: Option<u32>) -> Result<()> {
+        let guard = Arc::clone(&self.0.registering).lock_owned().await;
+        self.check_owner(name, None)?;
+        let numbers: Vec<u32> = match number {
+            Some(number) => vec![self.version(name, number)?.number],
+            None => self.versions(name)?.iter().map(|version| version.number).collect(),
+        };
+        let this = self.clone();
+        let name = Text::from(name);
+        let removed = task::blocking(move || {
+            numbers.into_iter().try_for_each(|number| this.remove_version(&name, number))?;
+            drop(guard);
+            Ok(())
+        });
+        removed.await
+    }
+
+    fn record_highest(&self, name: &Text, number: u32) {
+        let mut highest = self.highest();
+        if highest.len() >= 2 * MAX_WORKFLOWS {
+            let names = self.read();
+            highest.retain(|name, _| names.contains_key(name));
+        }
+        highest.insert(name.clone(), number);
+    }
+
+    fn highest(&self) -> MutexGuard<'_, HashMap<Text, u32>> {
+        self.0.highest.locked()
+    }
+
+    /// Builds the error for an unknown workflow. The caller must not hold the lock on the names: a second read lock
+    /// deadlocks if a writer waits in between.
+    fn unknown(&self, name: &str) -> Error {
+        let names = self.names();
+        let error = Error::missing("workflow.unknown", format!("there is no workflow `{name:.200}`"));
+        match kailash_core::nearest(name, names.iter().map(Text::as_str)) {
+            Some(similar) => error.with_hint(format!("did you mean `{similar}`?")),
+            None => error.with_hint("GET /workflows lists them"),
+        }
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, BTreeMap<Text, Vec<Version>>> {
+        self.0.names.read_locked()
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, BTreeMap<Text, Vec<Version>>> {
+        self.0.names.write_locked()
+    }
+}
+
+/// Reports the stored versions and the documents that a host with `config` would skip. Changes nothing. Blocks.
+pub fn check(registry: &Registry, config: &Config, unusable: &UnusableFiles) {
+    stored_versions(&store_of(config), registry, unusable);
+    if let Some(folder) = &config.workflows.folder {
+        folder::workflows(folder, registry, unusable);
+    }
+}
+
+fn store_of(config: &Config) -> WorkflowStore {
+    WorkflowStore::new(config.host.data.join("workflows"))
+}
+
+fn stored_versions(
+    store: &WorkflowStore,
+    registry: &Registry,
+    unusable: &UnusableFiles,
+) -> BTreeMap<Text, Vec<Version>> {
+    let mut names: BTreeMap<Text, Vec<Version>> = BTreeMap::new();
+    for stored in store.load_all(unusable) {
+        match WorkflowBuilder::from(stored.document).build(registry) {
+            Ok(workflow) => {
+                let version = Version { number: stored.number, workflow, registered: stored.registered };
+                names.entry(stored.name).or_default().push(version);
+            }
+            Err(issues) => unusable.report(&stored.file, "this version is skipped", issues.into()),
+        }
+    }
+    names.values_mut().for_each(|versions| versions.sort_by_key(|version| version.number));
+    names
+}
+
+/// Logs a storage failure, and returns an error that names no files.
+fn storage_error(error: &Error) -> Error {
+    tracing::error!(target: "kailash::host::workflows", %error, "cannot store a workflow");
+    let message = match error.code() {
+        "io.full" => "the host has no free disk space for the workflow",
+        _ => "the host cannot store the workflow on its disk",
+    };
+    Error::new(ErrorKind::Unavailable, "workflow.storage", message)
+        .with_retry(Retry::After(std::time::Duration::from_secs(5)))
+}
+
+fn limit_error(message: String) -> Error {
+    Error::new(ErrorKind::Limit, "workflow.limit", message).with_retry(Retry::Never)
+}

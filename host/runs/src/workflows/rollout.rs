@@ -1,0 +1,131 @@
+//! The versions that a rollout registers, and the counts of their runs.
+//!
+//! Such a version has a mark in its `metadata`, so the one write that switches the version also stores its owner. While
+//! the newest version has a mark, the rollout owns the name. Deleting the marked versions uncovers the earlier ones.
+
+use std::{collections::HashMap, sync::Mutex, time::Duration};
+
+use kailash_core::{
+    Error, ErrorKind, Result, Retry, Text, Value, Workflow, locks::MutexExt, value, workflow::Document,
+};
+use kailash_functions::CallStats;
+
+use super::{Version, Workflows};
+
+const MARK: &str = "kailash_rollout";
+
+/// For each name that a rollout observes, a version number and the runs of that version.
+#[derive(Default)]
+pub(super) struct ObservedRuns(Mutex<HashMap<Text, (u32, CallStats)>>);
+
+/// Marks `document` as `version` of a rollout of `kind`.
+pub fn mark(document: &mut Document, kind: &str, version: &str, hash: &str) {
+    let mut metadata = document.extra.get("metadata").and_then(Value::as_map).cloned().unwrap_or_default();
+    let name = document.name.clone();
+    metadata.insert(MARK, value!({"kind": kind, "name": name, "version": version, "hash": hash}));
+    document.extra.insert("metadata", metadata);
+}
+
+/// Returns the mark of `document`. A copy under another name is an ordinary workflow.
+fn mark_of(document: &Document) -> Option<&Value> {
+    let mark = document.extra.get("metadata")?.get(MARK)?;
+    Some(mark).filter(|mark| mark.get("name").and_then(Value::as_str) == Some(&*document.name))
+}
+
+/// Returns the kind of the rollout that registered `workflow`, if one did.
+pub(super) fn rollout_kind(workflow: &Workflow) -> Option<&str> {
+    mark_of(workflow.document())?.get("kind")?.as_str()
+}
+
+impl Workflows {
+    /// Returns the kind of the rollout that owns `name`.
+    #[doc(hidden)]
+    pub fn owner(&self, name: &str) -> Option<Text> {
+        rollout_kind(&self.read().get(name)?.last()?.workflow).map(Text::from)
+    }
+
+    /// Rejects a change of `name` while a rollout owns it, unless that is of the kind `except`.
+    #[doc(hidden)]
+    pub fn check_owner(&self, name: &str, except: Option<&str>) -> Result<()> {
+        let Some(kind) = self.owner(name).filter(|kind| Some(kind.as_str()) != except) else { return Ok(()) };
+        let message = format!("the rollout `{kind}/{name}` owns the name `{name}`");
+        let hint = format!(
+            "change it with `kailash rollout start {kind} FILE`, or release it with `kailash rollout remove {kind}/{name}`"
+        );
+        Err(Error::new(ErrorKind::Conflict, "workflow.rolled_out", message)
+            .with_retry(Retry::Never)
+            .with_hint(hint))
+    }
+
+    /// Removes the mark from a document that was copied from a host, so that it cannot pose as a rollout.
+    pub(super) fn unmarked(&self, workflow: Workflow) -> Result<Workflow> {
+        if mark_of(workflow.document()).is_none() {
+            return Ok(workflow);
+        }
+        let mut document = workflow.document().clone();
+        let mut metadata =
+            document.extra.get("metadata").and_then(Value::as_map).cloned().unwrap_or_default();
+        metadata.remove(MARK);
+        document.extra.insert("metadata", metadata);
+        Ok(self.build(document)?)
+    }
+
+    /// Makes the [marked](mark) `workflow` the newest version, unless it is, and counts its runs.
+    #[doc(hidden)]
+    pub async fn serve_rollout(&self, workflow: Workflow) -> Result<Version> {
+        let version = self.change(move |this| {
+            this.check_owner(workflow.name(), rollout_kind(&workflow))?;
+            match this.newest(workflow.name()) {
+                Ok(newest) if mark_of(newest.workflow.document()) == mark_of(workflow.document()) => {
+                    Ok(newest)
+                }
+                _ => this.append(workflow).map(|(version, _)| version),
+            }
+        });
+        let version = version.await?;
+        self.observe(version.workflow.name());
+        Ok(version)
+    }
+
+    /// Deletes the versions of `name` that a rollout of `kind` registered. The newest goes last, so that callers never
+    /// get an older one of them.
+    #[doc(hidden)]
+    pub async fn release_rollout(&self, name: &str, kind: &'static str) -> Result<()> {
+        let name = Text::from(name);
+        self.change(move |this| {
+            let versions = this.versions(&name).unwrap_or_default();
+            let mut marked = versions.iter().filter(|version| rollout_kind(&version.workflow) == Some(kind));
+            marked.try_for_each(|version| this.remove_version(&name, version.number))?;
+            if this.owner(&name).is_none() {
+                this.0.observed.0.locked().remove(&name);
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Counts the runs of the newest version of `name` from now on, unless they are counted already.
+    #[doc(hidden)]
+    pub fn observe(&self, name: &str) {
+        let Ok(Version { number, .. }) = self.newest(name) else { return };
+        let mut observed = self.0.observed.0.locked();
+        if observed.get(name).is_none_or(|(counted, _)| *counted != number) {
+            observed.insert(name.into(), (number, CallStats::default()));
+        }
+    }
+
+    /// Returns the observed version of `name`, and its runs that have ended.
+    #[doc(hidden)]
+    pub fn observed(&self, name: &str) -> Option<(u32, CallStats)> {
+        self.0.observed.0.locked().get(name).cloned()
+    }
+
+    /// Counts a run of `version` of `name`, if that version is observed.
+    pub(crate) fn record_run(&self, name: &str, version: u32, duration: Duration, has_completed: bool) {
+        if let Some((observed, stats)) = self.0.observed.0.locked().get_mut(name)
+            && *observed == version
+        {
+            stats.record(duration, has_completed);
+        }
+    }
+}

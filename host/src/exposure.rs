@@ -1,0 +1,107 @@
+//! Security findings about a host, for `serve --check`, the log, `GET /security` and the web UI.
+
+use std::net::IpAddr;
+
+use kailash_core::Result;
+use kailash_host_base::{cluster_token, config::Config, keys::Keys, tls::Tls};
+use kailash_host_runs::workflows::Workflows;
+
+use crate::confinement;
+pub use kailash_host_base::finding::Finding;
+
+/// Returns the findings for a host with this config, warnings first. Blocks.
+///
+/// # Errors
+/// None at present.
+pub fn findings(config: &Config, keys: &Keys, tls: Option<&Tls>) -> Result<Vec<Finding>> {
+    let mut findings = authentication_findings(config, keys);
+    findings.extend(transport_findings(config));
+    findings.extend(tls.into_iter().flat_map(Tls::warnings));
+    findings.extend(cluster_token::warning(config));
+    findings.extend(confinement::findings(config));
+    if !config.audit.enabled {
+        findings.push(Finding::open(
+            "audit.off",
+            "the host writes no audit log",
+            "set `audit.enabled = true`",
+        ));
+    }
+    findings.sort_by_key(|finding| !finding.warning);
+    Ok(findings)
+}
+
+/// Returns a finding for each schedule whose workflow is not registered, for example because its document was skipped.
+pub(crate) fn schedule_findings(config: &Config, workflows: &Workflows) -> Vec<Finding> {
+    let idle = config.schedules.iter().filter(|(_, schedule)| workflows.newest(&schedule.workflow).is_err());
+    idle.map(|(name, schedule)| {
+        let message =
+            format!("schedule `{name}` starts no runs: there is no workflow `{}`", schedule.workflow);
+        Finding::warning("schedule.workflow", message, "register the workflow; the host needs no restart")
+    })
+    .collect()
+}
+
+fn authentication_findings(config: &Config, keys: &Keys) -> Vec<Finding> {
+    let http = &config.http;
+    let mut findings = Vec::new();
+    if http.listen.ip().is_loopback() && !http.require_key {
+        let message = "every user of this machine has all scopes without an API key";
+        if http.trust_loopback {
+            findings.push(Finding::open("keys.loopback", message, "remove `http.trust_loopback`"));
+        } else if keys.is_legacy_folder() {
+            let message =
+                format!("{message}, even once there are keys: the data folder is from an earlier release");
+            let hint = "set `http.require_key = true`, or `http.trust_loopback = true` to keep this behavior";
+            findings.push(Finding::warning("keys.loopback", message, hint));
+        } else if keys.were_issued().is_ok_and(|were_issued| !were_issued) {
+            findings.push(Finding::open(
+                "keys.loopback",
+                message,
+                "create the first key: `kailash keys add NAME`",
+            ));
+        }
+    }
+    if http.execute_overrides_config {
+        let message = "keys with the scope `execute` can replace queries, paths and URLs of every workflow";
+        findings.push(Finding::open("keys.overrides", message, "remove `http.execute_overrides_config`"));
+    }
+    findings
+}
+
+fn transport_findings(config: &Config) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if !config.http.listen.ip().is_loopback() && config.identity.tls.certificates.is_none() {
+        let message = format!("API keys are sent to {} without TLS", config.http.listen);
+        let hint = "set `identity.tls`, or listen on 127.0.0.1 behind a proxy with TLS";
+        findings.push(Finding::warning("http.plain", message, hint));
+    }
+    let peers = config.cluster.listen.filter(|address| !address.ip().is_loopback());
+    if let (Some(address), None) = (peers, &config.cluster.tls.authority) {
+        let message = format!("cluster data is sent to {address} without TLS");
+        findings.push(Finding::warning(
+            "cluster.plain",
+            message,
+            "set `cluster.tls.authority` on all members",
+        ));
+    }
+    let webhook = config.monitor.webhook.as_ref().filter(|_| config.monitor.webhook_token.is_some());
+    if webhook.and_then(|url| url.as_str().parse().ok()).is_some_and(|url| is_plain_and_remote(&url)) {
+        let message = "the webhook's token is sent to another machine without TLS";
+        findings.push(Finding::warning("webhook.plain", message, "use an https:// URL in `monitor.webhook`"));
+    }
+    findings
+}
+
+/// Returns whether `url` names this machine.
+#[must_use]
+pub fn is_loopback(url: &reqwest::Url) -> bool {
+    let name = url.host_str().unwrap_or_default();
+    let address = name.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();
+    name == "localhost" || address.is_ok_and(|address| address.is_loopback())
+}
+
+/// Returns whether requests to `url` leave this machine without TLS.
+#[must_use]
+pub fn is_plain_and_remote(url: &reqwest::Url) -> bool {
+    url.scheme() == "http" && !is_loopback(url)
+}

@@ -1,0 +1,27 @@
+//! Assembles a [`Host`](lifecycle::Host) from its config. Each layer is a crate, and may use those to its left:
+//!
+//! ```text
+//! base ─── runs ─┬─ fleet ───┬─ host ─── api
+//!                └─ devices ─┘
+//! ```
+//! `lifecycle/assemble.rs` lists the services in the order of their start. This crate also has what joins several
+//! layers, such as the monitor and [`rollout_subjects`], and [`edge_runtime`], a device inside another program.
+
+mod confinement;
+pub mod edge_runtime;
+pub mod exposure;
+#[cfg(feature = "http")]
+mod language_models;
+pub mod lifecycle;
+#[cfg(feature = "sql")]
+mod models;
+mod monitor;
+pub mod monitor_json;
+mod peer_availability;
+mod persistence;
+pub mod preflight;
+pub mod prices;
+pub mod rollout_subjects;
+mod runtime;
+mod warming;
+mod webhook;

@@ -1,0 +1,287 @@
+//! The list of the services of a [`Host`]. They start in this order, and stop in reverse.
+
+use std::{sync::Arc, time::Duration};
+
+use kailash_core::{DEFAULT_MAX_VALUE_BYTES, Registry, Result, RunStatus, Services};
+use kailash_edge::{
+    lifecycle::Signal,
+    monitor::{Monitoring, collect::usable_memory},
+    resources::Allocation,
+    warming::Warming,
+};
+#[cfg(feature = "otlp")]
+use kailash_host_base::metrics::otlp::MetricsExporter;
+use kailash_host_base::{
+    artifacts::Artifacts,
+    audit::AuditLog,
+    clock::{ClockSaver, HostClock},
+    config::Config,
+    event_bus::Bus,
+    files,
+    finding::Finding,
+    identity::Identity,
+    keys::KeyRates,
+    metrics::Metrics,
+    run_usage::RunUsageRecorder,
+    service::{HostPurpose, Startup},
+    trace::{Spans, log_hook},
+    unusable_files::UnusableFiles,
+};
+use kailash_host_devices::device::{Device, DeviceParts, DeviceService, ResultRecorder};
+#[cfg(feature = "sql")]
+use kailash_host_devices::hub::Hub;
+use kailash_host_fleet::{
+    artifact_repair::ArtifactRepair,
+    data::{self, DataReplicator},
+    directory,
+    functions::FunctionsSetup,
+    placement::{DataLinks, HostParts, Placement},
+    rollouts::Rollouts,
+    schedules::{Scheduler, Schedules},
+};
+use kailash_host_runs::{
+    cluster::{Cluster, ClusterService},
+    flows::{self, Flows},
+    runs::{RunHosts, RunMetrics, RunObservers, RunService, RunStorage, Runs},
+    workflows::Workflows,
+};
+use kailash_nodes::{ops::NodeMetrics, policy::NodePolicy};
+use kailash_runtime::Settings;
+
+use super::Host;
+#[cfg(feature = "http")]
+use crate::language_models;
+#[cfg(feature = "sql")]
+use crate::models::{self, ModelTables};
+use crate::{
+    confinement, exposure,
+    monitor::{self, MonitorSampler, MonitorSaver},
+    peer_availability::PeerAvailability,
+    persistence::StateSaver,
+    rollout_subjects, runtime,
+    warming::WorkflowWarmer,
+    webhook::Webhook,
+};
+
+impl Host {
+    /// Opens and starts each service after those that it depends on.
+    pub(super) async fn assemble(
+        purpose: HostPurpose,
+        config: Config,
+        identity: Identity,
+        unusable: UnusableFiles,
+        mut registry: Registry,
+        services: Services,
+        cluster: Cluster,
+    ) -> Result<Self> {
+        let functions = FunctionsSetup::register(&mut registry);
+        #[cfg(feature = "wasm")]
+        services.get().into_iter().for_each(kailash_nodes::wasm::ModuleArtifacts::announce);
+        NodePolicy::of(&services).guard(&mut registry, config.host.folder.as_deref())?;
+        let keys = unusable.keys().clone();
+        files::restrict_data_folder(&config.host.data);
+        files::remove_abandoned_files(&config.host.data);
+        let findings = exposure::findings(&config, &keys, identity.tls.as_ref())?;
+        findings.iter().filter(|finding| finding.warning).for_each(Finding::log);
+        let monitoring = match services.get::<Monitoring>() {
+            Some(provided) => provided.clone(),
+            None => monitor::open(&config, &unusable).await?,
+        };
+        let mut webhook = Webhook::from_config(&config.monitor, &monitoring, &identity.id, &unusable)?;
+        let clock = HostClock::open(&config);
+        let mut storage = join_cluster(&config, &cluster, &clock, &unusable).await?;
+        let result_recorder = ResultRecorder::attach(storage.as_mut(), &config, &unusable)?;
+
+        let profile = directory::profile(&config, &identity.id, &registry);
+        let data_links = DataLinks::of(&cluster);
+        let data = data::open(&config, profile.clone(), &services, &cluster, data_links.clone()).await?;
+        let workflows =
+            Workflows::open(registry, &config, flows::deployed_version(&config.host.data), &unusable);
+        exposure::schedule_findings(&config, &workflows).iter().for_each(Finding::log);
+        confinement::workflow_findings(&workflows).iter().for_each(Finding::log);
+
+        let mut startup = Startup::new(&config, purpose, &unusable);
+        let metrics = startup.metrics.clone();
+        metrics.register(unusable.clone());
+        if let Some(node_metrics) = services.get::<NodeMetrics>() {
+            metrics.add_nodes(node_metrics.clone());
+        }
+        startup.add(ClusterService::new(&cluster)).await;
+        // Its task is the first, so that it stops last and writes the entries of all others.
+        let audit = AuditLog::new(&config);
+        startup.add(audit.clone()).await;
+        if purpose == HostPurpose::Access {
+            startup.tasks.ignore_further_tasks();
+        }
+        startup.add_optional(identity.tls.clone()).await;
+
+        // What nodes use, before any run resumes.
+        #[cfg(feature = "sql")]
+        let models = models::open(&config, &data, &services);
+        #[cfg(feature = "http")]
+        let model_cache = services.get().cloned().map_or_else(|| config.open_model_cache(), Ok)?;
+        #[cfg(feature = "http")]
+        let language_models = language_models::open(&config, &services, &metrics)?;
+        let bus = Bus::default();
+        let spans = cluster.spans().clone();
+        let settings = runtime_settings(&config, storage.as_ref(), &clock, &metrics, &spans, &bus);
+        let runtime = runtime::build(services.clone(), settings, &mut startup).await?;
+        let warming = services.get::<Warming>().cloned();
+        if let Some(warming) = &warming {
+            warming.serve(Arc::new(WorkflowWarmer::new(workflows.clone(), &runtime)));
+        }
+        startup.add_optional(warming.clone().map(StateSaver)).await;
+        startup.add_optional(services.get::<Allocation>().cloned().map(StateSaver)).await;
+        startup.add(MonitorSaver(monitoring.clone())).await;
+
+        // Runs. They resume only once a device has registered its pipelines.
+        let usage = RunUsageRecorder::new(monitoring.clone(), warming);
+        let observers =
+            RunObservers { metrics: RunMetrics::new(&metrics), spans, usage, audit: audit.clone() };
+        let hosts = data_links.clone().map(|links| RunHosts::new(&profile, config.runs.runtime, links));
+        let runs =
+            Runs::new(runtime, storage, workflows.clone(), observers, &config.runs, clock.clone(), hosts);
+        runs.recover(&config.host.data.join("journal"), &unusable).await?;
+        #[cfg(feature = "sql")]
+        let hub = Hub::open(&config, &services, &workflows, &runs, clock.clone()).await?;
+        #[cfg(feature = "sql")]
+        startup.add_optional(hub.clone()).await;
+        let mut device = None;
+        if let Some(recorder) = result_recorder {
+            let parts = DeviceParts {
+                config: &config,
+                services: &services,
+                workflows: &workflows,
+                runs: &runs,
+                clock: &clock,
+                unusable: &unusable,
+            };
+            let device = device.insert(Device::open(&recorder, &parts).await?);
+            let service = DeviceService::new(device, &monitoring, webhook.is_some());
+            if let Some(webhook) = &mut webhook {
+                webhook.uplink = Some(service.alerts.clone());
+            }
+            startup.add(service).await;
+        }
+        let clock_runs = runs.clone();
+        startup.add(ClockSaver::new(&clock, move || clock_runs.count(RunStatus::Suspended) > 0)).await;
+        startup.add(RunService::new(&runs, cluster.coordination())).await;
+
+        // Flows, and what the hosts of a cluster share.
+        let flows = Flows::new(workflows.clone(), services.clone(), &config);
+        startup.add(flows.clone()).await;
+        let parts = HostParts {
+            config: &config,
+            profile,
+            cluster: &cluster,
+            workflows: &workflows,
+            services: &services,
+            runs: &runs,
+            flows: &flows,
+            data: &data,
+            data_links: data_links.as_deref(),
+        };
+        let placement = Placement::open(&parts)?;
+        startup.add(placement.clone()).await;
+        let rollouts = Rollouts::new(&config, &placement, &monitoring, clock);
+        startup.add(DataReplicator(data.clone())).await;
+        #[cfg(feature = "sql")]
+        startup.add(ModelTables(models.clone())).await;
+        let artifacts = Artifacts::open(&config, &unusable)?;
+        startup.add(artifacts.clone()).await;
+        startup.add_optional(ArtifactRepair::of(&artifacts, &cluster, &placement)).await;
+        let functions = functions.open(&parts, &placement, &rollouts, &artifacts);
+        startup.add(functions.clone()).await;
+        let key_rates = KeyRates::new(config.http.rate_per_s);
+        let scheduler = Scheduler::new(&config, &identity.id, &cluster, &runs, &workflows, &functions);
+        let schedules = Schedules::new(scheduler, &config, &keys, &key_rates)?;
+
+        // Measurements.
+        startup.add(MonitorSampler::new(&config, &monitoring, &flows, webhook)).await;
+        startup.add_optional(PeerAvailability::of(&cluster, &monitoring)).await;
+        #[cfg(feature = "otlp")]
+        startup
+            .add_optional(MetricsExporter::from_config(&config.telemetry, &identity.id, &metrics, &unusable)?)
+            .await;
+
+        // Last, because these give work to all others.
+        rollout_subjects::register(&rollouts, &workflows, &runs, &flows, device.as_ref());
+        startup.add(rollouts.clone()).await;
+        startup.add(schedules.clone()).await;
+
+        let host = Self {
+            services: startup.finish(),
+            config,
+            identity,
+            workflows,
+            runs,
+            flows,
+            functions,
+            placement,
+            rollouts,
+            data,
+            #[cfg(feature = "sql")]
+            models,
+            artifacts,
+            device,
+            #[cfg(feature = "sql")]
+            hub,
+            #[cfg(feature = "http")]
+            model_cache,
+            #[cfg(feature = "http")]
+            language_models,
+            metrics,
+            bus,
+            keys,
+            key_rates,
+            audit,
+            cluster,
+            monitoring,
+            schedules,
+            unusable,
+        };
+        host.report_ready();
+        Ok(host)
+    }
+}
+
+/// Starts the cluster, opens the storage of runs if there is a journal, and lets the clock follow the cluster.
+async fn join_cluster(
+    config: &Config,
+    cluster: &Cluster,
+    clock: &HostClock,
+    unusable: &UnusableFiles,
+) -> Result<Option<RunStorage>> {
+    cluster.signal(Signal::Warm);
+    cluster.start_if_configured().await?;
+    let storage = match config.journal.enabled {
+        true => Some(RunStorage::open(config, cluster.coordination(), unusable).await?),
+        false => None,
+    };
+    clock.follow_cluster(config, cluster.coordination());
+    Ok(storage)
+}
+
+/// Returns the settings that all runs of the host share.
+fn runtime_settings(
+    config: &Config,
+    storage: Option<&RunStorage>,
+    clock: &HostClock,
+    metrics: &Metrics,
+    spans: &Spans,
+    bus: &Bus,
+) -> Settings {
+    Settings {
+        max_concurrency: config.runs.max_concurrency,
+        max_value_bytes: config.runs.max_value_bytes.unwrap_or_else(|| {
+            usable_memory().map_or(DEFAULT_MAX_VALUE_BYTES, |usable| DEFAULT_MAX_VALUE_BYTES.min(usable / 2))
+        }),
+        timeout: (config.runs.timeout_s > 0).then(|| Duration::from_secs(config.runs.timeout_s)),
+        hooks: [metrics.hook(), spans.hook(), bus.hook()].into_iter().chain(log_hook()).collect(),
+        tracer: Some(Arc::new(spans.clone())),
+        journal: storage.map(|storage| storage.journal.clone()),
+        park: storage.is_some(),
+        timer_clock: Some(Arc::new(clock.clone())),
+        ..Settings::default()
+    }
+}

@@ -1,0 +1,132 @@
+//! The [`Host`] type: its parts, and how it shuts down.
+
+mod assemble;
+mod deprecated;
+mod findings;
+mod start;
+#[cfg(test)]
+mod tests;
+
+use kailash_edge::{data::DataService, lifecycle::Signal, monitor::Monitoring};
+use kailash_host_base::{
+    artifacts::Artifacts,
+    audit::AuditLog,
+    config::Config,
+    event_bus::Bus,
+    identity::Identity,
+    keys::{KeyRates, Keys},
+    metrics::Metrics,
+    service::{HostService, HostServices},
+    unusable_files::UnusableFiles,
+};
+use kailash_host_devices::device::Device;
+use kailash_host_fleet::{
+    functions::Functions, placement::Placement, rollouts::Rollouts, schedules::Schedules,
+};
+use kailash_host_runs::{cluster::Cluster, flows::Flows, runs::Runs, workflows::Workflows};
+
+/// A running host.
+pub struct Host {
+    /// The config.
+    pub config: Config,
+    /// The id and the credentials.
+    pub identity: Identity,
+    /// The registered workflows.
+    pub workflows: Workflows,
+    /// The runs.
+    pub runs: Runs,
+    /// The deployed flows.
+    pub flows: Flows,
+    /// The deployed functions.
+    pub functions: Functions,
+    /// The flows whose nodes the cluster places, and the migrations.
+    pub placement: Placement,
+    /// The rollouts, and the hosts that they choose from.
+    pub rollouts: Rollouts,
+    /// The collections of edge data.
+    pub data: DataService,
+    /// The edge models.
+    #[cfg(feature = "sql")]
+    pub models: kailash_nodes::model::ModelService,
+    /// The artifacts.
+    pub artifacts: Artifacts,
+    /// The files of language and embedding models.
+    #[cfg(feature = "http")]
+    pub model_cache: kailash_nodes::llm::files::ModelCache,
+    /// The language models: the default server, and the token counts.
+    #[cfg(feature = "http")]
+    pub language_models: kailash_nodes::llm::LanguageModels,
+    /// The pipelines, results and uplink of a host with `[edge]`.
+    pub device: Option<Device>,
+    /// The devices, their results and their pipelines, on a host with `[devices]`.
+    #[cfg(feature = "sql")]
+    pub hub: Option<kailash_host_devices::hub::Hub>,
+    /// The Prometheus metrics.
+    pub metrics: Metrics,
+    /// The events of all runs.
+    pub bus: Bus,
+    /// The API keys.
+    pub keys: Keys,
+    /// The audit log.
+    pub audit: AuditLog,
+    /// The cluster membership.
+    pub cluster: Cluster,
+    /// The monitor, with samples of the machine, the runs and the nodes.
+    pub monitoring: Monitoring,
+    #[doc(hidden)]
+    pub schedules: Schedules,
+    #[doc(hidden)]
+    pub key_rates: KeyRates,
+    pub(crate) unusable: UnusableFiles,
+    services: HostServices,
+}
+
+impl Host {
+    fn report_ready(&self) {
+        self.cluster.signal(Signal::Ready);
+        tracing::info!(
+            target: "kailash::host::lifecycle",
+            host = %self.identity.id,
+            data = %self.config.host.data.display(),
+            "the host is up"
+        );
+    }
+
+    /// Returns the service of type `S`, if this host has one.
+    #[doc(hidden)]
+    pub fn service<S: HostService>(&self) -> Option<&S> {
+        self.services.get()
+    }
+
+    /// Returns how many files the host could not use and skipped. [`Host::findings`] names them.
+    #[must_use]
+    pub fn unusable_files(&self) -> usize {
+        self.unusable.count()
+    }
+
+    /// Rejects new runs, lets active runs finish or suspends them, stops the flows, and hands placed nodes to their
+    /// standbys. Call [`Host::stop`] afterwards.
+    pub async fn shutdown(&self) {
+        self.cluster.signal(Signal::Drain);
+        self.services.drain(self.config.drain()).await;
+    }
+
+    /// Frees the memory of the models that runs have used, when a device stops.
+    #[cfg(feature = "http")]
+    #[doc(hidden)]
+    pub async fn unload_language_models(&self) {
+        crate::language_models::unload(&self.language_models).await;
+    }
+
+    /// Waits until an essential task of the host has failed.
+    pub async fn failed(&self) {
+        self.services.failed().await;
+    }
+
+    /// Stops the background tasks in reverse start order, and saves their state. Other handles to the host may still
+    /// exist.
+    pub async fn stop(&self) {
+        self.services.stop().await;
+        tracing::info!(target: "kailash::host::lifecycle", host = %self.identity.id, "host stopped");
+    }
+}

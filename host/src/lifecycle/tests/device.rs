@@ -1,0 +1,30 @@
+//! The connection between the monitor of a host and its device.
+
+use std::time::Duration;
+
+use kailash_edge::monitor::Measurement;
+use kailash_host_base::config::Layers;
+
+use crate::lifecycle::Host;
+
+#[tokio::test]
+async fn alert_enters_the_outbox_of_a_device_without_a_webhook() {
+    let data = tempfile::tempdir().unwrap();
+    let hub = format!("edge.cloud_url=http://{}", kailash_core::testing::reserve_address());
+    let settings = [hub.as_str(), "edge.api_key=k", "edge.auto_sync=false", "monitor.interval_s=0"];
+    let mut config = Layers::new().settings(settings).unwrap().config().unwrap();
+    config.host.data = data.path().into();
+    let host = Host::start(config).await.unwrap();
+    let outbox_bytes = || host.device.as_ref().unwrap().status().outbox_bytes;
+    let empty = outbox_bytes();
+
+    let slow = Measurement { edge_node: "press", metric: "latency", tags: &[], value: 60.0, at: None };
+    host.monitoring.with(|monitor, now| monitor.record_metric(now, &slow)).unwrap();
+    let stored = async {
+        while outbox_bytes() == empty {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), stored).await.unwrap();
+    host.stop().await;
+}

@@ -1,0 +1,124 @@
+//! Builds the workflow in the payload of a version, and registers it when the version serves.
+
+use std::{
+    collections::HashMap,
+    sync::{Mutex, MutexGuard},
+};
+
+use kailash_core::{
+    Error, ErrorKind, Result, Retry, Text, Value, Workflow, format::document_of, locks::MutexExt,
+    validate::Issues,
+};
+use kailash_host_devices::device::Device;
+use kailash_host_fleet::rollouts::{DocumentKind, SubjectVersion};
+use kailash_host_runs::workflows::{Version, Workflows, check_name, mark_rollout};
+use kailash_nodes::pipeline::{self, Includes};
+use kailash_runtime::task;
+
+/// The staged and the registered versions of one kind on this host.
+pub struct DocumentVersions {
+    kind: DocumentKind,
+    pub(super) workflows: Workflows,
+    device: Option<Device>,
+    /// By name: the version, its hash and its workflow. Serving that very workflow reuses its cached plan.
+    staged: Mutex<HashMap<Text, (Text, Text, Workflow)>>,
+}
+
+impl DocumentVersions {
+    /// Creates the subject for documents of `kind`.
+    pub fn new(kind: DocumentKind, workflows: &Workflows, device: Option<&Device>) -> Self {
+        Self { kind, workflows: workflows.clone(), device: device.cloned(), staged: Mutex::default() }
+    }
+
+    /// Builds and checks the workflow of `version`, and keeps it for [`Self::serve`].
+    pub(super) async fn stage(&self, name: &str, version: &SubjectVersion) -> Result<Workflow> {
+        self.check_name(name)?;
+        let workflow = self.staged_or_built(name, version).await?;
+        // Between versions of rollouts, this was checked at the start. A rollback must not depend on it.
+        if self.workflows.owner(name).is_none() {
+            self.check_masks(&workflow)?;
+        }
+        self.staged().insert(name.into(), (version.version.clone(), version.hash.clone(), workflow.clone()));
+        Ok(workflow)
+    }
+
+    /// Makes `version` the one that new runs get.
+    pub(super) async fn serve(&self, name: &str, version: &SubjectVersion) -> Result<Version> {
+        self.workflows.serve_rollout(self.staged_or_built(name, version).await?).await
+    }
+
+    /// Returns `name` to the document that the host had before its first rollout, if any.
+    pub(super) async fn release(&self, name: &str) -> Result<()> {
+        self.staged().remove(name);
+        self.workflows.release_rollout(name, self.kind.as_str()).await
+    }
+
+    async fn staged_or_built(&self, name: &str, version: &SubjectVersion) -> Result<Workflow> {
+        let staged = self.staged().get(name).cloned();
+        match staged {
+            Some((label, hash, workflow)) if label == version.version && hash == version.hash => Ok(workflow),
+            _ => Ok(self.build(name, version).await?),
+        }
+    }
+
+    /// Validates the document of `version`, and builds its workflow.
+    pub async fn build(&self, name: &str, version: &SubjectVersion) -> Result<Workflow, Issues> {
+        let workflows = self.workflows.clone();
+        let kind = self.kind;
+        let name = Text::from(name);
+        let version = version.clone();
+        task::blocking(move || Ok(build(&workflows, kind, name, &version))).await?
+    }
+
+    /// Checks that a rollout of this kind may use `name`.
+    pub fn check_name(&self, name: &str) -> Result<()> {
+        check_name(name)?;
+        self.workflows.check_owner(name, Some(self.kind.as_str()))?;
+        // The routes of a device would keep running its own copy.
+        if self.device.as_ref().is_some_and(|device| device.pipeline(name).is_ok()) {
+            let message = format!("this device has a pipeline `{name}` of its own or from its hub");
+            let error =
+                Error::new(ErrorKind::Conflict, "rollout.name_taken", message).with_retry(Retry::Never);
+            return Err(error.with_hint("update it with `kailash hub publish`, or use another name"));
+        }
+        Ok(())
+    }
+
+    /// Rejects a workflow in which a mask would replace a secret of the current version.
+    pub fn check_masks(&self, workflow: &Workflow) -> Result<()> {
+        self.workflows.check_masks(workflow)
+    }
+
+    fn staged(&self) -> MutexGuard<'_, HashMap<Text, (Text, Text, Workflow)>> {
+        self.staged.locked()
+    }
+}
+
+/// Builds the marked workflow of `version`. As with `PUT /workflows`, a pipeline cannot refer to other pipelines.
+fn build(
+    workflows: &Workflows,
+    kind: DocumentKind,
+    name: Text,
+    version: &SubjectVersion,
+) -> Result<Workflow, Issues> {
+    let source = version.payload.get("document").unwrap_or(&Value::Null);
+    let mut document = match pipeline::is_pipeline(source) {
+        true => pipeline::translate(source, &Includes::new())?,
+        false => document_of(source)?,
+    };
+    if !document.name.is_empty() && document.name != name {
+        let message = format!("the document is named `{}`, and the rollout `{name}`", document.name);
+        return Err(Error::invalid("workflow.name", message)
+            .at("name")
+            .with_hint("use the same name for both")
+            .into());
+    }
+    document.name = name;
+    mark_rollout(&mut document, kind.as_str(), &version.version, &version.hash);
+    let workflow = workflows.build(document)?;
+    if kind == DocumentKind::Pipeline && !pipeline::is_translated(&workflow) {
+        let error = Error::invalid("rollout.request", "the document is not a FlowMason pipeline");
+        return Err(error.at("document").with_hint("use the kind `workflow`").into());
+    }
+    Ok(workflow)
+}

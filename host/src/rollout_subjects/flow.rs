@@ -1,0 +1,159 @@
+//! Rolls out flows: each host runs the whole flow under its supervisor. A call is an item.
+
+use std::{
+    collections::HashMap,
+    sync::{Mutex, MutexGuard},
+    time::{Duration, Instant},
+};
+
+use async_trait::async_trait;
+use kailash_core::{Error, Map, Result, Text, Value, locks::MutexExt};
+use kailash_edge::desired::CallSample;
+use kailash_host_fleet::rollouts::{DocumentKind, RolloutSubject, SubjectVersion};
+use kailash_host_runs::flows::{FlowCounts, Flows, SavedState};
+
+use super::document::DocumentVersions;
+
+/// For how long a node may leave its queue untouched before that counts as latency. Some need many seconds for an item.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) struct FlowSubject {
+    versions: DocumentVersions,
+    flows: Flows,
+    samplers: Mutex<HashMap<Text, VersionSampler>>,
+}
+
+/// Derives the samples of a flow's current version from the counts of the flow.
+#[derive(Default)]
+struct VersionSampler {
+    at_switch: FlowCounts,
+    /// For each node with a queue, the number of items that it has received, and since when that is known.
+    last_intake: HashMap<usize, (u64, Instant)>,
+}
+
+impl VersionSampler {
+    /// The latency is the age of the items at the node that gets them last. Queued items are running calls.
+    fn sample(&mut self, counts: &FlowCounts, now: Instant) -> CallSample {
+        if counts.items < self.at_switch.items || counts.failures < self.at_switch.failures {
+            // The flow was restarted on request, and counts from 0.
+            *self = Self::default();
+        }
+        let mut latency = Duration::ZERO;
+        for (index, node) in counts.nodes.iter().enumerate() {
+            let recent = self.at_switch.nodes.get(index).map(|earlier| node.ages.since(&earlier.ages));
+            latency = latency.max(recent.as_ref().unwrap_or(&node.ages).quantile(0.95));
+            // An item has no age until it is received, which a node that hangs never does.
+            let last = self.last_intake.remove(&index).filter(|(received, _)| *received == node.received);
+            if node.queued > 0 {
+                let since = last.map_or(now, |(_, since)| since);
+                self.last_intake.insert(index, (node.received, since));
+                if now - since >= STALL_TIMEOUT {
+                    latency = latency.max(now - since);
+                }
+            }
+        }
+        let errors = counts.failures - self.at_switch.failures;
+        CallSample {
+            calls: (counts.items - self.at_switch.items).max(errors),
+            errors,
+            running: counts.nodes.iter().map(|node| node.queued).sum(),
+            p95_ms: latency.as_secs_f64() * 1e3,
+            is_stream: true,
+        }
+    }
+}
+
+impl FlowSubject {
+    pub(super) fn new(versions: DocumentVersions, flows: Flows) -> Self {
+        Self { versions, flows, samplers: Mutex::default() }
+    }
+
+    async fn release(&self, name: &str, state: SavedState) -> Result<()> {
+        // The flow first: after a crash in between, it would refer to a deleted version.
+        let is_released = self.flows.release_rollout(name, state).await?;
+        self.flows.hold_failed_items(name, false).await?;
+        self.samplers().remove(name);
+        if is_released { self.versions.release(name).await } else { Ok(()) }
+    }
+
+    fn samplers(&self) -> MutexGuard<'_, HashMap<Text, VersionSampler>> {
+        self.samplers.locked()
+    }
+}
+
+#[async_trait]
+impl RolloutSubject for FlowSubject {
+    async fn stage(&self, name: &str, version: &SubjectVersion) -> Result<()> {
+        let workflow = self.versions.stage(name, version).await?;
+        self.flows.check_rollout(&workflow, parameters(version)).await
+    }
+
+    async fn serve(&self, name: &str, version: Option<&SubjectVersion>) -> Result<()> {
+        let Some(version) = version else { return self.release(name, SavedState::Keep).await };
+        let registered = self.versions.serve(name, version).await?;
+        let served = self.flows.serve_rollout(registered, parameters(version)).await;
+        if served.is_err() {
+            // The supervisor may still start the flow, which then counts from 0.
+            self.samplers().remove(name);
+        }
+        if let Some(at_switch) = served? {
+            self.samplers().insert(name.into(), VersionSampler { at_switch, ..VersionSampler::default() });
+        }
+        Ok(())
+    }
+
+    fn has_state(&self, name: &str) -> bool {
+        self.versions.workflows.owner(name).is_some_and(|kind| kind == DocumentKind::Flow.as_str())
+    }
+
+    async fn delete_state(&self, name: &str) -> Result<()> {
+        self.release(name, SavedState::Delete).await
+    }
+
+    fn serves_own_version(&self, name: &str) -> bool {
+        self.flows.get(name).is_ok() && self.versions.workflows.owner(name).is_none()
+    }
+
+    fn observed(&self, name: &str) -> CallSample {
+        let counts = self.flows.counts(name);
+        match self.samplers().get_mut(name) {
+            Some(sampler) => sampler.sample(&counts, Instant::now()),
+            None => VersionSampler::default().sample(&counts, Instant::now()),
+        }
+    }
+
+    async fn hold_failed_items(&self, name: &str, holds: bool) -> Result<()> {
+        self.flows.hold_failed_items(name, holds).await
+    }
+
+    fn held_failure(&self, name: &str) -> Option<Error> {
+        self.flows.held_failure(name)
+    }
+}
+
+fn parameters(version: &SubjectVersion) -> Map {
+    version.payload.get("parameters").and_then(Value::as_map).cloned().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn queue_that_a_node_leaves_untouched_becomes_latency() {
+        let mut sampler = VersionSampler::default();
+        let start = Instant::now();
+        let mut sample = |seconds, received, queued| {
+            let mut counts =
+                FlowCounts { items: received + queued, failures: 0, nodes: vec![Default::default()] };
+            (counts.nodes[0].received, counts.nodes[0].queued) = (received, queued);
+            let sample = sampler.sample(&counts, start + Duration::from_secs(seconds));
+            (sample.running, sample.p95_ms)
+        };
+        assert_eq!(sample(0, 1, 0), (0, 0.0));
+        assert_eq!(sample(100, 1, 5), (5, 0.0), "an idle node has not stalled");
+        assert_eq!(sample(159, 1, 9), (9, 0.0));
+        assert_eq!(sample(160, 1, 9), (9, 60_000.0));
+        assert_eq!(sample(161, 2, 9), (9, 0.0));
+    }
+}

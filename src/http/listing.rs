@@ -1,8 +1,0 @@
-//! Reports the entries of a listing that cannot be read, beside those that can.
-
-use std::collections::BTreeMap;
-
-use kailash_edge::orchestration::Failure;
-
-/// The entries of a listing that cannot be read, by name, with the reasons.
-pub(crate) type Unreadable = BTreeMap<String, Failure>;
