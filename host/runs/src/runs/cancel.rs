@@ -49,10 +49,9 @@ impl RunCanceller {
         }
         let (claim, token) = {
             let mut state = self.store.state.locked();
-            match (self.gate.enter(&state), state.table.claim(run)) {
-                (Some(token), Some(claim)) => (claim, token),
-                _ => return Err(resume_error),
-            }
+            let Some(token) = self.gate.enter(&state) else { return Err(resume_error) };
+            let Some(claim) = state.table.claim(run) else { return Err(resume_error) };
+            (claim, token)
         };
         let canceller = Arc::clone(self);
         run_detached(async move {
