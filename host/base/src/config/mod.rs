@@ -11,6 +11,7 @@ mod audit;
 mod cluster;
 mod cron;
 mod data;
+#[doc(hidden)]
 mod deprecated;
 mod devices;
 mod discovery;

@@ -7,6 +7,7 @@
 //! ```
 
 mod changes;
+#[doc(hidden)]
 mod deprecated;
 mod launcher;
 mod metrics;

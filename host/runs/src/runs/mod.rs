@@ -53,6 +53,7 @@ mod cancel;
 mod cluster;
 mod commands;
 mod completion;
+#[doc(hidden)]
 mod deprecated;
 mod detached;
 mod drain;
