@@ -110,7 +110,7 @@ impl HostService for MonitorSampler {
 
 /// Periodically samples the flows, evaluates the checks and saves the history, until `stop`.
 async fn tick_until(monitoring: Monitoring, flows: Flows, stop: CancellationToken) -> Result<()> {
-    let mut sampler = FlowSampler::new();
+    let mut sampler = FlowSampler::start();
     while stop.run_until_cancelled(sleep(TICK_INTERVAL)).await.is_some() {
         sampler.sample(&flows, &monitoring);
         monitoring.with(|monitor, now| monitor.tick(now));
@@ -137,10 +137,10 @@ impl HostService for MonitorSaver {
                     target: "kailash::host::monitor",
                     %error,
                     "cannot save the monitor's history at shutdown"
-                )
+                );
             }
             Err(_) => {
-                tracing::warn!(target: "kailash::host::monitor", "saving the monitor's history timed out at shutdown")
+                tracing::warn!(target: "kailash::host::monitor", "saving the monitor's history timed out at shutdown");
             }
         }
     }

@@ -121,7 +121,7 @@ async fn save<L: Persist>(state: &L) {
                 state = L::NAME,
                 %error,
                 "cannot save the learned state"
-            )
+            );
         }
         Err(error) => {
             tracing::error!(
@@ -129,7 +129,7 @@ async fn save<L: Persist>(state: &L) {
                 state = L::NAME,
                 %error,
                 "saving the learned state panicked"
-            )
+            );
         }
     }
 }

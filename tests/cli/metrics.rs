@@ -116,7 +116,7 @@ mod needs_redis {
             assert!(value(&samples, r#"kailash_queue_oldest_age_seconds{queue="default"}"#) > 0.0);
             let xlen_calls = || {
                 redis
-                    .command(&["INFO", "commandstats"])
+                    .query::<String>("INFO commandstats")
                     .lines()
                     .find(|line| line.starts_with("cmdstat_xlen"))
                     .map(parse_calls)

@@ -62,5 +62,5 @@ fn worker_calls_its_own_file_sees_it_change_and_applies_its_policy() {
         assert!(output.code == 1 && output.out.contains(setting), "{output:?}");
     }
     assert!(!driver.path("cache").exists(), "the driver compiles nothing");
-    assert_eq!(worker.stop().code, 0);
+    assert_eq!(worker.stop(), Some(0));
 }

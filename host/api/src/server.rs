@@ -133,7 +133,7 @@ impl Listener {
             match handshake {
                 Ok(Ok(stream)) => server.serve(stream, connection).await,
                 Ok(Err(error)) => {
-                    tracing::debug!(target: "kailash::http::server", %peer, %error, "TLS handshake failed")
+                    tracing::debug!(target: "kailash::http::server", %peer, %error, "TLS handshake failed");
                 }
                 Err(_) => tracing::debug!(target: "kailash::http::server", %peer, "TLS handshake timed out"),
             }

@@ -39,7 +39,7 @@ pub struct RestartBackoff {
 
 impl RestartBackoff {
     /// Creates the backoff for a task that starts now.
-    pub fn new() -> Self {
+    pub fn start() -> Self {
         Self { attempt: 0, started: Instant::now() }
     }
 
@@ -107,7 +107,7 @@ impl Supervisor {
         let token = stop.clone();
         let failed = Arc::clone(&self.failed);
         let handle = task::spawn(async move {
-            let mut backoff = RestartBackoff::new();
+            let mut backoff = RestartBackoff::start();
             // A panic is a failure like any other.
             while let Err(error) = join(AbortOnDropHandle::new(task::spawn(make_future(token.clone())))).await
             {

@@ -71,7 +71,7 @@ impl ArtifactRepair {
                         %hash,
                         %error,
                         "cannot copy an artifact from a peer"
-                    )
+                    );
                 }
             }
         }

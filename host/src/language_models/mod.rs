@@ -32,10 +32,10 @@ pub(crate) async fn unload(models: &LanguageModels) {
     match tokio::time::timeout(UNLOAD_TIMEOUT, models.unload()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => {
-            tracing::warn!(target: "kailash::host::language_models", %error, "cannot unload the language models")
+            tracing::warn!(target: "kailash::host::language_models", %error, "cannot unload the language models");
         }
         Err(_) => {
-            tracing::warn!(target: "kailash::host::language_models", "unloading the language models timed out")
+            tracing::warn!(target: "kailash::host::language_models", "unloading the language models timed out");
         }
     }
 }

@@ -195,7 +195,7 @@ fn mask_under(parent: &str, key: &str, json: &mut Json) {
             for item in items {
                 match item.as_array_mut().map(Vec::as_mut_slice) {
                     Some([Json::String(name), value]) if is_secret_pair(key, name) => {
-                        mask_under(key, name, value)
+                        mask_under(key, name, value);
                     }
                     _ => mask_under(parent, key, item),
                 }

@@ -87,7 +87,7 @@ impl HostClock {
         match save(file, checkpoint) {
             Ok(()) => *self.local() = LocalTime::resume(checkpoint, &self.0.system),
             Err(error) => {
-                tracing::warn!(target: "kailash::host::clock", %error, "cannot save the clock's checkpoint")
+                tracing::warn!(target: "kailash::host::clock", %error, "cannot save the clock's checkpoint");
             }
         }
     }

@@ -76,7 +76,7 @@ impl QueueMetrics {
                 target: "kailash::host::metrics::queues",
                 %error,
                 "cannot read the queue metrics"
-            )
+            );
         });
         *self.snapshot() = snapshot.ok();
         *refreshed_at = Some(Instant::now());

@@ -126,7 +126,7 @@ impl Tls {
                         target: "kailash::host::tls",
                         %error,
                         "cannot reload the certificate; keeping the old one"
-                    )
+                    );
                 }
             }
             let current = self.warnings();

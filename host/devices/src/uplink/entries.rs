@@ -32,7 +32,7 @@ fn readable<T>(key: &str, item: Result<T>) -> Option<T> {
             ?key,
             %error,
             "a shared entry cannot be read; write it again"
-        )
+        );
     })
     .ok()
 }

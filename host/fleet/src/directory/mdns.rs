@@ -139,14 +139,14 @@ impl BrowserState {
                     target: "kailash::host::directory::mdns",
                     ?name,
                     "an announcement is ignored, because {MAX_HOSTS} hosts are known"
-                )
+                );
             }
             None => {
                 tracing::debug!(
                     target: "kailash::host::directory::mdns",
                     ?name,
                     "an announcement has ended or is malformed"
-                )
+                );
             }
         }
     }

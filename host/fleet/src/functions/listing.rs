@@ -96,7 +96,7 @@ impl Functions {
                         target: "kailash::host::functions::listing",
                         %error,
                         "a function is not listed"
-                    )
+                    );
                 })
                 .ok()
         });

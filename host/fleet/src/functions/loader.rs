@@ -105,7 +105,7 @@ impl FunctionLoader {
                         %host,
                         %hash,
                         "a peer sent code with another hash"
-                    )
+                    );
                 }
                 Err(error) if error.kind() == ErrorKind::Missing => {}
                 // The code may be on that host, so a retry can succeed.

@@ -153,7 +153,7 @@ impl RolloutService {
 
     /// Follows the records of `key` until this host no longer serves it.
     async fn run_member(self: Arc<Self>, key: SubjectKey) -> SubjectKey {
-        let mut backoff = RestartBackoff::new();
+        let mut backoff = RestartBackoff::start();
         loop {
             let view = self.store.view();
             let goal = self.goal(&view, &key);
@@ -188,7 +188,7 @@ impl RolloutService {
             }
             let delay = error.map(|error| backoff.next_delay(error));
             tokio::select! {
-                () = self.goal_changed(&key, goal) => backoff = RestartBackoff::new(),
+                () = self.goal_changed(&key, goal) => backoff = RestartBackoff::start(),
                 () = sleep(delay.unwrap_or_default()), if delay.is_some() => backoff.record_start(),
             }
         }

@@ -55,7 +55,7 @@ impl DecodedSchedule {
                 record = %source.key,
                 %error,
                 "a schedule starts no runs"
-            )
+            );
         });
         Self {
             source: Arc::clone(source),

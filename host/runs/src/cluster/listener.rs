@@ -81,7 +81,7 @@ pub(super) async fn listen(
                                 target: "kailash::host::cluster::listener",
                                 %peer,
                                 "a peer has sent nothing"
-                            )
+                            );
                         }
                     }
                 }
@@ -96,7 +96,7 @@ pub(super) async fn listen(
                             %peer,
                             %error,
                             "TLS handshake with a peer failed"
-                        )
+                        );
                     }
                 },
             }

@@ -278,10 +278,10 @@ async fn join(coordinator: Coordinator, seeds: Vec<Text>, voter: bool) {
             }
             // The seeds of a member may be lost for good.
             Err(error) if coordinator.status().quorum => {
-                tracing::debug!(target: "kailash::host::cluster", %error, "cannot reach a seed")
+                tracing::debug!(target: "kailash::host::cluster", %error, "cannot reach a seed");
             }
             Err(error) => {
-                tracing::warn!(target: "kailash::host::cluster", %error, "cannot reach the cluster yet")
+                tracing::warn!(target: "kailash::host::cluster", %error, "cannot reach the cluster yet");
             }
         }
         tokio::time::sleep(RETRY_DELAY).await;

@@ -92,13 +92,13 @@ fn log(event: &GroupEvent) {
             );
         }
         GroupEvent::QuorumRegained => {
-            tracing::info!(target: "kailash::host::cluster::observer", "quorum regained")
+            tracing::info!(target: "kailash::host::cluster::observer", "quorum regained");
         }
         GroupEvent::PeerLost { host } => {
             tracing::warn!(target: "kailash::host::cluster::observer", %host, "a cluster member is unreachable");
         }
         GroupEvent::PeerBack { host } => {
-            tracing::info!(target: "kailash::host::cluster::observer", %host, "a cluster member is reachable again")
+            tracing::info!(target: "kailash::host::cluster::observer", %host, "a cluster member is reachable again");
         }
         GroupEvent::MembersChanged { voters, learners } => {
             let voters = voters.len();
@@ -114,10 +114,10 @@ fn log(event: &GroupEvent) {
             tracing::warn!(
                 target: "kailash::host::cluster::observer",
                 "the disk is full: cluster writes wait for free space"
-            )
+            );
         }
         GroupEvent::DiskHasRoom => {
-            tracing::info!(target: "kailash::host::cluster::observer", "the disk has free space again")
+            tracing::info!(target: "kailash::host::cluster::observer", "the disk has free space again");
         }
         GroupEvent::MemberStopped => {
             tracing::error!(

@@ -57,7 +57,7 @@ pub(super) async fn accept_stream(
                 drop(streams.send(IncomingStream { host: peer.host, transport: Box::new(transport) }).await);
             }
             Err(error) => {
-                tracing::debug!(target: "kailash::host::cluster::streams", %error, "refusing a stream")
+                tracing::debug!(target: "kailash::host::cluster::streams", %error, "refusing a stream");
             }
         }
     };

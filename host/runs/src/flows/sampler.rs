@@ -40,7 +40,7 @@ pub struct FlowSampler {
 
 impl FlowSampler {
     /// Creates a sampler without previous samples.
-    pub fn new() -> Self {
+    pub fn start() -> Self {
         Self { sampled_at: Instant::now(), nodes: BTreeMap::new() }
     }
 
@@ -111,7 +111,7 @@ mod tests {
 
     impl SamplerHarness {
         fn new() -> Self {
-            Self(FlowSampler::new(), Monitoring::temporary(MonitorSettings::default(), None))
+            Self(FlowSampler::start(), Monitoring::temporary(MonitorSettings::default(), None))
         }
 
         /// Samples 10 s later. Returns the latest throughput and the highest alert severity.

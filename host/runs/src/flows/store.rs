@@ -107,7 +107,7 @@ impl FlowStore {
                     flow = %name,
                     %error,
                     "cannot delete the links of an ended flow"
-                )
+                );
             });
         }
         deployments

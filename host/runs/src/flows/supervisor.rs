@@ -195,7 +195,7 @@ impl SupervisedFlow {
     }
 
     async fn supervise(&self, launcher: &FlowLauncher, peers: Option<&HostPeers>) {
-        let mut backoff = RestartBackoff::new();
+        let mut backoff = RestartBackoff::start();
         loop {
             let result = self.run(launcher, peers).await;
             let FlowFailure { error, is_transient } = match result {

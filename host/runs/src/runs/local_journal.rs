@@ -84,7 +84,7 @@ impl LocalJournal {
                     target: "kailash::host::runs::local_journal",
                     runs = freed,
                     "freed the large values of deleted runs"
-                )
+                );
             }
             Err(error) => {
                 unusable.report(&folder.join("blobs"), "the values of deleted runs are not freed", error);

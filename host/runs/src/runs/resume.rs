@@ -137,7 +137,7 @@ impl RunResumer {
                 tracing::debug!(target: "kailash::host::runs::resume", %run, "another host resumed the run first");
             }
             Err(error) => {
-                tracing::error!(target: "kailash::host::runs::resume", %run, %error, "cannot resume a run")
+                tracing::error!(target: "kailash::host::runs::resume", %run, %error, "cannot resume a run");
             }
             Ok(_) => {}
         }

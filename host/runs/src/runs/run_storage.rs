@@ -90,7 +90,7 @@ impl RunStorage {
                 %run,
                 %error,
                 "an unreadable run gets no result"
-            )
+            );
         }) else {
             return Ok(false);
         };

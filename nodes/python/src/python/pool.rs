@@ -100,7 +100,7 @@ impl PythonPool {
                     tracing::debug!(
                         target: "kailash_nodes::code::python::pool",
                         "idle python worker had died; retrying with another"
-                    )
+                    );
                 }
             }
         }

@@ -104,7 +104,7 @@ impl MetricsExporter {
             let Some(sent) = stop.run_until_cancelled(self.send()).await else { break };
             match &sent {
                 Ok(()) if is_failing => {
-                    tracing::info!(target: "kailash::host::metrics::otlp::send", "the collector accepts metrics again")
+                    tracing::info!(target: "kailash::host::metrics::otlp::send", "the collector accepts metrics again");
                 }
                 Ok(()) => {}
                 Err(error) if is_failing => {
@@ -119,7 +119,7 @@ impl MetricsExporter {
                         target: "kailash::host::metrics::otlp::send",
                         %error,
                         "cannot export metrics to the collector"
-                    )
+                    );
                 }
             }
             is_failing = sent.is_err();
@@ -131,13 +131,13 @@ impl MetricsExporter {
                     target: "kailash::host::metrics::otlp::send",
                     %error,
                     "the last metrics did not reach the collector"
-                )
+                );
             }
             Err(_) => {
                 tracing::warn!(
                     target: "kailash::host::metrics::otlp::send",
                     "the last metrics did not reach the collector in time"
-                )
+                );
             }
         }
         Ok(())

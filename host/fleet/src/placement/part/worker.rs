@@ -50,7 +50,7 @@ pub(in super::super) fn run_part(
         write: None,
         not_before: Instant::now(),
         timer: None,
-        backoff: RestartBackoff::new(),
+        backoff: RestartBackoff::start(),
         stop_wanted_since: None,
         lapsed_since: None,
     };

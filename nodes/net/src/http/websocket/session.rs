@@ -200,7 +200,7 @@ impl WebSocketSession {
                 tracing::debug!(
                     target: "kailash_nodes::http::websocket::session",
                     "timed out sending the WebSocket close reply"
-                )
+                );
             }
         }
     }
