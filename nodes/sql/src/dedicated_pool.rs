@@ -36,8 +36,11 @@ impl DedicatedPool {
     /// Kind `Invalid`, code `sql.address`.
     pub fn postgres(url: &str, size: usize) -> Result<Self> {
         let policy = NodePolicy::default();
-        let options =
-            postgres::configure(server_options(url, &policy)?).statement_cache_capacity(CACHED_STATEMENTS);
+        let given = server_options(url, &policy)?;
+        let mut options = postgres::configure(given.clone()).statement_cache_capacity(CACHED_STATEMENTS);
+        if let Some(name) = given.get_application_name() {
+            options = options.application_name(name);
+        }
         Ok(Self::new(DatabaseTarget::Postgres(options, policy), size))
     }
 
