@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     claims::{ClaimResult, ClusterClaims},
     record::ScheduleDefinition,
-    scheduler::{MAX_SLEEP, Schedule, Scheduler, occurrence_key},
+    scheduler::{MAX_SLEEP, Schedule, Scheduler, occurrence_key, refused},
     timetable::{DueOccurrence, Timetable, TimetableCursor},
 };
 
@@ -248,7 +248,10 @@ impl ConfigSchedule<'_> {
         let ConfigEntry { name, definition, .. } = self.entry;
         let submit = async {
             let request = self.scheduler.request(definition, None).await?;
-            self.scheduler.submit(name, Request { key, ..request }, None).await
+            self.scheduler
+                .submit(name, Request { key, ..request }, None)
+                .await
+                .map_err(|error| refused(&error))
         };
         let submitted = submit.await.map_err(|error| error.at(format!("schedules.{name}")))?;
         self.scheduler.runs.add_scheduled(name, submitted.run);

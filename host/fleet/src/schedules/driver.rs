@@ -5,6 +5,7 @@
 
 use std::{
     collections::BTreeMap,
+    panic::AssertUnwindSafe,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -19,6 +20,7 @@ use kailash_host_base::{
     clock::is_set,
     keys::{Key, KeyRates, Keys},
 };
+use kailash_host_runs::runs::SubmitError;
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -27,7 +29,7 @@ use super::{
     handover::hand_over,
     machine::{ScheduleRule, jitter},
     record::{KIND, RunClaim, ScheduleOwner, ScheduleRecord},
-    scheduler::{MAX_SLEEP, SYNC_POLL_INTERVAL, Schedule, Scheduler, occurrence_key},
+    scheduler::{MAX_SLEEP, SYNC_POLL_INTERVAL, Schedule, Scheduler, occurrence_key, refused},
     store::{RevisedRecord, ScheduleStore, unknown},
 };
 
@@ -99,8 +101,13 @@ impl Reconciler for ScheduleReconciler {
             let driver = self.driver.clone();
             let task = async move {
                 let stop = CancellationToken::new();
-                driver.scheduler.run(&mut StoredSchedule { driver: &driver, record, decoded }, &stop).await;
-                // The name may have a new record by now.
+                let mut schedule = StoredSchedule { driver: &driver, record, decoded };
+                if AssertUnwindSafe(driver.scheduler.run(&mut schedule, &stop)).catch_unwind().await.is_err()
+                {
+                    sleep(MAX_SLEEP).await;
+                }
+                // The name needs another task after a panic, or if it has a new record by now.
+                drop(schedule);
                 driver.store.wakeup.notify_one();
             };
             self.tasks.spawn(task.boxed());
@@ -127,6 +134,9 @@ impl Schedule for StoredSchedule<'_> {
             self.decoded = DecodedSchedule::new(&stored.value);
         }
         let (record, rule) = self.decoded.schedule.as_mut()?;
+        // Waiting schedules read the clock together, so that each does not wake the host at a moment of its own.
+        let until_full_second =
+            MAX_SLEEP.saturating_sub(Duration::new(0, now.subsec_nanosecond().unsigned_abs()));
         let now = Timestamp::from_unix_micros(now.as_microsecond());
         // A clock that is not set yet was not set back.
         if is_set(now) {
@@ -152,7 +162,7 @@ impl Schedule for StoredSchedule<'_> {
                 sleep(MAX_SLEEP).await;
             }
         }
-        Some(remaining)
+        Some(remaining.min(until_full_second))
     }
 
     async fn changed(&mut self) {
@@ -310,7 +320,10 @@ impl RecordDriver {
         let key = record.owner.as_ref().map(|owner| self.key_of(owner)).transpose()?;
         let mut request = self.scheduler.request(&record.definition, record.owner.as_ref()).await?;
         request.key = Some(occurrence_key(request.workflow.name(), name, &at));
-        let submitted = self.scheduler.submit(name, request, key).await?;
+        let submitted = self.scheduler.submit(name, request, key).await.map_err(|error| match error {
+            SubmitError::Host(error) => error,
+            other => refused(&other),
+        })?;
         submitted.recorded().await?;
         Ok(submitted.run)
     }

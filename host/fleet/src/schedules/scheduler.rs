@@ -168,13 +168,13 @@ impl Scheduler {
         name: &str,
         request: Request,
         key: Option<Arc<Key>>,
-    ) -> Result<SubmittedRun> {
-        let submitter = Submitter { key, ..Submitter::schedule(name) };
-        self.runs.submit_as(request, submitter).await.map_err(|error| match error {
-            SubmitError::Host(error) => error,
-            other => Error::invalid("schedule.refused", other.to_string()),
-        })
+    ) -> Result<SubmittedRun, SubmitError> {
+        self.runs.submit_as(request, Submitter { key, ..Submitter::schedule(name) }).await
     }
+}
+
+pub(super) fn refused(error: &SubmitError) -> Error {
+    Error::invalid("schedule.refused", error.to_string())
 }
 
 /// A function belongs to no workflow, so a key that lists its workflows may not use one.
