@@ -6,7 +6,8 @@ use anyhow::Result;
 use kailash_core::Error;
 use kailash_host_api::functions::{FunctionList, FunctionLogResponse};
 use reqwest::Method;
-use serde_json::{Value as Json, json};
+use serde::Deserialize;
+use serde_json::Value as Json;
 
 use super::{code::read_text, parse_name};
 use crate::cli::{
@@ -77,24 +78,37 @@ fn read_input(argument: &str) -> Result<Json, Error> {
     })
 }
 
+/// What is shown of a `FunctionInfo`, which would refuse the languages, states and grants of a later release.
+#[derive(Deserialize)]
+struct FunctionRow {
+    name: String,
+    version: String,
+    language: String,
+    state: String,
+    calls: u64,
+    errors: u64,
+    avg_latency_ms: f64,
+    hosts: Vec<String>,
+}
+
 pub(super) fn list(output: &FunctionOutputFlags) -> Result<ExitCode> {
     let client = output.host.client()?;
     let listing: Json = block_on(client.get_json("functions", &[]))?.map_err(Refusal::from)?;
-    let FunctionList { functions } = client.decode(&listing)?;
+    let FunctionList { functions } = client.decode::<FunctionList<FunctionRow>>(&listing)?;
     if functions.is_empty() && !output.json {
         writeln!(err(), "there are no functions: deploy one with `kailash fn deploy FILE`")?;
         return Ok(ExitCode::SUCCESS);
     }
     let header =
         ["NAME", "VERSION", "LANGUAGE", "ROLLOUT", "CALLS", "ERRORS", "MEAN", "HOSTS"].map(str::to_owned);
-    let rows = functions.iter().map(|function| {
+    let rows = functions.into_iter().map(|function| {
         // Only successful calls are timed.
         let mean = Some(function.avg_latency_ms).filter(|ms| *ms > 0.0);
         [
-            function.name.to_string(),
-            function.version.to_string(),
-            text(&json!(function.language)),
-            function.state.to_string(),
+            function.name,
+            function.version,
+            function.language,
+            function.state,
             function.calls.to_string(),
             function.errors.to_string(),
             mean.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.3} ms")),

@@ -6,7 +6,6 @@ use anyhow::Result;
 use clap::{Subcommand, ValueEnum};
 use kailash_core::validate::Issue;
 use kailash_host_api::rollouts::{PlacedFlowVersion, RolloutList};
-use kailash_host_fleet::rollouts::{RolloutState, RolloutStatus};
 use kailash_nodes::pipeline;
 use reqwest::Method;
 use serde::Serialize;
@@ -15,7 +14,7 @@ use serde_json::{Value as Json, json};
 use super::{
     RolloutFlags,
     progress::{follow, path_of},
-    report,
+    report::RolloutReport,
 };
 use crate::cli::{
     journal::block_on,
@@ -145,11 +144,11 @@ pub(in crate::cli) fn main(args: &Args) -> Result<ExitCode> {
         RolloutCommand::Status { rollout: Some((kind, name)), output } => {
             let client = output.host.client()?;
             let status = block_on(client.get_json(&path_of(kind, name), &[]))?.map_err(Refusal::from)?;
-            show(&client, status, output, &[RolloutState::Completed])
+            show(&client, status, output, &["completed"])
         }
-        RolloutCommand::Pause(args) => steer(args, "pause", &[RolloutState::Paused]),
-        RolloutCommand::Resume(args) => steer(args, "resume", &[RolloutState::Completed]),
-        RolloutCommand::Undo(args) => steer(args, "undo", &[RolloutState::RolledBack]),
+        RolloutCommand::Pause(args) => steer(args, "pause", &["paused"]),
+        RolloutCommand::Resume(args) => steer(args, "resume", &["completed"]),
+        RolloutCommand::Undo(args) => steer(args, "undo", &["rolled_back"]),
         RolloutCommand::Remove { rollout: (kind, name), host } => {
             let client = host.client()?;
             block_on(client.send_empty(Method::DELETE, &path_of(kind, name)))?.map_err(Refusal::from)?;
@@ -178,10 +177,10 @@ fn start(args: &StartRolloutArgs) -> Result<ExitCode> {
     }
     let client = args.output.host.client()?;
     let status = block_on(client.send_json(Method::POST, "rollouts", &request))?.map_err(Refusal::from)?;
-    show(&client, status, &args.output, &[RolloutState::Completed])
+    show(&client, status, &args.output, &["completed"])
 }
 
-fn steer(args: &TargetArgs, action: &str, goals: &[RolloutState]) -> Result<ExitCode> {
+fn steer(args: &TargetArgs, action: &str, goals: &[&str]) -> Result<ExitCode> {
     let client = args.output.host.client()?;
     let (kind, name) = &args.rollout;
     let path = format!("{}/{action}", path_of(kind, name));
@@ -190,20 +189,15 @@ fn steer(args: &TargetArgs, action: &str, goals: &[RolloutState]) -> Result<Exit
 }
 
 /// Prints a rollout. With `--wait`, follows it first, and fails unless it ends in one of the states `goals`.
-fn show(
-    client: &HostClient,
-    mut status: Json,
-    output: &OutputFlags,
-    goals: &[RolloutState],
-) -> Result<ExitCode> {
-    let mut rollout: RolloutStatus = client.decode(&status)?;
+fn show(client: &HostClient, mut status: Json, output: &OutputFlags, goals: &[&str]) -> Result<ExitCode> {
+    let mut rollout: RolloutReport = client.decode(&status)?;
     if output.wait {
         (rollout, status) = block_on(follow(client, &rollout.kind, &rollout.name))??;
     }
     // The progress has ended with the heading.
-    let heading = (!output.wait).then(|| report::progress(&rollout));
-    print(output, &status, heading.into_iter().chain(report::details(&rollout)))?;
-    let has_failed = output.wait && !goals.contains(&rollout.state);
+    let heading = (!output.wait).then(|| rollout.progress());
+    print(output, &status, heading.into_iter().chain(rollout.details()))?;
+    let has_failed = output.wait && !goals.contains(&rollout.state.as_str());
     Ok(if has_failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
@@ -213,9 +207,10 @@ fn list(output: &OutputFlags) -> Result<ExitCode> {
     }
     let client = output.host.client()?;
     let listing: Json = block_on(client.get_json("rollouts", &[]))?.map_err(Refusal::from)?;
-    let RolloutList { rollouts, placed_flows, unreadable } = client.decode(&listing)?;
+    let RolloutList { rollouts, placed_flows, unreadable } =
+        client.decode::<RolloutList<RolloutReport>>(&listing)?;
     warn_of_unreadable(&unreadable)?;
-    let mut lines = if rollouts.is_empty() { Vec::new() } else { report::table(&rollouts) };
+    let mut lines = if rollouts.is_empty() { Vec::new() } else { RolloutReport::table(&rollouts) };
     if !placed_flows.is_empty() {
         lines.extend((!lines.is_empty()).then(String::new));
         lines.extend(placed_table(placed_flows));

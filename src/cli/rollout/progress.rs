@@ -7,10 +7,9 @@ use std::{
 };
 
 use anyhow::{Result, bail};
-use kailash_host_fleet::rollouts::{RolloutState, RolloutStatus};
 use serde_json::Value as Json;
 
-use super::report;
+use super::report::RolloutReport;
 use crate::cli::{
     refusal::Refusal,
     remote::{HostClient, encode_segment},
@@ -24,27 +23,27 @@ const MAX_OUTAGE: Duration = Duration::from_secs(30);
 
 /// Reports the progress of a rollout on stderr until it has ended or is paused. Succeeds if it has completed.
 pub(in crate::cli) async fn wait(client: &HostClient, kind: &str, name: &str) -> Result<ExitCode> {
-    let (rollout, _) = follow(client, kind, name).await?;
-    report::details(&rollout).iter().try_for_each(|line| writeln!(err(), "{line}"))?;
-    Ok(if rollout.state == RolloutState::Completed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let (report, _) = follow(client, kind, name).await?;
+    report.details().iter().try_for_each(|line| writeln!(err(), "{line}"))?;
+    Ok(if report.state == "completed" { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Polls a rollout until it has ended or is paused. Returns its last status, also as the host wrote it.
-pub(super) async fn follow(client: &HostClient, kind: &str, name: &str) -> Result<(RolloutStatus, Json)> {
+pub(super) async fn follow(client: &HostClient, kind: &str, name: &str) -> Result<(RolloutReport, Json)> {
     let path = path_of(kind, name);
     let started = Instant::now();
     let mut status: Json = client.get_json(&path, &[]).await.map_err(Refusal::from)?;
     let mut shown = String::new();
     let mut answered_at = Instant::now();
     loop {
-        let rollout: RolloutStatus = client.decode(&status)?;
-        let line = report::progress(&rollout);
+        let report: RolloutReport = client.decode(&status)?;
+        let line = report.progress();
         if line != shown {
             writeln!(err(), "{:5.1} s  {line}", started.elapsed().as_secs_f64())?;
             shown = line;
         }
-        if report::is_settled(&rollout) {
-            return Ok((rollout, status));
+        if report.is_settled() {
+            return Ok((report, status));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         match client.get_json(&path, &[]).await {

@@ -36,7 +36,8 @@ pub(crate) const TOPIC: Topic = Topic {
 fn routes() -> Vec<Route> {
     vec![
         Route::get("/functions", list).access(Read, WholeHost).describe(|api| {
-            api.named("listFunctions", "List the functions").returns::<FunctionList>(200, "The functions.")
+            api.named("listFunctions", "List the functions")
+                .returns::<FunctionList<FunctionInfo>>(200, "The functions.")
         }),
         Route::get("/functions/{name}", get).access(Read, WholeHost).describe(|api| {
             api.named("getFunction", "Describe a function")
@@ -105,9 +106,9 @@ fn describe_call(api: Operation) -> Operation {
 
 /// The functions.
 #[derive(Serialize, Deserialize, JsonSchema)]
-pub struct FunctionList {
+pub struct FunctionList<F> {
     /// Ordered by name.
-    pub functions: Vec<FunctionInfo>,
+    pub functions: Vec<F>,
 }
 
 /// The rollout that a deployment has started.

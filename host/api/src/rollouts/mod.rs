@@ -40,7 +40,7 @@ fn routes() -> Vec<Route> {
     vec![
         Route::get("/rollouts", list).access(Read, ByWorkflow).describe(|api| {
             api.named("listRollouts", "List the latest rollout of each name")
-                .returns::<RolloutList>(200, "The rollouts, and the versions of placed flows.")
+                .returns::<RolloutList<RolloutStatus>>(200, "The rollouts, and the versions of placed flows.")
         }),
         Route::get("/rollouts/{kind}/{name}", get).access(Read, ByWorkflow).describe(|api| {
             api.named("getRollout", "Get the status of a rollout and its hosts").with(returns_status)
@@ -84,9 +84,9 @@ fn returns_status(mut api: Operation) -> Operation {
 /// All rollouts.
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[schemars(title = "Rollouts")]
-pub struct RolloutList {
+pub struct RolloutList<R> {
     /// Ordered by kind and name.
-    pub rollouts: Vec<RolloutStatus>,
+    pub rollouts: Vec<R>,
     /// The placed flows, which `PUT /flows/{name}` updates part by part.
     pub placed_flows: Vec<PlacedFlowVersion>,
     /// The rollouts that cannot be read, by kind and name, if there are any.

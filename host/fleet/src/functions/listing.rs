@@ -17,7 +17,7 @@ use crate::rollouts::SubjectOverview;
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A deployed function. It has the names of the environment values, but never the values.
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Serialize, JsonSchema)]
 #[non_exhaustive]
 #[schemars(title = "Function")]
 pub struct FunctionInfo {
@@ -54,7 +54,7 @@ pub struct FunctionInfo {
 }
 
 /// One version of a function.
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Serialize, JsonSchema)]
 #[non_exhaustive]
 pub struct FunctionVersionInfo {
     /// The version.
