@@ -39,9 +39,7 @@ pub use artifacts::ArtifactsSection;
 pub use audit::AuditSection;
 pub use cluster::{ClusterSection, ClusterTlsSection};
 pub use data::DataSection;
-pub use devices::DevicesSection;
-#[cfg(feature = "sql")]
-pub use devices::MAX_DAYS;
+pub use devices::{DevicesSection, MAX_DAYS};
 pub use discovery::{DiscoverySection, StaticHostSection};
 pub use distributed::DistributedSection;
 pub use edge::{DeviceKey, EdgeSection, OutboxPolicy};
