@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kailash_test_support::{
+    otlp::{ExportRequest, ExportedSpan, collector},
     process::{ChildProcess, SERVE},
     redis::RedisServer,
 };
@@ -15,11 +16,6 @@ use crate::{
     },
     http_client,
 };
-
-#[path = "../../../host/src/lifecycle/tests/otlp/collector.rs"]
-mod collector;
-
-use self::collector::{ExportRequest, ExportedSpan, collector};
 
 /// The parent span of the requests. Each run has a separate trace.
 const PARENT: u64 = 0xdef;

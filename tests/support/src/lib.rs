@@ -7,6 +7,7 @@
 pub mod certificates;
 #[cfg(feature = "http")]
 pub mod http_client;
+pub mod otlp;
 pub mod pgbouncer;
 pub mod postgres;
 pub mod process;

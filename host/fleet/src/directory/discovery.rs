@@ -55,10 +55,11 @@ impl Discovery {
 
 #[cfg(test)]
 mod tests {
-    use std::{process::Command, time::Duration};
+    use std::process::Command;
 
     use kailash_core::Registry;
     use kailash_host_base::config::Layers;
+    use kailash_test_support::wait::Wait;
 
     use super::*;
     use crate::directory::profile;
@@ -73,13 +74,9 @@ mod tests {
     }
 
     async fn wait_for(discovery: &Discovery, expected: &[&str]) {
-        let changed = async {
-            while sources(discovery) != expected {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        };
-        let outcome = tokio::time::timeout(Duration::from_secs(60), changed).await;
-        assert!(outcome.is_ok(), "expected {expected:?}, found {:?}", sources(discovery));
+        Wait::new(&format!("{expected:?}"))
+            .value(async || sources(discovery), |found| *found == expected)
+            .await;
     }
 
     /// Returns whether this process has a private network with only a loopback interface. If not, runs `test` again in

@@ -1,9 +1,8 @@
 //! The connection between the monitor of a host and its device.
 
-use std::time::Duration;
-
 use kailash_edge::monitor::Measurement;
 use kailash_host_base::config::Layers;
+use kailash_test_support::wait::wait_until;
 
 use crate::lifecycle::Host;
 
@@ -20,11 +19,6 @@ async fn alert_enters_the_outbox_of_a_device_without_a_webhook() {
 
     let slow = Measurement { edge_node: "press", metric: "latency", tags: &[], value: 60.0, at: None };
     host.monitoring.with(|monitor, now| monitor.record_metric(now, &slow)).unwrap();
-    let stored = async {
-        while outbox_bytes() == empty {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), stored).await.unwrap();
+    wait_until("the alert in the outbox", || outbox_bytes() != empty).await;
     host.stop().await;
 }

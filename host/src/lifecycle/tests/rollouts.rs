@@ -3,7 +3,6 @@
 use std::{
     path::Path,
     sync::{Arc, Mutex},
-    time::Duration,
 };
 
 use async_trait::async_trait;
@@ -13,6 +12,7 @@ use kailash_host_base::config::Config;
 use kailash_host_fleet::rollouts::{
     RolloutRequest, RolloutState, RolloutStatus, RolloutSubject, SubjectVersion,
 };
+use kailash_test_support::wait::Wait;
 
 use crate::lifecycle::Host;
 
@@ -59,16 +59,11 @@ async fn start(host: &Host, version: &str) -> Result<RolloutStatus> {
 
 /// Waits until the rollout has ended and the host follows it.
 async fn settled(host: &Host) -> RolloutStatus {
-    let ended = async {
-        loop {
-            let status = host.rollouts.status("probe", "p").await.unwrap();
-            if status.state.has_ended() && status.hosts.iter().all(|host| host.ready) {
-                return status;
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), ended).await.unwrap()
+    let status = async || host.rollouts.status("probe", "p").await.unwrap();
+    Wait::new("the end of the rollout")
+        .every_ms(5)
+        .value(status, |status| status.state.has_ended() && status.hosts.iter().all(|host| host.ready))
+        .await
 }
 
 #[tokio::test]

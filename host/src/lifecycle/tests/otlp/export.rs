@@ -11,9 +11,9 @@ use kailash_host_base::{
     trace::{RUNS, TraceParent, export},
 };
 use kailash_host_runs::runs::Request;
+use kailash_test_support::otlp::{ExportedSpan, collector};
 use tracing_subscriber::layer::SubscriberExt;
 
-use super::collector::{ExportedSpan, collector};
 use crate::lifecycle::Host;
 
 const FLOW: &str = r#"{

@@ -1,9 +1,8 @@
 //! Tests of the metrics export from a real host to a mock collector.
 
-use super::{
-    collector::{ProtoMessage, attributes, collector},
-    export::config,
-};
+use kailash_test_support::otlp::{ProtoMessage, attributes, collector};
+
+use super::export::config;
 use crate::lifecycle::Host;
 
 #[tokio::test]

@@ -1,6 +1,5 @@
 //! Tests of the export to an OTLP collector.
 
-mod collector;
 mod export;
 mod metrics;
 mod peers;

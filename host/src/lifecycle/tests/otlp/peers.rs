@@ -16,10 +16,10 @@ use kailash_host_base::{
     trace::{TraceParent, export},
 };
 use kailash_host_runs::runs::Request;
+use kailash_test_support::otlp::{ExportRequest, ExportedSpan, collector};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tracing_subscriber::layer::SubscriberExt;
 
-use super::collector::{ExportRequest, ExportedSpan, collector};
 use crate::lifecycle::Host;
 
 const FLOW: &str = r#"{

@@ -11,32 +11,42 @@ use std::{
 };
 
 /// One request: its path, its resource, and its spans or metrics.
-pub(super) struct ExportRequest {
-    pub(super) path: String,
-    pub(super) content_type: String,
-    pub(super) resource: BTreeMap<String, String>,
-    pub(super) spans: Vec<ExportedSpan>,
+pub struct ExportRequest {
+    /// The path of the URL.
+    pub path: String,
+    /// The header `Content-Type`.
+    pub content_type: String,
+    /// The attributes of the resource.
+    pub resource: BTreeMap<String, String>,
+    /// The spans of all scopes.
+    pub spans: Vec<ExportedSpan>,
     /// The raw metrics: name, description and unit in fields 1 to 3, a gauge in 5, a sum in 7, a histogram in 9.
-    pub(super) metrics: Vec<ProtoMessage>,
+    pub metrics: Vec<ProtoMessage>,
 }
 
 /// A received span.
 #[derive(Debug)]
-pub(super) struct ExportedSpan {
-    pub(super) trace: Vec<u8>,
-    pub(super) id: Vec<u8>,
-    pub(super) parent: Vec<u8>,
-    pub(super) name: String,
+pub struct ExportedSpan {
+    /// The trace id.
+    pub trace: Vec<u8>,
+    /// The span id.
+    pub id: Vec<u8>,
+    /// The id of the parent span; empty for a root.
+    pub parent: Vec<u8>,
+    /// The name of the operation.
+    pub name: String,
     /// Nanoseconds since 1970.
-    pub(super) started: u64,
-    pub(super) ended: u64,
+    pub started: u64,
+    /// Nanoseconds since 1970.
+    pub ended: u64,
     /// 0 for unset, 1 for OK, 2 for an error.
-    pub(super) status: u64,
-    pub(super) attributes: BTreeMap<String, String>,
+    pub status: u64,
+    /// The attributes, with their values as text.
+    pub attributes: BTreeMap<String, String>,
 }
 
 /// Listens on a free port. Returns the base URL and the channel of received requests.
-pub(super) fn collector() -> (String, Receiver<ExportRequest>) {
+pub fn collector() -> (String, Receiver<ExportRequest>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let (sender, received) = channel();
@@ -99,7 +109,7 @@ fn span(message: &ProtoMessage) -> ExportedSpan {
 }
 
 /// Returns the key-value pairs in `field`, with strings, integers and floats as text.
-pub(super) fn attributes(message: &ProtoMessage, field: u64) -> BTreeMap<String, String> {
+pub fn attributes(message: &ProtoMessage, field: u64) -> BTreeMap<String, String> {
     let pairs = message.messages(field);
     let entries = pairs.iter().map(|pair| {
         let value = &pair.messages(2)[0];
@@ -114,7 +124,7 @@ pub(super) fn attributes(message: &ProtoMessage, field: u64) -> BTreeMap<String,
 }
 
 /// A protobuf message: the values for each field number.
-pub(super) struct ProtoMessage(BTreeMap<u64, Vec<ProtoField>>);
+pub struct ProtoMessage(BTreeMap<u64, Vec<ProtoField>>);
 
 enum ProtoField {
     Number(u64),
@@ -145,7 +155,8 @@ impl ProtoMessage {
         self.0.get(&field).map_or(&[], Vec::as_slice)
     }
 
-    pub(super) fn messages(&self, field: u64) -> Vec<Self> {
+    /// Returns the messages in a repeated field.
+    pub fn messages(&self, field: u64) -> Vec<Self> {
         let bytes = self.all(field).iter().filter_map(|field| match field {
             ProtoField::Bytes(bytes) => Some(Self::read(bytes)),
             ProtoField::Number(_) => None,
@@ -153,18 +164,21 @@ impl ProtoMessage {
         bytes.collect()
     }
 
-    pub(super) fn bytes(&self, field: u64) -> Vec<u8> {
+    /// Returns the bytes in `field`, which are empty if it is absent.
+    pub fn bytes(&self, field: u64) -> Vec<u8> {
         match self.all(field).first() {
             Some(ProtoField::Bytes(bytes)) => bytes.clone(),
             _ => Vec::new(),
         }
     }
 
-    pub(super) fn text(&self, field: u64) -> String {
+    /// Returns the string in `field`, which is empty if it is absent.
+    pub fn text(&self, field: u64) -> String {
         String::from_utf8(self.bytes(field)).unwrap()
     }
 
-    pub(super) fn number(&self, field: u64) -> u64 {
+    /// Returns the integer or the bits of the float in `field`, or 0 if it is absent.
+    pub fn number(&self, field: u64) -> u64 {
         match self.all(field).first() {
             Some(ProtoField::Number(number)) => *number,
             _ => 0,
