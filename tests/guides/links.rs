@@ -1,4 +1,4 @@
-//! Links between pages, and source files that the pages for contributors name, exist.
+//! Links between pages, and source files that the pages for contributors and the crates name, exist.
 
 use std::{
     fs,
@@ -17,9 +17,12 @@ fn pages() -> Vec<PathBuf> {
         .collect()
 }
 
-/// The text of a page outside its code blocks.
+/// The text of a page, or the `//!` text of a Rust file, outside its code blocks.
 fn prose(page: &Path) -> String {
-    let text = fs::read_to_string(page).expect("a readable page");
+    let mut text = fs::read_to_string(page).expect("a readable page");
+    if page.extension().is_some_and(|extension| extension == "rs") {
+        text = text.lines().filter_map(|line| line.strip_prefix("//! ")).collect::<Vec<_>>().join("\n");
+    }
     text.split("\n```").step_by(2).collect::<Vec<_>>().join("\n")
 }
 
@@ -51,14 +54,30 @@ fn links_point_to_existing_files_and_headings() {
     assert!(broken.is_empty(), "broken links: {broken:#?}");
 }
 
+/// The `lib.rs` files of the workspace.
+fn crate_roots() -> Vec<PathBuf> {
+    let manifest: toml::Table = include_str!("../../Cargo.toml").parse().expect("a valid manifest");
+    let members = manifest["workspace"]["members"].as_array().expect("a list of members");
+    let folders = members.iter().filter_map(toml::Value::as_str).chain([""]);
+    folders
+        .map(|folder| Path::new(ROOT).join(folder).join("src/lib.rs"))
+        .filter(|path| path.exists())
+        .collect()
+}
+
 #[test]
 fn contributor_pages_name_existing_source_files() {
     let bases = ["", "kailash-runtime/src", "kailash-edge", "kailash-edge/cluster/src/coordination"];
-    for page in ["architecture.md", "design-decisions.md"] {
-        let text = prose(&Path::new(ROOT).join("guides").join(page));
-        for path in text.split('`').skip(1).step_by(2).filter(|code| code.contains('/')) {
-            let exists = bases.iter().any(|base| Path::new(ROOT).join(base).join(path).exists());
-            assert!(exists, "{page} names {path}, which does not exist");
+    let guides =
+        ["architecture.md", "design-decisions.md"].map(|name| Path::new(ROOT).join("guides").join(name));
+    for page in guides.into_iter().chain(crate_roots()) {
+        let text = prose(&page);
+        for path in
+            text.split('`').skip(1).step_by(2).filter(|code| code.contains('/') || code.ends_with(".rs"))
+        {
+            let exists = page.with_file_name(path).exists()
+                || bases.iter().any(|base| Path::new(ROOT).join(base).join(path).exists());
+            assert!(exists, "{} names {path}, which does not exist", page.display());
         }
     }
 }
