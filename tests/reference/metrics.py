@@ -41,7 +41,7 @@ def page(root, program, text):
     metrics = metric_sources.find(root)
     metric_scrape.check(metrics, metric_scrape.scrape(program))
     blocks = [
-        markup.notice("the metrics in `src/`"),
+        markup.notice("the metrics in `host/`"),
         "A histogram has the series `_bucket`, `_sum` and `_count`. A gauge that says \"whether\" is 1 or 0.",
     ]
     for title in (*GROUPS, WORKERS):
