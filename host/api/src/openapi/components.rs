@@ -57,6 +57,9 @@ impl Transform for SchemaResolver<'_> {
         if !self.is_request {
             forbid_null_where_absent(&mut json);
         }
+        if let Some(Json::String(description)) = json.get_mut("description") {
+            *description = description.replace("`None`", "`null`");
+        }
         // Formats such as `uint8` name Rust types.
         if has_type(&json, "integer") || has_type(&json, "number") {
             remove(&mut json, "format");

@@ -10,7 +10,7 @@ use crate::monitor::{Severity, series::SeriesKey};
 
 /// A condition that needs an operator's attention. Times are microseconds since the epoch.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[schemars(title = "Alert")]
+#[schemars(title = "Alert", description = "A condition that needs an operator's attention.")]
 pub struct Alert {
     /// The id; later alerts have higher ids.
     #[schemars(range(min = 1))]
