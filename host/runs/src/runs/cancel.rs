@@ -6,7 +6,7 @@ use kailash_core::{Error, Result, Retry, RunId, RunStatus, locks::MutexExt};
 
 use super::{
     DrainGate, RunMetrics, RunOutcome, RunResumer, RunStore, cluster::owner_unreachable, completion,
-    detached::run_detached, table::ResumeClaim, unknown,
+    detached::run_detached, resume::ResumeInput, table::ResumeClaim, unknown,
 };
 
 /// Cancels the runs that this host drives or can take over.
@@ -20,7 +20,7 @@ pub(super) struct RunCanceller {
 impl RunCanceller {
     pub(super) async fn cancel_locally(self: &Arc<Self>, run: RunId) -> Result<Arc<RunOutcome>> {
         loop {
-            let active = match self.resumer.get_or_resume(run).await {
+            let active = match self.resumer.get_or_resume(run, Some(ResumeInput::Cancellation)).await {
                 Ok(active) => active,
                 Err(resume_error) => return self.cancel_in_journal(run, resume_error).await,
             };

@@ -142,7 +142,7 @@ impl Runs {
             return Err(Error::new(ErrorKind::Conflict, "run.not_quarantined", message));
         };
         storage.crashes.allow_one_more(run);
-        let resumed = self.0.resumer.get_or_resume(run).await;
+        let resumed = self.0.resumer.get_or_resume(run, None).await;
         if resumed.is_err() {
             // It stays quarantined, so that the command can be repeated.
             storage.crashes.quarantine(run);

@@ -39,6 +39,12 @@ pub(super) enum RunLookup {
     Resuming,
 }
 
+/// What a resumed run gets before its first step. Sent later, it might find the run suspended again.
+pub(super) enum ResumeInput {
+    Signal(Text, Value),
+    Cancellation,
+}
+
 /// Claims suspended runs, and makes them active again.
 pub(super) struct RunResumer {
     pub(super) store: Arc<RunStore>,
@@ -50,8 +56,12 @@ pub(super) struct RunResumer {
 }
 
 impl RunResumer {
-    /// Returns an active run, and resumes it first if it is suspended.
-    pub(super) async fn get_or_resume(self: &Arc<Self>, run: RunId) -> Result<ActiveRun> {
+    /// Returns an active run, and resumes it with `input` first if it is suspended.
+    pub(super) async fn get_or_resume(
+        self: &Arc<Self>,
+        run: RunId,
+        input: Option<ResumeInput>,
+    ) -> Result<ActiveRun> {
         loop {
             let mut changed = pin!(self.store.changed.notified());
             changed.as_mut().enable();
@@ -60,7 +70,7 @@ impl RunResumer {
                 RunLookup::Claimed(claim, token) => {
                     let resumer = Arc::clone(self);
                     return run_detached(async move {
-                        resumer.resume(run, claim, None, resumer.admission.admit(run), token).await
+                        resumer.resume(run, claim, input, resumer.admission.admit(run), token).await
                     })
                     .await;
                 }
@@ -149,17 +159,14 @@ impl RunResumer {
         &self,
         run: RunId,
         claim: ResumeClaim,
-        signal: Option<(Text, Value)>,
+        input: Option<ResumeInput>,
         admission: Result<BoxFuture<'static, Permit>>,
         token: TaskTrackerToken,
     ) -> Result<ActiveRun> {
         let resumed = match (&self.store.storage, admission) {
             (_, Err(error)) => Err(error),
             (None, _) => Err(unknown(run)),
-            (Some(storage), Ok(admission)) => {
-                let start = StartOptions { signal, admission: Some(admission), ..StartOptions::default() };
-                self.resume_from(storage, run, start, token).await
-            }
+            (Some(storage), Ok(admission)) => self.resume_from(storage, run, input, admission, token).await,
         };
         if let (Err(_), Some(storage)) = (&resumed, &self.store.storage) {
             storage.crashes.abandon(run);
@@ -193,7 +200,8 @@ impl RunResumer {
         &self,
         storage: &RunStorage,
         run: RunId,
-        start: StartOptions,
+        input: Option<ResumeInput>,
+        admission: BoxFuture<'static, Permit>,
         token: TaskTrackerToken,
     ) -> Result<ActiveRun> {
         self.store.cluster().take_over(run).await?;
@@ -206,9 +214,17 @@ impl RunResumer {
             self.replayer.workflow_of(&journaled, version).map_err(|error| document_error(&error))?;
         self.place.check_executor(&workflow)?;
         self.store.state.locked().table.set(run, RunStatus::Running, None, None);
+        let is_cancelled = matches!(input, Some(ResumeInput::Cancellation));
+        let mut start = StartOptions { admission: Some(admission), ..StartOptions::default() };
+        if let Some(ResumeInput::Signal(name, value)) = input {
+            start.signal = Some((name, value));
+        }
         let prepared =
             self.executor.runtime.prepare_resumed(&workflow, journaled, start).map_err(flatten_error)?;
         let (active, future) = self.executor.track(prepared, (&workflow, version), true, token);
+        if is_cancelled {
+            active.control.cancel();
+        }
         future.spawn();
         Ok(active)
     }

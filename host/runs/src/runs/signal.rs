@@ -13,8 +13,12 @@ use kailash_core::{Result, RunId, Text, Value};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
-    ActiveRun, RunAdmission, RunResumer, RunStore, cluster::owner_unreachable, completion,
-    detached::run_detached, resume::RunLookup, table::ResumeClaim,
+    ActiveRun, RunAdmission, RunResumer, RunStore,
+    cluster::owner_unreachable,
+    completion,
+    detached::run_detached,
+    resume::{ResumeInput, RunLookup},
+    table::ResumeClaim,
 };
 
 /// Delivers signals to the runs that this host drives or can take over.
@@ -81,7 +85,8 @@ impl SignalDelivery {
         };
         if let Ok(false) = buffered {
             let admission = self.admission.admit(run);
-            return self.resumer.resume(run, claim, Some(signal), admission, token).await.map(Some);
+            let input = ResumeInput::Signal(signal.0, signal.1);
+            return self.resumer.resume(run, claim, Some(input), admission, token).await.map(Some);
         }
         self.store.return_to_suspended(run, claim.until);
         self.store.cluster().request_refresh(run);

@@ -155,7 +155,7 @@ impl RunHandOver {
                 return Err(taken_over("the source no longer offers the run"));
             }
             attempts += 1;
-            match self.resumer.get_or_resume(run).await {
+            match self.resumer.get_or_resume(run, None).await {
                 Err(error) if error.code() == TAKEN_OVER && attempts < MAX_ATTEMPTS => {
                     sleep(BATCH_DELAY * attempts).await;
                 }
