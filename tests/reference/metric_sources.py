@@ -12,9 +12,8 @@ import re
 
 import rust
 
-REGISTER = re.compile(r"\bregistry\s*\.register(?:_with_unit)?\(")
+REGISTER = re.compile(r"\bregistry(?:\(\))?\s*\.register(?:_with_unit)?\(")
 DESCRIPTOR = re.compile(r"\.encode_descriptor\(")
-TUPLE_BINDING = re.compile(r"let \(([\w, ]+)\) =\s*\(")
 ROW = re.compile(r'(\w*)(\()\s*"([a-z][a-z0-9_]*)",\s*("[A-Z])')
 
 
@@ -49,18 +48,18 @@ class MetricFile:
 
     def resolve(self, expression, at):
         """Replaces a variable with the expression of its last `let` before `at`."""
-        before, plain = self.text[:at], rf"let {re.escape(expression)} =\s*({rust.STRING}|[^;]+);"
-        bindings = {binding.start(): binding[1] for binding in re.finditer(plain, before, re.S)}
-        for binding in TUPLE_BINDING.finditer(before):
-            if expression in (names := binding[1].split(", ")):
-                bindings[binding.start()] = rust.arguments(self.text, binding.end() - 1)[names.index(expression)]
-        return bindings[max(bindings)] if bindings else expression
+        bindings = re.findall(rf"let {re.escape(expression)} =\s*({rust.STRING}|[^;]+);", self.text[:at], re.S)
+        return bindings[-1] if bindings else expression
 
     def string(self, expression, at):
         literal = self.resolve(expression, at)
         if not literal.startswith('"'):
             self.fail(at, f"cannot find the text of `{expression}`")
         return rust.string_value(literal)
+
+    def label_names(self, struct):
+        declaration = rust.items(self.text).get(struct) or rust.items(self.crate)[struct]
+        return [field.name for field in declaration.members]
 
     def registered(self):
         for call in REGISTER.finditer(self.text):
@@ -73,7 +72,7 @@ class MetricFile:
             declared = declared or re.search(rf"fn {source}\(&self\) -> {metric_type}", self.crate)
             if not declared:
                 self.fail(at, f"cannot find the type of `{value}`")
-            labels = [field.name for field in rust.items(self.text)[declared[1]].members] if declared[1] else []
+            labels = self.label_names(declared[1]) if declared[1] else []
             yield self.metric(name, declared[2], labels, self.string(help_text, at))
 
     def encoding(self, at):
@@ -84,7 +83,7 @@ class MetricFile:
         if not named:
             self.fail(at, f"cannot find the type `{expression}`")
         end = re.compile(r"\.encode_descriptor\(|^\}", re.M).search(self.text, at).start()
-        labels = re.compile(r"(?:encode_family\(&|let labels =\s*|let \(labels, \w+\) =\s*\()\[").search(self.text, at, end)
+        labels = re.compile(r"(?:encode_family\(&|let labels =\s*)\[").search(self.text, at, end)
         pairs = rust.arguments(self.text, labels.end() - 1) if labels else []
         return named[-1], [label for pair in pairs for label in re.findall(r'^\("(\w+)"', pair)]
 

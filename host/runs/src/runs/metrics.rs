@@ -81,9 +81,13 @@ impl Collector for RunGauges {
             gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)?;
         }
         let quarantined = ConstGauge::new(i64::try_from(runs.quarantined().len()).unwrap_or(i64::MAX));
-        let name = "runs_quarantined";
         let help = "Runs that are not resumed after repeated crashes of the host";
-        quarantined.encode(encoder.encode_descriptor(name, help, None, quarantined.metric_type())?)?;
+        quarantined.encode(encoder.encode_descriptor(
+            "runs_quarantined",
+            help,
+            None,
+            quarantined.metric_type(),
+        )?)?;
         let blocked = ConstGauge::new(i64::from(runs.is_blocked_on_journal()));
         for (name, help) in [
             ("journal_blocked", "Whether runs are blocked because the journal accepts no writes"),
