@@ -18,6 +18,9 @@ use kailash_host_runs::runs::Submitter;
 
 use crate::{connections::ClientConnection, problem::Problem};
 
+/// Replaces the stored error of a schedule or a migration for a key that hides outputs.
+pub(crate) const HIDDEN_ERROR: &str = "the API key hides error messages";
+
 /// The sender of a request that has passed the guard.
 #[derive(Clone)]
 pub(crate) struct Caller {

@@ -9,11 +9,9 @@
 //! # Life of a request
 //!
 //! 1. The host binds its address before it starts any run, so a failed start leaves nothing running.
-//! 2. Each route is declared once, beside its handler. The router, the guard, the audit log and the OpenAPI document
-//!    read that declaration.
-//! 3. `guard.rs` authenticates the caller and limits its rate. `access.rs` applies the scopes and restrictions of its
-//!    key, and `audit.rs` records changes.
-//! 4. The handler calls the host, and answers with a type that the command line also reads.
+//! 2. `guard.rs` authenticates the caller and limits its rate. `access.rs` applies the scopes and restrictions of its
+//!    key, and `audit.rs` records changes, both as the route declares.
+//! 3. The handler calls the host, and answers with a type that the command line also reads.
 
 mod access;
 mod admission;

@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::{
     access::Visibility::ByWorkflow,
     body::RequestBody,
-    caller::Caller,
+    caller::{Caller, HIDDEN_ERROR},
     listing::Unreadable,
     openapi::Operation,
     path::PathParams,
@@ -195,7 +195,7 @@ fn schedule_response(name: &str, schedule: &ListedSchedule, caller: &Caller) -> 
     }
     let mut last_error = progress.and_then(|progress| progress.last_error.clone());
     if let Some(error) = last_error.as_mut().filter(|_| !caller.can_see_outputs()) {
-        "the API key hides error messages".clone_into(&mut error.message);
+        HIDDEN_ERROR.clone_into(&mut error.message);
     }
     ScheduleResponse {
         name: name.to_owned(),

@@ -23,10 +23,9 @@ use serde::{Deserialize, Deserializer, de::Error as _};
 use serde_json::json;
 use tokio::sync::broadcast::error::RecvError;
 
-pub use self::response::ClusterStatus;
 pub use self::{
     leases::{LeaseInfo, LeaseList},
-    response::{MemberStatus, SnapshotInfo},
+    response::{ClusterStatus, MemberStatus, SnapshotInfo},
 };
 use crate::{
     access::Visibility::WholeHost,

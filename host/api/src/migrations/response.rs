@@ -7,7 +7,7 @@ use kailash_edge::orchestration::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::caller::Caller;
+use crate::caller::{Caller, HIDDEN_ERROR};
 
 /// The migrations of the cluster.
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -129,7 +129,7 @@ impl MigrationResponse {
             code: failure.code.to_string(),
             message: match caller.can_see_outputs() {
                 true => failure.message.to_string(),
-                false => "the API key hides error messages".to_owned(),
+                false => HIDDEN_ERROR.to_owned(),
             },
             hint: failure.hint.clone().filter(|_| caller.can_see_outputs()),
         });
