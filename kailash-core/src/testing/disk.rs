@@ -55,6 +55,14 @@ impl SimulatedDisk {
         Self(Arc::new(Mutex::new(DiskState { files: files.collect(), ..DiskState::default() })))
     }
 
+    /// Like [`Self::after_power_loss`], for a disk that other threads still use. Their later syncs fail, so they cannot
+    /// act on a write that the copy lacks.
+    #[must_use]
+    pub fn cut_power(&self, seed: u64) -> Self {
+        self.set_sync_fails(true);
+        self.after_power_loss(seed)
+    }
+
     /// Limits the total size of all files to `capacity` bytes. `None` removes the limit.
     pub fn set_capacity(&self, capacity: Option<usize>) {
         self.0.locked().capacity = capacity;

@@ -106,8 +106,7 @@ async fn with_power_losses(
             );
         }
         losses += 1;
-        // The lost process keeps the old disk, so its further writes are not visible.
-        disk = disk.after_power_loss(seed.wrapping_add(n as u64));
+        disk = disk.cut_power(seed.wrapping_add(n as u64));
         control.cancel();
         drop(outcome.await);
         current_journal = journal(&disk);

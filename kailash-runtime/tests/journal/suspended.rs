@@ -64,7 +64,7 @@ async fn signalled_with_power_losses(
             }
             None => {
                 losses += 1;
-                disk = disk.after_power_loss(seed + u64::from(losses));
+                disk = disk.cut_power(seed + u64::from(losses));
                 control.cancel();
                 drop(outcome.await);
                 current_journal = journal(&disk);

@@ -80,7 +80,7 @@ async fn with_power_losses(
             return PowerLossRun { outcome: to_outcome(outcome), losses };
         }
         losses += 1;
-        disk = disk.after_power_loss(seed.wrapping_add(n as u64));
+        disk = disk.cut_power(seed.wrapping_add(n as u64));
         control.cancel();
         drop(outcome.await);
         run_journal = journal(&disk);
