@@ -64,17 +64,17 @@ install_python_tools() { # NAME REQUIREMENTS
   cp "$2" "$place/installed.txt"
 }
 
-# Installs llama.cpp's server from conda-forge. Without micromamba, it must be on PATH.
-install_model_server() {
-  local place="$target/llama.cpp" wanted='llama.cpp=9222=cpu*'
+# Installs the CPU build of a model server from conda-forge. Without micromamba, its program must be on PATH.
+install_model_server() { # PACKAGE VERSION PROGRAM
+  local place="$target/$1" wanted="$1=$2=cpu*"
   [ "$(cat "$place/installed.txt" 2> /dev/null)" != "$wanted" ] || return 0
   if command -v micromamba > /dev/null; then
-    echo "installing llama.cpp in $place"
+    echo "installing $1 in $place"
     rm -rf "$place"
     micromamba create --quiet --yes --prefix "$place" --override-channels --channel conda-forge "$wanted"
     echo "$wanted" > "$place/installed.txt"
-  elif ! command -v llama-server > /dev/null; then
-    echo "the tests with a language model need \`llama-server\` on PATH, or \`micromamba\` to install it" >&2
+  elif ! command -v "$3" > /dev/null; then
+    echo "the tests with a language model need \`$3\` on PATH, or \`micromamba\` to install it" >&2
     return 2
   fi
 }
