@@ -6,10 +6,11 @@
 use std::collections::BTreeSet;
 
 use kailash_core::{Error, ErrorKind, Result, Retry, Text};
+use tokio::sync::{RwLockReadGuard, RwLockWriteGuard};
 
 use super::{
     Consistency, Coordinator,
-    raft::{Member, MemberId, RPC_TIMEOUT},
+    raft::{EncodedProposal, Member, MemberId, RPC_TIMEOUT},
     state::{Command, Encoded, Expect},
 };
 
@@ -67,11 +68,27 @@ impl Coordinator {
             .collect()
     }
 
-    /// Checks that the new `member` has all required attributes. Runs on the leader.
-    pub(super) async fn check_admission(&self, member: &Member) -> Result<()> {
+    /// Waits for the admissions in progress if `encoded` adds a requirement. So each new member either is checked
+    /// against the requirement, or precedes it in the log, where the proposer sees it. Runs on the leader.
+    pub(super) async fn pause_admissions_for(
+        &self,
+        encoded: &EncodedProposal,
+    ) -> Option<RwLockWriteGuard<'_, ()>> {
+        match encoded.proposal().ok()?.command {
+            Command::Put { key, .. } if key.starts_with(REQUIRED_PREFIX) => {
+                Some(self.0.admissions.write().await)
+            }
+            _ => None,
+        }
+    }
+
+    /// Checks that the new `member` has all required attributes, which stay fixed while the guard lives. Runs on the
+    /// leader.
+    pub(super) async fn begin_admission(&self, member: &Member) -> Result<RwLockReadGuard<'_, ()>> {
+        let admission = self.0.admissions.read().await;
         let required = self.list(REQUIRED_PREFIX, "", usize::MAX, Consistency::Linearizable).await?.value;
         if required.is_empty() {
-            return Ok(());
+            return Ok(admission);
         }
         let peer = self.0.peers.at(&member.address);
         let attributes: BTreeSet<Text> = match peer.call("/attributes", &(), RPC_TIMEOUT).await {
@@ -81,7 +98,7 @@ impl Coordinator {
         };
         let mut required = required.iter().filter_map(|(key, _)| key.strip_prefix(REQUIRED_PREFIX));
         let Some(missing) = required.find(|attribute| !attributes.contains(*attribute)) else {
-            return Ok(());
+            return Ok(admission);
         };
         let reason = match missing.strip_prefix(ZONE_PREFIX) {
             Some(zone) => format!(

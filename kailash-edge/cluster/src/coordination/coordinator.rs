@@ -57,6 +57,8 @@ pub(super) struct CoordinatorShared {
     pub(super) term_without_quorum: AtomicU64,
     pub(super) invitations: Invitations,
     pub(super) restore: RestoreProgress,
+    /// Shared by the admissions in progress, and exclusive while the leader adds a requirement for them.
+    pub(super) admissions: tokio::sync::RwLock<()>,
     /// Whether each other host is reachable. Empty unless this member is the leader.
     pub(super) reachability: watch::Sender<BTreeMap<Text, bool>>,
     /// Handles run requests from other hosts, once a driver is registered.
@@ -121,6 +123,7 @@ impl Coordinator {
             term_without_quorum: AtomicU64::new(0),
             invitations: Invitations::default(),
             restore,
+            admissions: tokio::sync::RwLock::default(),
             reachability: watch::Sender::default(),
             run_driver: Mutex::default(),
             requests,

@@ -132,7 +132,7 @@ impl Coordinator {
                     return Ok(redirect);
                 }
             } else {
-                self.check_admission(&member).await?;
+                let _admission = self.begin_admission(&member).await?;
                 let added = self.0.raft.add_learner(id, member, true).await;
                 if let Some(redirect) = to_redirect(added.map(drop))? {
                     return Ok(redirect);

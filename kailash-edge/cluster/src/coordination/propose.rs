@@ -236,6 +236,7 @@ impl Coordinator {
             let error = Error::new(ErrorKind::Unavailable, "log.full", "the leader's disk is full");
             return Err(error.with_retry(Retry::After(Duration::from_secs(1))));
         }
+        let _admissions = self.pause_admissions_for(&encoded).await;
         let mut metrics = self.0.raft.data_metrics();
         loop {
             let last = metrics.borrow_and_update().last_quorum_acked;

@@ -31,3 +31,21 @@ async fn member_counts_as_a_collector_only_once_it_declares_so() {
     member.declare_collector().await.unwrap();
     assert!(member.has_only_collectors(&replicas).await.unwrap());
 }
+
+#[tokio::test]
+async fn requirement_waits_for_an_admission_in_progress() {
+    let cluster = TestCluster::with_voters(1).await;
+    let leader = cluster.coordinator(0);
+    let admission = leader.begin_admission(&leader.local_member()).await.unwrap();
+    let mut requirement = std::pin::pin!(leader.require_zone("gdpr"));
+    let later_write = async {
+        leader.declare_collector().await.unwrap();
+        leader.catch_up().await.unwrap();
+    };
+    tokio::select! {
+        biased;
+        _ = &mut requirement => panic!("the requirement has overtaken the admission"),
+        () = later_write => drop(admission),
+    }
+    requirement.await.unwrap();
+}
