@@ -13,6 +13,12 @@ pub fn is_request_part(key: &str) -> bool {
     ["body", "data", "headers", "params"].contains(&key)
 }
 
+/// Returns the values of the secret fields in `body`, as they are written there.
+#[doc(hidden)]
+pub fn secret_fields(body: &str) -> impl Iterator<Item = &str> {
+    field_secret_ranges("body", body).into_iter().map(|range| &body[range])
+}
+
 /// Returns the ranges of the secret fields in `text`, in order, if `key` names a part of a request.
 pub(super) fn field_secret_ranges(key: &str, text: &str) -> Vec<Range<usize>> {
     if !is_request_part(key) {

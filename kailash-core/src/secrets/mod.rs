@@ -12,7 +12,7 @@ use serde_json::Value as Json;
 
 use self::bodies::field_secret_ranges;
 #[doc(hidden)]
-pub use self::bodies::is_request_part;
+pub use self::bodies::{is_request_part, secret_fields};
 pub use self::names::{Secrecy, is_secret_name, is_sensitive_name};
 use crate::{Map, Value};
 

@@ -1,6 +1,6 @@
 //! Keeps the secrets of a request from following it to another origin, and out of its response.
 
-use std::{cmp::Reverse, collections::HashSet};
+use std::{borrow::Cow, cmp::Reverse, collections::HashSet};
 
 use kailash_core::{
     Error, ErrorKind, Map, Result, Text, Value,
@@ -19,6 +19,32 @@ use super::{
 /// Each token costs a pass over the response, and a caller may choose the headers and parameters.
 const MAX_TOKENS: usize = 16;
 
+/// A match by chance would corrupt data, so a secret must be longer there than most words.
+const MIN_SECRET_BYTES_IN_DATA: usize = 2 * MIN_SECRET_BYTES;
+
+/// The secrets that a server has received, and may repeat.
+pub(super) struct SentSecrets(Vec<String>);
+
+impl SentSecrets {
+    /// Collects the secrets in `auth` and in the headers of `request`, and `others`.
+    pub(super) fn new(request: &PreparedRequest, auth: Option<&AuthHeader>, others: Vec<String>) -> Self {
+        let headers = request.headers.iter().filter(|(name, _)| is_secret_name(name.as_str()));
+        // A pipeline masks its known secrets itself, and must find them whole.
+        let headers =
+            headers.filter(|(_, value)| !value.to_str().is_ok_and(|text| request.holds_secret(text)));
+        let values = auth.map(|(_, value)| value).into_iter().chain(headers.map(|(_, value)| value));
+        let mut tokens: Vec<String> = values.filter_map(token_of).chain(others).take(MAX_TOKENS).collect();
+        // One token may contain another.
+        tokens.sort_by_key(|token| Reverse(token.len()));
+        Self(tokens)
+    }
+
+    /// Returns `data` with masks, if it repeats a secret.
+    pub(super) fn mask_data(&self, data: &[u8]) -> Option<String> {
+        mask_tokens(data, &self.0, MIN_SECRET_BYTES_IN_DATA)
+    }
+}
+
 /// Masks the secrets of `request` and of `auth` that the server repeats in `response`.
 pub(super) fn mask_repeated_secrets(
     response: &mut BufferedResponse,
@@ -26,31 +52,36 @@ pub(super) fn mask_repeated_secrets(
     auth: Option<&AuthHeader>,
 ) {
     let is_data = response.status.is_success();
-    // A match by chance would corrupt data, so a secret must be longer there than most words.
-    let min_bytes = if is_data { 2 * MIN_SECRET_BYTES } else { MIN_SECRET_BYTES };
-    let mut tokens: Vec<String> = auth.and_then(|(_, value)| token_of(value)).into_iter().collect();
+    let min_bytes = if is_data { MIN_SECRET_BYTES_IN_DATA } else { MIN_SECRET_BYTES };
+    let auth_token = auth.and_then(|(_, value)| token_of(value));
     // Headers lose only this token, because servers return a session token in them for the next request.
     for value in response.headers.values_mut() {
-        let masked = mask_tokens(value.as_bytes(), &tokens, min_bytes);
+        let masked = mask_tokens(value.as_bytes(), auth_token.as_slice(), min_bytes);
         if let Some(masked) = masked.and_then(|text| HeaderValue::try_from(text).ok()) {
             *value = masked;
         }
     }
-    let headers = request.headers.iter().filter(|(name, _)| is_secret_name(name.as_str()));
-    // A pipeline masks its known secrets itself, and must find them whole.
-    let headers = headers.filter(|(_, value)| !value.to_str().is_ok_and(|text| request.holds_secret(text)));
-    tokens.extend(headers.filter_map(|(_, value)| token_of(value)));
-    // In data, the parameters come back as cursors and as links to the next page, which must keep working.
-    if !is_data {
-        let parameters = request.url.query_pairs().filter(|(name, _)| is_secret_name(name));
-        tokens.extend(parameters.map(|(_, value)| value.into_owned()));
-    }
-    tokens.truncate(MAX_TOKENS);
-    // One token may contain another.
-    tokens.sort_by_key(|token| Reverse(token.len()));
+    // In data, fields come back as cursors, refresh tokens and links to the next page, which must keep working.
+    let fields = if is_data { Vec::new() } else { secret_fields(request) };
+    let SentSecrets(tokens) = SentSecrets::new(request, auth, fields);
     if let Some(masked) = mask_tokens(&response.body, &tokens, min_bytes) {
         response.body = masked.into();
     }
+}
+
+/// Returns the values in the URL and the body of `request` that are named like a secret.
+fn secret_fields(request: &PreparedRequest) -> Vec<String> {
+    let parameters = request.url.query_pairs().filter(|(name, _)| is_secret_name(name));
+    let mut fields: Vec<String> = parameters.map(|(_, value)| value.into_owned()).collect();
+    let body = std::str::from_utf8(request.body.as_deref().unwrap_or_default()).unwrap_or_default();
+    for field in secrets::secret_fields(body).filter(|field| !request.holds_secret(field)).take(MAX_TOKENS) {
+        fields.push(field.to_owned());
+        // A server decodes a form before it repeats it.
+        if let Some((Cow::Owned(decoded), _)) = form_urlencoded::parse(field.as_bytes()).next() {
+            fields.push(decoded);
+        }
+    }
+    fields
 }
 
 /// Returns the value of a header without its scheme, such as `Bearer`.

@@ -190,6 +190,17 @@ async fn rejected_token_is_masked_in_the_response() {
 }
 
 #[tokio::test]
+async fn rejected_field_of_the_body_is_masked_in_the_response() {
+    let rejection = ResponseTemplate::new(422).set_body_string("invalid: lovelace, hunter 2!");
+    let shop = server(Mock::given(any()).respond_with(rejection)).await;
+    let login = value!({"user": "lovelace", "password": "hunter 2!"});
+    for inputs in [value!({"json_data": (login.clone())}), value!({"data": login})] {
+        let config = value!({"url": (shop.uri()), "method": "POST"});
+        assert_eq!(content(config, inputs).await, value!("invalid: lovelace, ***"));
+    }
+}
+
+#[tokio::test]
 async fn successful_response_loses_a_repeated_secret_unless_it_is_short() {
     let echo = ResponseTemplate::new(200).set_body_string(r"pencils hunter2/4711 hunter2\/4711");
     let shop = server(Mock::given(any()).respond_with(echo.insert_header("x-seen", "hunter2/4711"))).await;

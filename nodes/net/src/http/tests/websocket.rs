@@ -71,6 +71,14 @@ async fn start_raw_server(bytes: Vec<u8>, endless: bool) -> String {
 }
 
 #[tokio::test]
+async fn message_loses_a_secret_of_the_handshake() {
+    let (url, _) = start_ws_server(echo).await;
+    let inputs = value!({"headers": {"X-Api-Key": "hunter2-4711"}, "message": "hello hunter2-4711"});
+    let outputs = format!("{:?}", run(value!({"url": url}), inputs).await.unwrap());
+    assert!(outputs.contains("hello ***") && !outputs.contains("hunter2"), "{outputs}");
+}
+
+#[tokio::test]
 async fn message_is_sent_and_its_reply_received() {
     let (url, _) = start_ws_server(echo).await;
     for (message, echoed) in [

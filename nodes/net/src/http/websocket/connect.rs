@@ -28,6 +28,7 @@ use super::{
     node::{HEADERS, MESSAGE, MESSAGES, URL},
 };
 use crate::http::{
+    credentials::SentSecrets,
     error::{self, redacted_url},
     executor::RequestExecutor,
     parts::header_map,
@@ -36,7 +37,10 @@ use crate::http::{
 };
 
 /// An open WebSocket connection.
-pub(super) type UpgradedSocket = WebSocketStream<Upgraded>;
+pub(super) struct UpgradedSocket {
+    pub(super) stream: WebSocketStream<Upgraded>,
+    pub(super) secrets: SentSecrets,
+}
 
 /// The parsed inputs of a run.
 #[derive(Clone)]
@@ -114,15 +118,16 @@ impl WebSocketConnector {
     pub(super) async fn connect(&self, inputs: &WebSocketInputs, cx: &Context) -> Result<UpgradedSocket> {
         let result = tokio::time::timeout(self.timeout, self.handshake(inputs, cx)).await;
         let socket = result.unwrap_or_else(|_| Err(error::timeout(&inputs.url, Some(self.timeout), true)));
-        let socket = socket.map_err(|error| error.at(inputs.display_url()))?;
+        let (socket, secrets) = socket.map_err(|error| error.at(inputs.display_url()))?;
         let config = WebSocketConfig::default()
             .read_buffer_size(16 << 10)
             .max_message_size(Some(self.max_message_bytes))
             .max_frame_size(Some(self.max_message_bytes));
-        Ok(WebSocketStream::from_raw_socket(socket, Role::Client, Some(config)).await)
+        let stream = WebSocketStream::from_raw_socket(socket, Role::Client, Some(config)).await;
+        Ok(UpgradedSocket { stream, secrets })
     }
 
-    async fn handshake(&self, inputs: &WebSocketInputs, cx: &Context) -> Result<Upgraded> {
+    async fn handshake(&self, inputs: &WebSocketInputs, cx: &Context) -> Result<(Upgraded, SentSecrets)> {
         let client = self.executor.client.upgrading(cx).await?;
         let mut renewed = false;
         loop {
@@ -148,7 +153,9 @@ impl WebSocketConnector {
                 });
             }
             self.validate_handshake(&response, &key)?;
-            return response.upgrade().await.map_err(|error| error::from_reqwest(error, &inputs.url, true));
+            let socket =
+                response.upgrade().await.map_err(|error| error::from_reqwest(error, &inputs.url, true))?;
+            return Ok((socket, SentSecrets::new(&request, secret.as_ref(), Vec::new())));
         }
     }
 

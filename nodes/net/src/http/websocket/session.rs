@@ -108,7 +108,7 @@ impl WebSocketSession {
             self.sent_event_pending = false;
             return Poll::Ready(Ok(Some(SessionEvent::Sent)));
         }
-        let received = match ready!(Pin::new(&mut self.socket).poll_next(cx)) {
+        let mut received = match ready!(Pin::new(&mut self.socket.stream).poll_next(cx)) {
             Some(Ok(message)) => message,
             Some(Err(error)) => return Poll::Ready(Err(frame::map_error(error, self.has_sent))),
             None => {
@@ -124,6 +124,11 @@ impl WebSocketSession {
             let code = frame.as_ref().map_or(NO_STATUS_CODE, |frame| u16::from(frame.code));
             return Poll::Ready(Ok(Some(SessionEvent::Closed(code))));
         }
+        if let Message::Text(text) = &mut received
+            && let Some(masked) = self.socket.secrets.mask_data(text.as_bytes())
+        {
+            *text = masked.into();
+        }
         let size = received.len();
         Poll::Ready(Ok(match frame::decode(received.clone(), self.format) {
             Ok(value) => value.map(|(value, size)| SessionEvent::Message(value, size)),
@@ -134,18 +139,18 @@ impl WebSocketSession {
     /// Sends as much as possible without waiting.
     fn poll_send(&mut self, cx: &mut Waker<'_>) -> Result<(), tungstenite::Error> {
         while !self.outgoing.is_empty() {
-            match Pin::new(&mut self.socket).poll_ready(cx) {
+            match Pin::new(&mut self.socket.stream).poll_ready(cx) {
                 Poll::Ready(result) => result?,
                 Poll::Pending => return Ok(()),
             }
             if let Some(message) = self.outgoing.pop_front() {
                 self.has_sent |= matches!(message, Message::Text(_) | Message::Binary(_));
                 self.unflushed = true;
-                Pin::new(&mut self.socket).start_send(message)?;
+                Pin::new(&mut self.socket.stream).start_send(message)?;
             }
         }
         if self.unflushed
-            && let Poll::Ready(result) = Pin::new(&mut self.socket).poll_flush(cx)
+            && let Poll::Ready(result) = Pin::new(&mut self.socket.stream).poll_flush(cx)
         {
             result?;
             self.unflushed = false;
@@ -186,7 +191,7 @@ impl WebSocketSession {
 
     /// Flushes the reply to the server's close frame.
     pub(super) async fn acknowledge_close(mut self) {
-        let flushed = poll_fn(|cx| Pin::new(&mut self.socket).poll_flush(cx));
+        let flushed = poll_fn(|cx| Pin::new(&mut self.socket.stream).poll_flush(cx));
         match timeout(CLOSE_TIMEOUT, flushed).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
