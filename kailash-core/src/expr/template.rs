@@ -66,8 +66,8 @@ impl Template {
             Error::invalid("template.syntax", message)
         };
         let parsed = rewrite::parse_template(source).map_err(syntax_error)?;
-        let program =
-            LazyProgram::new(rewrite::parsed_template(&parsed), environment_with).map_err(syntax_error)?;
+        let rewritten = rewrite::parsed_template(&parsed).map_err(syntax_error)?;
+        let program = LazyProgram::new(rewritten, environment_with).map_err(syntax_error)?;
         Ok(Self { program, variables: variables::of_template(&parsed) })
     }
 

@@ -36,7 +36,8 @@ pub(crate) fn has_unescaped_value(source: &str) -> bool {
             Stmt::WithBlock(block) => pending.extend(block.body.iter().rev()),
             Stmt::AutoEscape(block) => pending.extend(block.body.iter().rev()),
             Stmt::FilterBlock(block) => pending.extend(block.body.iter().rev()),
-            Stmt::EmitExpr(_) | Stmt::Set(_) | Stmt::SetBlock(_) | Stmt::Do(_) => {}
+            Stmt::CallBlock(_) => return true,
+            _ => {}
         }
     }
     false

@@ -203,7 +203,8 @@ impl<'s> VariableCollector<'s> {
         match statement {
             Stmt::Template(template) => self.statements(&template.children),
             Stmt::EmitExpr(emit) => self.expr(&emit.expr, Demand::Value),
-            Stmt::EmitRaw(_) => {}
+            Stmt::EmitRaw(_) | Stmt::Continue(_) | Stmt::Break(_) => {}
+            Stmt::Block(_) | Stmt::Extends(_) | Stmt::Include(_) | Stmt::Import(_) | Stmt::FromImport(_) => {}
             Stmt::ForLoop(for_loop) => {
                 self.expr(&for_loop.iter, Demand::Value);
                 self.conditionally(|this| {
@@ -245,7 +246,24 @@ impl<'s> VariableCollector<'s> {
                 self.expr(&block.filter, Demand::Nothing);
             }
             Stmt::Do(call) => self.call(&call.call),
+            Stmt::Macro(definition) => {
+                self.assign_name(definition.name);
+                self.macro_body(definition);
+            }
+            Stmt::CallBlock(block) => {
+                self.call(&block.call);
+                self.macro_body(&block.macro_decl);
+            }
         }
+    }
+
+    fn macro_body(&mut self, definition: &ast::Macro<'s>) {
+        self.in_scope(|this| {
+            this.assign_name("caller");
+            definition.args.iter().for_each(|name| this.assign(name));
+            this.branches(&definition.defaults);
+            this.conditionally(|this| this.statements(&definition.body));
+        });
     }
 
     /// Visits the branches of an `if`. A loop follows the `elif`s, because their number is not limited like nesting.

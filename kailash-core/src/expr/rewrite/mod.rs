@@ -38,11 +38,21 @@ struct SourcePrinter {
     origins: OriginCache,
     /// The number of enclosing blocks that may capture their output in memory.
     captures: usize,
+    may_leave_loop: bool,
+    /// The reason why the template is refused, although the engine parses it.
+    unsupported: Option<&'static str>,
 }
 
 impl Default for SourcePrinter {
     fn default() -> Self {
-        Self { out: String::new(), line: 1, origins: OriginCache::default(), captures: 0 }
+        Self {
+            out: String::new(),
+            line: 1,
+            origins: OriginCache::default(),
+            captures: 0,
+            may_leave_loop: false,
+            unsupported: None,
+        }
     }
 }
 

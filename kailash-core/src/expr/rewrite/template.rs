@@ -1,7 +1,7 @@
 //! Rewrites the expressions of a template, statement by statement.
 
 use minijinja::machinery::{
-    ast::{Expr, Stmt},
+    ast::{Expr, Macro, Stmt},
     parse,
 };
 
@@ -16,7 +16,7 @@ use super::{
 /// # Errors
 /// Fails if `source` is not a valid template.
 pub fn template(source: &str) -> Result<String, minijinja::Error> {
-    Ok(parsed_template(&parse_template(source)?))
+    parsed_template(&parse_template(source)?)
 }
 
 pub(in crate::expr) fn parse_template(source: &str) -> Result<Stmt<'_>, minijinja::Error> {
@@ -24,16 +24,19 @@ pub(in crate::expr) fn parse_template(source: &str) -> Result<Stmt<'_>, minijinj
 }
 
 /// As [`template`], for a template that is already parsed.
-pub(in crate::expr) fn parsed_template(parsed: &Stmt<'_>) -> String {
+pub(in crate::expr) fn parsed_template(parsed: &Stmt<'_>) -> Result<String, minijinja::Error> {
     let mut printer = SourcePrinter { origins: OriginCache::for_template(), ..SourcePrinter::default() };
     printer.statement(parsed);
+    if let Some(message) = printer.unsupported {
+        return Err(minijinja::Error::new(minijinja::ErrorKind::SyntaxError, message));
+    }
     // The engine strips one trailing newline on every parse, and has already stripped one here.
     match printer.out.as_bytes().last() {
         Some(b'\n') => printer.push("\n"),
         Some(b'\r') => printer.push("\r\n"),
         _ => {}
     }
-    printer.out
+    Ok(printer.out)
 }
 
 impl SourcePrinter {
@@ -51,6 +54,14 @@ impl SourcePrinter {
     }
 
     fn statement(&mut self, statement: &Stmt<'_>) {
+        let outside = self.may_leave_loop;
+        // The engine would jump out of any other block without closing it.
+        self.may_leave_loop &= matches!(statement, Stmt::IfCond(_) | Stmt::Continue(_) | Stmt::Break(_));
+        self.write_statement(statement);
+        self.may_leave_loop = outside;
+    }
+
+    fn write_statement(&mut self, statement: &Stmt<'_>) {
         match statement {
             Stmt::Template(template) => self.statements(&template.children),
             Stmt::EmitExpr(emit) => {
@@ -73,7 +84,9 @@ impl SourcePrinter {
                 self.push(if for_loop.recursive { " recursive %}" } else { " %}" });
                 // `loop(..)` in an expression captures the output of the inner loop.
                 self.captures += usize::from(for_loop.recursive);
+                self.may_leave_loop = true;
                 self.statements(&for_loop.body);
+                self.may_leave_loop = false;
                 if !for_loop.else_body.is_empty() {
                     self.push("{% else %}");
                     self.statements(&for_loop.else_body);
@@ -175,7 +188,51 @@ impl SourcePrinter {
                 self.invocation(&call.call);
                 self.push(" %}");
             }
+            Stmt::Macro(definition) => {
+                let outside = self.origins.names();
+                self.open_tag("macro ", definition.span().start_line);
+                self.push(definition.name);
+                self.parameters(definition);
+                self.push(" %}");
+                self.captured(&definition.body);
+                self.push("{% endmacro %}");
+                self.origins.replace_names(outside);
+            }
+            Stmt::CallBlock(block) => {
+                let outside = self.origins.names();
+                self.open_tag("call", block.span().start_line);
+                self.parameters(&block.macro_decl);
+                self.push(" ");
+                self.invocation(&block.call);
+                self.push(" %}");
+                self.captured(&block.macro_decl.body);
+                self.push("{% endcall %}");
+                self.origins.replace_names(outside);
+            }
+            Stmt::Block(_) | Stmt::Extends(_) | Stmt::Include(_) | Stmt::Import(_) | Stmt::FromImport(_) => {
+                self.unsupported =
+                    Some("`block`, `extends`, `include` and `import` are not supported: use a macro");
+            }
+            Stmt::Continue(_) | Stmt::Break(_) if !self.may_leave_loop => {
+                self.unsupported = Some("only `if` may stand between a loop and its `break` or `continue`");
+            }
+            Stmt::Continue(_) => self.push("{% continue %}"),
+            Stmt::Break(_) => self.push("{% break %}"),
         }
+    }
+
+    fn parameters(&mut self, definition: &Macro<'_>) {
+        let required = definition.args.len() - definition.defaults.len();
+        self.push("(");
+        for (index, name) in definition.args.iter().enumerate() {
+            self.push(if index == 0 { "" } else { ", " });
+            self.target(name);
+            if let Some(position) = index.checked_sub(required) {
+                self.push("=");
+                self.expr(&definition.defaults[position], precedence::IF);
+            }
+        }
+        self.push(")");
     }
 
     fn open_tag(&mut self, keyword: &str, line: u16) {
