@@ -277,7 +277,8 @@ impl Error {
     #[doc(hidden)]
     #[must_use]
     pub fn with_stored_previews(mut self, inputs: Option<Map>, item: Option<Value>) -> Self {
-        (self.0.inputs, self.0.item) = (inputs.map(Arc::new), item);
+        self.0.inputs = inputs.map(Arc::new);
+        self.0.item = item;
         self
     }
 

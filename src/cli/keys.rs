@@ -105,9 +105,12 @@ struct RestrictionArgs {
 impl From<&RestrictionArgs> for Restrictions {
     fn from(args: &RestrictionArgs) -> Self {
         let mut restrictions = Self::default();
-        (restrictions.expires, restrictions.workflows) = (args.expires, args.workflows.clone());
-        (restrictions.hide_outputs, restrictions.hide_entries) = (args.hide_outputs, args.hide_entries);
-        (restrictions.rate_per_s, restrictions.max_runs) = (args.rate, args.max_runs);
+        restrictions.expires = args.expires;
+        restrictions.workflows = args.workflows.clone();
+        restrictions.hide_outputs = args.hide_outputs;
+        restrictions.hide_entries = args.hide_entries;
+        restrictions.rate_per_s = args.rate;
+        restrictions.max_runs = args.max_runs;
         restrictions.max_streams = args.max_streams;
         restrictions
     }

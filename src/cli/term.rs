@@ -161,7 +161,8 @@ pub(super) fn format_bytes(bytes: f64) -> String {
         if size < 1000.0 {
             break;
         }
-        (size, unit) = (size / 1000.0, larger);
+        size /= 1000.0;
+        unit = larger;
     }
     if unit == "B" || size >= 100.0 { format!("{size:.0} {unit}") } else { format!("{size:.1} {unit}") }
 }

@@ -67,7 +67,8 @@ impl GraphDraft {
 
     /// Adds `connection` between the nodes at two indices.
     pub(super) fn connect(&mut self, from: usize, to: usize, mut connection: ConnectionDraft) {
-        (connection.from, connection.to) = (self.id(from), self.id(to));
+        connection.from = self.id(from);
+        connection.to = self.id(to);
         let omits_output = connection.output.is_empty();
         let omits_input = connection.input.is_empty();
         self.builder.document_mut().connections.push(connection);

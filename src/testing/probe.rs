@@ -146,7 +146,8 @@ impl NodeProbe {
         let now = self.clock.elapsed();
         let mut calls = self.calls.locked();
         let call = &mut calls[call.0];
-        (call.state, call.finished) = (state, Some(now));
+        call.state = state;
+        call.finished = Some(now);
     }
 
     /// Returns the calls, ordered by item and iteration. The order in which concurrent items start may vary.

@@ -90,7 +90,8 @@ async fn devices_are_listed_changed_and_removed(backend: Backend) {
         assert_eq!(code(hub.add_device(NewDevice::named(name)).await), "hub.name", "{name}");
     }
     let mut query = DeviceQuery::default();
-    (query.labels, query.limit) = ([("site".into(), "oslo".into())].into(), Some(2));
+    query.labels = [("site".into(), "oslo".into())].into();
+    query.limit = Some(2);
     let first = hub.devices(&query).await.unwrap();
     query.after = first.next;
     let second = hub.devices(&query).await.unwrap();

@@ -208,7 +208,8 @@ async fn contacts_need_no_transaction_and_events_are_bounded(backend: Backend) {
         (RecordKind::Sample, 100, value!({"cpu": 99})),
     ] {
         let mut query = EventQuery::default();
-        (query.kind, query.limit) = (Some(kind), Some(10_000));
+        query.kind = Some(kind);
+        query.limit = Some(10_000);
         let events = hub.events("pi", &query).await.unwrap().events;
         assert_eq!((events.len(), &events[0].content), (count, &newest));
     }
@@ -218,8 +219,11 @@ async fn flowmason_results_are_stored_once(backend: Backend) {
     let mut hub = TestHub::start(backend, &["devices.max_result_kb=1"]).await;
     let device = SimulatedDevice::add(&hub, "pi").await.identity;
     let mut result = FlowmasonResult::default();
-    (result.id, result.run_id, result.pipeline_name) = ("any text".into(), "run-1".into(), "orders".into());
-    (result.output, result.metadata) = (value!({"n": 1}), value!({"duration_ms": 12}));
+    result.id = "any text".into();
+    result.run_id = "run-1".into();
+    result.pipeline_name = "orders".into();
+    result.output = value!({"n": 1});
+    result.metadata = value!({"duration_ms": 12});
     let stored = join_all((0..5).map(|_| hub.store_flowmason_result(&device, result.clone()))).await;
     assert_eq!(stored.into_iter().map(Result::unwrap).filter(|is_new| *is_new).count(), 1);
     hub.restart().await.unwrap();

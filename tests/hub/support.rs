@@ -148,7 +148,8 @@ impl TestHub {
     pub(crate) async fn numbers(&self, device: &str) -> Vec<u64> {
         let mut query = ResultQuery::default();
         let mut numbers = Vec::new();
-        (query.device, query.limit) = (Some(device.into()), Some(700));
+        query.device = Some(device.into());
+        query.limit = Some(700);
         loop {
             let page = self.results(&query).await.unwrap();
             numbers

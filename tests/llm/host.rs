@@ -21,9 +21,11 @@ async fn start(server: &ScriptedServer, nodes: Option<PolicySettings>) -> (Host,
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("key"), "host-key").unwrap();
     let mut config = Config::default();
-    (config.host.data, config.nodes) = (folder.path().join("data"), nodes);
+    config.host.data = folder.path().join("data");
+    config.nodes = nodes;
     config.llm.base_url = Some(server.url.clone());
-    (config.llm.model, config.llm.embedding_model) = (Some(MODEL.to_owned()), Some(MODEL.to_owned()));
+    config.llm.model = Some(MODEL.to_owned());
+    config.llm.embedding_model = Some(MODEL.to_owned());
     config.llm.api_key = Some(SecretRef::File(folder.path().join("key")));
     let options = ServiceOptions { policy: config.node_policy().unwrap(), ..ServiceOptions::default() };
     let services = kailash_nodes::services(options).unwrap();
@@ -79,7 +81,8 @@ async fn node_policy_allows_the_configured_server_and_confines_all_others() {
     ask(&services, value!({})).await.unwrap();
     assert_eq!(ask(&services, calling(&other, value!({}))).await.unwrap_err().code(), "policy.host");
     let mut choice = ModelChoice::default();
-    (choice.base_url, choice.model) = (Some(other.url.clone()), Some(MODEL.to_owned()));
+    choice.base_url = Some(other.url.clone());
+    choice.model = Some(MODEL.to_owned());
     choice.api_key = Some(SecretRef::File(folder.path().join("key")));
     let error = host.language_models.generate(&choice, &GenerationRequest::new("hi")).await.unwrap_err();
     assert_eq!(error.code(), "policy.file");

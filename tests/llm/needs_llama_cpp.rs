@@ -102,7 +102,8 @@ impl Drop for LlamaServer {
 
 fn greedy(prompt: &str) -> GenerationRequest {
     let mut request = GenerationRequest::new(prompt);
-    (request.config.temperature, request.config.max_tokens) = (0.0, 60);
+    request.config.temperature = 0.0;
+    request.config.max_tokens = 60;
     request
 }
 

@@ -42,7 +42,8 @@ async fn request_has_the_documented_form() {
     let server = ScriptedServer::ollama().await;
     let mut request = GenerationRequest::new("hi");
     request.system_prompt = Some("be brief".to_owned());
-    (request.config.top_k, request.config.stop_sequences) = (Some(3), vec!["cat".to_owned()]);
+    request.config.top_k = Some(3);
+    request.config.stop_sequences = vec!["cat".to_owned()];
     let result = Ollama::new(server.address()).generate(MODEL, &request).await.unwrap();
     assert_eq!((result.text.as_str(), result.tokens_generated), ("a grey ✓ ", 3));
     let options = json!({"num_predict": 1024, "temperature": 0.7, "top_p": 0.9, "top_k": 3, "stop": ["cat"]});

@@ -253,7 +253,8 @@ async fn each_route_needs_its_scope_and_the_audit_log_has_no_values() {
         server.host.keys.add_restricted(name, scopes.parse::<Scopes>().unwrap(), restrictions).unwrap().1
     };
     let (mut hiding, mut listing) = <(Restrictions, Restrictions)>::default();
-    (hiding.hide_entries, listing.workflows) = (true, Some(vec!["count".to_owned()]));
+    hiding.hide_entries = true;
+    listing.workflows = Some(vec!["count".to_owned()]);
     let hiding = add_key("hiding", "read", hiding);
     let listing = add_key("listing", "read,execute", listing);
     let scoped =

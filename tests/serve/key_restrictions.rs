@@ -204,7 +204,8 @@ async fn per_key_limits_apply_and_runs_count_after_a_restart() {
     let server = TestServer::new().await;
     let slow = restricted_key(&server, |key| key.rate_per_s = 1.try_into().ok());
     let key = restricted_key(&server, |key| {
-        (key.max_runs, key.max_streams) = (1.try_into().ok(), 1.try_into().ok());
+        key.max_runs = 1.try_into().ok();
+        key.max_streams = 1.try_into().ok();
     });
     let burst = futures_util::future::join_all((0..10).map(|_| get(&server, &slow, "/runs"))).await;
     assert!(burst.iter().any(|response| code(response) == (429, "http.rate")));

@@ -146,7 +146,8 @@ mod tests {
         let mut sample = |seconds, received, queued| {
             let mut counts =
                 FlowCounts { items: received + queued, failures: 0, nodes: vec![Default::default()] };
-            (counts.nodes[0].received, counts.nodes[0].queued) = (received, queued);
+            counts.nodes[0].received = received;
+            counts.nodes[0].queued = queued;
             let sample = sampler.sample(&counts, start + Duration::from_secs(seconds));
             (sample.running, sample.p95_ms)
         };

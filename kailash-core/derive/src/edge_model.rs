@@ -75,7 +75,8 @@ fn field_schema(field: &ModelField) -> TokenStream {
     let renamed_from = field.renamed_from.iter();
     quote!({
         let mut field = ::kailash::model::FieldSchema::new(#name, #codec::TYPE);
-        (field.optional, field.index) = (#optional, #index);
+        field.optional = #optional;
+        field.index = #index;
         #(field.default = #default;)*
         #(field.renamed_from = ::core::option::Option::Some(#renamed_from.into());)*
         field

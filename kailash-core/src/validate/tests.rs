@@ -414,7 +414,8 @@ fn locations_follow_the_document_layout() {
         let issues = build(|builder| {
             builder.add_node("Work", "a", Value::Null).add_node("Nothing", "b", Value::Null);
             let mut document = builder.document().clone();
-            (document.nodes_as_list, document.dialect) = (list, Dialect::Builder);
+            document.nodes_as_list = list;
+            document.dialect = Dialect::Builder;
             *builder = document.into();
         })
         .unwrap_err();

@@ -226,8 +226,11 @@ fn input() -> impl Strategy<Value = InputDraft> {
     let parts = (text(), kind, any::<bool>(), default, option::of(text()), vec(value(), 0..3), to);
     parts.prop_map(|(name, kind, required, default, description, one_of, to)| {
         let mut draft = InputDraft::new(name, kind, "", "");
-        (draft.required, draft.default, draft.description) = (required, default, description);
-        (draft.one_of, draft.to) = (one_of, to);
+        draft.required = required;
+        draft.default = default;
+        draft.description = description;
+        draft.one_of = one_of;
+        draft.to = to;
         draft
     })
 }
@@ -264,7 +267,10 @@ fn place(dialect: Dialect) -> impl Strategy<Value = Option<PlaceSection>> {
     let parts = (vec(text(), 0..3), btree_map(text(), text(), 0..3), amounts, option::of(any::<u8>()));
     let rules = parts.prop_map(|(hosts, labels, resources, standbys)| {
         let mut rules = PlaceRules::default();
-        (rules.hosts, rules.labels, rules.resources, rules.standbys) = (hosts, labels, resources, standbys);
+        rules.hosts = hosts;
+        rules.labels = labels;
+        rules.resources = resources;
+        rules.standbys = standbys;
         rules
     });
     option::of(btree_map(text(), rules, 0..3))

@@ -46,7 +46,8 @@ fn main() {
     let mut decisions = 0;
     for (minute, keys) in (0..).zip(&minutes) {
         if minute == WARMUP_MINUTES {
-            (started, decisions) = (cpu_nanos(), 0);
+            started = cpu_nanos();
+            decisions = 0;
         }
         for key in keys {
             black_box(policy.record_use(key, START + minute * MINUTE, 1));

@@ -83,7 +83,8 @@ impl Replica {
         let mut merged = Some(self.merged.clone());
         for (scanned, slot) in self.table.changed_after(from.sequence).enumerate() {
             if body.len() >= max_bytes || scanned == MAX_SCANNED_CELLS {
-                (to.sequence, merged) = (passed, None);
+                to.sequence = passed;
+                merged = None;
                 break;
             }
             if copy.is_some() || is_lacking(slot) {

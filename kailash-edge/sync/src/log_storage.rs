@@ -95,7 +95,8 @@ impl Storage for LogStorage {
                 Some((&REPLACEMENT_START, _)) => replacement = Some(Vec::new()),
                 Some((&REPLACEMENT_END, _)) => {
                     if let Some(new) = replacement.take() {
-                        (records, is_whole) = (new, true);
+                        records = new;
+                        is_whole = true;
                     }
                 }
                 _ => return Err(damaged(format!("entry {index} of the log has an unknown tag"))),

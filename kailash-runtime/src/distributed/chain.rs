@@ -93,7 +93,8 @@ impl NodeChains {
             unchainable[edge.from] |= next[edge.from].is_some_and(|other| other != edge.to);
             unchainable[edge.to] |= !is_plain || previous[edge.to].is_some_and(|other| other != edge.from);
             unchainable[edge.to] |= std::mem::replace(&mut from[edge.to][edge.input], output).is_some();
-            (next[edge.from], previous[edge.to]) = (Some(edge.to), Some(edge.from));
+            next[edge.from] = Some(edge.to);
+            previous[edge.to] = Some(edge.from);
         }
         // In a document of the SDK a run parameter can replace the value of a connection.
         let replaceable = workflow.document().is_translated();

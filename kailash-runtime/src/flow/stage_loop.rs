@@ -130,11 +130,13 @@ impl NodeTask {
             while let Some(items) = remaining.front() {
                 match self.try_process(&mut **stage, port, items.clone()).await {
                     Ok(()) => {
-                        (_, attempt) = (remaining.pop_front(), 0);
+                        remaining.pop_front();
+                        attempt = 0;
                         self.next_call(None);
                     }
                     Err(failed) => {
-                        (error, attempt) = (failed, attempt + 1);
+                        error = failed;
+                        attempt += 1;
                         break;
                     }
                 }

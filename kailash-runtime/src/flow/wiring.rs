@@ -142,11 +142,13 @@ impl FlowWiring {
             let cycle = plan.cycle.and_then(|cycle| self.cycles.get(&cycle));
             let cycle_member = cycle.map(|cycle| CycleMember::new(cycle, &wakeup));
             let mut inbox = Inbox::new(inputs, &wakeup);
-            (inbox.cycle, inbox.ticket) = (cycle_member, ticket.clone());
+            inbox.cycle = cycle_member;
+            inbox.ticket = ticket.clone();
             reloads.push(Arc::clone(&inbox.reload));
             let mut outbox =
                 Outbox::new(outputs, durable_outputs(&flow.plan, index), errors, &flow.clock, slot);
-            (outbox.error_port, outbox.ticket) = (error_port, ticket);
+            outbox.error_port = error_port;
+            outbox.ticket = ticket;
             let drops_failed = error_port.is_none() && !errors.fail_fast;
             outbox.holding_flow = (drops_failed && inbox.has_only_durable_links()).then(|| Arc::clone(flow));
             self.nodes.push(NodeTask {

@@ -229,7 +229,8 @@ impl JournalWriter {
     /// Returns whether the log has any record of the run.
     pub(crate) fn close_superseded(&mut self) -> bool {
         self.buffer.clear();
-        (self.closed, self.awaits_end) = (true, true);
+        self.closed = true;
+        self.awaits_end = true;
         self.submitted > 0
     }
 

@@ -51,7 +51,8 @@ pub(super) fn group(count: usize, nodes: &[usize], edges: &[&Edge]) -> Result<Ve
     for edge in
         edges.iter().filter(|edge| edge.stream.is_some() && component[edge.from] != component[edge.to])
     {
-        (crossed[edge.from], crossed[edge.to]) = (true, true);
+        crossed[edge.from] = true;
+        crossed[edge.to] = true;
     }
     let mut streamed: Vec<Vec<usize>> = vec![Vec::new(); count];
     for node in nodes {
@@ -103,7 +104,8 @@ pub(super) fn components(count: usize, nodes: &[usize], edges: &[&Edge]) -> Vec<
         let mut calls = vec![(start, 0)];
         while let Some((node, child)) = calls.pop() {
             if child == 0 {
-                (index[node], low[node]) = (next, next);
+                index[node] = next;
+                low[node] = next;
                 next += 1;
                 stack.push(node);
                 on_stack[node] = true;

@@ -75,7 +75,8 @@ impl EventHub {
         let mut state = self.state.locked();
         if !state.ended {
             self.publish(&mut state, None, None, kind);
-            (state.ended, state.listener) = (true, None);
+            state.ended = true;
+            state.listener = None;
         }
     }
 

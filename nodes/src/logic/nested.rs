@@ -245,7 +245,8 @@ pub(super) fn map_input(
     if let Some(declared) = nested.workflow.input(&mapped.name).filter(|input| input.draft.to == mapped.ends)
     {
         let InputDraft { kind, default, description, .. } = &declared.draft;
-        (port.required, port.default) = (declared.required, default.clone());
+        port.required = declared.required;
+        port.default = default.clone();
         port.doc = description.clone().unwrap_or(port.doc);
         if *kind != InputType::Any {
             port.kind = kind.kind();

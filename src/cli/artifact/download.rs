@@ -133,8 +133,10 @@ impl DownloadFolder {
             created => created.map_err(|error| Error::io(target, error))?,
         }
         let mut limits = ArtifactLimits::default();
-        (limits.max_bytes, limits.max_total_bytes) = (u64::MAX, u64::MAX);
-        (limits.max_parts, limits.part_expiry) = (usize::MAX, std::time::Duration::MAX);
+        limits.max_bytes = u64::MAX;
+        limits.max_total_bytes = u64::MAX;
+        limits.max_parts = usize::MAX;
+        limits.part_expiry = std::time::Duration::MAX;
         Ok(Self { store: FolderArtifactStore::open(path, limits)? })
     }
 

@@ -103,7 +103,8 @@ impl ArtifactClient {
     }
 
     fn succeeded(&mut self) {
-        (self.has_answered, self.failing_since) = (true, None);
+        self.has_answered = true;
+        self.failing_since = None;
     }
 
     fn stranger(&self, reason: &str) -> ClientError {
@@ -128,7 +129,8 @@ impl ArtifactClient {
             match self.put(info, &range, source).await {
                 Ok(None) => break,
                 Ok(Some(next)) => {
-                    (offset, self.has_answered) = (Some(next), true);
+                    offset = Some(next);
+                    self.has_answered = true;
                     if next > furthest {
                         furthest = next;
                         self.succeeded();
@@ -142,10 +144,13 @@ impl ArtifactClient {
                 }
                 // The host has discarded the part, whose first bytes may have come from another client.
                 Err(error) if error.issue.code == "artifact.checksum" && may_restart => {
-                    (offset, furthest, may_restart) = (Some(0), 0, false);
+                    offset = Some(0);
+                    furthest = 0;
+                    may_restart = false;
                 }
                 Err(error) => {
-                    (offset, self.chunk_bytes) = (None, MIN_CHUNK_BYTES);
+                    offset = None;
+                    self.chunk_bytes = MIN_CHUNK_BYTES;
                     self.pause(error).await?;
                 }
             }

@@ -16,7 +16,8 @@ pub(super) async fn main(
     let cache = settings.config().and_then(|config| config.open_model_cache()).map_err(Refusal::from)?;
     settings.prepare_folder().map_err(Refusal::from)?;
     let mut download = ModelDownload::new(&args.repository, &args.file);
-    (download.name, download.sha256) = (args.name.clone(), args.sha256.clone());
+    download.name = args.name.clone();
+    download.sha256 = args.sha256.clone();
     download.revision.clone_from(&args.revision);
     let mut progress = TransferProgress::new(!output.is_json);
     let mut announced = 0;

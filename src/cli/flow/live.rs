@@ -41,7 +41,8 @@ impl LiveTable {
             lines.insert(0, heading.to_owned());
         }
         self.bar.set_message(lines.join("\n"));
-        (self.previous, self.updated_at) = (current, Instant::now());
+        self.previous = current;
+        self.updated_at = Instant::now();
     }
 }
 

@@ -97,7 +97,8 @@ mod tests {
             ended: false,
         };
         let mut store = node("store", 1500, 0);
-        (store.failed, store.error) = (2, Some(Error::node("test.no", "not\u{1b}[2J that")));
+        store.failed = 2;
+        store.error = Some(Error::node("test.no", "not\u{1b}[2J that"));
         let current = [node("camera", 0, 2000), store];
         let previous = [node("camera", 0, 1000), node("store", 900, 0)];
         let lines = lines(&current, &previous, Duration::from_secs(2), TermPainter::none(), 80);

@@ -145,7 +145,8 @@ impl DeployFunctionArgs {
             return Err(error.with_hint("check the path; `kailash fn build` builds the module of a project"));
         }
         if let Some(name) = self.name.as_deref() {
-            (spec.id, spec.name) = (name.into(), name.into());
+            spec.id = name.into();
+            spec.name = name.into();
         }
         spec.version = self.version_name.as_deref().map_or(spec.version, Text::from);
         self.spec.apply(&mut spec)?;

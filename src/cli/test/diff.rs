@@ -44,7 +44,8 @@ fn edits<'t>(old: &[&'t str], new: &[&'t str]) -> Vec<(char, &'t str)> {
         while i < a.len() && j < b.len() {
             if a[i] == b[j] {
                 edits.push((' ', a[i]));
-                (i, j) = (i + 1, j + 1);
+                i += 1;
+                j += 1;
             } else if common[i + 1][j] >= common[i][j + 1] {
                 edits.push(('-', a[i]));
                 i += 1;

@@ -147,10 +147,12 @@ impl EdgeSynchronizer {
             queued.first_version = last.first_version;
             if is_delta {
                 last.data.extend(queued.data);
-                (queued.data, queued.is_delta) = (last.data, last.is_delta);
+                queued.data = last.data;
+                queued.is_delta = last.is_delta;
             }
         }
-        (next.version, next.updated_at) = (version, Some(timestamp));
+        next.version = version;
+        next.updated_at = Some(timestamp);
         let writes = vec![Write::new(DATA, change), put(next.pending_key(next.pending - 1), &queued)?];
         self.commit(&mut position, next, writes)?;
         SyncState::from_data(self.read(DATA)?, version, timestamp)
@@ -179,7 +181,8 @@ impl EdgeSynchronizer {
                 writes.push(put(format!("conflict/{}", next.conflicts), local)?);
                 next.conflicts += 1;
             }
-            (next.version, next.updated_at) = (remote.version, Some(remote.updated_at));
+            next.version = remote.version;
+            next.updated_at = Some(remote.updated_at);
             next.remote_version = remote.version;
             writes.push(Write::new(DATA, Change::Put(remote.data.clone().into())));
         }

@@ -106,7 +106,8 @@ impl Relay {
     pub(super) fn connect_until(&self, stall: Option<StallPoint>) {
         self.state.send_modify(|link| {
             assert!(!link.is_connected, "the link is already connected");
-            (link.is_connected, link.stall) = (true, stall);
+            link.is_connected = true;
+            link.stall = stall;
         });
     }
 

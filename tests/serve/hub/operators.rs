@@ -115,7 +115,8 @@ async fn history_and_entries_are_paged_and_hidden_from_restricted_keys() {
     assert_eq!(hub.refusal(resolve).await, "404 sync.no_conflict");
 
     let mut restrictions = Restrictions::default();
-    (restrictions.hide_outputs, restrictions.hide_entries) = (true, true);
+    restrictions.hide_outputs = true;
+    restrictions.hide_entries = true;
     let viewer =
         hub.server.host.keys.add_restricted("viewer", Scopes::new([Scope::Read]), restrictions).unwrap().1;
     for line in ["GET /hub/results", "GET /devices/van/results", "GET /devices/van/events"] {

@@ -275,7 +275,8 @@ impl UploadBody {
             self.remaining = self.remaining.checked_sub(data.len() as u64).ok_or_else(wrong_body_length)?;
             block.extend_from_slice(&data);
             if block.len() - len_at_progress >= MIN_PROGRESS_BYTES {
-                (deadline, len_at_progress) = (Instant::now() + timeout, block.len());
+                deadline = Instant::now() + timeout;
+                len_at_progress = block.len();
             }
         }
         Ok(true)

@@ -135,7 +135,8 @@ pub(super) fn audit_entry(
     let target = device.map_or_else(|| route.to_owned(), |name| format!("/devices/{name}"));
     // A client can make up a method of any length.
     let mut entry = AuditEntry::new(format!("{:.16} {route}", method.as_str()), target);
-    (entry.address, entry.status) = (Some(address), Some(status.as_u16()));
+    entry.address = Some(address);
+    entry.status = Some(status.as_u16());
     entry
 }
 

@@ -122,7 +122,8 @@ async fn results(
     let mut page = hub.results(&query).await?;
     if !caller.can_see_outputs() {
         for result in &mut page.results {
-            (result.output, result.metadata) = (Value::Null, Value::Null);
+            result.output = Value::Null;
+            result.metadata = Value::Null;
             hide_message(&mut result.error);
         }
     }

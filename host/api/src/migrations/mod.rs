@@ -163,7 +163,8 @@ impl CreateMigrationRequest {
             self.target.unwrap_or_default(),
             workloads,
         );
-        (request.strategy, request.constraints) = (self.strategy, self.constraints);
+        request.strategy = self.strategy;
+        request.constraints = self.constraints;
         request.priority = self.priority.unwrap_or(request.priority);
         let transfer = &mut request.transfer;
         transfer.bandwidth_limit_mbps = self.bandwidth_limit_mbps;

@@ -43,7 +43,8 @@ impl PlacementSection {
     #[doc(hidden)]
     pub fn controller(&self) -> ControllerSettings {
         let mut settings = ControllerSettings::default();
-        (settings.rebalances, settings.margin) = (self.rebalance, self.margin);
+        settings.rebalances = self.rebalance;
+        settings.margin = self.margin;
         settings.hold = Duration::from_secs(self.hold_s);
         settings.cooldown = Duration::from_secs(self.cooldown_s);
         settings

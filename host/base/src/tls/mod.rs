@@ -132,7 +132,8 @@ impl Tls {
             let current = self.warnings();
             if current != warnings || warned.elapsed() >= WARNING_INTERVAL {
                 current.iter().for_each(Finding::log);
-                (warnings, warned) = (current, tokio::time::Instant::now());
+                warnings = current;
+                warned = tokio::time::Instant::now();
             }
         }
     }

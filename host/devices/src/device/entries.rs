@@ -15,7 +15,8 @@ use crate::uplink::{DEVICE, HUB, readable_entries};
 pub(super) fn open(folder: &Path, section: &EdgeSection, unusable: &UnusableFiles) -> Result<Store> {
     let mut settings = Settings::new(DEVICE, MergeType::LastWrite);
     // No clock decides a conflict, so both sides show the same version however wrong the device's clock is.
-    (settings.strategy, settings.home) = (ConflictStrategy::LocalWins, HUB.into());
+    settings.strategy = ConflictStrategy::LocalWins;
+    settings.home = HUB.into();
     settings.max_drift = Duration::MAX;
     settings.max_bytes = section.pipeline_cache_size_mb << 20;
     let path = folder.join("replica");

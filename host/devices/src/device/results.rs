@@ -131,7 +131,8 @@ impl ResultLog {
             let mut lowest = RunId::from_u128(u128::MAX);
             let mut highest = RunId::from_u128(0);
             self.scan_ids(first, to.unwrap_or(u64::MAX), |index, seen| {
-                (lowest, highest) = (lowest.min(seen), highest.max(seen));
+                lowest = lowest.min(seen);
+                highest = highest.max(seen);
                 found = (seen == id).then_some(index).or(found);
             })?;
             if to.is_some() {

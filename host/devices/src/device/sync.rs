@@ -196,7 +196,8 @@ impl HubSync {
         let now = self.clock.wall();
         self.log.update_cursor(|cursor| cursor.synced_at = Some(now));
         let mut state = self.state.locked();
-        (state.status, state.connection) = (SyncPhase::Idle, HubConnection::Connected);
+        state.status = SyncPhase::Idle;
+        state.connection = HubConnection::Connected;
         if state.last_error.take().is_some() {
             tracing::info!(target: "kailash::host::device::sync", "the device syncs with its hub again");
         }

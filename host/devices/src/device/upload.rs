@@ -126,7 +126,8 @@ impl OutboxUploader {
                 state.resize(state.batch_bytes * 2);
             }
             self.advance(upload, reply.rejected, report).await?;
-            (state.is_in_step, checked) = (true, None);
+            state.is_in_step = true;
+            checked = None;
             if self.log.delivered() >= end && max_bytes > 0 || self.has_nothing_to_send() {
                 self.log.save_cursor().await;
                 return Ok(reply.revision);

@@ -74,7 +74,8 @@ impl DeviceGateway {
         if has_records {
             // The position may have moved since it was read, so the transaction decides again.
             let outcome = self.ingest.store(checked.batch).await?;
-            (reply.is_accepted, reply.position) = (outcome.is_accepted, outcome.position);
+            reply.is_accepted = outcome.is_accepted;
+            reply.position = outcome.position;
             if outcome.is_accepted {
                 self.metrics.rejected_records.inc_by(checked.rejected.len() as u64);
                 reply.rejected = checked.rejected;

@@ -104,7 +104,8 @@ impl Functions {
         let digits = hash.to_string();
         let version = version.or_else(|| Some(spec.version.clone())).filter(|version| !version.is_empty());
         let version = version.unwrap_or_else(|| digits[..VERSION_DIGITS].into());
-        (spec.id, spec.version) = (name.into(), version.clone());
+        spec.id = name.into();
+        spec.version = version.clone();
         spec.validate()?;
         if language == FunctionLanguage::Wasm && !cfg!(feature = "wasm") {
             return Err(wasm_not_built(name));

@@ -93,7 +93,8 @@ impl LocalFunctions {
         }
         self.unstage(name);
         let FunctionPayload { language, mut spec } = FunctionPayload::of(name, version)?;
-        (spec.id, spec.version) = (name.into(), version.version.clone());
+        spec.id = name.into();
+        spec.version = version.version.clone();
         let function = self.loader.load(version.hash.parse()?, language, spec).await?;
         let mut versions = self.versions();
         let max_functions = self.loader.limits.max_functions;

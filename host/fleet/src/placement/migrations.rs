@@ -149,8 +149,8 @@ impl MigrationRunner {
             let Some(current) = current else { return Ok(((), None)) };
             let mut next = change(&current.value);
             let (content, wire) = transfer.bytes();
-            (next.transferred_bytes, next.wire_bytes) =
-                (next.transferred_bytes.max(content), next.wire_bytes.max(wire));
+            next.transferred_bytes = next.transferred_bytes.max(content);
+            next.wire_bytes = next.wire_bytes.max(wire);
             // Before the write, because its effect on the view ends this task.
             if next.phase != current.value.phase {
                 let error = next.failure.as_ref().map(|failure| failure.message.as_str());

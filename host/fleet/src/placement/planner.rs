@@ -81,8 +81,8 @@ impl MigrationPlanner {
         }
         let id = Text::from(format!("m-{}", random_hex::<6>()?));
         let mut migration = Migration::planned(id.clone(), request, self.cluster.now());
-        (migration.size_estimate, migration.estimated_duration_s) =
-            (size, estimate_s(&view, &migration.request, size));
+        migration.size_estimate = size;
+        migration.estimated_duration_s = estimate_s(&view, &migration.request, size);
         if let Some(limit) =
             migration.request.max_duration_s().filter(|limit| migration.estimated_duration_s > *limit)
         {

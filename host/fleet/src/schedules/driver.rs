@@ -268,7 +268,8 @@ impl RecordDriver {
             let note_run = |record: &mut ScheduleRecord| {
                 let own =
                     record.claim.as_mut().filter(|own| own.at == claim.at).ok_or_else(|| unknown(name))?;
-                (own.run, record.last_run_id) = (Some(run), Some(run));
+                own.run = Some(run);
+                record.last_run_id = Some(run);
                 Ok(())
             };
             known = self.store.update(name, Some(known), note_run).await?;

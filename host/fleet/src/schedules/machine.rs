@@ -199,20 +199,25 @@ impl ScheduleProgress {
         let is_set_back =
             self.next_run.is_some() && self.planned_at.saturating_since(now) >= limit.unsigned_abs();
         if is_set_back {
-            (self.next_run, self.planned_at) = (rule.next(now), now);
+            self.next_run = rule.next(now);
+            self.planned_at = now;
         }
         is_set_back
     }
 
     #[doc(hidden)]
     pub fn begin(&mut self, rule: &ScheduleRule, now: Timestamp) {
-        (self.next_run, self.last_run, self.planned_at) = (rule.next(now), Some(now), now);
+        self.next_run = rule.next(now);
+        self.last_run = Some(now);
+        self.planned_at = now;
     }
 
     #[doc(hidden)]
     pub fn succeed(&mut self, rule: &ScheduleRule) {
         self.run_count += 1;
-        (self.failures, self.retries, self.last_error) = (0, 0, None);
+        self.failures = 0;
+        self.retries = 0;
+        self.last_error = None;
         self.exhausted = rule.max_runs.is_some_and(|max_runs| self.run_count >= max_runs);
         self.next_run = self.next_run.filter(|_| !self.exhausted);
     }
@@ -221,7 +226,8 @@ impl ScheduleProgress {
     /// `random` is uniform in [0, 1).
     #[doc(hidden)]
     pub fn fail(&mut self, rule: &ScheduleRule, now: Timestamp, error: Error, random: f64) {
-        (self.failures, self.last_error) = (self.failures.saturating_add(1), Some((&error).into()));
+        self.failures = self.failures.saturating_add(1);
+        self.last_error = Some((&error).into());
         match rule.retry.next_delay(self.retries + 1, &error.with_retry(Retry::Now), random) {
             Some(delay) => (self.next_run, self.retries) = (Some(now.after(delay)), self.retries + 1),
             None => (self.next_run, self.retries) = (rule.next(now), 0),
@@ -234,7 +240,9 @@ impl ScheduleProgress {
     pub fn set_paused(&mut self, rule: &ScheduleRule, paused: bool, now: Timestamp) {
         let was_missed = self.paused && self.next_run.is_some_and(|next| next <= now);
         if !paused && was_missed && matches!(rule.timing, ScheduleTiming::Cron(_)) {
-            (self.next_run, self.planned_at, self.retries) = (rule.next(now), now, 0);
+            self.next_run = rule.next(now);
+            self.planned_at = now;
+            self.retries = 0;
         }
         self.paused = paused;
     }

@@ -157,9 +157,11 @@ impl Schedules {
             if let Some(stored) = stored {
                 let previous = ScheduleRecord::decode(&stored.value)?;
                 check_owner(name, &previous, key)?;
-                (record.claim, record.progress.paused) = (previous.claim, previous.progress.paused);
+                record.claim = previous.claim;
+                record.progress.paused = previous.progress.paused;
                 if previous.definition == definition {
-                    (record.progress, record.last_run_id) = (previous.progress, previous.last_run_id);
+                    record.progress = previous.progress;
+                    record.last_run_id = previous.last_run_id;
                     never_runs = false;
                 } else if let Some(claim) = &mut record.claim {
                     claim.is_replaced = true;

@@ -279,7 +279,8 @@ impl SupervisedFlow {
             "flow status changed"
         );
         let mut progress = self.progress.locked();
-        (progress.status, progress.since) = (status, now());
+        progress.status = status;
+        progress.since = now();
         progress.append_log(if reason.is_empty() {
             status.as_str().to_owned()
         } else {

@@ -174,7 +174,9 @@ impl RunTable {
         let priority = summary.priority;
         let before = summary.until.take();
         self.counts.subtract(summary);
-        (summary.status, summary.ended, summary.until) = (status, ended, until);
+        summary.status = status;
+        summary.ended = ended;
+        summary.until = until;
         self.counts.add(summary);
         self.remove_timer(run, priority, before);
         self.timers.extend(until.map(|until| (until, run)));

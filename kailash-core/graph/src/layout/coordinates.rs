@@ -80,7 +80,8 @@ fn straighten(layers: &Layering, heights: &[f64], ports: &PortOffsets, y: &mut [
                     let (above, below) = free_range(layers, heights, y, position_of[**vertex], **vertex);
                     let free = from.max(above) <= to.min(below);
                     if free {
-                        (from, to) = (from.max(above), to.min(below));
+                        from = from.max(above);
+                        to = to.min(below);
                     }
                     free
                 });
@@ -140,7 +141,8 @@ fn settle(row: &[usize], nodes: usize, heights: &[f64], sides: &[&Vec<Vec<Neighb
             weight += pull.weight;
         }
         if weight == 0.0 {
-            (target, weight) = (y[*vertex] * 0.01, 0.01);
+            target = y[*vertex] * 0.01;
+            weight = 0.01;
         }
         blocks.push((target - gap * weight, weight, 1));
         while let [.., above, below] = blocks[..]

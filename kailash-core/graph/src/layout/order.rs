@@ -116,7 +116,8 @@ fn swap_adjacent(
                 + crossed(&successors[b], &successors[a], position_of);
             if swapped < current {
                 row.swap(left - 1, left);
-                (position_of[a], position_of[b]) = (left, left - 1);
+                position_of[a] = left;
+                position_of[b] = left - 1;
                 changed = true;
             }
         }

@@ -42,7 +42,9 @@ pub(super) fn find<T: TokenCursor>(mut tokens: T, path: &str) -> Option<T::Locat
             TokenKind::Scalar | TokenKind::End => None,
         };
         let Some((location, cursor, remaining)) = step else { break };
-        (found, tokens, rest) = (Some(location), cursor, remaining);
+        found = Some(location);
+        tokens = cursor;
+        rest = remaining;
     }
     found
 }

@@ -50,7 +50,8 @@ impl TokenCursor for YamlCursor<'_> {
 
     fn next(&mut self) -> Option<(TokenKind, Position)> {
         let ((token, text, position), rest) = self.tokens.split_first()?;
-        (self.tokens, self.scalar) = (rest, text);
+        self.tokens = rest;
+        self.scalar = text;
         Some((*token, *position))
     }
 

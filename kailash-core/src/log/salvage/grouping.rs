@@ -58,7 +58,8 @@ impl RunRecords {
         self.locations.iter().filter(|(_, location)| location.record.proven).filter_map(
             move |(seq, location)| {
                 let gap = (previous, location.record.index, seq - expected);
-                (previous, expected) = (location.record.index, seq + 1);
+                previous = location.record.index;
+                expected = seq + 1;
                 (gap.2 > 0).then_some(gap)
             },
         )

@@ -215,7 +215,8 @@ impl<'b> SegmentScanner<'b> {
             if (offset, next) != (record.offset, record.index) {
                 holes.push(hole(offset, record.offset, next, Some(record.index)));
             }
-            (offset, next) = (record.offset + record.size, record.index + 1);
+            offset = record.offset + record.size;
+            next = record.index + 1;
         }
         if offset < end || self.limit.is_some_and(|limit| limit > next) {
             holes.push(hole(offset, end, next, self.limit));

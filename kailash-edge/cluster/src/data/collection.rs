@@ -121,8 +121,10 @@ impl CollectionSpec {
             |names: &[Text]| sorted(&names.iter().map(|name| name.to_lowercase().into()).collect::<Vec<_>>());
         let place = &self.place;
         let mut rules = PlaceRules::default();
-        (rules.hosts, rules.labels) = (sorted(&place.hosts), place.labels.clone());
-        (rules.zones, rules.regions) = (lowered(&place.zones), lowered(&place.regions));
+        rules.hosts = sorted(&place.hosts);
+        rules.labels = place.labels.clone();
+        rules.zones = lowered(&place.zones);
+        rules.regions = lowered(&place.regions);
         rules.capabilities = sorted(&place.capabilities);
         rules
     }

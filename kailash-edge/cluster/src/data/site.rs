@@ -297,8 +297,10 @@ impl Site {
 
     pub(super) fn settings(&self, collection: &Collection) -> Result<Settings> {
         let mut settings = Settings::new(self.id().clone(), collection.spec.merge);
-        (settings.strategy, settings.home) = (collection.spec.conflict_resolution, collection.home.clone());
-        (settings.max_bytes, settings.max_drift) = (self.host.max_collection_bytes, self.host.max_drift);
+        settings.strategy = collection.spec.conflict_resolution;
+        settings.home = collection.home.clone();
+        settings.max_bytes = self.host.max_collection_bytes;
+        settings.max_drift = self.host.max_drift;
         settings.max_absence = self.host.max_absence;
         settings.function = collection.spec.merge_function()?;
         Ok(settings)

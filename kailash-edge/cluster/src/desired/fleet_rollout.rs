@@ -285,7 +285,9 @@ impl<V> FleetRollout<V> {
     /// Code `rollout.state` if the rollout is completed, rolling back or rolled back.
     pub fn resume(&mut self, now: Timestamp) -> Result<()> {
         if self.is_paused || self.phase == RolloutPhase::Halted {
-            (self.is_paused, self.reason, self.failed_hosts) = (false, None, Vec::new());
+            self.is_paused = false;
+            self.reason = None;
+            self.failed_hosts = Vec::new();
             self.enter(
                 if self.switched.is_empty() { RolloutPhase::Staging } else { RolloutPhase::Switching },
                 now,
@@ -344,7 +346,8 @@ impl<V> FleetRollout<V> {
     }
 
     pub(super) fn enter(&mut self, phase: RolloutPhase, now: Timestamp) {
-        (self.phase, self.phase_started) = (phase, now);
+        self.phase = phase;
+        self.phase_started = now;
     }
 
     fn is_advancing(&self) -> bool {

@@ -64,7 +64,8 @@ impl RecordIndex {
 
     /// Ends the replay of a log whose next index is `next`. The history starts there.
     pub(super) fn start_history(&mut self, next: u64) {
-        (self.next, self.history_start) = (next, next);
+        self.next = next;
+        self.history_start = next;
     }
 
     /// Adds a change to the history, and evicts the oldest if there are more than `capacity`.

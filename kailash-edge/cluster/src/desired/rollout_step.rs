@@ -59,7 +59,8 @@ impl<V> FleetRollout<V> {
             RolloutPhase::Halted => Ok(false),
         };
         outcome.unwrap_or_else(|failure| {
-            (self.reason, self.failed_hosts) = (Some(failure.reason.into()), failure.hosts);
+            self.reason = Some(failure.reason.into());
+            self.failed_hosts = failure.hosts;
             self.is_paused = false;
             let rolls_back = self.options.rollback_on_error();
             self.enter(if rolls_back { RolloutPhase::RollingBack } else { RolloutPhase::Halted }, now);

@@ -43,7 +43,8 @@ impl PeerHistory {
         if self.pauses == pauses {
             self.arrivals.add(interval.min(settings.pause.saturating_mul(MAX_INTERVAL_FACTOR)));
         }
-        (self.last_heartbeat, self.pauses) = (moment, pauses);
+        self.last_heartbeat = moment;
+        self.pauses = pauses;
     }
 }
 

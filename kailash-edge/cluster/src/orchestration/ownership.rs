@@ -99,7 +99,8 @@ impl OwnershipMachine {
         match &step {
             OwnershipStep::Write(_) => self.unsettled = Some(revision),
             OwnershipStep::Lead(epoch) => {
-                (self.last_epoch, self.is_leading) = (*epoch, true);
+                self.last_epoch = *epoch;
+                self.is_leading = true;
                 self.awaited = assignment.in_sync().cloned().collect();
             }
             OwnershipStep::Resign => self.resign(),

@@ -233,7 +233,8 @@ impl TestHost {
 
 fn profile(id: &str, zone: &str, longitude: f64) -> HostProfile {
     let mut profile = HostProfile::default();
-    (profile.id, profile.zones) = (id.into(), [zone.into()].into());
+    profile.id = id.into();
+    profile.zones = [zone.into()].into();
     profile.location = Some(from_value(&value!({"latitude": 0.0, "longitude": longitude})).unwrap());
     profile
 }

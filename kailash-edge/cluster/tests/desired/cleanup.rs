@@ -63,7 +63,8 @@ fn migration_fails_without_its_source_and_turns_back_without_its_target() {
 fn store(fleet: &mut Fleet, id: &str, created_s: i64, control: MigrationControl, phase: MigrationPhase) {
     let request = MigrationRequest::new("a".into(), "b".into(), vec!["data:d".parse().unwrap()]);
     let mut migration = Migration::planned(id.into(), request, Timestamp::from_unix_millis(created_s * 1000));
-    (migration.control, migration.phase) = (control, phase);
+    migration.control = control;
+    migration.phase = phase;
     fleet.view.migrations.insert(id.into(), Revised::new(1, migration));
 }
 

@@ -81,7 +81,8 @@ impl Fleet {
         let mut view = ClusterView::default();
         for id in hosts.chars().map(|letter| Text::from(letter.to_string())) {
             let mut profile = HostProfile::default();
-            (profile.id, profile.zones) = (id.clone(), ["eu".into()].into());
+            profile.id = id.clone();
+            profile.zones = ["eu".into()].into();
             profile.capacity.insert("cpu".into(), 4.0);
             view.hosts.insert(
                 id.clone(),
@@ -167,7 +168,8 @@ impl Fleet {
         let request =
             MigrationRequest::new(self.part(part).owner.clone(), target.into(), vec![part.parse().unwrap()]);
         let mut migration = Migration::planned(id.into(), request, self.wall_time());
-        (migration.control, migration.phase) = (MigrationControl::Run, MigrationPhase::PreSync);
+        migration.control = MigrationControl::Run;
+        migration.phase = MigrationPhase::PreSync;
         self.edit_part(part, |assignment| *assignment = assignment.with_target(migration.move_target()));
         self.view.migrations.insert(id.into(), Revised::new(1, migration));
     }
@@ -236,8 +238,8 @@ impl Fleet {
             let leases = &self.view.leases;
             for stored in self.view.parts.values_mut().filter(|part| leases.contains_key(&part.value.owner)) {
                 let mut next = Assignment::clone(&stored.value);
-                (next.epoch, next.running) =
-                    (next.epoch.max(1), next.suspended.is_none().then_some(next.version));
+                next.epoch = next.epoch.max(1);
+                next.running = next.suspended.is_none().then_some(next.version);
                 for (host, state) in &mut next.standbys {
                     *state = if leases.contains_key(host) { CopyState::InSync } else { CopyState::Failed };
                 }

@@ -93,7 +93,8 @@ impl SimulatedFleet {
                 *report = HostReport::default();
             }
             let is_broken = assignment.stages_candidate && *self.rollout.candidate() == Build::Broken;
-            (report.rollout, report.serving) = (self.rollout.id(), assignment.serving);
+            report.rollout = self.rollout.id();
+            report.serving = assignment.serving;
             report.is_staged = assignment.stages_candidate && !is_broken;
             report.failure = is_broken.then(|| "the module is malformed".into());
             if let Some(build) = wanted {

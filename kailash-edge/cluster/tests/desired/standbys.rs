@@ -85,7 +85,9 @@ fn surplus_copies_go_when_enough_are_in_sync() {
 fn copy_stays_on_a_host_that_is_loaded_unhealthy_full_or_draining() {
     let mut fleet = running("abc");
     let host = fleet.host("b");
-    (host.load.cpu, host.load.failed_checks, host.load.error_rate) = (Some(1.0), 100, Some(1.0));
+    host.load.cpu = Some(1.0);
+    host.load.failed_checks = 100;
+    host.load.error_rate = Some(1.0);
     fleet.edit_profile("b", |host| host.capacity = [("cpu".into(), 0.5)].into());
     assert_eq!(fleet.plan(), []);
     fleet.host("b").unavailable = Some("draining".into());

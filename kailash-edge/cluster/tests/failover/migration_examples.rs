@@ -237,7 +237,8 @@ fn queue_orders_by_progress_then_priority_then_age() {
     let [mut old, mut young, mut urgent] =
         [("z", 0), ("y", 1), ("x", 2)].map(|(id, part)| started(id, Live, &[part]));
     young.created_at = Timestamp::from_unix_millis(2_000);
-    (urgent.created_at, urgent.request.priority) = (Timestamp::from_unix_millis(3_000), 9);
+    urgent.created_at = Timestamp::from_unix_millis(3_000);
+    urgent.request.priority = 9;
     let runnable = |migrations: &[&Migration]| {
         let view = view_of(migrations);
         migrations

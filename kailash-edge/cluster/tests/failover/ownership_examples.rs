@@ -57,7 +57,8 @@ impl MachineFixture {
     /// Applies a step that must be a write.
     fn store(&mut self, step: OwnershipStep) {
         let Write(next) = step else { panic!("{step:?} is not a write") };
-        (self.assignment, self.revision) = (next, self.revision + 1);
+        self.assignment = next;
+        self.revision += 1;
     }
 
     fn decide_and_store(&mut self) {
@@ -164,7 +165,8 @@ fn target_is_awaited_only_if_its_strategy_is_synchronous() {
 fn owner_without_a_lease_resigns_only_if_a_standby_can_replace_it() {
     let mut replaceable = MachineFixture::leading(&[("b", InSync)]);
     let mut alone = MachineFixture::leading(&[("b", Joining)]);
-    (replaceable.lease, alone.lease) = (None, None);
+    replaceable.lease = None;
+    alone.lease = None;
     assert_eq!([replaceable.decide(), replaceable.decide()], [Resign, Wait]);
     assert_eq!(alone.decide_with("b", StandbyHealth::Close), Wait);
     assert!(alone.awaited().is_empty());

@@ -48,7 +48,8 @@ fn preemption_keeps_the_other_rules_and_spares_all_if_the_request_fits() {
         [running(host("a", &[("cpu", 1.0)]), "low-1", &[("cpu", 1.0)]), host("b", &[("cpu", 1.0)])];
     let request = ranked("w", 1.0, 9);
     assert_eq!(preemption(&hosts, &request, priority_of), Some(("b".into(), vec![])));
-    (hosts[0].load.cpu, hosts[1].profile.maintenance) = (Some(0.9), true);
+    hosts[0].load.cpu = Some(0.9);
+    hosts[1].profile.maintenance = true;
     assert_eq!(preemption(&hosts, &request, priority_of), Some(("a".into(), names(&["low-1"]))));
     hosts[0].unavailable = Some("offline".into());
     assert_eq!(preemption(&hosts, &request, priority_of), None);

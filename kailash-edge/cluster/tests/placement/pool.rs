@@ -87,7 +87,8 @@ fn default_policy_leaves_the_cpu_that_free_gpus_need() {
 #[test]
 fn default_policy_spares_a_model_that_others_insist_on() {
     let mut hosts = [host("a", &[("gpu", 4.0)]), host("b", &[("gpu", 8.0)])];
-    (hosts[0].profile.gpu_type, hosts[1].profile.gpu_type) = (Some("A10".into()), Some("T4".into()));
+    hosts[0].profile.gpu_type = Some("A10".into());
+    hosts[1].profile.gpu_type = Some("T4".into());
     let mut pool = pool(&hosts);
     let mut picky = request("", &[("gpu", 1.0)]).rules;
     picky.gpu_types = names(&["a10"]);

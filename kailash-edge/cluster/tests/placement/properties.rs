@@ -21,7 +21,8 @@ fn hosts() -> impl Strategy<Value = Vec<Candidate>> {
     vec((1..16_u8, 0..5_u8, select(vec!["T4", "A10"]), 0.0..0.79, 0.0..50.0), 1..8).prop_map(|hosts| {
         let build = |(index, (cpu, gpus, model, load, ms)): (usize, (u8, u8, &str, f64, f64))| {
             let mut host = host(&format!("h{index}"), &[("cpu", cpu.into()), ("gpu", gpus.into())]);
-            (host.profile.gpu_type, host.load.cpu) = (Some(model.into()), Some(load));
+            host.profile.gpu_type = Some(model.into());
+            host.load.cpu = Some(load);
             host.profile.cost_per_hour = (index % 2 == 0).then_some(ms);
             host.load.round_trips_ms.insert("h0".into(), ms);
             host

@@ -24,8 +24,10 @@ fn health_and_load_limits_are_exact() {
         (0.0, 0.0, 0.0, 4, vec!["health"]),
     ] {
         let mut host = host("a", &[]);
-        (host.load.cpu, host.load.memory) = (Some(cpu), Some(memory));
-        (host.load.error_rate, host.load.failed_checks) = (Some(errors), failed);
+        host.load.cpu = Some(cpu);
+        host.load.memory = Some(memory);
+        host.load.error_rate = Some(errors);
+        host.load.failed_checks = failed;
         let found = rejections(host, &request("w", &[]));
         let rules: Vec<_> = found.iter().map(|line| line.split(':').next().unwrap()).collect();
         assert_eq!(rules, expected, "{found:?}");
@@ -35,16 +37,21 @@ fn health_and_load_limits_are_exact() {
 #[test]
 fn every_broken_rule_is_listed_with_its_reason() {
     let mut host = running(host("a", &[("cpu", 2.0)]), "other", &[("cpu", 1.5)]);
-    (host.unavailable, host.profile.maintenance) = (Some("draining".into()), true);
-    (host.profile.region, host.profile.gpu_type) = (Some("us-east".into()), Some("T4".into()));
+    host.unavailable = Some("draining".into());
+    host.profile.maintenance = true;
+    host.profile.region = Some("us-east".into());
+    host.profile.gpu_type = Some("T4".into());
     host.profile.node_types.insert("Filter".into());
     host.profile.labels.insert("site".into(), "paris".into());
     let mut request = request("w", &[("cpu", 1.0), ("fpga", 1.0), ("gpu", 2.0)]);
     request.node_types.insert("Counter".into());
     let rules = &mut request.rules;
-    (rules.hosts, rules.zones, rules.regions) = (names(&["b", "c"]), names(&["gdpr"]), names(&["eu-west"]));
-    (rules.capabilities, rules.gpu_types, rules.apart_from) =
-        (names(&["tpm"]), names(&["A10"]), names(&["other"]));
+    rules.hosts = names(&["b", "c"]);
+    rules.zones = names(&["gdpr"]);
+    rules.regions = names(&["eu-west"]);
+    rules.capabilities = names(&["tpm"]);
+    rules.gpu_types = names(&["A10"]);
+    rules.apart_from = names(&["other"]);
     rules.labels.insert("site".into(), "berlin".into());
     assert_eq!(
         rejections(host, &request),

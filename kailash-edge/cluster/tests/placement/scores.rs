@@ -37,7 +37,8 @@ fn each_goal_chooses_its_own_host() {
         host.load.cpu = Some(if id == "idle" { 0.1 } else { 0.7 });
     }
     let mut request = request("w", &[]);
-    (request.peers, request.rules.near) = (names(&["peer"]), Some(LONDON));
+    request.peers = names(&["peer"]);
+    request.rules.near = Some(LONDON);
     request.data.insert("data".into(), 1000);
     for (goal, expected) in [
         (PlacementGoal::Cost, "cheap"),
@@ -54,7 +55,8 @@ fn each_goal_chooses_its_own_host() {
 #[test]
 fn round_trip_noise_stays_below_the_margin_and_a_slow_link_exceeds_it() {
     let mut request = request("w", &[]);
-    (request.peers, request.rules.optimize) = (names(&["peer"]), Some(PlacementGoal::Latency));
+    request.peers = names(&["peer"]);
+    request.rules.optimize = Some(PlacementGoal::Latency);
     let hosts = |slower: f64| {
         [("a", slower), ("b", 0.1)].map(|(id, ms)| {
             let mut host = host(id, &[]);
@@ -71,7 +73,8 @@ fn round_trip_noise_stays_below_the_margin_and_a_slow_link_exceeds_it() {
 #[test]
 fn preferred_host_leads_by_the_margin_whatever_its_other_scores() {
     let mut hosts = ["a", "b", "c"].map(|id| host(id, &[]));
-    (hosts[2].load.cpu, hosts[2].profile.cost_per_hour) = (Some(0.7), Some(9.0));
+    hosts[2].load.cpu = Some(0.7);
+    hosts[2].profile.cost_per_hour = Some(9.0);
     let mut request = request("w", &[]);
     request.data = [("a".into(), 5), ("b".into(), 5)].into();
     request.rules.optimize = Some(PlacementGoal::DataLocality);
@@ -97,7 +100,8 @@ fn equal_hosts_fill_evenly() {
 #[test]
 fn workload_does_not_flee_from_its_own_load() {
     let mut hosts = [host("a", &[]), running(host("b", &[]), "w", &[])];
-    (hosts[0].load.cpu, hosts[1].load.cpu) = (Some(0.05), Some(0.9));
+    hosts[0].load.cpu = Some(0.05);
+    hosts[1].load.cpu = Some(0.9);
     assert_eq!(chosen(&hosts, &request("w", &[])), "b");
 }
 

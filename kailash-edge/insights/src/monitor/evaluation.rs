@@ -31,7 +31,8 @@ impl Monitor {
             // The load during the gap is unknown.
             state.load = self.store.key(id).and_then(SustainedLoad::for_series);
         }
-        (state.latest, state.value) = (at, value);
+        state.latest = at;
+        state.value = value;
         let previous = state.severity;
         let breached = state.metric.and_then(|metric| self.thresholds.grade(metric, previous, value));
         let level = state.effective_severity(breached, self.settings.health.busy);

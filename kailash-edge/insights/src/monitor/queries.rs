@@ -268,7 +268,8 @@ impl Monitor {
                         let (latest, last) =
                             if row.at >= total.at { (row.at, row.last) } else { (total.at, total.last) };
                         total.merge(&row);
-                        (total.at, total.last) = (latest, last);
+                        total.at = latest;
+                        total.last = last;
                     }
                     None => drop(metrics.insert(key.metric().to_owned(), row)),
                 }

@@ -66,15 +66,20 @@ impl WindowSearch {
         let gain = return_value * returns - price * ticks;
         let reload_gain = -price * reload * self.survival;
         if bins::START[bin] >= shortest_unload && self.delayed_gain < reload_gain {
-            (self.delayed_gain, self.delayed_first_bin) = (reload_gain, bin);
+            self.delayed_gain = reload_gain;
+            self.delayed_first_bin = bin;
         }
         self.immediate_gain += gain;
         self.delayed_gain += gain;
         if self.immediate_gain > self.best {
-            (self.best, self.first_bin, self.last_bin) = (self.immediate_gain, 0, bin);
+            self.best = self.immediate_gain;
+            self.first_bin = 0;
+            self.last_bin = bin;
         }
         if self.delayed_gain > self.best {
-            (self.best, self.first_bin, self.last_bin) = (self.delayed_gain, self.delayed_first_bin, bin);
+            self.best = self.delayed_gain;
+            self.first_bin = self.delayed_first_bin;
+            self.last_bin = bin;
         }
         self.survival -= returns;
         return_value * self.survival > self.best - self.immediate_gain.max(self.delayed_gain).max(0.0)

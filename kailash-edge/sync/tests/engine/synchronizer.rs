@@ -9,7 +9,8 @@ use crate::site::{Site, converge, settings, sites, update};
 fn device_and_hub(strategy: ConflictStrategy, hub_ahead: i64) -> [Site; 2] {
     let [device, mut hub] = ["device", "hub"].map(|host| {
         let mut settings = settings(host, MergeType::LastWrite);
-        (settings.strategy, settings.home) = (strategy, "device".into());
+        settings.strategy = strategy;
+        settings.home = "device".into();
         Site::new(settings)
     });
     hub.now_millis += hub_ahead;

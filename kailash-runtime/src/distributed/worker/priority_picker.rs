@@ -45,7 +45,8 @@ mod tests {
         for (priority, count) in picker.plan(max_count) {
             let index = priority as usize;
             let count = count.min(queue[index]).min(max_count - fetched.iter().sum::<usize>());
-            (queue[index], fetched[index]) = (queue[index] - count, fetched[index] + count);
+            queue[index] -= count;
+            fetched[index] += count;
         }
         picker.record_fetched(fetched, max_count);
         fetched

@@ -234,8 +234,9 @@ impl CheckpointWriter {
         entries.iter().try_for_each(|entry| encoder.add_entry(entry))?;
         let admitted: Vec<_> = self.admitted.range(first_to_write..).copied().collect();
         if is_snapshot {
-            (self.snapshot_record, self.bytes_since_snapshot, self.snapshot_bytes) =
-                (self.next_record, 0, encoder.len() + size_of_val(&admitted[..]));
+            self.snapshot_record = self.next_record;
+            self.bytes_since_snapshot = 0;
+            self.snapshot_bytes = encoder.len() + size_of_val(&admitted[..]);
         }
         for (output, item) in items {
             match encoder.add_item(output, item) {

@@ -163,7 +163,8 @@ impl LedgerIndex {
         match first {
             Err(error) => drop(state.error.get_or_insert(error)),
             Ok(first) => {
-                (state.snapshot_record, state.ended) = (snapshot_record, ended);
+                state.snapshot_record = snapshot_record;
+                state.ended = ended;
                 state.next_record = first + records.len() as u64;
                 for (index, EncodedRecord { bytes, session, items }) in (first..).zip(records) {
                     state.cache_batch(LedgerBatch {

@@ -269,8 +269,9 @@ impl RecordEncoder {
         self.header.inputs_hash =
             final_outputs.map(|(_, inputs_hash)| inputs_hash.clone()).unwrap_or_default();
         let slots = final_outputs.map(|(outputs, _)| encode_outputs(outputs));
-        (self.header.snapshot_record, self.header.offsets, self.header.final_outputs) =
-            (snapshot_record, offsets, slots);
+        self.header.snapshot_record = snapshot_record;
+        self.header.offsets = offsets;
+        self.header.final_outputs = slots;
         self.close_record(false)?;
         Ok(self.records)
     }

@@ -83,7 +83,8 @@ impl RecoveredCheckpoint {
             return Err(missing(self.next_record));
         }
         self.final_outputs = last.header.take_final_outputs();
-        (self.inputs_hash, self.offsets) = (last.header.inputs_hash, last.header.offsets);
+        self.inputs_hash = last.header.inputs_hash;
+        self.offsets = last.header.offsets;
         self.emitted = last.header.emitted_before;
         for (output, _) in &last.items {
             self.emitted[*output] += 1;
@@ -97,7 +98,8 @@ impl RecoveredCheckpoint {
 
     fn apply(&mut self, bytes: &[u8]) -> Result<()> {
         let changes = record::decode_state(bytes)?;
-        (self.next_record, self.last_epoch) = (self.next_record + 1, changes.epoch);
+        self.next_record += 1;
+        self.last_epoch = changes.epoch;
         self.bytes_since_snapshot += bytes.len();
         if self.snapshot_bytes == 0 && !changes.is_continued {
             self.snapshot_bytes = self.bytes_since_snapshot;

@@ -81,8 +81,11 @@ impl LedgerReplica {
     /// Discards all records and restarts at `offset`, because the remote ledger was replaced.
     pub(in crate::flow) fn reset(&self, offset: LedgerOffset) {
         let mut state = self.state.locked();
-        (state.flow, state.next_record, state.reset_offset) = (offset.flow, offset.record, Some(offset));
-        (state.batches, state.ended) = (VecDeque::new(), false);
+        state.flow = offset.flow;
+        state.next_record = offset.record;
+        state.reset_offset = Some(offset);
+        state.batches = VecDeque::new();
+        state.ended = false;
         self.committed.send_replace(offset);
         drop(state);
         self.wakeup.notify_waiters();

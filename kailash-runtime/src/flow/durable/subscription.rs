@@ -185,7 +185,8 @@ impl LedgerSubscription {
 
     /// Returns the offset for a checkpoint, and the acknowledgement to send once that is on disk.
     pub(super) fn checkpoint(&mut self) -> (DurableLinkId, LedgerOffset, OffsetAck) {
-        (self.checkpointed, self.bytes_since_checkpoint) = (self.offset, 0);
+        self.checkpointed = self.offset;
+        self.bytes_since_checkpoint = 0;
         (self.link_id.clone(), self.offset, OffsetAck(self.source.clone(), self.offset))
     }
 }

@@ -149,7 +149,8 @@ impl SupervisorState {
 
     pub(super) fn update_stats(&self, (stats, ages): (NodeStats, ItemAges)) {
         if let Some(node) = self.nodes.locked().iter_mut().find(|node| node.stats.node == stats.node) {
-            (node.stats, node.ages) = (stats, ages);
+            node.stats = stats;
+            node.ages = ages;
         }
     }
 

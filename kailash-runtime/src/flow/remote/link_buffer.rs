@@ -84,7 +84,8 @@ impl RemoteLinkBuffer {
             let should_send = limit >= granted.limit.saturating_add(self.capacity.div_ceil(2))
                 || limit > granted.limit && (state.unacked_bytes >= ACK_THRESHOLD_BYTES || !self.is_blocking);
             if should_send {
-                (*granted, state.unacked_bytes) = (Credit { received: state.received, limit }, 0);
+                *granted = Credit { received: state.received, limit };
+                state.unacked_bytes = 0;
             }
             should_send
         });

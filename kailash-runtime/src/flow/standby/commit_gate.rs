@@ -142,7 +142,8 @@ impl GateState {
             while let Some((first, end, callback)) =
                 ledger.pending.pop_front_if(|(_, end, _)| *end <= everywhere)
             {
-                (ledger.released, ledger.confirmed) = (end, end);
+                ledger.released = end;
+                ledger.confirmed = end;
                 released.push((Ok(first), callback));
             }
             let connected = self.standbys.values().filter(|standby| standby.is_connected);

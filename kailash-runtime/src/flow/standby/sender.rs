@@ -207,7 +207,9 @@ impl Standby {
             *self.session.locked() = Some((sender, firsts));
             let stored = next.clone();
             self.update(|progress| {
-                (progress.stored, progress.is_complete, progress.is_connected) = (stored, is_complete, true);
+                progress.stored = stored;
+                progress.is_complete = is_complete;
+                progress.is_connected = true;
             });
             return Ok((requests, next));
         }
@@ -256,7 +258,8 @@ impl Standby {
             for (number, next) in next.iter_mut().enumerate() {
                 let Some((header, records)) = self.next_records(number, *next).await? else { continue };
                 let first = *next;
-                (*next, is_idle) = (first + records.len() as u64, false);
+                *next = first + records.len() as u64;
+                is_idle = false;
                 let message = OwnerMessage::Records(header);
                 let meter = self.meter.locked().clone();
                 let on_progress = || {

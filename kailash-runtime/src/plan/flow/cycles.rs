@@ -71,7 +71,8 @@ pub(super) fn cycle_membership(
         if !edges.iter().any(|edge| component[edge.to] == cycle_id && component[edge.from] != cycle_id) {
             return Err(node_error(from, "flow.source", "no link enters the cycle"));
         }
-        (cycles[edge.from], cycles[edge.to]) = (Some(cycle_id), Some(cycle_id));
+        cycles[edge.from] = Some(cycle_id);
+        cycles[edge.to] = Some(cycle_id);
     }
     Ok(cycles)
 }

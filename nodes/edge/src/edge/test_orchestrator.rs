@@ -71,7 +71,8 @@ impl Orchestrator for TestOrchestrator {
         let number = self.snapshot().migrations.len();
         // Later plans have smaller ids, so the order of the ids is not that of the times.
         let mut migration = Migration::planned(format!("m{}", 9 - number).into(), request, at_second(number));
-        (migration.size_estimate, migration.estimated_duration_s) = (BYTES, 2.5);
+        migration.size_estimate = BYTES;
+        migration.estimated_duration_s = 2.5;
         Ok(self.store(migration))
     }
 
@@ -96,7 +97,8 @@ impl Orchestrator for TestOrchestrator {
                 }
                 Some(step) => {
                     if step == MigrationStep::Copy {
-                        (migration.transferred_bytes, migration.wire_bytes) = (BYTES, BYTES / 2);
+                        migration.transferred_bytes = BYTES;
+                        migration.wire_bytes = BYTES / 2;
                     }
                     let moved = migration.batch().iter().map(|workload| MovedWorkload {
                         workload: workload.clone(),

@@ -72,7 +72,8 @@ impl ModelColumn {
     }
 
     fn mark_removed(&mut self) {
-        (self.field.optional, self.field.index) = (true, false);
+        self.field.optional = true;
+        self.field.index = false;
     }
 
     /// Takes over `field` from a newer version.
@@ -240,7 +241,8 @@ impl ModelDefinition {
                 .iter_mut()
                 .filter(|column| !used.contains(&column.member))
                 .for_each(ModelColumn::mark_removed);
-            (next.version, next.placement) = (schema.version, ModelPlacement::of(schema));
+            next.version = schema.version;
+            next.placement = ModelPlacement::of(schema);
         }
         Ok(next)
     }

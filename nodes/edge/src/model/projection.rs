@@ -64,7 +64,8 @@ impl TableSource for Projection<'_> {
                 table.clear().await?;
             }
             project(table, &definition, &store, &page.keys).await?;
-            (progress.cursor, is_current) = (page.cursor, page.is_last);
+            progress.cursor = page.cursor;
+            is_current = page.is_last;
             if is_current {
                 break;
             }

@@ -189,8 +189,9 @@ impl ModelSchema {
         }
         let mut spec = CollectionSpec::new(MergeType::Map);
         spec.replication_factor = self.replication_factor;
-        (spec.place.near, spec.place.zones, spec.place.regions) =
-            (self.near, self.zones.clone(), self.regions.clone());
+        spec.place.near = self.near;
+        spec.place.zones = self.zones.clone();
+        spec.place.regions = self.regions.clone();
         spec.validate()
     }
 

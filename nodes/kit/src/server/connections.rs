@@ -229,7 +229,8 @@ impl Drop for InUseGuard {
         let mut usage = self.0.0.entry.usage.locked();
         usage.users -= 1;
         if usage.users == 0 {
-            (usage.is_new, usage.idle_since) = (false, Instant::now());
+            usage.is_new = false;
+            usage.idle_since = Instant::now();
             self.0.0.connections.in_use.fetch_sub(1, Ordering::Relaxed);
         }
     }

@@ -74,7 +74,8 @@ async fn send(producer: &SharedProducer, window: &[KafkaRecord], confirmed: &mut
                     match reports.get_mut(waited) {
                         Some((sent, report)) => {
                             await_report(producer, sent, report).await?;
-                            (waited, *confirmed) = (waited + 1, *confirmed + 1);
+                            waited += 1;
+                            *confirmed += 1;
                         }
                         // Other nodes filled the queue, and there is no notification when it drains.
                         None => tokio::time::sleep(QUEUE_FULL_DELAY).await,

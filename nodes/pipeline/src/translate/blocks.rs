@@ -97,8 +97,9 @@ impl Compiler<'_> {
                 port: item.clone(),
             });
             inner.loops.push(item.clone());
-            (inner.item, inner.cycle, inner.guarded) =
-                (Some(item.clone()), None, may_break || breaks == Some(false));
+            inner.item = Some(item.clone());
+            inner.cycle = None;
+            inner.guarded = may_break || breaks == Some(false);
             let control = self.compile_sequence(&members, &mut inner, None)?;
             let mut config = record([("stage", result.clone().into())]);
             if !kept.is_empty() {
@@ -178,7 +179,8 @@ impl Compiler<'_> {
             return Err(stage.locate(&limit_error(message)));
         }
         let (open, mut inner) = self.open_block(stage, ControlStep::OpenTry, around, after)?;
-        (inner.guarded, inner.attempts) = (true, attempts);
+        inner.guarded = true;
+        inner.attempts = attempts;
         if retries > 0 {
             inner.cycle = Some(open.clone());
         }
@@ -190,8 +192,9 @@ impl Compiler<'_> {
         if retries > 0 {
             self.graph.connect_retry(&catch, &open, retries + 1, around.cycle.clone());
         }
-        (inner.cycle, inner.attempts, inner.deadline) =
-            (around.cycle.clone(), around.attempts, around.deadline.clone());
+        inner.cycle = around.cycle.clone();
+        inner.attempts = around.attempts;
+        inner.deadline = around.deadline.clone();
         let error = self.graph.port(&catch, OUTPUT);
         inner.bindings.push(Binding { id: stage.id.clone(), family: InputFamily::Upstream, port: error });
         // The finally stages also run after a catch stage has failed.

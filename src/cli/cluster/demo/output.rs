@@ -45,7 +45,8 @@ impl DemoReporter {
         };
         let regained = std::mem::take(&mut self.quorum_loss_reported);
         let leader_changed = (current.leader(), current.term) != (self.last.leader(), self.last.term);
-        (self.last, self.quorum_lost_at) = (current, None);
+        self.last = current;
+        self.quorum_lost_at = None;
         if leader_changed {
             let failover_time =
                 self.leader_lost_at.take().map(|since| format!(", after {} ms", since.elapsed().as_millis()));

@@ -117,7 +117,8 @@ impl EventFeed {
             }
             if missed && snapshot_at.elapsed() >= MIN_SNAPSHOT_INTERVAL {
                 self.send_snapshot().await?;
-                (missed, snapshot_at) = (false, Instant::now());
+                missed = false;
+                snapshot_at = Instant::now();
             }
         }
     }

@@ -142,7 +142,8 @@ impl WatchModel {
             }
             let new_run = || WatchedRun::new(entry.run_id, entry.status != RunStatus::Pending);
             let mut run = self.active.remove(&entry.run_id).unwrap_or_else(new_run);
-            (run.workflow, run.started) = (entry.workflow_id.clone(), Some(entry.began));
+            run.workflow = entry.workflow_id.clone();
+            run.started = Some(entry.began);
             if self.selected == Some(run.id) && !snapshot.history.is_empty() {
                 run.apply_history(&snapshot.history);
             }

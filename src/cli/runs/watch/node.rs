@@ -63,14 +63,18 @@ impl WatchedNode {
     pub(super) fn apply(&mut self, event: &Event, iteration: u32) {
         match &event.what {
             EventKind::NodeStarted => {
-                (self.state, self.iteration, self.since) = (NodeState::Running, iteration, Some(event.at));
+                self.state = NodeState::Running;
+                self.iteration = iteration;
+                self.since = Some(event.at);
                 self.attempt = event.attempt.unwrap_or(1);
-                (self.detail, self.progress) = (None, None);
+                self.detail = None;
+                self.progress = None;
             }
             EventKind::NodeFinished { duration_ms } => {
                 self.state = NodeState::Done;
                 *self.duration_ms.get_or_insert(0.0) += duration_ms;
-                (self.detail, self.progress) = (None, None);
+                self.detail = None;
+                self.progress = None;
             }
             EventKind::NodeFailed { code, message, .. } => {
                 self.fail(Some(code), Some(message));
@@ -78,8 +82,10 @@ impl WatchedNode {
                     self.since.map(|since| event.at.saturating_since(since).as_secs_f64() * 1e3);
             }
             EventKind::NodeRetrying { message, .. } => {
-                (self.state, self.since) = (NodeState::Retrying, Some(event.at));
-                (self.attempt, self.detail) = (event.attempt.unwrap_or(1) + 1, Some(message.clone()));
+                self.state = NodeState::Retrying;
+                self.since = Some(event.at);
+                self.attempt = event.attempt.unwrap_or(1) + 1;
+                self.detail = Some(message.clone());
             }
             EventKind::NodeSkipped => self.state = NodeState::Skipped,
             EventKind::NodeSuspended { until, signal } => {
@@ -107,7 +113,8 @@ impl WatchedNode {
         until: Option<Timestamp>,
         signal: Option<&Text>,
     ) {
-        (self.state, self.since) = (NodeState::Suspended, since);
+        self.state = NodeState::Suspended;
+        self.since = since;
         let signal = signal.map(|signal| format!("for signal `{signal}`"));
         let until = until.map(|until| format!("until {until}"));
         self.detail = Some([signal, until].into_iter().flatten().collect::<Vec<_>>().join(", "));

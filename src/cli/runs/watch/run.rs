@@ -64,9 +64,11 @@ impl WatchedRun {
     pub(super) fn apply(&mut self, event: &Event) {
         match &event.what {
             EventKind::RunStarted { workflow, nodes } | EventKind::RunResumed { workflow, nodes } => {
-                (self.workflow, self.node_count, self.status) =
-                    (workflow.clone(), Some(*nodes), RunStatus::Running);
-                (self.ended, self.wait_condition) = (None, None);
+                self.workflow = workflow.clone();
+                self.node_count = Some(*nodes);
+                self.status = RunStatus::Running;
+                self.ended = None;
+                self.wait_condition = None;
                 if matches!(event.what, EventKind::RunStarted { .. }) {
                     // Hosts of older releases emit the start event again when a run resumes.
                     self.started.get_or_insert(event.at);
@@ -116,7 +118,9 @@ impl WatchedRun {
 
     /// Marks the run as ended, which also ends its active nodes.
     pub(super) fn end(&mut self, status: RunStatus, at: Option<Timestamp>) {
-        (self.status, self.ended, self.wait_condition) = (status, at.or(self.ended), None);
+        self.status = status;
+        self.ended = at.or(self.ended);
+        self.wait_condition = None;
         // If the run completed, its active nodes have finished and their events were missed.
         let final_state = if status == RunStatus::Completed { NodeState::Done } else { NodeState::Abandoned };
         for node in self.nodes.iter_mut().filter(|node| node.state.is_active()) {

@@ -98,7 +98,8 @@ impl PipelineRow {
         match self.target {
             Some(DesiredTarget::All) => assignment.all = true,
             Some(DesiredTarget::Rules(rules)) => {
-                (assignment.devices, assignment.labels) = (rules.hosts, rules.labels);
+                assignment.devices = rules.hosts;
+                assignment.labels = rules.labels;
             }
             _ => {}
         }

@@ -96,7 +96,8 @@ impl ReplicaLease<'_> {
         let compacts = count > MAX_RECORDS || bytes > 2 * size.bytes + MIN_OUTDATED_BYTES;
         if compacts {
             records = state.replica.snapshot().collect::<Result<_>>()?;
-            (count, bytes) = (records.len(), total(&records));
+            count = records.len();
+            bytes = total(&records);
         }
 
         let mut transaction = store.database.write().await?;
@@ -117,7 +118,9 @@ impl ReplicaLease<'_> {
             transaction.execute(sql, params![state.device, &record[..]]).await?;
         }
         transaction.commit().await?;
-        (state.token, state.stored_records, state.stored_bytes) = (token, count, bytes);
+        state.token = token;
+        state.stored_records = count;
+        state.stored_bytes = bytes;
         state.unsaved.clear();
         Ok(())
     }

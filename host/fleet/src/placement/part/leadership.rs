@@ -63,7 +63,8 @@ pub(super) struct Leadership {
 impl Leadership {
     pub(super) fn new(parts: &LocalParts, part: &Arc<PartHandle>, epoch: u64, primary: Primary) -> Self {
         part.snapshot.send_modify(|snapshot| {
-            (snapshot.epoch, snapshot.activity) = (Some(epoch), PartActivity::Starting);
+            snapshot.epoch = Some(epoch);
+            snapshot.activity = PartActivity::Starting;
         });
         Self {
             epoch,
@@ -166,7 +167,8 @@ impl Leadership {
             stop,
             since: Instant::now(),
         };
-        (self.version, self.stop_requested) = (Some(definition.version), None);
+        self.version = Some(definition.version);
+        self.stop_requested = None;
     }
 
     /// Asks the nodes to stop. Returns the time of the first request.
@@ -202,8 +204,9 @@ impl Drop for Leadership {
             if let Some(control) = &control {
                 snapshot.earlier_stats = accumulate(control.stats(), &snapshot.earlier_stats);
             }
-            (snapshot.epoch, snapshot.activity, snapshot.standbys) =
-                (None, PartActivity::Starting, BTreeMap::new());
+            snapshot.epoch = None;
+            snapshot.activity = PartActivity::Starting;
+            snapshot.standbys = BTreeMap::new();
         });
         // This also ends the sessions of its links.
         control.inspect(kailash_runtime::FlowControl::cancel);

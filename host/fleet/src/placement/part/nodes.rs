@@ -45,7 +45,8 @@ pub(super) async fn run_nodes(
         // The epoch may have ended meanwhile.
         let is_current = snapshot.epoch == Some(epoch);
         if is_current {
-            (snapshot.control, snapshot.activity) = (Some(control.clone()), PartActivity::Running);
+            snapshot.control = Some(control.clone());
+            snapshot.activity = PartActivity::Running;
         }
         is_current
     });

@@ -262,8 +262,8 @@ impl PartWorker {
         self.resign();
         self.part.log(format!("failed on {}: {error}", self.cluster.host));
         self.part.snapshot.send_modify(|snapshot| {
-            (snapshot.copy, snapshot.activity) =
-                (Some(Err(error.clone())), PartActivity::Failed((&error).into()));
+            snapshot.copy = Some(Err(error.clone()));
+            snapshot.activity = PartActivity::Failed((&error).into());
         });
         // An invalid document would fail on every host.
         let is_disk = error.code().starts_with("log.");
@@ -327,7 +327,8 @@ impl PartWorker {
 
     /// Deletes the copy and unregisters the part.
     async fn discard(mut self) {
-        (self.lead, self.copy) = (None, None);
+        self.lead = None;
+        self.copy = None;
         self.part.snapshot.send_modify(|snapshot| snapshot.copy = None);
         let folder = copy_folder(&self.parts.folder, &self.part.id);
         if let Err(error) = task::blocking(move || remove_copy(&folder)).await {

@@ -132,7 +132,8 @@ impl RunHandOver {
                 let status = state.table.get(run).map(|summary| summary.status);
                 if let Some(active) = state.active.get_mut(&run) {
                     active.control.suspend()?;
-                    (active.is_moving, was_running) = (true, true);
+                    active.is_moving = true;
+                    was_running = true;
                 } else if let Some(host) = state.remote_owner.get(&run) {
                     return if host == to { Ok(None) } else { Err(owned_elsewhere(run, host)) };
                 } else if status == Some(RunStatus::Suspended) {

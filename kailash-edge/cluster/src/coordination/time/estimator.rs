@@ -92,7 +92,9 @@ impl TimeEstimator {
         let own = self.cluster.unwrap_or_else(|| leader.plus(-sent.midpoint(received)));
         let wall = own.wall.max(earliest.wall).min(latest.wall);
         let steady = own.steady.max(earliest.steady).min(latest.steady);
-        (self.cluster, self.pending_since, self.updated) = (Some(Times { wall, steady }), None, received);
+        self.cluster = Some(Times { wall, steady });
+        self.pending_since = None;
+        self.updated = received;
     }
 
     /// Uses this member's own wall clock, if the leader does not support the cluster time.
@@ -123,7 +125,8 @@ impl TimeEstimator {
         };
         let target = range.map_or(wall, |(earliest, latest)| wall.max(earliest).min(latest));
         if is_close(target, wall) || voters.len() == 1 || self.has_waited(JUMP_DELAY, now) {
-            (wall, self.pending_since) = (target, None);
+            wall = target;
+            self.pending_since = None;
         }
         if is_close(wall, steady) {
             let max_step = elapsed / SLEW_DIVISOR;
@@ -223,7 +226,8 @@ mod tests {
         for (leader, error) in [(0, HOUR), (0, -HOUR), (1, HOUR), (1, 7 * SECOND), (0, -EPOCH)] {
             let mut group = TestGroup::new(&[0; 3]);
             group.run(2);
-            (group.leader, group.errors[0]) = (leader, error);
+            group.leader = leader;
+            group.errors[0] = error;
             group.run(600);
             group.assert_errors(0, 0);
             group.down = Some(2);
@@ -247,7 +251,8 @@ mod tests {
     fn a_leader_that_restarts_with_a_wrong_clock_learns_the_time_from_a_follower() {
         let mut group = TestGroup::new(&[0; 3]);
         group.run(2);
-        (group.errors[0], group.down) = (HOUR, Some(2));
+        group.errors[0] = HOUR;
+        group.down = Some(2);
         group.restart(0);
         group.run(2);
         group.assert_errors(0, 0);

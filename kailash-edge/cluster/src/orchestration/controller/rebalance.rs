@@ -157,8 +157,8 @@ fn better_hosts(
     if verdict_on(&explanation, owner).is_some_and(|verdict| verdict.score.is_none()) {
         let mut hosts = hosts.to_vec();
         for load in hosts.iter_mut().filter(|host| host.profile.id == *owner).map(|host| &mut host.load) {
-            (load.cpu, load.memory) =
-                (load.cpu.map(|cpu| cpu.min(SCORED_LOAD)), load.memory.map(|memory| memory.min(SCORED_LOAD)));
+            load.cpu = load.cpu.map(|cpu| cpu.min(SCORED_LOAD));
+            load.memory = load.memory.map(|memory| memory.min(SCORED_LOAD));
         }
         explanation = explain(&hosts, request);
     }
@@ -166,7 +166,8 @@ fn better_hosts(
     if better.iter().any(|(host, _)| history.left.contains_key(host)) {
         let mut idle = hosts.to_vec();
         for host in &mut idle {
-            (host.load.cpu, host.load.memory) = (None, None);
+            host.load.cpu = None;
+            host.load.memory = None;
         }
         let regardless = leaders(&explain(&idle, request), owner, margin);
         better.retain(|(host, _)| {

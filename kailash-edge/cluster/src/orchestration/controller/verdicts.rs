@@ -32,7 +32,8 @@ pub fn explain_leniently(candidates: &[Candidate], request: &PlacementRequest) -
         let mut candidates = candidates.to_vec();
         for candidate in &mut candidates {
             if verdict_on(&strict, &candidate.profile.id).is_some_and(is_excused) {
-                (candidate.load.cpu, candidate.load.memory) = (None, None);
+                candidate.load.cpu = None;
+                candidate.load.memory = None;
             }
         }
         Some(explain(&candidates, request)).filter(|relaxed| relaxed.chosen.is_some())

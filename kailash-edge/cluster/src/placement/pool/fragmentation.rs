@@ -129,7 +129,8 @@ impl FragmentationModel {
         let mut whole = outlook.whole;
         let taken = demand.gpu_total() as f64;
         if demand.share == UNIT {
-            (fill, whole) = (fill - taken, whole - demand.gpus);
+            fill -= taken;
+            whole -= demand.gpus;
         } else if demand.gpus > 0 {
             let mut best = (f64::INFINITY, UNIT);
             for &free in &vacancy.gpus {
@@ -137,7 +138,8 @@ impl FragmentationModel {
                     best = (self.gpu_loss(free, demand.share), free);
                 }
             }
-            (fill, whole) = (fill - best.0, whole - usize::from(best.1 == UNIT));
+            fill -= best.0;
+            whole -= usize::from(best.1 == UNIT);
         }
         let after = self.value(fill, whole, |index| vacancy.amounts[index] - demand.amounts[index]);
         outlook.value - after - taken + self.scarcity[vacancy.model] * taken

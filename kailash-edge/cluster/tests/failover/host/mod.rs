@@ -188,7 +188,8 @@ impl HostProcess {
         let was_leader = self.leadership.is_some();
         if env.store.leader == Some(host) && !was_leader {
             let mut settings = ControllerSettings::default();
-            (settings.hold, settings.cooldown) = (Duration::from_secs(1), Duration::from_secs(2));
+            settings.hold = Duration::from_secs(1);
+            settings.cooldown = Duration::from_secs(2);
             settings.rebalances = env.scenario.preferred.is_some();
             let controller = Controller::new(settings);
             self.leadership = Some(ControllerRun { controller, planned_view: usize::MAX, planned_at: 0 });
@@ -197,7 +198,8 @@ impl HostProcess {
         // A busy leader sees several changes at once. Planning is also what takes most of a world's time.
         let interval = if run.planned_view == view { 1_000 } else { env.rng.between(200, 1_000) };
         if run.planned_view == usize::MAX || env.now >= run.planned_at + interval {
-            (run.planned_view, run.planned_at) = (view, env.now);
+            run.planned_view = view;
+            run.planned_at = env.now;
             let now = Monotonic::from_nanos(env.now * 1_000_000);
             for change in run.controller.plan(&turn.snapshot.view, now, env.wall_time(host)) {
                 if view + 1 < env.store.history.len() {

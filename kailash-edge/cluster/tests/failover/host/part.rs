@@ -299,7 +299,8 @@ impl EpochRun {
         if durable > self.released {
             turn.env.oracle.record_release(part, self.epoch, &copy.log[..durable], self.released);
             turn.env.trace.hash_numbers(&[turn.env.now, self.epoch, durable as u64]);
-            (self.released, copy.released) = (durable, copy.released.max(durable));
+            self.released = durable;
+            copy.released = copy.released.max(durable);
         } else if turn.env.now < self.output_at + OUTPUT_INTERVAL {
             return;
         }

@@ -87,8 +87,10 @@ impl OutboundSession {
         self.awaits_answer = false;
         match *message {
             SessionMessage::Synced { length, is_complete } => {
-                (self.synced, self.is_complete) = (Some(length), is_complete);
-                (self.disconnected_at, self.is_disk_full) = (None, false);
+                self.synced = Some(length);
+                self.is_complete = is_complete;
+                self.disconnected_at = None;
+                self.is_disk_full = false;
             }
             _ => {
                 self.is_ahead = matches!(message, SessionMessage::Ahead);
@@ -130,14 +132,17 @@ impl OutboundSession {
             self.id = Some(turn.env.next_id());
             SessionMessage::Open { epoch: owner.epoch, log: log.as_slice().into(), released }
         };
-        (self.sent_at, self.awaits_answer) = (now, true);
+        self.sent_at = now;
+        self.awaits_answer = true;
         let session = self.id.expect("a connection");
         let message = HostMessage::Session { from: turn.host, part: owner.part, session, message };
         turn.env.network.send(turn.host, host_index(&self.standby), message);
     }
 
     fn close(&mut self, at: u64) {
-        (self.id, self.synced, self.is_complete) = (None, None, false);
+        self.id = None;
+        self.synced = None;
+        self.is_complete = false;
         self.disconnected_at.get_or_insert(at);
     }
 }
@@ -208,7 +213,8 @@ pub(super) fn answer(
         other => panic!("{other:?} is not a request"),
     };
     if copy.synced >= end {
-        (copy.is_complete, copy.is_damaged) = (true, false);
+        copy.is_complete = true;
+        copy.is_damaged = false;
     }
     SessionMessage::Synced { length: copy.synced, is_complete: copy.is_complete }
 }

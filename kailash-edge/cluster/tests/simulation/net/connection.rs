@@ -65,7 +65,8 @@ impl SimConnection {
 
     pub(super) fn accept(&mut self) {
         let end = &mut self.0[1];
-        (end.open, end.established) = (true, true);
+        end.open = true;
+        end.established = true;
     }
 
     pub(super) fn send(&mut self, side: usize, at: u64, segment: Segment) {

@@ -38,7 +38,9 @@ impl LogOracle {
     /// Resets the volatile state of `host`; only its vote is durable.
     pub(crate) fn restarted(&mut self, host: usize) {
         let progress = self.hosts.entry(host).or_default();
-        (progress.term, progress.applied, progress.snapshot) = (0, 0, (None, None));
+        progress.term = 0;
+        progress.applied = 0;
+        progress.snapshot = (None, None);
     }
 
     pub(crate) fn check(

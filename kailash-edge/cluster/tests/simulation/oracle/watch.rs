@@ -65,7 +65,9 @@ impl WatchOracle {
                 match event {
                     WatchEvent::ResumedAt(index) => {
                         self.spans.push((*host, watcher.from, watcher.next, watcher.count));
-                        (watcher.from, watcher.next, watcher.count) = (index, index, 0);
+                        watcher.from = index;
+                        watcher.next = index;
+                        watcher.count = 0;
                     }
                     WatchEvent::Change(change) => match groups.last_mut() {
                         Some((index, group)) if *index == change.index => group.push(*change),

@@ -104,7 +104,8 @@ impl AlertStore {
         let key = (finding.series.clone(), finding.cause, finding.severity);
         if let Some(alert) = self.active.get_mut(&key) {
             alert.occurrences += 1;
-            (alert.current_value, alert.updated) = (finding.value, now);
+            alert.current_value = finding.value;
+            alert.updated = now;
             return;
         }
         if self.active.len() >= self.settings.most_active {
@@ -117,7 +118,9 @@ impl AlertStore {
         });
         alert.message = message();
         alert.occurrences += 1;
-        (alert.current_value, alert.threshold, alert.updated) = (finding.value, finding.threshold, now);
+        alert.current_value = finding.value;
+        alert.threshold = finding.threshold;
+        alert.updated = now;
         self.changes.alerts.insert(alert.alert_id);
         self.notify(now, &mut alert);
         self.active.insert(key, alert);
@@ -136,7 +139,9 @@ impl AlertStore {
         let index = self.history.iter().rposition(|alert| recent(alert) && same(alert))?;
         let mut alert = self.history.remove(index)?;
         // Receivers that were notified of the resolution must be notified again.
-        (alert.resolved, alert.acknowledged, alert.notified) = (None, None, false);
+        alert.resolved = None;
+        alert.acknowledged = None;
+        alert.notified = false;
         Some(alert)
     }
 

@@ -94,7 +94,8 @@ impl HealthTracker {
             self.improved_since = None;
         }
         if observed != self.status {
-            (self.status, self.since) = (observed, now);
+            self.status = observed;
+            self.since = now;
         }
     }
 

@@ -33,7 +33,8 @@ impl BitWriter {
     /// Clears the writer and retains its allocation.
     pub(super) fn clear(&mut self) {
         self.bytes.clear();
-        (self.word, self.used) = (0, 0);
+        self.word = 0;
+        self.used = 0;
     }
 
     /// Returns the written bytes, with the last byte zero-padded.

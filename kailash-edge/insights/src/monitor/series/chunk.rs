@@ -68,7 +68,8 @@ impl ChunkEncoder {
     #[inline]
     fn push_timestamp(&mut self, at: i64) {
         if self.rows == 0 {
-            (self.from, self.to) = (at, at);
+            self.from = at;
+            self.to = at;
             self.bits.push(at.cast_unsigned(), 64);
             self.previous.at = at;
             self.rows = 1;

@@ -46,7 +46,9 @@ impl UtilizationWindow {
             self.slots.truncate(self.slots.len().saturating_sub(ahead));
             self.slots.pop_back();
             self.slots.push_back(utilization as f32);
-            (self.newest, self.count, self.out_of_order) = (slot, 1, 0);
+            self.newest = slot;
+            self.count = 1;
+            self.out_of_order = 0;
             return true;
         }
         if elapsed >= SLOTS as i64 {
@@ -68,7 +70,8 @@ impl UtilizationWindow {
             }
             self.slots.push_back(value);
         }
-        (self.newest, self.count) = (slot, 1);
+        self.newest = slot;
+        self.count = 1;
         true
     }
 

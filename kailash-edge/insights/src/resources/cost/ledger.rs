@@ -49,7 +49,8 @@ impl CostLedger {
         for age in 1..(days as i64).min(retention_days as i64) {
             self.add_to_day(last - age, record, hours, retention_days);
         }
-        (self.provider, self.pricing) = (record.provider, record.instance_type);
+        self.provider = record.provider;
+        self.pricing = record.instance_type;
         if record.machine.is_some() {
             self.machine.clone_from(&record.machine);
         }

@@ -100,7 +100,8 @@ impl DemandHistory {
     pub(crate) fn winsorize(&mut self) {
         let max = self.max_plausible();
         if self.newest() > max {
-            (self.sum, self.count) = (max, 1);
+            self.sum = max;
+            self.count = 1;
         }
     }
 

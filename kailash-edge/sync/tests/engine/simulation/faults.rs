@@ -131,7 +131,8 @@ impl World {
         let Backup { records, known, written } = host.backups[chosen].clone();
         self.was_restored = true;
         self.forgotten |= host.written & !written;
-        (host.known, host.written) = (known, written);
+        host.known = known;
+        host.written = written;
         host.site.restore(records);
         host.site.commit(host.site.replica.start_line().filter(|_| self.notices_restores));
         self.log(format!("{} is restored to {:x}", HOSTS[index], known.complete));

@@ -82,7 +82,8 @@ impl World {
                 true => bytes[position] ^= self.rng.between(1, 255) as u8,
                 false => bytes.truncate(position),
             }
-            (message.bytes, message.is_corrupted) = (bytes.into(), true);
+            message.bytes = bytes.into();
+            message.is_corrupted = true;
         }
         self.schedule(message);
     }
@@ -112,7 +113,8 @@ impl World {
         self.network.awaited.clear();
         self.network.in_flight.retain(|_, message| message.sender_knowledge.is_some());
         self.deliver_until(u64::MAX)?;
-        (self.network.partition, self.network.is_last_interval) = ((0, 0), true);
+        self.network.partition = (0, 0);
+        self.network.is_last_interval = true;
         Ok(())
     }
 

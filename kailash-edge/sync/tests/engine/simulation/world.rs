@@ -71,7 +71,8 @@ impl World {
         let keys = rng.between(1, 3) as usize;
         let hosts = HOSTS[..replicas].iter().map(|host| {
             let mut settings = settings(host, merge);
-            (settings.strategy, settings.home) = (strategy, HOSTS[0].into());
+            settings.strategy = strategy;
+            settings.home = HOSTS[0].into();
             settings.min_garbage = 1;
             settings.max_absence = Duration::from_millis(rng.between(20, 400));
             let mut site = Site::starting_at(settings, rng.seed());

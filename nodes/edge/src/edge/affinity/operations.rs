@@ -46,7 +46,8 @@ async fn decide(
             inputs.get("hosts").and_then(Value::as_list).map_or(Ok(known_hosts), hosts::parse)?;
         if inputs.flag("ignore_load") == Some(true) {
             for candidate in &mut candidates {
-                (candidate.load.cpu, candidate.load.memory) = (None, None);
+                candidate.load.cpu = None;
+                candidate.load.memory = None;
             }
         }
         match inputs.operation.as_str() {

@@ -55,7 +55,8 @@ impl StatedSettings {
     /// Returns the definition of a new collection, whose type is `merge` unless one is stated.
     pub(super) fn definition(&self, merge: MergeType, is_strong: bool) -> CollectionSpec {
         let mut spec = CollectionSpec::new(self.merge.unwrap_or(merge));
-        (spec.function, spec.strong) = (self.function.clone(), is_strong);
+        spec.function = self.function.clone();
+        spec.strong = is_strong;
         spec.place.zones = self.zones.iter().cloned().collect();
         // Every member stores a strong collection, and its writes never conflict.
         if !is_strong {

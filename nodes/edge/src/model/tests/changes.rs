@@ -133,9 +133,11 @@ mod needs_postgres {
                     assert!(format!("{error:?}").contains(expected), "{error:?}");
                 }
                 let mut other_key = old.schema().clone();
-                (other_key.version, other_key.key) = (2, "title".into());
+                other_key.version = 2;
+                other_key.key = "title".into();
                 let mut other_storage = old.schema().clone();
-                (other_storage.version, other_storage.edge_enabled) = (2, !edge_enabled);
+                other_storage.version = 2;
+                other_storage.edge_enabled = !edge_enabled;
                 for schema in [other_key, other_storage] {
                     let error = fixture.service.model(schema).unwrap().prepare().await.unwrap_err();
                     assert_eq!(error.code(), "model.change", "{error:?}");

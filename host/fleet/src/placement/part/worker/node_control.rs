@@ -231,7 +231,8 @@ impl PartWorker {
         lead.nodes = state;
         self.part.log(event);
         self.part.snapshot.send_modify(|snapshot| {
-            (snapshot.activity, snapshot.results) = (activity, results);
+            snapshot.activity = activity;
+            snapshot.results = results;
             snapshot.restarts += restarts;
         });
     }
