@@ -252,6 +252,13 @@ impl Error {
         self
     }
 
+    /// Sets the hint for a limit that no setting raises. `remedy` says how to stay within it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_fixed_limit(self, remedy: &str) -> Self {
+        self.with_hint(format!("this limit is fixed: {remedy}"))
+    }
+
     /// Sets the underlying cause.
     #[must_use]
     pub fn with_source(mut self, source: impl StdError + Send + Sync + 'static) -> Self {
