@@ -61,6 +61,8 @@ pub trait RunScope: Send + Sync {
     }
     /// Emits an event to the listeners of the run, if there are any.
     fn emit(&self, unit: UnitKey, attempt: u32, kind: EventKind);
+    /// See [`Context::warn`].
+    fn warn(&self, _unit: UnitKey, _code: &str, _count: u64, _example: Box<dyn FnOnce() -> Error + '_>) {}
     /// Runs a job on a thread that may block.
     fn spawn_blocking(&self, job: Box<dyn FnOnce() + Send>);
     /// Like [`spawn_blocking`](Self::spawn_blocking), and then calls the function that `job` returns. By then the thread
@@ -246,6 +248,17 @@ impl Context {
     /// Emits an event to the listeners of the run. It costs nothing if there are none.
     pub fn emit(&self, kind: EventKind) {
         self.run.emit(self.unit, self.attempt, kind);
+    }
+
+    /// Reports `count` cases of a fault in the data that does not fail the node. `example` describes one of them, and is
+    /// called only if the runtime needs it.
+    ///
+    /// The runtime adds up the cases by node and `code`, and limits how often it logs them, so a body may call this for
+    /// every item.
+    pub fn warn(&self, code: &str, count: u64, example: impl FnOnce() -> Error) {
+        if count > 0 {
+            self.run.warn(self.unit, code, count, Box::new(example));
+        }
     }
 
     /// Runs blocking I/O on a thread that may block, and awaits the result.

@@ -1,13 +1,15 @@
 //! A test harness that runs a single node without a workflow.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
+use indexmap::IndexMap;
 
 use crate::{
     Error, Map, Registry, Result, RunId, Services, Step, Text, UnitId, Value,
     event::EventKind,
     exec::{Clock, SystemClock},
+    locks::MutexExt,
     node::{
         Body, BuildContext, Context, Emit, Inputs, Item, NodeType, Outcome, Outputs, Ports, Progress,
         RunScope, Streaming, UnitKey, Whole, Woken,
@@ -21,6 +23,7 @@ pub struct NodeTest {
     names: Vec<Text>,
     config_inputs: Vec<Option<Value>>,
     context: Context,
+    scope: Arc<StandaloneRunScope>,
 }
 
 /// The items and outputs of a streaming body.
@@ -62,9 +65,15 @@ impl NodeTest {
         let names = node.ports.inputs.iter().map(|input| input.name.clone());
         let names: Vec<Text> = names.chain(open.iter().map(|name| Text::from(*name))).collect();
         let body = node.build(&BuildContext { services, node: &Text::from("node"), inputs: &names })?;
-        let scope: Arc<dyn RunScope> = Arc::new(StandaloneRunScope(SystemClock::default()));
-        let context = Context::new(scope, UnitKey::default(), 1, None);
-        Ok(Self { body, ports: node.ports, names, config_inputs: node.inputs, context })
+        let scope = Arc::new(StandaloneRunScope::default());
+        let context = Context::new(scope.clone(), UnitKey::default(), 1, None);
+        Ok(Self { body, ports: node.ports, names, config_inputs: node.inputs, context, scope })
+    }
+
+    /// Returns the count and the first example for each code that the node has passed to [`Context::warn`].
+    #[must_use]
+    pub fn warnings(&self) -> Vec<(u64, Error)> {
+        self.scope.warnings.locked().values().cloned().collect()
     }
 
     /// Runs the whole-value form with the input `values` and returns the outputs by name. Branches that were not taken
@@ -169,7 +178,11 @@ impl Emit for CollectingSink {
     }
 }
 
-struct StandaloneRunScope(SystemClock);
+#[derive(Default)]
+struct StandaloneRunScope {
+    clock: SystemClock,
+    warnings: Mutex<IndexMap<String, (u64, Error)>>,
+}
 
 impl RunScope for StandaloneRunScope {
     fn unit_id(&self, _: UnitKey) -> UnitId {
@@ -181,10 +194,14 @@ impl RunScope for StandaloneRunScope {
     }
 
     fn clock(&self) -> &dyn Clock {
-        &self.0
+        &self.clock
     }
 
     fn emit(&self, _: UnitKey, _: u32, _: EventKind) {}
+
+    fn warn(&self, _: UnitKey, code: &str, count: u64, example: Box<dyn FnOnce() -> Error + '_>) {
+        self.warnings.locked().entry(code.to_owned()).or_insert_with(|| (0, example())).0 += count;
+    }
 
     fn spawn_blocking(&self, job: Box<dyn FnOnce() + Send>) {
         std::thread::spawn(job);

@@ -121,6 +121,7 @@ impl Flow {
 
 impl Drop for Flow {
     fn drop(&mut self) {
+        self.control.scope.warnings.flush();
         // After the nodes have ended, other processes may still need their items.
         if !self.tasks.is_empty() {
             self.control.cancel();

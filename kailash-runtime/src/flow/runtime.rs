@@ -24,7 +24,10 @@ use super::{
     thread_placement::{run_bounded, spawn_on_thread},
     wiring::{self, FlowWiring},
 };
-use crate::plan::{FlowPlan, colocation_groups};
+use crate::{
+    plan::{FlowPlan, colocation_groups},
+    run::WarningLog,
+};
 
 /// How long a node may take to finish its current batch for a reload.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(5);
@@ -235,6 +238,7 @@ impl FlowRuntime {
             clock,
             phase: watch::Sender::new(FlowPhase::Running),
             is_resumable: AtomicBool::new(false),
+            warnings: WarningLog::eager(),
             tokio: Handle::current(),
         });
         let members = &scope.plan.members;

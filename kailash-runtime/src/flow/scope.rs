@@ -6,7 +6,7 @@ use std::{
 };
 
 use kailash_core::{
-    RunId, Step, Text, UnitId,
+    Error, RunId, Step, Text, UnitId,
     event::EventKind,
     exec::Clock,
     locks::MutexExt,
@@ -16,7 +16,10 @@ use kailash_core::{
 use tokio::{runtime::Handle, sync::watch};
 
 use super::{inbox::DurableOrigin, item_hold::ItemHold};
-use crate::plan::{FlowLink, FlowPlan};
+use crate::{
+    plan::{FlowLink, FlowPlan},
+    run::WarningLog,
+};
 
 /// How long the state of a node that may be moving stays in memory. The target has started by then.
 const FREE_DELAY: std::time::Duration = std::time::Duration::from_millis(200);
@@ -57,6 +60,7 @@ pub(super) struct FlowScope {
     pub(super) phase: watch::Sender<FlowPhase>,
     /// Whether any node has work left for the next start.
     pub(super) is_resumable: AtomicBool,
+    pub(super) warnings: WarningLog,
     pub(super) tokio: Handle,
 }
 
@@ -174,6 +178,10 @@ impl RunScope for FlowScope {
 
     fn emit(&self, unit: UnitKey, _: u32, what: EventKind) {
         tracing::trace!(node = %self.name(unit), event = ?what, "node event");
+    }
+
+    fn warn(&self, unit: UnitKey, code: &str, count: u64, example: Box<dyn FnOnce() -> Error + '_>) {
+        self.warnings.add(&self.unit_id(unit), self.clock.monotonic(), code, count, example);
     }
 
     fn spawn_blocking(&self, job: Box<dyn FnOnce() + Send>) {

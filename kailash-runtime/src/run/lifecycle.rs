@@ -18,7 +18,7 @@ use tokio::{runtime::Handle, sync::Notify};
 
 use super::{
     Engine, Events, OutputRetention, Permit, Prepared, Results, Run, RunError, StartOptions, StopReason,
-    Unfinished,
+    Unfinished, WarningLog,
     events::EventHub,
     shared_state::{SharedRunState, current_executor},
     spans::{RunSpans, in_span, instrumented},
@@ -215,6 +215,7 @@ fn build_run(
         cancel,
         clock,
         events: hub,
+        warnings: WarningLog::default(),
         spans: spans.map_or_else(OnceLock::new, OnceLock::from),
         tokio,
     });
@@ -377,6 +378,7 @@ impl RunGuard<'_> {
 
     /// Emits the final event.
     fn emit_final(&self, event: EventKind) {
+        self.run.shared.warnings.flush();
         if let Some(spans) = self.run.shared.spans.get() {
             spans.on_run_event(&event);
         }

@@ -32,6 +32,7 @@ mod suspended;
 mod timeout_pool;
 mod timer_clock;
 mod warmup;
+mod warning_log;
 
 pub(crate) use attempt::{jitter, timeout_error};
 #[cfg(feature = "redis")]
@@ -53,3 +54,4 @@ pub(crate) use timeout_pool::TimeoutPool;
 pub use timer_clock::{ClockReading, SteadyTime, TimerClock};
 pub use warmup::WarmupReport;
 pub(crate) use warmup::{WarmupScope, run_warmups, warm};
+pub(crate) use warning_log::WarningLog;

@@ -15,6 +15,7 @@ use tokio::{runtime::Handle, sync::Notify};
 use tracing::Span;
 
 use super::{
+    WarningLog,
     events::EventHub,
     spans::{RunSpans, in_span},
 };
@@ -59,6 +60,7 @@ pub(crate) struct SharedRunState {
     pub(crate) events: Option<EventHub>,
     /// Unset if the run is not traced.
     pub(crate) spans: OnceLock<RunSpans>,
+    pub(crate) warnings: WarningLog,
     pub(crate) tokio: Handle,
 }
 
@@ -167,6 +169,10 @@ impl RunScope for SharedRunState {
 
     fn emit(&self, unit: UnitKey, attempt: u32, kind: EventKind) {
         self.emit_unit(unit, Some(attempt), kind);
+    }
+
+    fn warn(&self, unit: UnitKey, code: &str, count: u64, example: Box<dyn FnOnce() -> Error + '_>) {
+        self.warnings.add(&self.unit_id(unit), self.clock.monotonic(), code, count, example);
     }
 
     fn spawn_blocking(&self, job: Box<dyn FnOnce() + Send>) {

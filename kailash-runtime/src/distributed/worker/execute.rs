@@ -26,7 +26,7 @@ use crate::{
         broker::{GROUP, START_ONCE, StreamEntry},
         wire::{LOST_INPUTS, ReplyBody, TaskMessage, TaskReply, call_name, markers_key},
     },
-    run::{BodyFuture, catch_panic, timeout_error},
+    run::{BodyFuture, WarningLog, catch_panic, timeout_error},
 };
 
 /// The duration recorded for a declined task. It is long enough not to trigger prefetching.
@@ -261,6 +261,7 @@ impl RunningTask {
             unit,
             cancelled: self.cancelled.clone(),
             clock,
+            warnings: WarningLog::default(),
             tokio: self.tokio.clone(),
         };
         Context::new(Arc::new(scope), UnitKey::default(), task.attempt, deadline)

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kailash_core::{
-    FormatVersion, UnitId,
+    Error, FormatVersion, UnitId,
     event::EventKind,
     exec::{Clock, SystemClock},
     node::{RunScope, UnitKey},
@@ -12,9 +12,12 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use super::WorkerShared;
-use crate::distributed::{
-    format::encode_for,
-    wire::{ReplyBody, TaskReply},
+use crate::{
+    distributed::{
+        format::encode_for,
+        wire::{ReplyBody, TaskReply},
+    },
+    run::WarningLog,
 };
 
 /// The view that a body has of its task.
@@ -26,6 +29,7 @@ pub(super) struct TaskScope {
     pub(super) unit: UnitId,
     pub(super) cancelled: CancellationToken,
     pub(super) clock: SystemClock,
+    pub(super) warnings: WarningLog,
     pub(super) tokio: Handle,
 }
 
@@ -52,6 +56,10 @@ impl RunScope for TaskScope {
             Ok(event) => self.shared.replies.push_event(&self.reply_to, event),
             Err(error) => tracing::debug!(%error, "cannot encode an event"),
         }
+    }
+
+    fn warn(&self, _: UnitKey, code: &str, count: u64, example: Box<dyn FnOnce() -> Error + '_>) {
+        self.warnings.add(&self.unit, self.clock.monotonic(), code, count, example);
     }
 
     fn spawn_blocking(&self, job: Box<dyn FnOnce() + Send>) {
