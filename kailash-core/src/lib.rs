@@ -35,6 +35,8 @@ mod services;
 mod sync_box;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+#[doc(hidden)]
+pub mod time_text;
 mod trace;
 pub mod validate;
 mod value;
