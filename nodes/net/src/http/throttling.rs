@@ -25,9 +25,20 @@ pub(super) fn effective_status(status: StatusCode, headers: &HeaderMap) -> Statu
 
 /// Returns the delay that the server requests: `Retry-After`, or else the time until the exhausted rate limit resets.
 pub fn requested_delay(status: StatusCode, headers: &HeaderMap, clock: &dyn Clock) -> Option<Duration> {
-    let is_limited =
-        effective_status(status, headers) == StatusCode::TOO_MANY_REQUESTS && is_exhausted(headers);
-    retry_after(headers, clock).or_else(|| is_limited.then(|| until_reset(headers, clock))?)
+    let is_limited = effective_status(status, headers) == StatusCode::TOO_MANY_REQUESTS;
+    let reset =
+        || if is_exhausted(headers) { until_reset(headers, clock) } else { until_model_reset(headers) };
+    retry_after(headers, clock).or_else(|| is_limited.then(reset)?)
+}
+
+/// Services for language models limit requests and tokens separately, and write each wait like `1m30s`.
+fn until_model_reset(headers: &HeaderMap) -> Option<Duration> {
+    let wait = |name: &str| {
+        let wait: jiff::SignedDuration = headers.get(name)?.to_str().ok()?.parse().ok()?;
+        Duration::try_from(wait).ok().filter(|wait| !wait.is_zero())
+    };
+    let has_requests = header_number(headers, "remaining-requests").is_some_and(|count| count > 0.0);
+    wait("x-ratelimit-reset-requests").filter(|_| !has_requests).or_else(|| wait("x-ratelimit-reset-tokens"))
 }
 
 /// Parses `Retry-After` as seconds or as a date (RFC 9110, 10.2.3).
