@@ -3,7 +3,7 @@
 use kailash_core::{
     Kind, Result, Value, from_value,
     import::SdkNode,
-    node::{Body, BuildContext, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
+    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
     value,
 };
 use serde::Deserialize;
@@ -51,13 +51,17 @@ impl NodeType for LlmAgent {
             Input::optional(
                 "generation_config",
                 Kind::Map,
-                "Sampling settings: max_tokens (1024), temperature (0.7), top_p (0.9), top_k, stop or stop_sequences, \
-                 seed, frequency_penalty, presence_penalty and repeat_penalty.",
+                "The settings to send; for all others, the server's defaults apply. Among them are max_tokens, \
+                 temperature, top_p, top_k, stop, seed, num_ctx, think, format, response_format and keep_alive.",
             ),
         ];
         let outputs = [
-            Output::new("content", Kind::Text, "The text of the answer."),
-            Output::new("response", Kind::Map, "A map of content, role, model, finish_reason and usage."),
+            Output::new("content", Kind::Text, "The text of the answer, without the reasoning."),
+            Output::new(
+                "response",
+                Kind::Map,
+                "A map of content, reasoning, role, model, finish_reason and usage.",
+            ),
             Output::new("usage", Kind::Map, "A map of prompt_tokens, completion_tokens and total_tokens."),
             Output::new("metadata", Kind::Map, "A map of provider, model and latency_ms."),
             Output::new("success", Kind::Bool, "Always true, because a failed request fails the node."),
@@ -114,15 +118,20 @@ impl NodeType for LlmAgent {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let models = LanguageModels::of(cx.services);
         let server = self.server()?;
-        Ok(Body::future(move |inputs, _| {
+        Ok(Body::future(move |inputs, cx| {
             let models = models.clone();
             let choice = node_config::choice(&server, &inputs);
-            async move { answer(&models, &choice, &inputs).await.map(Into::into) }
+            async move { answer(&models, &choice, &inputs, &cx).await.map(Into::into) }
         }))
     }
 }
 
-async fn answer(models: &LanguageModels, choice: &ModelChoice, inputs: &Inputs) -> Result<Outputs> {
+async fn answer(
+    models: &LanguageModels,
+    choice: &ModelChoice,
+    inputs: &Inputs,
+    cx: &Context,
+) -> Result<Outputs> {
     let message = |role, index| {
         text(inputs, index).filter(|text| !text.is_empty()).map(|text| ChatMessage::new(role, text))
     };
@@ -132,15 +141,21 @@ async fn answer(models: &LanguageModels, choice: &ModelChoice, inputs: &Inputs) 
     let config = generation_config(inputs.get(GENERATION_CONFIG))?;
     let selected = models.select(choice, ModelTask::Generation)?;
     let result = models.chat_with(&selected, &conversation, &config).await?;
+    let content =
+        Value::from(if config.requests_json() { result.json_text()? } else { result.text.as_str() });
+    let prompt: Vec<_> = conversation.iter().map(|message| message.content.as_str()).collect();
+    for warning in result.warnings(&prompt) {
+        cx.warn(warning.code(), 1, || warning.clone());
+    }
     let usage = value!({
         "prompt_tokens": (result.tokens_prompt),
         "completion_tokens": (result.tokens_generated),
         "total_tokens": (result.tokens_prompt.saturating_add(result.tokens_generated)),
     });
-    let content = Value::from(result.text);
     let model = result.model.as_str();
     let response = value!({
         "content": (content.clone()),
+        "reasoning": (result.reasoning),
         "role": "assistant",
         "model": model,
         "finish_reason": (result.finish_reason),
@@ -162,41 +177,25 @@ struct InputMessage {
 
 /// Parses `messages`. A `response` of this node is a message too, so that a cycle can append it.
 fn messages(input: Option<&Value>) -> Result<Vec<ChatMessage>> {
-    let parse =
-        |(index, item): (usize, &Value)| {
-            let essential = item.as_map().cloned().map(|mut map| {
-                map.retain(|key, _| !["model", "finish_reason", "usage"].contains(&key.as_str()));
-                Value::from(map)
-            });
-            let InputMessage { role, content } =
-                from_value(essential.as_ref().unwrap_or(item)).map_err(|error| {
-                    invalid_request(format!("message {index} is invalid: {}", error.message()))
-                .with_hint("write it as {role: user, content: TEXT}; images and tool calls are not supported")
-                .at("messages")
-                })?;
-            Ok(ChatMessage::new(role, content))
-        };
+    let parse = |(index, item): (usize, &Value)| {
+        let essential = item.as_map().cloned().map(|mut map| {
+            map.retain(|key, _| !["reasoning", "model", "finish_reason", "usage"].contains(&key.as_str()));
+            Value::from(map)
+        });
+        let InputMessage { role, content } =
+            from_value(essential.as_ref().unwrap_or(item)).map_err(|error| {
+                invalid_request(format!("message {index} is invalid: {}", error.message()))
+                    .with_hint(
+                        "write it as {role: user, content: TEXT}; images and tool calls are not supported",
+                    )
+                    .at("messages")
+            })?;
+        Ok(ChatMessage::new(role, content))
+    };
     input.and_then(Value::as_list).unwrap_or_default().iter().enumerate().map(parse).collect()
 }
 
-/// Parses `generation_config`, in which the SDK's `stop` is a text or a list.
 fn generation_config(input: Option<&Value>) -> Result<GenerationConfig> {
-    let mut map = input.and_then(Value::as_map).cloned().unwrap_or_default();
-    map.retain(|_, value| !value.is_null());
-    let parse = || {
-        if let Some(stop) = map.remove("stop") {
-            let stop = if stop.as_str().is_some() { Value::list(vec![stop]) } else { stop };
-            if map.insert("stop_sequences", stop).is_some() {
-                return Err(invalid_request(
-                    "`stop` and `stop_sequences` mean the same: set only one of them",
-                ));
-            }
-        }
-        let config: GenerationConfig = from_value(&Value::from(map)).map_err(|error| {
-            let key = error.place().map(|key| format!("`{key}`: ")).unwrap_or_default();
-            invalid_request(format!("{key}{}", error.message()))
-        })?;
-        config.validate().map(|()| config)
-    };
-    parse().map_err(|error| error.at("generation_config"))
+    let settings = input.and_then(Value::as_map).cloned().unwrap_or_default();
+    GenerationConfig::parse(settings).map_err(|error| error.at("generation_config"))
 }

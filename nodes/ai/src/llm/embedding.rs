@@ -240,6 +240,11 @@ impl EmbeddingRunner {
             // After the first batch, this rejects a result that the run cannot hold before the rest is paid for.
             let numbers = texts.len().saturating_mul(result.vectors.first().map_or(0, Vec::len));
             cx.check_value_bytes("the vectors", numbers.saturating_mul(size_of::<Value>()) as u64)?;
+            if let Some(first) = result.cut_texts.first() {
+                cx.warn("llm.input_cut", result.cut_texts.len() as u64, || {
+                    cut_text(all.vectors.len() + first)
+                });
+            }
             all.vectors.extend(result.vectors);
             all.tokens = all.tokens.saturating_add(result.tokens);
             all.model = result.model;
@@ -260,6 +265,13 @@ impl EmbeddingRunner {
         }
         Ok(vector)
     }
+}
+
+fn cut_text(index: usize) -> Error {
+    let message = format!(
+        "text {index} exceeds the context of the model and is cut, so its vector describes only its start"
+    );
+    Error::invalid("llm.input_cut", message).with_hint("put a `TextSplitter` before the node")
 }
 
 /// Returns all outputs, given those that depend on the operation.

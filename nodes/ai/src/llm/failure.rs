@@ -21,6 +21,9 @@ pub(super) const TRUNCATED: &str = "llm.truncated";
 /// Any other failure that the server reports.
 pub(super) const SERVER: &str = "llm.server";
 
+/// The way out if a prompt or a text exceeds the context of a model.
+pub(super) const CONTEXT_HINT: &str = "shorten or split the text, or raise the context size: `num_ctx` for Ollama, `n_ctx` or `--ctx-size` for llama.cpp";
+
 /// The maximum number of characters of a server's message that an error repeats.
 const MAX_MESSAGE_CHARS: usize = 300;
 
@@ -33,11 +36,15 @@ pub(super) fn from_status(
     key: Option<&str>,
 ) -> Error {
     let json: Json = serde_json::from_slice(body).unwrap_or_default();
+    // Gemini wraps the error in a list.
+    let json = json.get(0).unwrap_or(&json);
     // vLLM has used `message` at the top level, and servers built on FastAPI use `detail`.
-    let reason = reported_reason(&json).or_else(|| json["message"].as_str().or(json["detail"].as_str()));
+    let reason = reported_reason(json).or_else(|| json["message"].as_str().or(json["detail"].as_str()));
     let reason = printable(reason.unwrap_or_default(), key);
     let separator = if reason.is_empty() { "" } else { ": " };
-    let message = format!("the model server returned {status}{separator}{reason}");
+    let label =
+        if status.canonical_reason().is_some() { status.to_string() } else { status.as_str().to_owned() };
+    let message = format!("the model server returned {label}{separator}{reason}");
     let delay = requested_delay(status, headers, &SystemClock::default());
     let general = http_error::status(status, headers, url, delay, true, false);
     let with_code = |code| Error::new(general.kind(), code, message.clone()).with_retry(general.retry());
@@ -46,7 +53,10 @@ pub(super) fn from_status(
         // OpenAI reports used-up credit with the status of a rate limit, but waiting does not help.
         429 if json["error"]["code"] == "insufficient_quota" => with_code(SERVER).with_retry(Retry::Never),
         503 if reason.eq_ignore_ascii_case("loading model") => with_code(LOADING),
-        429 | 503 => with_code(BUSY),
+        429 if delay.is_some_and(|delay| delay.is_zero()) => with_code(BUSY).with_retry(Retry::Now),
+        // Anthropic reports overload as 529.
+        429 | 503 | 529 => with_code(BUSY),
+        _ if exceeds_context(&reason) => with_code(SERVER).with_retry(Retry::Never).with_hint(CONTEXT_HINT),
         401 | 403 => with_code(SERVER).with_hint("check `api_key`"),
         300..=399 | 404 | 405 => with_code(SERVER).with_hint("check `base_url` and the provider"),
         // llama.cpp's server was started without this feature.
@@ -73,6 +83,12 @@ fn reported_reason(json: &Json) -> Option<&str> {
 fn is_missing_model(reason: &str) -> bool {
     let reason = reason.to_ascii_lowercase();
     reason.contains("model") && (reason.contains("not found") || reason.contains("does not exist"))
+}
+
+/// Returns whether a server's message says that the input is too long for the model.
+pub(super) fn exceeds_context(reason: &str) -> bool {
+    let reason = reason.to_ascii_lowercase();
+    ["context length", "context size", "context window"].into_iter().any(|words| reason.contains(words))
 }
 
 pub(super) fn missing_model(message: String) -> Error {
@@ -125,6 +141,9 @@ mod tests {
             (429, "[]", BUSY, soon),
             (503, r#"{"error": {"message": "Loading model"}}"#, LOADING, soon),
             (503, r#"{"error": "server busy"}"#, BUSY, soon),
+            (529, "", BUSY, soon),
+            (404, r#"[{"error": {"message": "model x is not found"}}]"#, NO_MODEL, Retry::Never),
+            (500, r#"{"error": "the input length exceeds the context length"}"#, SERVER, Retry::Never),
             (500, "", SERVER, soon),
             (307, "", SERVER, Retry::Never),
         ] {
@@ -132,6 +151,18 @@ mod tests {
             assert_eq!((error.code(), error.retry()), (code, retry), "{status} {body}");
         }
         assert_eq!(error(429, Some("7"), "").retry(), Retry::After(Duration::from_secs(7)));
+    }
+
+    #[test]
+    fn rate_limit_waits_for_the_reset_of_what_is_used_up() {
+        for (remaining, millis) in [("0", 90_000), ("7", 1500)] {
+            let mut headers = HeaderMap::new();
+            headers.insert("x-ratelimit-remaining-requests", remaining.parse().unwrap());
+            headers.insert("x-ratelimit-reset-requests", "1m30s".parse().unwrap());
+            headers.insert("x-ratelimit-reset-tokens", "1.5s".parse().unwrap());
+            let delay = requested_delay(StatusCode::TOO_MANY_REQUESTS, &headers, &SystemClock::default());
+            assert_eq!(delay, Some(Duration::from_millis(millis)));
+        }
     }
 
     #[test]

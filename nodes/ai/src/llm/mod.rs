@@ -7,11 +7,13 @@
 //! ```
 
 mod agent;
+mod answer;
 mod backend;
 pub mod conformance;
 mod embedding;
 mod failure;
 pub mod files;
+mod generation_settings;
 mod lines;
 mod llama_cpp;
 #[cfg(feature = "embeddings")]
@@ -19,6 +21,7 @@ mod local;
 mod node_config;
 mod ollama;
 mod openai;
+mod reasoning;
 mod server;
 mod service;
 mod settings;

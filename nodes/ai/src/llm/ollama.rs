@@ -11,7 +11,8 @@ use super::{
     ChatMessage, EmbeddingResult, GenerationConfig, GenerationRequest, GenerationResult, LanguageModel,
     ModelInfo, ModelServer, PullListener, PullProgress, TextListener,
     failure::{self, NO_MODEL},
-    server::{MAX_REPLY_BYTES, without_nulls},
+    reasoning::ReasoningSplitter,
+    server::MAX_REPLY_BYTES,
     types::validate_chat,
 };
 
@@ -24,6 +25,7 @@ pub struct Ollama(ModelServer);
 struct OllamaAnswer {
     model: Option<String>,
     response: Option<String>,
+    thinking: Option<String>,
     message: Option<OllamaMessage>,
     done: Option<bool>,
     done_reason: Option<String>,
@@ -33,22 +35,28 @@ struct OllamaAnswer {
 
 #[derive(Deserialize)]
 struct OllamaMessage {
-    content: String,
+    content: Option<String>,
+    thinking: Option<String>,
 }
 
 impl OllamaAnswer {
-    fn take_text(&mut self) -> Option<String> {
-        self.response.take().or_else(|| self.message.take().map(|message| message.content))
+    fn add_to(&self, splitter: &mut ReasoningSplitter, on_text: TextListener<'_>) {
+        let (text, thinking) = match &self.message {
+            Some(message) => (&message.content, &message.thinking),
+            None => (&self.response, &self.thinking),
+        };
+        splitter.push_reasoning(thinking.as_deref().unwrap_or_default());
+        splitter.push(text.as_deref().unwrap_or_default(), on_text);
     }
 
-    fn into_result(self, text: String, model: &str, start: Instant) -> GenerationResult {
+    fn into_result(self, model: &str, start: Instant) -> GenerationResult {
         GenerationResult {
-            text,
             tokens_generated: self.eval_count.unwrap_or(0),
             tokens_prompt: self.prompt_eval_count.unwrap_or(0),
             model: self.model.unwrap_or_else(|| model.to_owned()),
             finish_reason: self.done_reason.unwrap_or_else(|| "stop".to_owned()),
             latency: start.elapsed(),
+            ..GenerationResult::default()
         }
     }
 }
@@ -85,31 +93,15 @@ struct OllamaPullStep {
     completed: Option<u64>,
 }
 
-fn options(config: &GenerationConfig) -> Json {
-    without_nulls(json!({
-        "num_predict": config.max_tokens,
-        "temperature": config.temperature,
-        "top_p": config.top_p,
-        "top_k": config.top_k,
-        // An empty list would replace the stop sequences of the model.
-        "stop": (!config.stop_sequences.is_empty()).then_some(&config.stop_sequences),
-        "seed": config.seed,
-        "frequency_penalty": config.frequency_penalty,
-        "presence_penalty": config.presence_penalty,
-        "repeat_penalty": config.repeat_penalty,
-    }))
-}
-
 fn generate_body(model: &str, request: &GenerationRequest, stream: bool) -> Result<Json> {
     request.validate()?;
-    Ok(without_nulls(json!({
+    request.config.ollama_body(json!({
         "model": model,
         "prompt": request.prompt,
         "system": request.system(),
         "raw": request.raw.then_some(true),
         "stream": stream,
-        "options": options(&request.config),
-    })))
+    }))
 }
 
 impl Ollama {
@@ -121,12 +113,38 @@ impl Ollama {
 
     async fn answer(&self, path: &str, model: &str, body: &Json) -> Result<GenerationResult> {
         let start = Instant::now();
-        let mut answer: OllamaAnswer = self.0.post(path, body).await?;
-        let text = answer.take_text().ok_or_else(|| failure::bad_reply("it has no text"))?;
+        let answer: OllamaAnswer = self.0.post(path, body).await?;
+        if answer.response.is_none() && answer.message.is_none() {
+            return Err(failure::bad_reply("it has no text"));
+        }
         if answer.done == Some(false) {
             return Err(failure::truncated());
         }
-        Ok(answer.into_result(text, model, start))
+        let mut splitter = ReasoningSplitter::default();
+        answer.add_to(&mut splitter, &mut |_| {});
+        splitter.finish(answer.into_result(model, start), &mut |_| {}).checked()
+    }
+
+    /// Adds the vectors of `texts` to `result`. Without `truncate`, a text that exceeds the context is an error.
+    async fn embed_into(&self, result: &mut EmbeddingResult, texts: &[String], truncate: bool) -> Result<()> {
+        let body = json!({"model": result.model, "input": texts, "truncate": truncate});
+        let reply: OllamaVectors = match self.0.post("api/embed", &body).await {
+            Err(error) if error.kind() == ErrorKind::Missing && error.code() == failure::SERVER => {
+                self.embed_singly(&result.model, texts).await?
+            }
+            other => other?,
+        };
+        result.vectors.extend(reply.embeddings);
+        result.tokens = result.tokens.saturating_add(reply.prompt_eval_count.unwrap_or(0));
+        Ok(())
+    }
+
+    /// Adds the vectors of `texts` to `result` if all fit the context, and returns whether they do.
+    async fn embed_uncut(&self, result: &mut EmbeddingResult, texts: &[String]) -> Result<bool> {
+        match self.embed_into(result, texts, false).await {
+            Err(error) if failure::exceeds_context(error.message()) => Ok(false),
+            other => other.map(|()| true),
+        }
     }
 
     /// Embeds through the endpoint of older servers, which takes one text and counts no tokens.
@@ -170,15 +188,12 @@ impl LanguageModel for Ollama {
     ) -> Result<GenerationResult> {
         let body = generate_body(model, request, true)?;
         let start = Instant::now();
-        let mut text = String::new();
+        let mut splitter = ReasoningSplitter::default();
         let mut last = None;
         self.0
             .stream("api/generate", &body, MAX_REPLY_BYTES, |call, line| {
-                let mut answer: OllamaAnswer = call.decode(line)?;
-                if let Some(piece) = answer.take_text().filter(|piece| !piece.is_empty()) {
-                    on_text(&piece);
-                    text.push_str(&piece);
-                }
+                let answer: OllamaAnswer = call.decode(line)?;
+                answer.add_to(&mut splitter, on_text);
                 if answer.done != Some(true) {
                     return Ok(ControlFlow::Continue(()));
                 }
@@ -186,7 +201,7 @@ impl LanguageModel for Ollama {
                 Ok(ControlFlow::Break(()))
             })
             .await?;
-        Ok(last.ok_or_else(failure::truncated)?.into_result(text, model, start))
+        splitter.finish(last.ok_or_else(failure::truncated)?.into_result(model, start), on_text).checked()
     }
 
     async fn chat(
@@ -196,7 +211,7 @@ impl LanguageModel for Ollama {
         config: &GenerationConfig,
     ) -> Result<GenerationResult> {
         validate_chat(messages, config)?;
-        let body = json!({"model": model, "messages": messages, "stream": false, "options": options(config)});
+        let body = config.ollama_body(json!({"model": model, "messages": messages, "stream": false}))?;
         self.answer("api/chat", model, &body).await
     }
 
@@ -205,14 +220,15 @@ impl LanguageModel for Ollama {
         if texts.is_empty() {
             return Ok(result);
         }
-        let body = json!({"model": model, "input": texts});
-        let reply: OllamaVectors = match self.0.post("api/embed", &body).await {
-            Err(error) if error.kind() == ErrorKind::Missing && error.code() == failure::SERVER => {
-                self.embed_singly(model, texts).await?
+        if !self.embed_uncut(&mut result, texts).await? {
+            // The server does not say which text is too long.
+            for (index, text) in texts.chunks(1).enumerate() {
+                if !self.embed_uncut(&mut result, text).await? {
+                    self.embed_into(&mut result, text, true).await?;
+                    result.cut_texts.push(index);
+                }
             }
-            other => other?,
-        };
-        (result.vectors, result.tokens) = (reply.embeddings, reply.prompt_eval_count.unwrap_or(0));
+        }
         result.checked(texts.len())
     }
 

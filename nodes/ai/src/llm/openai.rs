@@ -10,7 +10,8 @@ use serde_json::{Value as Json, json};
 use super::{
     ChatMessage, EmbeddingResult, GenerationConfig, GenerationRequest, GenerationResult, LanguageModel,
     ModelInfo, ModelServer, TextListener,
-    failure::{TRUNCATED, bad_reply, truncated},
+    failure::{TRUNCATED, bad_reply},
+    reasoning::ReasoningSplitter,
     server::{MAX_REPLY_BYTES, without_nulls},
     types::validate_chat,
 };
@@ -37,9 +38,14 @@ struct OpenAiChoice {
     finish_reason: Option<String>,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 struct OpenAiMessage {
-    content: Option<String>,
+    /// A text, or a list of parts.
+    content: Json,
+    /// Servers send the reasoning under either name, or under both.
+    reasoning_content: Json,
+    reasoning: Json,
     refusal: Option<String>,
 }
 
@@ -49,25 +55,61 @@ struct OpenAiUsage {
     completion_tokens: Option<u64>,
 }
 
-impl OpenAiCompletion {
-    /// Adds the contents to `result`, and returns the new text.
-    fn add_to(self, result: &mut GenerationResult) -> String {
-        if let Some(model) = self.model.filter(|model| !model.is_empty()) {
-            result.model = model;
-        }
-        if let Some(usage) = self.usage {
-            result.tokens_prompt = usage.prompt_tokens.unwrap_or(0);
-            result.tokens_generated = usage.completion_tokens.unwrap_or(0);
-        }
-        let Some(choice) = self.choices.into_iter().flatten().next() else { return String::new() };
-        if let Some(reason) = choice.finish_reason.filter(|reason| !reason.is_empty()) {
-            result.finish_reason = reason;
-        }
-        let content = choice.message.or(choice.delta).and_then(|message| message.content.or(message.refusal));
-        let piece = content.or(choice.text).unwrap_or_default();
-        result.text.push_str(&piece);
-        piece
+/// Assembles a result from a complete answer, or from the events of a stream.
+struct CompletionReader {
+    result: GenerationResult,
+    splitter: ReasoningSplitter,
+    is_refused: bool,
+    start: Instant,
+}
+
+impl CompletionReader {
+    fn new(model: &str) -> Self {
+        let result = GenerationResult { model: model.to_owned(), ..GenerationResult::default() };
+        Self { result, splitter: ReasoningSplitter::default(), is_refused: false, start: Instant::now() }
     }
+
+    fn add(&mut self, completion: OpenAiCompletion, on_text: TextListener<'_>) {
+        if let Some(model) = completion.model.filter(|model| !model.is_empty()) {
+            self.result.model = model;
+        }
+        if let Some(usage) = completion.usage {
+            self.result.tokens_prompt = usage.prompt_tokens.unwrap_or(0);
+            self.result.tokens_generated = usage.completion_tokens.unwrap_or(0);
+        }
+        let Some(choice) = completion.choices.into_iter().flatten().next() else { return };
+        if let Some(reason) = choice.finish_reason.filter(|reason| !reason.is_empty()) {
+            self.result.finish_reason = reason;
+        }
+        let message = choice.message.or(choice.delta).unwrap_or_default();
+        self.is_refused |= message.refusal.is_some_and(|refusal| !refusal.is_empty());
+        self.splitter.push_reasoning(
+            message.reasoning_content.as_str().or(message.reasoning.as_str()).unwrap_or_default(),
+        );
+        for part in message.content.as_array().into_iter().flatten() {
+            self.is_refused |= part["type"] == "refusal";
+            self.splitter.push_reasoning(&text_of(&part["thinking"]).unwrap_or_default());
+        }
+        self.splitter.push(&text_of(&message.content).or(choice.text).unwrap_or_default(), on_text);
+    }
+
+    fn finish(mut self, on_text: TextListener<'_>) -> Result<GenerationResult> {
+        if self.is_refused {
+            self.result.finish_reason = "refusal".to_owned();
+        } else if self.result.finish_reason.is_empty() {
+            self.result.finish_reason.push_str("stop");
+        }
+        self.result.latency = self.start.elapsed();
+        self.splitter.finish(self.result, on_text).checked()
+    }
+}
+
+/// Returns `content` if it is a text, or its parts of the type `text` if it is a list.
+fn text_of(content: &Json) -> Option<String> {
+    let Some(parts) = content.as_array() else { return content.as_str().map(String::from) };
+    Some(
+        parts.iter().filter(|part| part["type"] == "text").filter_map(|part| part["text"].as_str()).collect(),
+    )
 }
 
 #[derive(Deserialize)]
@@ -113,67 +155,35 @@ impl OpenAiCompatible {
         Ok(self.0.get::<OpenAiList<OpenAiModel>>("models").await?.data)
     }
 
-    fn settings(model: &str, config: &GenerationConfig) -> Json {
-        without_nulls(json!({
-            "model": name_if_any(model),
-            "temperature": config.temperature,
-            "top_p": config.top_p,
-            "top_k": config.top_k,
-            "stop": (!config.stop_sequences.is_empty()).then_some(&config.stop_sequences),
-            "seed": config.seed,
-            "frequency_penalty": config.frequency_penalty,
-            "presence_penalty": config.presence_penalty,
-            "repeat_penalty": config.repeat_penalty,
-        }))
-    }
-
-    fn chat_body(&self, model: &str, messages: &[ChatMessage], config: &GenerationConfig) -> Json {
+    fn chat_body(&self, model: &str, messages: &[ChatMessage], config: &GenerationConfig) -> Result<Json> {
         // OpenAI's newer models reject the old name, and many other servers ignore the new one.
         let is_openai = self.0.url().host_str() == Some("api.openai.com");
-        let mut body = Self::settings(model, config);
-        body[if is_openai { "max_completion_tokens" } else { "max_tokens" }] = json!(config.max_tokens);
-        body["messages"] = json!(messages);
-        body
+        let limit = if is_openai { "max_completion_tokens" } else { "max_tokens" };
+        config.openai_body(limit, json!({"model": name_if_any(model), "messages": messages}))
     }
 
     /// Returns the path and the body for `request`.
     fn generate_body(&self, model: &str, request: &GenerationRequest) -> Result<(&'static str, Json)> {
         request.validate()?;
         if !request.raw {
-            return Ok((CHAT_PATH, self.chat_body(model, &request.messages(), &request.config)));
+            return Ok((CHAT_PATH, self.chat_body(model, &request.messages(), &request.config)?));
         }
-        let mut body = Self::settings(model, &request.config);
-        body["max_tokens"] = json!(request.config.max_tokens);
-        body["prompt"] = json!(request.prompt);
-        Ok(("completions", body))
+        let fields = json!({"model": name_if_any(model), "prompt": request.prompt});
+        Ok(("completions", request.config.openai_body("max_tokens", fields)?))
     }
 
     async fn answer(&self, path: &str, model: &str, body: &Json) -> Result<GenerationResult> {
-        let start = Instant::now();
+        let mut reader = CompletionReader::new(model);
         let completion: OpenAiCompletion = self.0.post(path, body).await?;
         let first = completion.choices.iter().flatten().next();
-        if first.is_none_or(|choice| choice.message.is_none() && choice.text.is_none()) {
+        if first.is_none_or(|choice| {
+            choice.message.is_none() && choice.text.is_none() && choice.finish_reason.is_none()
+        }) {
             return Err(bad_reply("it has no choice with a message or a text"));
         }
-        let mut result = empty_result(model);
-        completion.add_to(&mut result);
-        finished(result, start)
+        reader.add(completion, &mut |_| {});
+        reader.finish(&mut |_| {})
     }
-}
-
-fn empty_result(model: &str) -> GenerationResult {
-    GenerationResult { model: model.to_owned(), ..GenerationResult::default() }
-}
-
-fn finished(mut result: GenerationResult, start: Instant) -> Result<GenerationResult> {
-    // The server gave up in the middle of the answer, with the status 200.
-    if matches!(result.finish_reason.as_str(), "abort" | "error") {
-        return Err(truncated());
-    }
-    if result.finish_reason.is_empty() {
-        result.finish_reason.push_str("stop");
-    }
-    Ok(GenerationResult { latency: start.elapsed(), ..result })
 }
 
 #[async_trait]
@@ -196,8 +206,7 @@ impl LanguageModel for OpenAiCompatible {
         let (path, mut body) = self.generate_body(model, request)?;
         body["stream"] = json!(true);
         body["stream_options"] = json!({"include_usage": true});
-        let mut result = empty_result(model);
-        let start = Instant::now();
+        let mut reader = CompletionReader::new(model);
         let ended = self
             .0
             .stream(path, &body, MAX_REPLY_BYTES, |call, line| {
@@ -211,18 +220,15 @@ impl LanguageModel for OpenAiCompatible {
                     return Ok(ControlFlow::Break(()));
                 }
                 if !data.is_empty() {
-                    let piece = call.decode::<OpenAiCompletion>(data)?.add_to(&mut result);
-                    if !piece.is_empty() {
-                        on_text(&piece);
-                    }
+                    reader.add(call.decode(data)?, on_text);
                 }
                 Ok(ControlFlow::Continue(()))
             })
             .await;
         match ended {
             // Some servers omit `[DONE]`. The text is complete once it has a finish reason.
-            Err(error) if error.code() != TRUNCATED || result.finish_reason.is_empty() => Err(error),
-            _ => finished(result, start),
+            Err(error) if error.code() != TRUNCATED || reader.result.finish_reason.is_empty() => Err(error),
+            _ => reader.finish(on_text),
         }
     }
 
@@ -233,7 +239,7 @@ impl LanguageModel for OpenAiCompatible {
         config: &GenerationConfig,
     ) -> Result<GenerationResult> {
         validate_chat(messages, config)?;
-        self.answer(CHAT_PATH, model, &self.chat_body(model, messages, config)).await
+        self.answer(CHAT_PATH, model, &self.chat_body(model, messages, config)?).await
     }
 
     async fn embed(&self, model: &str, texts: &[String]) -> Result<EmbeddingResult> {
@@ -250,6 +256,7 @@ impl LanguageModel for OpenAiCompatible {
             vectors: reply.data.into_iter().map(|vector| vector.embedding).collect(),
             tokens: reply.usage.and_then(|usage| usage.prompt_tokens).unwrap_or(0),
             model: reply.model.unwrap_or_else(|| model.to_owned()),
+            cut_texts: Vec::new(),
         };
         result.checked(texts.len())
     }

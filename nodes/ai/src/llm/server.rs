@@ -235,6 +235,10 @@ impl ServerCall<'_> {
             let reason = failure::printable(&error.to_string(), self.key.as_deref());
             failure::bad_reply(&reason).at(redacted_url(&self.url))
         };
+        if bytes.trim_ascii_start().starts_with(b"<") {
+            let error = failure::bad_reply("it is an HTML page, as from a proxy or a sign-in form");
+            return Err(error.at(redacted_url(&self.url)));
+        }
         // Two passes, because a tree of the whole reply needs 32 bytes or more for each number of a vector.
         let is_object = bytes.trim_ascii_start().starts_with(b"{");
         let reported: ReportedError = if is_object {

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use kailash_core::{Error, Result, Services, exec::RetryPolicy, locks::MutexExt};
+use kailash_core::{Error, ErrorKind, Result, Retry, Services, exec::RetryPolicy, locks::MutexExt};
 use kailash_nodes_kit::{policy::NodePolicy, secret::SecretRef};
 use kailash_nodes_net::http::HttpClient;
 
@@ -294,6 +294,18 @@ pub(super) fn unbound_key() -> Error {
     Error::invalid("llm.api_key", "`api_key` has no server to go to").with_hint("set `base_url` next to it")
 }
 
+/// Returns the wait after a rate limit that names none. Services count by the minute, so three retries span one.
+fn rate_limit_wait(error: &Error, attempt: u32) -> Duration {
+    if error.kind() != ErrorKind::Limit || error.retry() != Retry::After(Duration::ZERO) {
+        return Duration::ZERO;
+    }
+    Duration::from_secs(match attempt {
+        1 => 2,
+        2 => 10,
+        _ => 48,
+    })
+}
+
 impl SelectedModel {
     /// Repeats `call` while the server generates nothing. Waiting for a model to load counts towards the timeout, not
     /// towards the retries.
@@ -319,7 +331,9 @@ impl SelectedModel {
                 BUSY | "http.connect" => {
                     attempt += 1;
                     let random = (RandomState::new().hash_one(attempt) >> 11) as f64 / (1_u64 << 53) as f64;
-                    policy.next_delay(attempt, &error, random)
+                    policy
+                        .next_delay(attempt, &error, random)
+                        .map(|delay| delay + rate_limit_wait(&error, attempt))
                 }
                 _ => None,
             };

@@ -33,6 +33,12 @@ pub struct GenerationConfig {
     pub presence_penalty: Option<f64>,
     /// The divisor for the scores of repeated tokens, from 0 to 2. OpenAI rejects it.
     pub repeat_penalty: Option<f64>,
+    /// The settings of [`set`](Self::set).
+    #[serde(skip)]
+    pub(super) further: serde_json::Map<String, serde_json::Value>,
+    /// The fields whose defaults are not sent, because a document has left them to the server.
+    #[serde(skip)]
+    pub(super) omitted: Vec<&'static str>,
 }
 
 impl Default for GenerationConfig {
@@ -47,6 +53,8 @@ impl Default for GenerationConfig {
             frequency_penalty: None,
             presence_penalty: None,
             repeat_penalty: None,
+            further: serde_json::Map::new(),
+            omitted: Vec::new(),
         }
     }
 }
@@ -166,8 +174,10 @@ impl ChatMessage {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GenerationResult {
-    /// The generated text.
+    /// The generated text, without the reasoning.
     pub text: String,
+    /// The reasoning that preceded the text; empty if the server sent none.
+    pub reasoning: String,
     /// The number of generated tokens; 0 if the server does not report it.
     pub tokens_generated: u64,
     /// The number of tokens of the prompt; 0 if the server does not report it.
@@ -190,6 +200,8 @@ pub struct EmbeddingResult {
     pub tokens: u64,
     /// The model that computed the vectors.
     pub model: String,
+    /// The indices of the texts that exceed the context of the model. Their vectors describe only their start.
+    pub cut_texts: Vec<usize>,
 }
 
 /// A model that a backend offers. A field is `None` if the backend does not report it.

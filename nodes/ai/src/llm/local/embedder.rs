@@ -125,8 +125,11 @@ impl LanguageModel for LocalEmbedder {
             let message = format!("the request has {} texts, and the limit is {MAX_TEXTS}", texts.len());
             return Err(Error::invalid("llm.request", message).with_hint("split the list"));
         }
-        let mut result =
-            EmbeddingResult { vectors: vec![Vec::new(); texts.len()], tokens: 0, model: model.into() };
+        let mut result = EmbeddingResult {
+            vectors: vec![Vec::new(); texts.len()],
+            model: model.into(),
+            ..EmbeddingResult::default()
+        };
         if texts.is_empty() {
             return Ok(result);
         }
@@ -136,6 +139,7 @@ impl LanguageModel for LocalEmbedder {
         // One job for each batch, so that a cancelled request stops soon and concurrent ones take turns.
         for batch in blocking(move || tokenizing.batches(&texts)).await? {
             result.tokens += batch.iter().map(|text| text.tokens.len() as u64).sum::<u64>();
+            result.cut_texts.extend(batch.iter().filter(|text| text.is_cut).map(|text| text.position));
             let encoder = Arc::clone(&encoder);
             let turn = Arc::clone(&self.compute).lock_owned().await;
             let vectors = blocking(move || {
@@ -146,6 +150,7 @@ impl LanguageModel for LocalEmbedder {
                 result.vectors[position] = vector;
             }
         }
+        result.cut_texts.sort_unstable();
         Ok(result)
     }
 

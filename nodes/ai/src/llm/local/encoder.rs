@@ -10,7 +10,11 @@ use kailash_core::{Error, Result, artifact::LockedFile};
 use rten::{Model, NodeId, Value};
 use rten_text::TokenId;
 
-use super::{model_error, source::EncoderFiles, tokenizer::BertTokenizer};
+use super::{
+    model_error,
+    source::EncoderFiles,
+    tokenizer::{BertTokenizer, MAX_TEXT_BYTES},
+};
 
 /// The limit of the ONNX format.
 const MAX_WEIGHTS_BYTES: u64 = 2 << 30;
@@ -34,6 +38,7 @@ pub(super) struct SentenceEncoder {
 pub(super) struct TokenizedText {
     pub(super) position: usize,
     pub(super) tokens: Vec<TokenId>,
+    pub(super) is_cut: bool,
 }
 
 impl SentenceEncoder {
@@ -64,7 +69,17 @@ impl SentenceEncoder {
     pub(super) fn batches(&self, texts: &[String]) -> Result<Vec<Vec<TokenizedText>>> {
         let mut tokenized = Vec::with_capacity(texts.len());
         for (position, text) in texts.iter().enumerate() {
-            tokenized.push(TokenizedText { position, tokens: self.tokenizer.encode(text, self.max_tokens)? });
+            // One more token shows whether the text is too long. It stands before the closing delimiter.
+            let mut tokens = self.tokenizer.encode(text, self.max_tokens + 1)?;
+            let has_excess = tokens.len() > self.max_tokens;
+            if has_excess {
+                tokens.remove(self.max_tokens - 1);
+            }
+            tokenized.push(TokenizedText {
+                position,
+                tokens,
+                is_cut: has_excess || text.len() > MAX_TEXT_BYTES,
+            });
         }
         tokenized.sort_by_key(|text| text.tokens.len());
         let mut batches: Vec<Vec<TokenizedText>> = Vec::new();

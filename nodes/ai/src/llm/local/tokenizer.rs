@@ -18,7 +18,7 @@ use serde::Deserialize;
 use super::model_error;
 
 /// Only this much of a text is read. It bounds the work for text that yields few tokens.
-const MAX_TEXT_BYTES: usize = 256 << 10;
+pub(super) const MAX_TEXT_BYTES: usize = 256 << 10;
 
 /// The parts of a `tokenizer.json` that matter here. Its other kinds of parts fail to parse.
 #[derive(Deserialize)]
