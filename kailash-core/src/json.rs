@@ -1,4 +1,4 @@
-//! Lenient JSON serialization of values: NaN and infinite numbers become null.
+//! Lenient JSON: NaN and infinite numbers are written as null, and closing zero bytes are not read.
 
 use std::cell::Cell;
 
@@ -23,6 +23,16 @@ impl Serialize for Lenient<'_> {
             other => other.serialize(serializer),
         }
     }
+}
+
+/// Removes the zero bytes with which a program in C ends a string or fills a buffer.
+#[doc(hidden)]
+#[must_use]
+pub fn without_closing_zeros(mut text: &[u8]) -> &[u8] {
+    while let [rest @ .., 0] = text {
+        text = rest;
+    }
+    text
 }
 
 #[cfg(test)]

@@ -17,8 +17,8 @@ use serde::{
     ser::{Error as _, SerializeMap, SerializeStruct},
 };
 
-use super::{Array, MAX_DEPTH, Map, Numbers, Text, Value, to_value};
-use crate::{Error, Result};
+use super::{Array, MAX_DEPTH, Map, Numbers, Text, Value, json_numbers, to_value};
+use crate::{Error, Result, json::without_closing_zeros};
 
 /// The key that marks a map of one entry as bytes in base64.
 pub const BYTES_TAG: &str = "$bytes";
@@ -48,20 +48,26 @@ impl Value {
     /// value wins, as in most parsers (RFC 8259, 4). UTF-16 and a byte order mark are accepted. An integer that does
     /// not fit 64 bits becomes text, which preserves its digits.
     ///
+    /// It also reads what firmware writes: closing zero bytes, numbers such as `007.5` and `+21.5`, and `nan` or
+    /// `Infinity`, which become null.
+    ///
     /// # Errors
     /// Kind `Invalid`, with the line and column as its location.
     pub fn from_external_json(bytes: &[u8]) -> Result<Self> {
         let text = decode_to_utf8(bytes)?;
-        let read = |text: &[u8]| {
-            let mut deserializer = serde_json::Deserializer::from_slice(text);
-            let seed = ValueSeed { human_readable: true, duplicates: DuplicateKeys::KeepLast };
-            let value =
-                seed.deserialize(&mut deserializer).and_then(|value| deserializer.end().map(|()| value));
-            value.map_err(|error| json_error(&error))
-        };
-        // Parse the original first, so that error locations refer to it.
-        let value = read(&text)?;
-        super::long_integers::quote(&text).map_or(Ok(value), |quoted| read(&quoted))
+        let text = without_closing_zeros(&text);
+        read_external(text).or_else(|error| read_external(&json_numbers::normalize(text).ok_or(error)?))
+    }
+
+    /// Like [`Value::from_external_json`], for content that may as well be plain text. A lone `007` or `Nan` is no JSON.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn detect_json(bytes: &[u8]) -> Option<Self> {
+        let value = Self::from_external_json(bytes).ok()?;
+        if matches!(value, Self::Map(_) | Self::List(_)) {
+            return Some(value);
+        }
+        read_external(without_closing_zeros(&decode_to_utf8(bytes).ok()?)).ok()
     }
 
     /// Writes compact JSON.
@@ -105,6 +111,18 @@ pub fn to_ordered_value<T: Serialize + ?Sized>(data: &T) -> Result<Value> {
     serde_json::to_vec(data).and_then(|json| read_tagged(&json)).or_else(|_| to_value(data))
 }
 
+fn read_external(text: &[u8]) -> Result<Value> {
+    let read = |text: &[u8]| {
+        let mut deserializer = serde_json::Deserializer::from_slice(text);
+        let seed = ValueSeed { human_readable: true, duplicates: DuplicateKeys::KeepLast };
+        let value = seed.deserialize(&mut deserializer).and_then(|value| deserializer.end().map(|()| value));
+        value.map_err(|error| json_error(&error))
+    };
+    // Parse the original first, so that error locations refer to it.
+    let value = read(text)?;
+    json_numbers::quote_long_integers(text).map_or(Ok(value), |quoted| read(&quoted))
+}
+
 /// Converts a JSON document to UTF-8. JSON starts with an ASCII character, so the first two bytes identify UTF-16 even
 /// without a byte order mark.
 fn decode_to_utf8(bytes: &[u8]) -> Result<Cow<'_, [u8]>> {
@@ -113,7 +131,7 @@ fn decode_to_utf8(bytes: &[u8]) -> Result<Cow<'_, [u8]>> {
         [0xef, 0xbb, 0xbf, rest @ ..] => return Ok(rest.into()),
         [0xff, 0xfe, rest @ ..] => (rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => (rest, u16::from_be_bytes),
-        [(1..), 0, ..] => (bytes, u16::from_le_bytes),
+        [(1..), 0, ..] if without_closing_zeros(bytes).len() > 1 => (bytes, u16::from_le_bytes),
         [0, (1..), ..] => (bytes, u16::from_be_bytes),
         _ => return Ok(bytes.into()),
     };

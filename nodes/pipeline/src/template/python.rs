@@ -151,7 +151,7 @@ fn without_separators(text: &str) -> Option<String> {
 
 /// Returns Python's `json.loads(text)`.
 pub(crate) fn parse_json(text: &str) -> Option<Value> {
-    Value::from_external_json(text.as_bytes()).ok()
+    Value::detect_json(text.as_bytes())
 }
 
 /// Returns the positions that `[start:stop:step]` selects among `length` items. `step` must not be 0.
