@@ -4,10 +4,10 @@
 //! delivery network, and the redirect carries `X-Linked-Size` and the SHA-256 checksum in `X-Linked-Etag`. The `ETag`
 //! of that network looks like a checksum, but is none. For a small file the tag is its git object id.
 
-use std::{env, time::Duration};
+use std::{env, fs, path::PathBuf, time::Duration};
 
 use kailash_core::{Error, ErrorKind, Result, Retry, exec::SystemClock};
-use kailash_nodes_kit::policy::NodePolicy;
+use kailash_nodes_kit::{blocking::blocking, files::user_cache_folder, policy::NodePolicy};
 use kailash_nodes_net::http::{
     HttpClient, MAX_REDIRECTS,
     error::{from_reqwest, redacted_url, status, timeout},
@@ -139,7 +139,7 @@ impl HubClient {
     ) -> Result<Response> {
         let limit = silence_limit();
         let mut url = first.clone();
-        let mut authorization = self.authorization()?;
+        let mut authorization = self.authorization().await?;
         for _ in 0..=MAX_REDIRECTS {
             let is_hub = url.origin() == first.origin();
             authorization = authorization.filter(|_| is_hub);
@@ -169,12 +169,15 @@ impl HubClient {
         Err(Error::new(ErrorKind::Limit, "http.redirects", message).with_retry(Retry::Never))
     }
 
-    fn authorization(&self) -> Result<Option<HeaderValue>> {
-        let token = self.token.as_ref().map(|token| token.0.clone()).or_else(|| variable("HF_TOKEN"));
+    async fn authorization(&self) -> Result<Option<HeaderValue>> {
+        let token = match &self.token {
+            Some(token) => Some(token.0.clone()),
+            None => blocking(|| Ok(variable("HF_TOKEN").or_else(login_token))).await?,
+        };
         let Some(token) = token else { return Ok(None) };
         let mut value = HeaderValue::try_from(format!("Bearer {}", token.trim())).map_err(|_| {
             Error::invalid("http.secret", "the token for the hub has characters that a header cannot hold")
-                .with_hint("check the variable HF_TOKEN")
+                .with_hint("check the variable HF_TOKEN, or log in to the hub again")
         })?;
         value.set_sensitive(true);
         Ok(Some(value))
@@ -199,6 +202,18 @@ fn parse_hub_url(text: &str) -> Result<Url> {
 
 fn variable(name: &str) -> Option<String> {
     env::var(name).ok().filter(|value| !value.trim().is_empty())
+}
+
+/// Returns the token that a login with Hugging Face's own client has stored. Blocks.
+fn login_token() -> Option<String> {
+    let is_on = |flag: String| ["1", "on", "true", "yes"].contains(&flag.to_ascii_lowercase().as_str());
+    if variable("HF_HUB_DISABLE_IMPLICIT_TOKEN").is_some_and(is_on) {
+        return None;
+    }
+    let home =
+        variable("HF_HOME").map_or_else(|| user_cache_folder().with_file_name("huggingface"), PathBuf::from);
+    let path = variable("HF_TOKEN_PATH").map_or_else(|| home.join("token"), PathBuf::from);
+    fs::read_to_string(path).ok().filter(|token| !token.trim().is_empty())
 }
 
 fn silence_limit() -> Duration {
