@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use kailash_core::{Error, ErrorKind, Result, Retry, Services};
+use kailash_core::{Error, ErrorKind, Result, Retry, Services, artifact::LockedFile};
 use kailash_nodes_kit::{blocking::blocking, files::user_cache_folder, policy::NodePolicy};
 
 use super::{
@@ -40,7 +40,8 @@ impl ModelCache {
     /// Opens the cache in `folder`, for at most `max_bytes`. It reads and writes nothing; the first file that is added
     /// creates the folder.
     ///
-    /// Downloads use the hub in the variable `HF_ENDPOINT`, or else huggingface.co, with the token in `HF_TOKEN`.
+    /// Downloads use the hub in the variable `HF_ENDPOINT`, or else huggingface.co, with the token in `HF_TOKEN` or
+    /// of the user's login.
     ///
     /// # Errors
     /// `folder` is empty, or is relative to a working directory that no longer exists.
@@ -186,7 +187,8 @@ impl ModelCache {
     }
 
     /// Asks the hub for the current content of a file, and downloads it unless the cache has an intact copy. The model
-    /// replaces an earlier one of its name.
+    /// replaces an earlier one of its name. The first part of a split GGUF model brings the others, each with its own
+    /// progress.
     ///
     /// A broken transfer resumes where it stopped, also in a later call or process. If another caller is downloading
     /// the same content, this one waits for it and reports its progress.
@@ -199,8 +201,7 @@ impl ModelCache {
         request: &ModelDownload,
         mut progress: impl FnMut(DownloadProgress) + Send,
     ) -> Result<CachedModel> {
-        request.validate()?;
-        download(&self.folder, &self.hub, request, &mut progress).await
+        self.fetch(request, false, &mut progress).await
     }
 
     /// Returns the cached model without using the network, or else downloads it. The model must have the requested name
@@ -211,20 +212,46 @@ impl ModelCache {
     pub async fn ensure(
         &self,
         request: &ModelDownload,
-        progress: impl FnMut(DownloadProgress) + Send,
+        mut progress: impl FnMut(DownloadProgress) + Send,
+    ) -> Result<CachedModel> {
+        self.fetch(request, true, &mut progress).await
+    }
+
+    async fn fetch(
+        &self,
+        request: &ModelDownload,
+        trusts_cache: bool,
+        progress: &mut (dyn FnMut(DownloadProgress) + Send),
     ) -> Result<CachedModel> {
         request.validate()?;
+        let first = self.fetch_file(request, trusts_cache, progress).await?;
+        // One part of a model must not evict another.
+        let mut pins = vec![LockedFile::pin(&first.path)];
+        for part in request.later_parts() {
+            let model = self.fetch_file(&part, trusts_cache, progress).await?;
+            pins.push(LockedFile::pin(&model.path));
+        }
+        Ok(first)
+    }
+
+    async fn fetch_file(
+        &self,
+        request: &ModelDownload,
+        trusts_cache: bool,
+        progress: &mut (dyn FnMut(DownloadProgress) + Send),
+    ) -> Result<CachedModel> {
         let cache = self.clone();
         let wanted = request.clone();
         let cached = blocking(move || {
             cache.use_if(&wanted.cached_name(), |record| {
-                record.label.origin.as_ref().is_none_or(|origin| *origin == wanted.origin())
+                trusts_cache
+                    && record.label.origin.as_ref().is_none_or(|origin| *origin == wanted.origin())
                     && wanted.sha256.as_ref().is_none_or(|sum| has_sha256(&record.content, sum))
             })
         });
         match cached.await? {
             Some(model) => Ok(model),
-            None => self.download(request, progress).await,
+            None => download(&self.folder, &self.hub, request, progress).await,
         }
     }
 

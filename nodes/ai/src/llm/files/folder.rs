@@ -32,6 +32,7 @@ use super::{
     index::{ContentLocation, ModelContent, ModelIndex, ModelLabel, ModelRecord},
     model::{family, quantization},
     part::{PartWriter, list_parts},
+    split::whole_name,
 };
 
 #[derive(Debug)]
@@ -89,8 +90,11 @@ impl CacheFolder {
     /// Returns whether a model is among the `models_in_use`. The name of a repository's file starts with the repository.
     fn is_named(&self, name: &str, filename: &str, path: &Path) -> bool {
         let mut models = self.models_in_use.iter().filter(|model| !model.is_empty());
-        models
-            .any(|model| Path::new(name).starts_with(model) || filename == model || path == Path::new(model))
+        models.any(|model| {
+            Path::new(name).starts_with(model)
+                || [name, filename].map(whole_name).contains(&whole_name(model))
+                || path == Path::new(model)
+        })
     }
 
     /// Opens the store for one operation, because another process may have changed it.
@@ -317,6 +321,15 @@ impl CacheFolder {
     ) -> Result<CachedModel> {
         let replaced = self.index.get(&label.name)?;
         let record = self.index.insert(label, content)?;
+        let former_origin = replaced.as_ref().and_then(|former| former.label.origin.as_deref());
+        if former_origin.is_some() && former_origin != record.label.origin.as_deref() {
+            tracing::warn!(
+                target: "kailash_nodes::llm::files::folder",
+                model = record.label.name,
+                replaced = former_origin,
+                "replaced a model from another source; to keep both, give each a name (`--name`)"
+            );
+        }
         self.release(store, replaced)?;
         Ok(describe(store, record))
     }

@@ -13,6 +13,7 @@ mod index;
 mod model;
 mod part;
 mod request;
+pub(super) mod split;
 #[cfg(test)]
 pub(super) mod tests;
 

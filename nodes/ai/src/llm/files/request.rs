@@ -4,7 +4,10 @@ use std::path::Path;
 
 use kailash_core::{Error, Result};
 
-use super::checksum::is_hex;
+use super::{
+    checksum::is_hex,
+    split::{SplitName, whole_name},
+};
 
 const MAX_NAME_BYTES: usize = 512;
 /// The number of characters of an invalid name that its error quotes.
@@ -68,6 +71,18 @@ impl ModelDownload {
 
     pub(super) fn cached_name(&self) -> String {
         self.name.clone().unwrap_or_else(|| default_name(Path::new(&self.file)))
+    }
+
+    /// Returns the requests for the other parts, if this is the first part of a split GGUF model.
+    pub(super) fn later_parts(&self) -> Vec<Self> {
+        let split =
+            SplitName::parse(&self.file).filter(|split| split.number == 1 && self.file.ends_with(".gguf"));
+        let Some(split) = split else { return Vec::new() };
+        let name = self.cached_name();
+        let cached = SplitName { model: whole_name(&name), ..split };
+        let part =
+            |(file, number)| Self { file, name: Some(cached.stem(number)), sha256: None, ..self.clone() };
+        split.files().zip(1..).skip(1).map(part).collect()
     }
 
     /// Identifies the file on any hub, so that a change of mirror keeps the cache valid.

@@ -231,3 +231,16 @@ async fn names_stay_inside_the_repository_and_the_folder() {
     let expected = "HEAD /owner/repo/resolve/refs%2Fpr%2F1/%252e%252e/a%20b%3F%23.bin ";
     assert!(fixture.hub.requests()[0].starts_with(expected));
 }
+
+#[tokio::test]
+async fn first_part_of_a_split_model_brings_the_others_and_is_not_evicted_for_them() {
+    let parts = ["big-00001-of-00002", "big-00002-of-00002"];
+    for (max_bytes, stored) in [(36, 2), (35, 1)] {
+        let fixture = CacheFixture::new(max_bytes).await;
+        for part in parts {
+            fixture.hub.put(&format!("q4/{part}.gguf"), part.as_bytes());
+        }
+        assert_eq!(fixture.download("q4/big-00001-of-00002.gguf").await.is_ok(), stored == 2);
+        assert_eq!(fixture.names(), parts[..stored]);
+    }
+}
