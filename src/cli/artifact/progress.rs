@@ -57,6 +57,13 @@ impl TransferProgress {
         }
     }
 
+    /// Reports the state of the current file, for a sender that announces one file at a time.
+    #[cfg(feature = "http")]
+    pub(in crate::cli) fn reach_in_file(&mut self, offset: u64, len: u64) {
+        self.total = len;
+        self.reach(offset);
+    }
+
     /// Reports that the current artifact, of `len` bytes, is complete.
     pub(super) fn complete(&mut self, len: u64) {
         self.reach(len);

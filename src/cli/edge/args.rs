@@ -73,7 +73,7 @@ pub(super) enum EdgeCommand {
         #[command(subcommand)]
         action: Option<ConfigAction>,
     },
-    /// Download a model file from Hugging Face, and verify its checksum
+    /// Download a model file from Hugging Face and verify its checksum, or pull a model into Ollama
     #[cfg(feature = "http")]
     DownloadModel(DownloadArgs),
     /// Exchange a one-time code for this device's key at a hub
@@ -217,18 +217,18 @@ pub(super) enum ConfigAction {
 #[cfg(feature = "http")]
 #[derive(Debug, clap::Args)]
 pub(super) struct DownloadArgs {
-    /// Repository, as OWNER/NAME
+    /// Repository, as OWNER/NAME; without FILE, the name of a model for Ollama, such as llama3.2
     pub(super) repository: String,
-    /// Path of the file in the repository
-    pub(super) file: String,
+    /// Path of the file in the repository; for a split model, that of its first part
+    pub(super) file: Option<String>,
     /// Name in the cache [default: the file's, without its extension]
-    #[arg(short, long)]
+    #[arg(short, long, requires = "file")]
     pub(super) name: Option<String>,
     /// Branch, tag or commit
-    #[arg(long, default_value = "main")]
+    #[arg(long, default_value = "main", requires = "file")]
     pub(super) revision: String,
     /// Checksum that the file must have [default: the one that the hub states]
-    #[arg(long, value_name = "HEX")]
+    #[arg(long, value_name = "HEX", requires = "file")]
     pub(super) sha256: Option<String>,
 }
 

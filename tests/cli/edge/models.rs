@@ -8,7 +8,7 @@ use std::{
 use kailash_test_support::process::ChildProcess;
 use serde_json::json;
 
-use super::{EdgeFolder, assert_fails};
+use super::{EdgeFolder, assert_fails, output_of};
 use crate::llm::scripted::{MODEL, ScriptedServer};
 
 const CONTENT: &str = "abc";
@@ -23,7 +23,10 @@ fn start_file_server() -> String {
             let lines = BufReader::new(&stream).lines().map(Result::unwrap);
             let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
             let body = if head[0].starts_with("HEAD") { "" } else { CONTENT };
-            write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: 3\r\nconnection: close\r\n\r\n{body}")
+            let has_token = head.iter().any(|line| line.ends_with("Bearer hf_test"));
+            let status =
+                if head[0].contains("/gated/") && !has_token { "401 Unauthorized" } else { "200 OK" };
+            write!(stream, "HTTP/1.1 {status}\r\ncontent-length: 3\r\nconnection: close\r\n\r\n{body}")
                 .unwrap();
         }
     });
@@ -47,6 +50,44 @@ fn model_is_verified_listed_and_cleared() {
     assert_eq!(described, json!(["tiny", "Q4_0", "llama", 3e-9]));
     assert_eq!(site.json(&["clear-cache"]), json!({ "pipelines": 0, "models": 1 }));
     assert_eq!(site.json(&["status"])["cached_models"], 0);
+}
+
+#[test]
+fn download_warns_when_it_replaces_a_model_of_another_repository() {
+    let site = EdgeFolder::new();
+    site.json(&["config", "set", "model_cache.hub_url", &start_file_server()]);
+    for (repository, warns) in [("acme/one", false), ("acme/one", false), ("acme/two", true)] {
+        let output = site.edge(&["download-model", repository, "model.onnx"]);
+        assert_eq!((output.code, output.err.contains("acme/one@main")), (0, warns), "{output:?}");
+    }
+}
+
+#[test]
+fn download_uses_the_token_of_a_login() {
+    let site = EdgeFolder::new();
+    site.json(&["config", "set", "model_cache.hub_url", &start_file_server()]);
+    site.folder.write("token", "hf_test\n");
+    for (variables, code) in [
+        (&[("HF_HOME", ".")][..], 0),
+        (&[("HF_TOKEN_PATH", "token")], 0),
+        (&[("HF_HOME", "."), ("HF_TOKEN", "hf_other")], 2),
+        (&[("HF_HOME", "."), ("HF_HUB_DISABLE_IMPLICIT_TOKEN", "1")], 2),
+    ] {
+        let mut command = site.command(&["download-model", "acme/gated", "tiny.gguf"]);
+        let output = output_of(command.env_clear().envs(variables.iter().copied()));
+        assert_eq!(output.code, code, "{variables:?}: {output:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn name_without_a_file_is_pulled_into_ollama() {
+    let ollama = ScriptedServer::ollama().await;
+    let site = EdgeFolder::new();
+    let pulled = site.json(&["download-model", MODEL, "--set", &format!("llm_base_url={}", ollama.url)]);
+    assert_eq!(pulled, json!({ "name": MODEL, "backend": "ollama" }));
+    assert_eq!(ollama.requests().last().unwrap().body["model"], MODEL);
+    assert_fails(&site.edge(&["download-model", "acme/tiny"]), 2, "add its path after the repository");
+    assert_fails(&site.edge(&["download-model", MODEL, "--sha256", SHA256]), 2, "<FILE>");
 }
 
 #[tokio::test(flavor = "multi_thread")]
