@@ -109,8 +109,9 @@ impl HostMonotonicClock for StoppedClock {
         1
     }
 
+    /// The runtime of Go aborts if this clock reads zero.
     fn now(&self) -> u64 {
-        0
+        1
     }
 }
 
