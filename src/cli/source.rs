@@ -38,7 +38,7 @@ impl SourceText {
             if stdin { read_bounded(io::stdin().lock()) } else { File::open(path).and_then(read_bounded) };
         let bytes = read.map_err(|error| Refusal::in_file(&name, unreadable_issue(path, error)))?;
         if bytes.len() > MAX_TEXT {
-            let message = format!("the file is larger than {} MiB", MAX_TEXT >> 20);
+            let message = format!("the file is larger than {} MiB, which is a fixed limit", MAX_TEXT >> 20);
             return Err(Refusal::in_file(&name, Issue::error("document.limit", message)));
         }
         let text =

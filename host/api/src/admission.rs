@@ -133,10 +133,9 @@ impl RequestGuard {
         self.check_rate(None, address)?;
         checked.map_err(|error| unauthorized(&error))?;
         // Only a key that still has an Argon2 hash gets here.
-        let _queued = self
-            .hashing_queue
-            .try_acquire()
-            .map_err(|_| Problem::busy("http.requests", "too many API keys are being checked"))?;
+        let _queued = self.hashing_queue.try_acquire().map_err(|_| {
+            Problem::busy("http.requests", "too many API keys are being checked", Some("http.max_requests"))
+        })?;
         let permit = Arc::clone(&self.hashing).acquire_owned().await;
         let keys = keys.clone();
         let token = token.to_owned();
@@ -153,7 +152,7 @@ impl RequestGuard {
     pub(crate) fn check_rate(&self, key: Option<&Key>, address: IpAddr) -> Result<(), Problem> {
         match key {
             Some(key) if self.key_rates.admit(&key.id, &key.restrictions) => Ok(()),
-            Some(_) => Err(rate_exceeded()),
+            Some(_) => Err(rate_exceeded("kailash keys add --rate")),
             None => self.check_client_rate(|| ClientId::Address(address)),
         }
     }
@@ -164,12 +163,12 @@ impl RequestGuard {
         if limiter.len() > 10_000 {
             limiter.retain_recent();
         }
-        limiter.check_key(&client()).map_err(|_| rate_exceeded())
+        limiter.check_key(&client()).map_err(|_| rate_exceeded("http.rate_per_s"))
     }
 }
 
-fn rate_exceeded() -> Problem {
-    Problem::busy("http.rate", "too many requests in this second")
+fn rate_exceeded(setting: &str) -> Problem {
+    Problem::busy("http.rate", "too many requests in this second", Some(setting))
 }
 
 pub(crate) fn extract_token(headers: &HeaderMap) -> Option<&str> {

@@ -51,14 +51,20 @@ impl FromRequest<App> for RequestBody {
     type Rejection = Problem;
 
     async fn from_request(request: Request, app: &App) -> Result<Self, Problem> {
-        Self::read(request, app, app.0.config.max_body_bytes).await
+        Self::read(request, app, None).await
     }
 }
 
 impl RequestBody {
-    /// Reads a body of at most `max_bytes`.
-    pub(crate) async fn read(request: Request, app: &App, max_bytes: usize) -> Result<Self, Problem> {
+    /// Reads a body of at most `fixed_limit` bytes, or else `http.max_body_bytes`.
+    pub(crate) async fn read(
+        request: Request,
+        app: &App,
+        fixed_limit: Option<usize>,
+    ) -> Result<Self, Problem> {
         let section = &app.0.config;
+        let max_bytes = fixed_limit.unwrap_or(section.max_body_bytes);
+        let is_fixed = fixed_limit.is_some();
         let media_type = MediaType::from_headers(request.headers());
         let declared = request.headers().get(header::CONTENT_LENGTH);
         let declared = declared.and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
@@ -67,20 +73,22 @@ impl RequestBody {
             if !request.headers().contains_key(header::EXPECT) {
                 discard(request.into_body()).await;
             }
-            return Err(too_large(max_bytes));
+            return Err(too_large(max_bytes, is_fixed));
         }
         let limit = Duration::from_secs(section.body_timeout_s);
-        let result = tokio::time::timeout(limit, read_body(request.into_body(), max_bytes)).await;
+        let result = tokio::time::timeout(limit, read_body(request.into_body(), max_bytes, is_fixed)).await;
         let timed_out = |_| {
             let message = format!("the request body did not arrive within {} s", limit.as_secs());
-            Problem::from(Error::new(ErrorKind::Timeout, "http.slow", message))
-                .with_status(StatusCode::REQUEST_TIMEOUT)
+            Problem::from(
+                Error::new(ErrorKind::Timeout, "http.slow", message).with_hint("raise `http.body_timeout_s`"),
+            )
+            .with_status(StatusCode::REQUEST_TIMEOUT)
         };
         Ok(Self { bytes: result.map_err(timed_out)??, media_type })
     }
 }
 
-async fn read_body(mut body: Body, limit: usize) -> Result<Bytes, Problem> {
+async fn read_body(mut body: Body, limit: usize, is_fixed: bool) -> Result<Bytes, Problem> {
     let mut first = Bytes::new();
     let mut joined = Vec::new();
     while let Some(frame) = body.frame().await {
@@ -88,7 +96,7 @@ async fn read_body(mut body: Body, limit: usize) -> Result<Bytes, Problem> {
         let Ok(data) = frame.map_err(incomplete)?.into_data() else { continue };
         if first.len().max(joined.len()) + data.len() > limit {
             discard(body).await;
-            return Err(too_large(limit));
+            return Err(too_large(limit, is_fixed));
         }
         match (first.is_empty(), joined.is_empty()) {
             (true, _) => first = data,
@@ -114,9 +122,14 @@ pub(crate) async fn discard(mut body: Body) {
     drop(tokio::time::timeout(DISCARD_TIMEOUT, drain).await);
 }
 
-fn too_large(limit: usize) -> Problem {
+fn too_large(limit: usize, is_fixed: bool) -> Problem {
     let message = format!("the request body is larger than {limit} bytes");
     let error = Error::new(ErrorKind::Limit, "http.body_size", message).with_retry(Retry::Never);
+    let error = if is_fixed {
+        error.with_fixed_limit("send less at once")
+    } else {
+        error.with_hint("send less at once, or raise `http.max_body_bytes`")
+    };
     Problem::from(error).with_status(StatusCode::PAYLOAD_TOO_LARGE)
 }
 

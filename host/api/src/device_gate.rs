@@ -90,7 +90,7 @@ impl DeviceGate {
         let count = counts.entry(device.clone()).or_default();
         if *count >= MAX_REQUESTS_PER_DEVICE {
             let message = format!("the device `{device}` has {count} requests in progress");
-            return Err(Problem::busy("http.requests", message));
+            return Err(Problem::busy("http.requests", message, None));
         }
         *count += 1;
         Ok(DeviceRequestSlot { gate: self, device: device.clone() })
@@ -102,7 +102,7 @@ impl DeviceGate {
         if bytes <= SMALL_BODY_BYTES {
             return Ok(None);
         }
-        let busy = |_| Problem::busy("http.requests", "too many large uploads are in progress");
+        let busy = |_| Problem::busy("http.requests", "too many large uploads are in progress", None);
         self.body_bytes.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX)).map(Some).map_err(busy)
     }
 }

@@ -69,18 +69,17 @@ async fn admit(
         let _in_use = connection.hold();
         return Ok(next.run(request).await);
     }
-    let _in_use = connection
-        .begin_request()
-        .ok_or_else(|| Problem::busy("http.connections", "all connections are in use"))?;
+    let _in_use = connection.begin_request().ok_or_else(|| {
+        Problem::busy("http.connections", "all connections are in use", Some("http.max_connections"))
+    })?;
     #[cfg(feature = "sql")]
     if let Some(Access::Device(credential)) = access {
         // Boxed, because it would make the future of every request as large as its own.
         return hub::admit(app, path, credential, connection.address(), request, next).boxed().await;
     }
-    let _permit = guard
-        .requests
-        .try_acquire()
-        .map_err(|_| Problem::busy("http.requests", "too many requests are in progress"))?;
+    let _permit = guard.requests.try_acquire().map_err(|_| {
+        Problem::busy("http.requests", "too many requests are in progress", Some("http.max_requests"))
+    })?;
     let mut audited = None;
     let mut sees_all_names = true;
     if let Some(caller) = guard.caller(&host.keys, request.headers(), &connection, path).await? {

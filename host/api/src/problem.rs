@@ -30,8 +30,14 @@ impl Problem {
     }
 
     /// Creates the problem for a limit that is temporarily reached. The client may retry in a second.
-    pub(crate) fn busy(code: &'static str, message: impl Into<String>) -> Self {
-        Error::new(ErrorKind::Limit, code, message).with_retry(Retry::After(Duration::from_secs(1))).into()
+    /// `setting` raises the limit, unless it is fixed.
+    pub(crate) fn busy(code: &'static str, message: impl Into<String>, setting: Option<&str>) -> Self {
+        let error =
+            Error::new(ErrorKind::Limit, code, message).with_retry(Retry::After(Duration::from_secs(1)));
+        Self::from(match setting {
+            Some(setting) => error.with_hint(format!("try again, or raise `{setting}`")),
+            None => error.with_fixed_limit("try again"),
+        })
     }
 
     /// Returns the body as JSON.

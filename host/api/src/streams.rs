@@ -32,16 +32,17 @@ impl StreamPermit {
     pub(crate) fn acquire(app: &App, caller: &Caller) -> Result<Self, Problem> {
         let config = &app.0.config;
         let mut counts = app.0.streams.locked();
-        let limit_reached = |subject: &str, limit: usize| {
+        let limit_reached = |subject: &str, limit: usize, setting: &str| {
             Problem::busy(
                 "http.streams",
                 format!("{subject} has {limit} open streams and transfers, which is its limit"),
+                Some(setting),
             )
         };
         // The other half is for requests.
         let limit = config.max_connections.div_ceil(2);
         if counts.total >= limit {
-            return Err(limit_reached("the host", limit));
+            return Err(limit_reached("the host", limit, "http.max_connections"));
         }
         let key_limit =
             caller.restrictions().and_then(|restrictions| restrictions.max_streams).map(NonZeroUsize::get);
@@ -53,7 +54,9 @@ impl StreamPermit {
                 }
             };
             if counts.by_client.get(&client).is_some_and(|count| *count >= limit) {
-                return Err(limit_reached(subject, limit));
+                let setting =
+                    key_limit.map_or("http.max_streams_per_client", |_| "kailash keys add --max-streams");
+                return Err(limit_reached(subject, limit, setting));
             }
         }
         counts.total += 1;

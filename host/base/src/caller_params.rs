@@ -78,9 +78,9 @@ fn check_count(workflow: &Workflow, params: &Params) -> Result<(), Issues> {
     let total = shared + params.nodes().map(|(_, inputs)| inputs.len()).sum::<usize>();
     let max_shared = MAX_BINDINGS / workflow.nodes().len().max(1);
     let message = if total > MAX_INPUTS {
-        format!("the run has {total} inputs, and the limit is {MAX_INPUTS}")
+        format!("the run has {total} inputs, and the fixed limit is {MAX_INPUTS}")
     } else if shared > max_shared {
-        format!("{shared} inputs name no node, and the limit for this workflow is {max_shared}")
+        format!("{shared} inputs name no node, and the fixed limit for this workflow is {max_shared}")
     } else {
         return Ok(());
     };

@@ -67,7 +67,8 @@ pub fn check_record(records: &[Bytes]) -> Result<()> {
     if records.iter().all(|record| record.len() <= MAX_RECORD_BYTES) {
         return Ok(());
     }
-    let error = Error::new(ErrorKind::Limit, "run_log.record", "a record exceeds the limit of 1 MiB");
+    let error = Error::new(ErrorKind::Limit, "run_log.record", "a record exceeds the limit of 1 MiB")
+        .with_fixed_limit("store large data as a blob");
     Err(error.with_retry(crate::Retry::Never))
 }
 

@@ -88,7 +88,8 @@ impl JobQueue {
         if state.bytes > MAX_QUEUED_BYTES {
             let message = format!("the log's write queue is full ({} bytes)", state.bytes);
             return Err(Error::new(ErrorKind::Limit, "log.busy", message)
-                .with_retry(Retry::After(Duration::from_millis(100))));
+                .with_retry(Retry::After(Duration::from_millis(100)))
+                .with_fixed_limit("write less at once, or use a faster disk"));
         }
         state.bytes += bytes;
         state.jobs.push_back(job);

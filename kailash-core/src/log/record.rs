@@ -102,7 +102,9 @@ pub(super) fn check_size(body: &[u8]) -> Result<()> {
         return Ok(());
     }
     let message = format!("a record has {} bytes, more than {MAX_BODY_BYTES}", body.len());
-    Err(Error::new(ErrorKind::Limit, "log.record", message).with_retry(Retry::Never))
+    Err(Error::new(ErrorKind::Limit, "log.record", message)
+        .with_retry(Retry::Never)
+        .with_fixed_limit("split the data, or pass the path of a file"))
 }
 
 #[cfg(test)]

@@ -193,7 +193,8 @@ impl Context {
             return Err(Error::new(ErrorKind::Cancelled, "run.cancelled", "the run was cancelled"));
         }
         if self.deadline().is_some_and(|remaining| remaining.is_zero()) {
-            return Err(Error::new(ErrorKind::Timeout, "node.timeout", "the node timed out"));
+            return Err(Error::new(ErrorKind::Timeout, "node.timeout", "the node timed out")
+                .with_hint("raise `timeout_ms` of the node or of the workflow"));
         }
         Ok(())
     }

@@ -40,12 +40,12 @@ impl Nesting {
     /// Checks the depth and charges a workflow of `nodes` nodes to the budget.
     pub(super) fn enter(&self, nodes: usize) -> Result<(), Issue> {
         if self.depth > MAX_DEPTH {
-            let message = format!("workflows are nested more than {MAX_DEPTH} deep");
+            let message = format!("workflows are nested more than {MAX_DEPTH} deep, which is a fixed limit");
             return Err(Issue::error("workflow.depth", message));
         }
         if self.depth > 0 {
             let Some(remaining) = self.budget.get().checked_sub(nodes + 10) else {
-                let message = "the nested workflows exceed the total size limit";
+                let message = "the nested workflows exceed the fixed limit of their total size";
                 return Err(Issue::error("workflow.inner.limit", message)
                     .hint("check whether a workflow includes itself more than once"));
             };

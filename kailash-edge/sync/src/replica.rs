@@ -379,8 +379,9 @@ impl Replica {
             return Ok(());
         }
         let message = format!("the replica holds {used} bytes, and its limit is {limit}");
-        Err(Error::new(ErrorKind::Limit, "sync.full", message)
-            .with_hint("delete entries, or raise the limit"))
+        Err(Error::new(ErrorKind::Limit, "sync.full", message).with_hint(
+            "delete entries, or raise `data.max_collection_mb`; on a device, `edge.pipeline_cache_size_mb`",
+        ))
     }
 }
 

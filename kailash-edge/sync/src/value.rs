@@ -39,7 +39,8 @@ pub(crate) fn references(cell: &Cell) -> impl Iterator<Item = BlobRef> {
 
 pub(crate) fn encode(value: &Value) -> Result<Box<[u8]>> {
     if value.is_deeper(MAX_DEPTH) {
-        return Err(Error::invalid("value.depth", format!("the value has more than {MAX_DEPTH} levels")));
+        return Err(Error::invalid("value.depth", format!("the value has more than {MAX_DEPTH} levels"))
+            .with_fixed_limit("flatten the value"));
     }
     let bytes = rmp_serde::to_vec_named(value)
         .map_err(|error| Error::invalid("value.serialize", error.to_string()))?;
@@ -52,7 +53,8 @@ pub(crate) fn check_size(bytes: usize) -> Result<()> {
         return Ok(());
     }
     let message = format!("the value has {bytes} bytes, and the limit is {MAX_VALUE_BYTES}");
-    Err(Error::new(ErrorKind::Limit, "sync.value", message).with_hint("split it, or store it as an artifact"))
+    Err(Error::new(ErrorKind::Limit, "sync.value", message)
+        .with_fixed_limit("split it, or store it as an artifact"))
 }
 
 pub(crate) fn decode(bytes: &[u8]) -> Result<Value> {

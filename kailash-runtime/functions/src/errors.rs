@@ -48,7 +48,7 @@ pub fn output_limit(id: &str, max_bytes: usize) -> Error {
 #[must_use]
 pub fn stack_limit(id: &str) -> Error {
     let message = format!("the function `{id}` overflowed its stack");
-    exceeded("function.stack_limit", message).with_hint("reduce its recursion")
+    exceeded("function.stack_limit", message).with_fixed_limit("reduce its recursion")
 }
 
 /// The compilation of a module exceeded `limit`, such as `5 s of CPU time`.

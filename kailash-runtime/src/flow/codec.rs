@@ -37,7 +37,9 @@ pub(super) fn check_depth(value: &Value) -> Result<()> {
         return Ok(());
     }
     let message = format!("a link cannot store or send a value of more than {MAX_VALUE_DEPTH} levels");
-    Err(Error::new(ErrorKind::Limit, "value.depth", message).with_retry(Retry::Never))
+    Err(Error::new(ErrorKind::Limit, "value.depth", message)
+        .with_retry(Retry::Never)
+        .with_fixed_limit("flatten the value"))
 }
 
 /// Appends the encoding of `content` to `bytes`.

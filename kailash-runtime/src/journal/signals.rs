@@ -39,7 +39,7 @@ impl SignalUsage {
         } else {
             return Ok(total);
         };
-        Err(Error::new(ErrorKind::Limit, "run.signals", message).with_hint(hint))
+        Err(Error::new(ErrorKind::Limit, "run.signals", message).with_fixed_limit(hint))
     }
 }
 

@@ -174,6 +174,7 @@ pub(crate) fn timeout_error(limit: Duration) -> Error {
         "node.timeout",
         format!("the node took longer than {} ms", limit.as_millis()),
     )
+    .with_hint("raise `timeout_ms` of the node")
 }
 
 /// Returns a deterministic number in [0, 1) for an attempt, so that a replay computes the same backoff.

@@ -301,7 +301,10 @@ pub(super) async fn run_to_end(run: &Arc<Run>, admission: Option<BoxFuture<'stat
         }
         StopReason::TimedOut => {
             let error =
-                Error::new(ErrorKind::Timeout, "run.timeout", "the run took longer than its time limit");
+                Error::new(ErrorKind::Timeout, "run.timeout", "the run took longer than its time limit")
+                    .with_hint(
+                        "raise `timeout_ms` of the workflow, `--timeout`, or `runs.timeout_s` of a host",
+                    );
             (RunStatus::Failed, Some(error))
         }
         StopReason::JournalFailed(error) => (RunStatus::Failed, Some(error)),

@@ -79,7 +79,8 @@ impl Results {
         }
         let message = format!("the outputs are omitted: they would take about {} MiB to write", bytes >> 20);
         Err(Error::new(ErrorKind::Limit, "run.outputs", message).with_retry(Retry::Never).with_hint(
-            "pass large data as a stream or write it to a file, or move its nodes into a nested workflow",
+            "pass large data as a stream or write it to a file, move its nodes into a nested workflow, \
+             or raise `runs.max_value_bytes`",
         ))
     }
 

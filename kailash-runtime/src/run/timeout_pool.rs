@@ -48,7 +48,9 @@ impl TimeoutPool {
             return Ok(());
         }
         let message = format!("{stuck} compute threads are stuck in nodes past their time limit");
-        Err(Error::new(ErrorKind::Limit, "compute.stuck", message).with_retry(Retry::Never))
+        Err(Error::new(ErrorKind::Limit, "compute.stuck", message).with_retry(Retry::Never).with_hint(
+            "let those nodes call `Context::check`; only a program can raise `Settings::max_stuck`",
+        ))
     }
 
     /// Runs a body on a thread. Dropping the future abandons the thread.

@@ -46,7 +46,9 @@ impl Schedule {
                 );
                 return self.fail(
                     unit,
-                    Error::new(ErrorKind::Limit, "value.depth", message).with_retry(Retry::Never),
+                    Error::new(ErrorKind::Limit, "value.depth", message)
+                        .with_retry(Retry::Never)
+                        .with_fixed_limit("do not wrap the value again in each iteration"),
                 );
             }
             if !exceeds_memory(cycle, &frame) {

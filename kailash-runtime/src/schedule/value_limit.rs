@@ -67,7 +67,9 @@ impl ValueMeter {
         self.grow(new);
         if size.depth > Size::MAX_DEPTH {
             let message = format!("the output is nested more than {} levels deep", Size::MAX_DEPTH);
-            return Err(Error::new(ErrorKind::Limit, "value.depth", message).with_retry(Retry::Never));
+            return Err(Error::new(ErrorKind::Limit, "value.depth", message)
+                .with_retry(Retry::Never)
+                .with_fixed_limit("flatten the value"));
         }
         if size.bytes > self.limit {
             return Err(Size::exceeded("the output", self.limit));
@@ -92,7 +94,7 @@ impl ValueMeter {
         );
         Err(Error::new(ErrorKind::Limit, "value.repeated", message)
             .with_retry(Retry::Never)
-            .with_hint("look for a node that puts the same list or text into its output many times"))
+            .with_fixed_limit("look for a node that puts the same list or text into its output many times"))
     }
 }
 

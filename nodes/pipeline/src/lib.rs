@@ -137,5 +137,7 @@ fn record<const N: usize>(entries: [(&str, Value); N]) -> Map {
 
 /// Creates the error for an exceeded limit. No `trycatch` catches it.
 fn limit_error(message: String) -> Error {
-    Error::new(ErrorKind::Limit, "pipeline.limit", message).with_retry(Retry::Never)
+    Error::new(ErrorKind::Limit, "pipeline.limit", message)
+        .with_retry(Retry::Never)
+        .with_fixed_limit("simplify or split the pipeline")
 }

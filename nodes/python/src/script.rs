@@ -178,9 +178,11 @@ impl Script {
                 at_line(self.raised(exception, message, &new), *line)
             }
             PythonError::Timeout { .. } => new(ErrorKind::Timeout, "python.timeout")
-                .with_hint("increase the node's `timeout` (in seconds)"),
-            PythonError::MemoryLimit => permanent(ErrorKind::Limit, "python.memory"),
-            PythonError::OutputLimit { .. } => permanent(ErrorKind::Limit, "python.output"),
+                .with_hint("increase the node's `timeout` (in seconds); `nodes.python.timeout_s` caps it"),
+            PythonError::MemoryLimit => permanent(ErrorKind::Limit, "python.memory")
+                .with_hint("process less data at once, or raise `nodes.python.memory_mb` of a host"),
+            PythonError::OutputLimit { .. } => permanent(ErrorKind::Limit, "python.output")
+                .with_hint("return less data; only a program can raise `PythonSettings::max_reply`"),
             PythonError::NoResult => permanent(ErrorKind::Invalid, "python.no_result")
                 .with_hint("assign the node's output to the variable `result`"),
             PythonError::NotJson { .. } => permanent(ErrorKind::Invalid, "python.value"),

@@ -111,6 +111,7 @@ fn evict_idle_pool(entries: &mut HashMap<blake3::Hash, PoolEntry>) -> Result<()>
     let oldest = idle.min_by_key(|(_, entry)| entry.last_used).map(|(key, _)| *key);
     let oldest = oldest.ok_or_else(|| {
         Error::new(ErrorKind::Limit, "sql.pools", format!("{MAX_POOLS} databases are already in use"))
+            .with_fixed_limit("use fewer databases at a time")
     })?;
     entries.remove(&oldest);
     Ok(())

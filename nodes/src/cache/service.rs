@@ -77,7 +77,9 @@ impl Cache {
 /// Returns the error for a value that exceeds the capacity.
 pub(crate) fn too_large(key: &str) -> Error {
     let message = format!("the value of `{key}` is larger than the whole cache");
-    Error::new(ErrorKind::Limit, "cache.too_large", message).with_retry(Retry::Never)
+    Error::new(ErrorKind::Limit, "cache.too_large", message)
+        .with_retry(Retry::Never)
+        .with_hint("cache a smaller value; only a program can raise `CacheSettings::max_bytes`")
 }
 
 impl Default for Cache {

@@ -109,7 +109,7 @@ fn read(path: &Path) -> Result<String> {
     let fail = |error| Error::io(path, error);
     if std::fs::metadata(path).map_err(fail)?.len() > MAX_BYTES {
         let message = format!("{} is larger than {MAX_BYTES} bytes", path.display());
-        return Err(Error::invalid("file.too_large", message));
+        return Err(Error::invalid("file.too_large", message).with_fixed_limit("split the file"));
     }
     // Python converts every line ending to a line feed.
     std::fs::read_to_string(path).map(|text| text.replace("\r\n", "\n").replace('\r', "\n")).map_err(fail)

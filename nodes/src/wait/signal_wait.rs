@@ -122,7 +122,9 @@ impl NodeType for SignalWait {
 
 fn timeout_error(name: &str, timeout: Duration) -> Error {
     let message = format!("signal `{name}` did not arrive within {} s", timeout.as_secs_f64());
-    Error::new(ErrorKind::Timeout, "signal.timeout", message).with_retry(Retry::Never)
+    Error::new(ErrorKind::Timeout, "signal.timeout", message)
+        .with_retry(Retry::Never)
+        .with_hint("raise `timeout_s`, or set `on_timeout: branch`")
 }
 
 #[cfg(test)]

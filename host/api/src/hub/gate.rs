@@ -64,7 +64,9 @@ fn has_credentials(request: &Request) -> bool {
 }
 
 async fn serve_enrolment(gate: &DeviceGate, request: Request, next: Next) -> Result<Response, Problem> {
-    let busy = |_| Problem::busy("http.requests", "too many enrolments are in progress");
+    let busy = |_| {
+        Problem::busy("http.requests", "too many enrolments are in progress", Some("http.max_connections"))
+    };
     let _permit = gate.without_key.try_acquire().map_err(busy)?;
     Ok(next.run(request).await)
 }
@@ -79,7 +81,13 @@ async fn serve_device(
     next: Next,
 ) -> Result<Response, Problem> {
     let gate = &app.0.guard.devices;
-    let busy = |_| Problem::busy("http.requests", "too many requests of devices are in progress");
+    let busy = |_| {
+        Problem::busy(
+            "http.requests",
+            "too many requests of devices are in progress",
+            Some("http.max_connections"),
+        )
+    };
     let permit = gate.with_key.try_acquire().map_err(busy)?;
     let device = match authenticate(hub, token).await {
         Ok(device) => device,

@@ -93,7 +93,7 @@ async fn enrol(
     Extension(connection): Extension<ClientConnection>,
     request: Request,
 ) -> Result<Response, Problem> {
-    let Enrolment { code } = RequestBody::read(request, &app, MAX_ENROLMENT_BYTES).await?.json()?;
+    let Enrolment { code } = RequestBody::read(request, &app, Some(MAX_ENROLMENT_BYTES)).await?.json()?;
     let address = connection.address();
     // In a task of its own, an enrolment is audited even if the device disconnects.
     let enrolment = task::spawn(async move {
@@ -115,7 +115,7 @@ async fn upload(
     request: Request,
 ) -> Result<Response, Problem> {
     // With the lower `http.max_body_bytes`, one large record would block the device's outbox for ever.
-    let body = RequestBody::read(request, &app, MAX_MESSAGE_BYTES).await?;
+    let body = RequestBody::read(request, &app, Some(MAX_MESSAGE_BYTES)).await?;
     let (upload, _permit) = app.0.guard.devices.decode(body.bytes, decode::<Upload>).await?;
     let reply = hub.upload(&device, upload).await.map_err(device_problem)?;
     Ok(message_response(if reply.rejected.is_empty() {
@@ -131,7 +131,7 @@ async fn sync(
     Extension(device): Extension<DeviceIdentity>,
     request: Request,
 ) -> Result<Response, Problem> {
-    let body = RequestBody::read(request, &app, MAX_MESSAGE_BYTES).await?;
+    let body = RequestBody::read(request, &app, Some(MAX_MESSAGE_BYTES)).await?;
     let (step, _permit) = app.0.guard.devices.decode(body.bytes, decode::<SyncRequest>).await?;
     let reply = hub.sync(&device, step).await.map_err(device_problem)?;
     Ok(message_response(off_executor(move || encode(&reply)).await??))

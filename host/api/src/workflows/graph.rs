@@ -50,7 +50,7 @@ async fn render_svg(
     if document.nodes.len() > MAX_NODES || document.connections.len() > MAX_CONNECTIONS {
         let message = format!("diagrams are limited to {MAX_NODES} nodes and {MAX_CONNECTIONS} connections");
         let error = Error::new(ErrorKind::Limit, "graph.limit", message).with_retry(Retry::Never);
-        return Err(error.with_hint("use `kailash graph` for larger workflows").into());
+        return Err(error.with_fixed_limit("use `kailash graph` for larger workflows").into());
     }
     let permit =
         tokio::time::timeout(RENDER_WAIT_TIMEOUT, Arc::clone(&app.0.render_limiter.0).acquire_owned()).await;
@@ -76,4 +76,5 @@ async fn render_svg(
 fn busy() -> Error {
     Error::new(ErrorKind::Limit, "graph.busy", "the host is busy rendering other diagrams")
         .with_retry(Retry::After(Duration::from_secs(2)))
+        .with_fixed_limit("try again in a moment")
 }

@@ -111,9 +111,10 @@ impl DeadLetters {
         if count >= MAX_LETTERS || bytes + record.len() as u64 > self.max_bytes {
             let message =
                 format!("the hub rejects another record ({reason}), and {count} fill the dead letters");
-            return Err(Error::new(ErrorKind::Limit, FULL, message)
-                .with_retry(Retry::Never)
-                .with_hint("remove the cause at the hub, then run `kailash edge sync --retry-rejected`"));
+            return Err(Error::new(ErrorKind::Limit, FULL, message).with_retry(Retry::Never).with_hint(
+                "remove the cause at the hub, then run `kailash edge sync --retry-rejected`; \
+                     `edge.outbox_mb` raises their space, and their number is fixed",
+            ));
         }
         tracing::warn!(
             target: "kailash::host::device::dead_letters",

@@ -86,7 +86,9 @@ pub(super) fn encode_error(cause: &dyn std::fmt::Display) -> Error {
 
 fn too_large() -> Error {
     let message = format!("a message may have {MAX_MESSAGE_BYTES} bytes at most");
-    Error::new(ErrorKind::Limit, "uplink.size", message).with_retry(Retry::Never)
+    Error::new(ErrorKind::Limit, "uplink.size", message)
+        .with_retry(Retry::Never)
+        .with_fixed_limit("keep large data out of results and entries")
 }
 
 #[cfg(test)]

@@ -76,7 +76,9 @@ impl Placement {
             let others = view.flows.iter().filter(|(other, _)| *other != name);
             if others.map(|(_, flow)| flow.value.parts.len()).sum::<usize>() + next.parts.len() > MAX_PARTS {
                 let message = format!("the placed flows of a cluster may have {MAX_PARTS} nodes together");
-                return Err(Error::new(ErrorKind::Limit, "flow.limit", message).with_retry(Retry::Never));
+                return Err(Error::new(ErrorKind::Limit, "flow.limit", message)
+                    .with_retry(Retry::Never)
+                    .with_fixed_limit("remove a flow that is no longer needed"));
             }
             place_flow(view, name, &next)?.values().try_for_each(|decision| decision.require().map(drop))?;
             Ok(((), change(name, current, next)))

@@ -56,7 +56,8 @@ impl MigrationPlanner {
                 ErrorKind::Limit,
                 "migration.limit",
                 format!("{MAX_ACTIVE} migrations are active already"),
-            ));
+            )
+            .with_fixed_limit("wait for one to end"));
         }
         for host in [&request.source, &request.target].into_iter().filter(|host| !host.is_empty()) {
             check_member(&view, host)?;

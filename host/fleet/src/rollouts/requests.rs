@@ -60,7 +60,7 @@ impl Rollouts {
             let Some(last) = view.rollouts.get(&key).map(|record| &*record.value) else {
                 if view.rollouts.len() >= MAX_ROLLOUTS {
                     return Err(limit(format!("the fleet already has {MAX_ROLLOUTS} rollouts"))
-                        .with_hint("remove those that are no longer needed"));
+                        .with_fixed_limit("remove those that are no longer needed"));
                 }
                 let targets = choose_targets(&key, &hosts, &candidate.selector, &[])?;
                 let rollout = FleetRollout::new(candidate.clone(), targets, options.clone(), now)?;
@@ -249,7 +249,7 @@ impl Rollouts {
             return Err(limit(format!(
                 "the version of `{key}` has {bytes} bytes, and the limit is {MAX_VERSION_BYTES}"
             ))
-            .with_hint("store large content as an artifact, and name it by its hash"));
+            .with_fixed_limit("store large content as an artifact, and name it by its hash"));
         }
         Ok(())
     }

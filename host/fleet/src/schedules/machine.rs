@@ -74,7 +74,8 @@ impl ScheduleRule {
         if pattern.len() > MAX_CRON_BYTES {
             let message =
                 format!("the pattern has {} bytes, and the limit is {MAX_CRON_BYTES}", pattern.len());
-            return Err(Error::invalid("schedule.cron", message));
+            return Err(Error::invalid("schedule.cron", message)
+                .with_fixed_limit("use ranges and steps in place of lists"));
         }
         let cron = pattern.to_owned();
         let timezone = timezone.to_owned();

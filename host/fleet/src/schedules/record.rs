@@ -94,7 +94,7 @@ impl ScheduleDefinition {
             return Ok(());
         }
         let error = invalid(format!("the input has {bytes} bytes, and the limit is {MAX_INPUT_BYTES}"));
-        Err(error.at("input").with_hint("store large data as an artifact, and pass its hash"))
+        Err(error.at("input").with_fixed_limit("store large data as an artifact, and pass its hash"))
     }
 }
 

@@ -272,5 +272,5 @@ fn check_room(state: &DesiredState, key: Option<&Key>) -> Result<()> {
         return Ok(());
     };
     let error = Error::new(ErrorKind::Limit, "schedule.too_many", message).with_retry(Retry::Never);
-    Err(error.with_hint("delete one with `kailash schedule rm`"))
+    Err(error.with_fixed_limit("delete one with `kailash schedule rm`"))
 }

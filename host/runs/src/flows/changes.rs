@@ -72,7 +72,9 @@ impl Flows {
         let flows = self.0.flows.locked();
         if flows.len() >= MAX_FLOWS && !flows.contains_key(name) {
             let message = format!("there are {MAX_FLOWS} flows already");
-            return Err(Error::new(ErrorKind::Limit, "flow.limit", message).with_retry(Retry::Never));
+            return Err(Error::new(ErrorKind::Limit, "flow.limit", message)
+                .with_retry(Retry::Never)
+                .with_fixed_limit("remove a flow that is no longer needed"));
         }
         Ok(())
     }

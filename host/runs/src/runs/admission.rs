@@ -66,7 +66,8 @@ impl WaitingSlot {
         admission.waiting.fetch_sub(1, Ordering::AcqRel);
         let message = format!("{} runs are already waiting to start", admission.max_waiting);
         Err(Error::new(ErrorKind::Limit, "runs.waiting", message)
-            .with_retry(Retry::After(Duration::from_secs(1))))
+            .with_retry(Retry::After(Duration::from_secs(1)))
+            .with_hint("try again, or raise `runs.max_waiting` or `runs.max_running`"))
     }
 }
 

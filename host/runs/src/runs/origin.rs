@@ -109,7 +109,7 @@ impl RunsState {
             let message = format!("this API key has {limit} runs that have not ended, which is its limit");
             return Err(Error::new(ErrorKind::Limit, "key.runs", message)
                 .with_retry(Retry::After(std::time::Duration::from_secs(1)))
-                .with_hint("wait for one to end, or cancel one"));
+                .with_hint("wait for one to end, cancel one, or use a key with a higher `--max-runs`"));
         }
         Ok(Some(id))
     }

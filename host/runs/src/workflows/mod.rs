@@ -361,5 +361,7 @@ fn storage_error(error: &Error) -> Error {
 }
 
 fn limit_error(message: String) -> Error {
-    Error::new(ErrorKind::Limit, "workflow.limit", message).with_retry(Retry::Never)
+    Error::new(ErrorKind::Limit, "workflow.limit", message)
+        .with_retry(Retry::Never)
+        .with_fixed_limit("remove a workflow that is no longer needed")
 }

@@ -120,7 +120,7 @@ fn encode(document: &Document) -> Result<String> {
     if text.len() as u64 > MAX_BYTES || value.is_deeper(MAX_DEPTH) {
         let message =
             format!("the stored document would exceed {} MiB or {MAX_DEPTH} levels", MAX_BYTES >> 20);
-        return Err(Error::invalid("document.limit", message).with_hint("move its data into a file"));
+        return Err(Error::invalid("document.limit", message).with_fixed_limit("move its data into a file"));
     }
     Ok(text)
 }
@@ -154,7 +154,8 @@ pub(super) fn read_text(file: &Path) -> Result<String> {
     let failed = |error| Error::io(file, error);
     let opened = open_regular(file).map_err(failed)?;
     if opened.metadata().map_err(failed)?.len() > MAX_BYTES {
-        return Err(Error::invalid("document.size", "the document is larger than 64 MiB"));
+        return Err(Error::invalid("document.size", "the document is larger than 64 MiB")
+            .with_fixed_limit("move its data into a file"));
     }
     let text = io::read_to_string(opened).map_err(failed)?;
     Ok(text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text))

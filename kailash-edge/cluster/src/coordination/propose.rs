@@ -63,9 +63,9 @@ impl Coordinator {
         let bytes = encoded.0.len();
         if bytes > max_bytes {
             let message = format!("the proposal has {bytes} bytes, more than the limit of {max_bytes}");
-            return Err(
-                Error::new(ErrorKind::Limit, "coordinate.too_large", message).with_retry(Retry::Never)
-            );
+            return Err(Error::new(ErrorKind::Limit, "coordinate.too_large", message)
+                .with_retry(Retry::Never)
+                .with_fixed_limit("store large data as an artifact, and pass its hash"));
         }
         let started = Instant::now();
         let response = self.send_to_leader(|| PeerRequest::Propose(encoded.clone())).await.map_err(

@@ -183,9 +183,8 @@ impl Site {
         if self.all().len() >= MAX_COLLECTIONS {
             let message = format!("cannot create `{name}`: there are {MAX_COLLECTIONS} collections");
             let error = Error::new(ErrorKind::Limit, "data.collections", message);
-            return Err(
-                error.with_hint("drop one, or keep several kinds of entries in one, under key prefixes")
-            );
+            return Err(error
+                .with_fixed_limit("drop one, or keep several kinds of entries in one, under key prefixes"));
         }
         let new = Collection::new(name, spec.clone(), self.id());
         let created =

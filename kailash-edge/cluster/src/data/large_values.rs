@@ -105,7 +105,9 @@ impl LargeValues {
             let message =
                 format!("the value has {} bytes, and the limit is {MAX_LARGE_BYTES}", content.len());
             let error = Error::new(ErrorKind::Limit, "data.value", message);
-            return Err(error.with_hint("store it with `kailash artifact put`, and its hash as the value"));
+            return Err(
+                error.with_fixed_limit("store it with `kailash artifact put`, and its hash as the value")
+            );
         }
         if guard.is_none() {
             *guard = Some(self.guard().await);

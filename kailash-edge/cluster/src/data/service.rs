@@ -290,9 +290,8 @@ impl DataService {
     ) -> Result<WriteOutcome> {
         if writes.len() > MAX_WRITES {
             let message = format!("{} writes were given, and one call takes {MAX_WRITES}", writes.len());
-            return Err(
-                Error::new(ErrorKind::Limit, "data.writes", message).with_hint("send them in several calls")
-            );
+            return Err(Error::new(ErrorKind::Limit, "data.writes", message)
+                .with_fixed_limit("send them in several calls"));
         }
         let site = self.site();
         let local = site.confirm_strong(site.find(name).await?, options).boxed().await?;

@@ -282,7 +282,7 @@ impl StrongCollection<'_> {
             encoded.len()
         );
         Err(Error::new(ErrorKind::Limit, "data.value", message)
-            .with_hint("write it with `causal` or `eventual` consistency"))
+            .with_fixed_limit("write it with `causal` or `eventual` consistency"))
     }
 
     /// Deletes all entries.

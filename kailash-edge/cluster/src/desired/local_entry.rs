@@ -51,7 +51,8 @@ pub(super) fn encode_checked(change: &RecordChange) -> Result<Bytes> {
     }
     let bytes = encode(change)?;
     if bytes.len() > MAX_ENTRY_BYTES {
-        let message = format!("`{key}` has {} bytes, more than the limit of {MAX_ENTRY_BYTES}", bytes.len());
+        let message =
+            format!("`{key}` has {} bytes, more than the fixed limit of {MAX_ENTRY_BYTES}", bytes.len());
         return invalid(message, "store large content elsewhere, and name it by its hash");
     }
     match decode_body(&bytes[4..]) {

@@ -61,7 +61,9 @@ impl TableWriter {
                 key.len(),
                 value.len()
             );
-            return Err(Error::new(ErrorKind::Limit, "table.entry", message).with_retry(Retry::Never));
+            return Err(Error::new(ErrorKind::Limit, "table.entry", message)
+                .with_retry(Retry::Never)
+                .with_fixed_limit("shorten the key, or split the value"));
         }
         if self.entries > 0 && key <= &*self.last_key {
             return Err(Error::internal("the keys of a table are not in order"));

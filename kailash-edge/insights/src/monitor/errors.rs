@@ -16,7 +16,11 @@ impl From<RecordError> for Error {
             RecordError::Full => (ErrorKind::Limit, "monitor.full"),
             RecordError::Gone => (ErrorKind::Missing, "monitor.series"),
         };
-        Self::new(kind, code, error.to_string()).with_source(error)
+        let error = Self::new(kind, code, error.to_string()).with_source(error);
+        match kind {
+            ErrorKind::Limit => error.with_hint("record fewer series, or raise `monitor.max_memory_bytes`"),
+            _ => error,
+        }
     }
 }
 

@@ -221,7 +221,8 @@ impl Monitoring {
         }
         if watches.len() >= MAX_WATCHES && !watches.contains_key(edge) {
             let message = format!("this machine is already watched under {MAX_WATCHES} edge names");
-            return Err(Error::new(ErrorKind::Limit, "monitor.watches", message));
+            return Err(Error::new(ErrorKind::Limit, "monitor.watches", message)
+                .with_fixed_limit("use one of those names"));
         }
         let watch = CollectorThread::spawn(Arc::downgrade(&self.0), edge, period, is_permanent)?;
         let replaced = watches.insert(edge.to_owned(), watch);

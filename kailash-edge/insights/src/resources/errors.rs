@@ -12,7 +12,7 @@ use super::{
 };
 
 const AMOUNT_HINT: &str = "use a finite number that is not negative";
-const FULL_HINT: &str = "record fewer resources on this host";
+const FULL_HINT: &str = "record fewer resources on this host; only a program can raise `resource_limit`";
 const CLOCK_HINT: &str =
     "the clock of the host was set back; records are accepted again after a few more attempts";
 

@@ -142,6 +142,7 @@ impl Transaction<'_> {
         let value = self.counter(key).total().unwrap_or(0) + amount;
         let sum = i64::try_from(value).and(i64::try_from(share)).map_err(|_| {
             Error::new(ErrorKind::Limit, "sync.value", format!("the counter `{key}` would exceed 64 bits"))
+                .with_fixed_limit("count in a larger unit")
         })?;
         Ok(Edit {
             field,

@@ -62,7 +62,9 @@ impl BlobStore for RedisBlobStore {
     async fn put(&self, holder: &str, content: Bytes, media: &str) -> Result<BlobRef> {
         if content.len() > MAX_BLOB_BYTES {
             let message = format!("a value of {} bytes is larger than Redis accepts", content.len());
-            return Err(Error::new(ErrorKind::Limit, "broker.value", message).with_retry(Retry::Never));
+            return Err(Error::new(ErrorKind::Limit, "broker.value", message)
+                .with_retry(Retry::Never)
+                .with_fixed_limit("split the data, or pass the path of a shared file"));
         }
         let blob = BlobRef::of(&content, media);
         // Registers the holder first, so that no other client frees the blob between the two steps.

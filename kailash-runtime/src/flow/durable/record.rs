@@ -205,7 +205,8 @@ impl RecordEncoder {
         if start == 0 {
             let message =
                 format!("the item exceeds the limit of {} MiB for a durable link", MAX_PAYLOAD_BYTES >> 20);
-            return Err(Error::new(ErrorKind::Limit, "link.item", message));
+            return Err(Error::new(ErrorKind::Limit, "link.item", message)
+                .with_fixed_limit("split the item, or pass the path of a file"));
         }
         self.close_record(true)?;
         self.add(content)

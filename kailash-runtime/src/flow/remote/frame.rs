@@ -100,6 +100,7 @@ fn broken(error: io::Error) -> Error {
 
 fn too_long() -> Error {
     Error::new(ErrorKind::Limit, "link.frame", "a frame between processes exceeds the size limit")
+        .with_fixed_limit("send smaller items")
 }
 
 #[cfg(test)]

@@ -91,6 +91,7 @@ fn too_large() -> Error {
     let message =
         format!("the item exceeds the limit of {} MiB for a link between processes", MAX_BODY_BYTES >> 20);
     Error::new(ErrorKind::Limit, "link.item", message)
+        .with_fixed_limit("split the item, or pass the path of a file")
 }
 
 #[cfg(test)]

@@ -171,6 +171,7 @@ fn damaged() -> Error {
 
 fn too_long() -> Error {
     Error::new(ErrorKind::Limit, "link.frame", "a message between hosts exceeds the limit of 32 MiB")
+        .with_fixed_limit("keep the items and the state of a node smaller")
 }
 
 #[cfg(test)]

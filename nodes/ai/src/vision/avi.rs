@@ -114,7 +114,8 @@ impl AviReader {
             }
             if chunk.size > MAX_FRAME_BYTES {
                 let message = format!("a frame is larger than {MAX_FRAME_BYTES} bytes");
-                let error = Error::new(ErrorKind::Limit, "video.frame_size", message);
+                let error = Error::new(ErrorKind::Limit, "video.frame_size", message)
+                    .with_fixed_limit("record at a lower resolution");
                 return Err(error.with_retry(Retry::Never).at(self.location()));
             }
             let mut frame = vec![0; chunk.size as usize];

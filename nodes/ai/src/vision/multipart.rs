@@ -126,7 +126,9 @@ fn content_length(head: &[u8]) -> Option<usize> {
 
 fn too_large(subject: &str, max: usize) -> Error {
     let message = format!("{subject} is larger than {max} bytes");
-    Error::new(ErrorKind::Limit, "multipart.size", message).with_retry(Retry::Never)
+    Error::new(ErrorKind::Limit, "multipart.size", message)
+        .with_retry(Retry::Never)
+        .with_fixed_limit("lower the resolution of the camera")
 }
 
 #[cfg(test)]

@@ -38,7 +38,9 @@ pub(super) fn decode(file: &[u8]) -> Result<RgbImage> {
     if u64::from(width) * u64::from(height) > MAX_PIXELS {
         let message =
             format!("an image of {width} x {height} pixels exceeds the limit of {MAX_PIXELS} pixels");
-        return Err(Error::new(ErrorKind::Limit, "picture.size", message).with_retry(Retry::Never));
+        return Err(Error::new(ErrorKind::Limit, "picture.size", message)
+            .with_retry(Retry::Never)
+            .with_fixed_limit("scale the image down"));
     }
     Ok(DynamicImage::from_decoder(decoder).map_err(damaged)?.into_rgb8())
 }

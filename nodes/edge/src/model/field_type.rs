@@ -69,7 +69,7 @@ impl FieldType {
     pub(super) fn normalize(self, value: &Value) -> Result<Value, String> {
         let within_limit = |bytes: usize| match bytes {
             0..=MAX_VALUE_BYTES => Ok(value.clone()),
-            _ => Err(format!("has {bytes} bytes, and the limit is {MAX_VALUE_BYTES}")),
+            _ => Err(format!("has {bytes} bytes, and the fixed limit is {MAX_VALUE_BYTES}")),
         };
         let mismatch = || format!("must have the type {self}, not the value {}", describe(value));
         match (self, value) {

@@ -61,12 +61,14 @@ pub(super) async fn select(
     let hint = "set a limit, and read the records in pages";
     let rows = table.select(codec.definition, &clauses, builder.values).await;
     let rows =
-        rows.map_err(|error| if error.code() == "sql.too_large" { error.with_hint(hint) } else { error })?;
+        rows.map_err(
+            |error| if error.code() == "sql.too_large" { error.with_fixed_limit(hint) } else { error },
+        )?;
     if rows.len() > MAX_ROWS {
         let message = format!("more than {MAX_ROWS} records of `{}` match", table.name);
         return Err(Error::new(ErrorKind::Limit, "model.too_many", message)
             .with_retry(Retry::Never)
-            .with_hint(hint));
+            .with_fixed_limit(hint));
     }
     rows.iter().map(|row| codec.record_of_row(row)).collect()
 }

@@ -166,7 +166,7 @@ impl ModelSchema {
         check_name("model", &self.name)?;
         if self.fields.len() > MAX_FIELDS {
             let message =
-                format!("the model has {} fields, and the limit is {MAX_FIELDS}", self.fields.len());
+                format!("the model has {} fields, and the fixed limit is {MAX_FIELDS}", self.fields.len());
             return Err(invalid(message, "combine fields in one of the type json"));
         }
         let mut names = BTreeSet::new();

@@ -97,6 +97,7 @@ async fn with_timeout(future: impl Future<Output = Result<()>>) -> Result<()> {
             "gateway.slow",
             format!("the interface took longer than {CALL_TIMEOUT:?}"),
         )
+        .with_fixed_limit("move slow work into a node")
     };
     timeout(CALL_TIMEOUT, future).await.unwrap_or_else(|_| Err(timed_out()))
 }

@@ -47,8 +47,13 @@ pub fn timeout(url: &Url, limit: Option<Duration>, idempotent: bool) -> Error {
         None => "the request timed out".to_owned(),
     };
     let retry = if idempotent { Retry::After(Duration::ZERO) } else { Retry::Never };
-    with_in_doubt_hint(Error::new(ErrorKind::Timeout, "http.timeout", message).with_retry(retry), idempotent)
-        .at(redacted_url(url))
+    with_in_doubt_hint(
+        Error::new(ErrorKind::Timeout, "http.timeout", message)
+            .with_retry(retry)
+            .with_hint("check the server, or raise `timeout_s`"),
+        idempotent,
+    )
+    .at(redacted_url(url))
 }
 
 fn with_in_doubt_hint(error: Error, idempotent: bool) -> Error {

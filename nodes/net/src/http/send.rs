@@ -165,7 +165,9 @@ impl RequestSender {
         }
         let message =
             format!("more than {MAX_REDIRECTS} redirects, the last one to {}", redacted_url(&request.url));
-        Err(Error::new(ErrorKind::Limit, "http.redirects", message).with_retry(Retry::Never))
+        Err(Error::new(ErrorKind::Limit, "http.redirects", message)
+            .with_retry(Retry::Never)
+            .with_fixed_limit("use the final URL, and check for a loop of redirects"))
     }
 
     /// Sends one request and reads its response.

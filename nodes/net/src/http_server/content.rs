@@ -33,7 +33,9 @@ pub(super) async fn parse_request(request: Request, max_bytes: usize) -> Result<
 pub(super) async fn read_body(mut request: Request, max_bytes: usize) -> Result<Bytes, HttpProblem> {
     let too_large = || {
         let message = format!("the body exceeds {max_bytes} bytes");
-        let error = Error::new(ErrorKind::Limit, "requests.size", message).with_retry(Retry::Never);
+        let error = Error::new(ErrorKind::Limit, "requests.size", message)
+            .with_retry(Retry::Never)
+            .with_hint("for a request, raise `max_bytes` of `HTTPRequests`; the limit of a reply is fixed");
         HttpProblem::from(error).with_status(StatusCode::PAYLOAD_TOO_LARGE)
     };
     // If the declared length is too large, reject the request without reading the body.

@@ -59,7 +59,8 @@ impl PendingRequests {
             return Ok(PendingRequest { id, response, pending: Arc::clone(self) });
         }
         let message = format!("the limit of {} pending requests is reached", self.max_waiting);
-        Err(Error::new(ErrorKind::Unavailable, "requests.waiting", message))
+        Err(Error::new(ErrorKind::Unavailable, "requests.waiting", message)
+            .with_hint("try again, or raise `max_waiting` of `HTTPRequests`"))
     }
 
     /// Returns whether the request `id` is still waiting for its response.

@@ -53,7 +53,10 @@ pub(super) fn from_code(code: Code) -> Error {
     };
     let error = Error::new(kind, name, lowercase_first(&code.to_string()));
     match kind {
-        ErrorKind::Limit | ErrorKind::Node => error.with_retry(Retry::Never),
+        ErrorKind::Limit => error
+            .with_retry(Retry::Never)
+            .with_hint("raise `max_message_bytes`, and `max.message.bytes` of the topic at the broker"),
+        ErrorKind::Node => error.with_retry(Retry::Never),
         _ => error,
     }
 }

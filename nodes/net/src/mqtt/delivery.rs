@@ -158,7 +158,9 @@ fn check_capabilities(message: &MqttMessage, capabilities: BrokerCapabilities) -
     let error = match capabilities.max_packet_bytes {
         Some(max) if bytes > max as usize => {
             let text = format!("the message exceeds the broker's limit of {max} bytes");
-            Error::new(ErrorKind::Limit, "mqtt.too_large", text).with_retry(Retry::Never)
+            Error::new(ErrorKind::Limit, "mqtt.too_large", text)
+                .with_retry(Retry::Never)
+                .with_hint("raise the limit at the broker, such as `max_packet_size` of Mosquitto")
         }
         _ if message.retain && !capabilities.retain => {
             Error::invalid("mqtt.retain", "the broker does not support retained messages")

@@ -85,9 +85,9 @@ fn from_disconnect(code: DisconnectReasonCode) -> Error {
         DisconnectReasonCode::NotAuthorized => denied(message),
         DisconnectReasonCode::SessionTakenOver => Error::new(ErrorKind::Conflict, "mqtt.client_id", message)
             .with_hint("another client connected with the same `client_id`"),
-        DisconnectReasonCode::PacketTooLarge => {
-            Error::new(ErrorKind::Limit, "mqtt.too_large", message).with_retry(Retry::Never)
-        }
+        DisconnectReasonCode::PacketTooLarge => Error::new(ErrorKind::Limit, "mqtt.too_large", message)
+            .with_retry(Retry::Never)
+            .with_hint("raise the limit at the broker, such as `max_packet_size` of Mosquitto"),
         DisconnectReasonCode::ServerMoved => server_moved(message),
         _ => unavailable("mqtt.connect", message),
     }

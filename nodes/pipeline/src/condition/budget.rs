@@ -119,5 +119,5 @@ fn too_much_memory() -> Error {
 pub(crate) fn exceeded(reason: impl std::fmt::Display) -> Error {
     Error::new(ErrorKind::Limit, "pipeline.work", format!("the evaluation {reason}"))
         .with_retry(Retry::Never)
-        .with_hint("simplify the expression or schema, or give the stage less data")
+        .with_fixed_limit("simplify the expression or schema, or give the stage less data")
 }

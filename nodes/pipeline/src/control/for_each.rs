@@ -48,7 +48,7 @@ pub(super) fn open(node: &ControlNode, settings: &Map, inputs: &Inputs) -> Resul
         let nested = if enclosing.is_some() { " with the loops around it" } else { "" };
         let message =
             format!("the loop has {iterations} iterations{nested}, and the limit is {MAX_ITERATIONS}");
-        return Err(limit_error(message).with_hint("split the items over several runs"));
+        return Err(limit_error(message).with_fixed_limit("split the items over several runs"));
     }
     let item_variable = fields.or::<Text>("item_variable", "item".into())?;
     let index_variable = fields.or::<Text>("index_variable", "index".into())?;

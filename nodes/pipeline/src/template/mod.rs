@@ -286,5 +286,5 @@ fn too_deep() -> Error {
 fn limit(message: String) -> Error {
     Error::new(ErrorKind::Limit, "pipeline.template.limit", message)
         .with_retry(Retry::Never)
-        .with_hint("insert only the fields that the stage needs")
+        .with_fixed_limit("insert only the fields that the stage needs")
 }

@@ -175,5 +175,5 @@ pub(super) fn check_depth(document: &Document) -> Result<()> {
 
 fn too_large(limit: &str) -> Error {
     limit_error(format!("the translated pipeline has more than {limit}"))
-        .with_hint("a subpipeline counts once for each stage that calls it")
+        .with_fixed_limit("a subpipeline counts once for each stage that calls it")
 }

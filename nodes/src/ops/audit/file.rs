@@ -103,7 +103,7 @@ impl AuditFile {
                 format!("the record has {} bytes, more than the limit of {MAX_LINE_BYTES}", line.len());
             return Err(Error::new(ErrorKind::Limit, "audit.too_large", message)
                 .with_retry(Retry::Never)
-                .with_hint("shorten `details`"));
+                .with_fixed_limit("shorten `details`"));
         }
         let tip = self.tip.advance(&line);
         line.push(b'\n');

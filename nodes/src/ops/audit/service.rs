@@ -85,6 +85,7 @@ fn evict_idle(entries: &mut HashMap<PathBuf, WriterEntry>) -> Result<()> {
     let oldest = idle.min_by_key(|(_, entry)| entry.last_used).map(|(path, _)| path.clone());
     let oldest = oldest.ok_or_else(|| {
         Error::new(ErrorKind::Limit, "audit.logs", format!("all {MAX_OPEN_LOGS} open audit logs are in use"))
+            .with_fixed_limit("write to fewer files at a time")
     })?;
     entries.remove(&oldest);
     Ok(())

@@ -160,7 +160,8 @@ impl HealthCheckBody {
                     ErrorKind::Timeout,
                     "health.timeout",
                     format!("no response within {timeout:?}"),
-                ))
+                )
+                .with_hint("check the target, or raise `timeout_s`"))
             });
         let elapsed = cx.clock().monotonic().saturating_since(started);
         let mut result = Map::with_capacity(8);

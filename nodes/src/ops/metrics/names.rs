@@ -37,7 +37,7 @@ pub(super) fn labels(input: &Map) -> Result<Vec<(String, String)>> {
         let text = match value {
             Value::Str(text) if text.len() > 1000 => {
                 let message = format!("the value of label `{name}` is longer than 1000 bytes");
-                return Err(Error::invalid("metrics.label", message));
+                return Err(Error::invalid("metrics.label", message).with_fixed_limit("shorten the value"));
             }
             Value::Str(text) => text.as_str().to_owned(),
             Value::Bool(_) | Value::Int(_) | Value::UInt(_) | Value::Float(_) => value.to_json()?,

@@ -104,7 +104,7 @@ impl NodeMetrics {
         metric.check(&update)?;
         if !metric.series.contains_key(&update.labels) && metric.series.len() >= limits.max_series {
             let message = format!("`{}` has reached the limit of {} series", update.name, limits.max_series);
-            return Err(cardinality_error(message).with_hint("avoid labels with many distinct values"));
+            return Err(cardinality_error(message));
         }
         let bounds = &metric.bounds;
         let state = metric.series.entry(update.labels).or_insert_with(|| match update.kind {
@@ -182,7 +182,9 @@ fn sample(bounds: &[f64], state: &SeriesState) -> Sample {
 }
 
 fn cardinality_error(message: String) -> Error {
-    Error::new(ErrorKind::Limit, "metrics.cardinality", message).with_retry(Retry::Never)
+    Error::new(ErrorKind::Limit, "metrics.cardinality", message).with_retry(Retry::Never).with_hint(
+        "avoid names and labels with many distinct values; only a program can raise `MetricsLimits`",
+    )
 }
 
 #[cfg(test)]

@@ -113,7 +113,7 @@ impl VersionStore {
             let message = format!("the hub already has {MAX_PIPELINES} pipelines");
             return Err(Error::new(ErrorKind::Limit, "hub.pipelines", message)
                 .with_retry(Retry::Never)
-                .with_hint("remove one that is no longer needed"));
+                .with_fixed_limit("remove one that is no longer needed"));
         }
         let name = name.into();
         let updated_at = self.clock.wall();
@@ -149,7 +149,9 @@ fn encode(content: &SharedPipeline) -> Result<Vec<u8>> {
             "the pipeline and its includes have {} bytes, and the limit is {MAX_CONTENT_BYTES}",
             encoded.len()
         );
-        return Err(Error::invalid("hub.input", message).with_hint("move large data out of the document"));
+        return Err(
+            Error::invalid("hub.input", message).with_fixed_limit("move large data out of the document")
+        );
     }
     Ok(encoded)
 }

@@ -46,7 +46,8 @@ impl ReplicaSync {
         if let Some(bytes) =
             request.batch.as_ref().map(|batch| batch.len()).filter(|len| *len > MAX_BATCH_BYTES)
         {
-            return Err(limit(format!("a batch of changes may have {MAX_BATCH_BYTES} bytes, not {bytes}")));
+            return Err(limit(format!("a batch of changes may have {MAX_BATCH_BYTES} bytes, not {bytes}"))
+                .with_fixed_limit("write smaller entries"));
         }
         let pull = Pull::decode(request.pull)?;
         let batch = request.batch.map(Batch::decode).transpose()?;

@@ -22,9 +22,9 @@ impl BlobStore for Journals {
         if content.len() > MAX_BLOB_BYTES {
             let message =
                 format!("the value has {} bytes, more than the limit of {MAX_BLOB_BYTES}", content.len());
-            return Err(Error::new(ErrorKind::Limit, "journal.value", message).with_retry(Retry::Never).with_hint(
-                "journals in the cluster cannot store larger values: pass a reference to the data, or store the journal on the host",
-            ));
+            return Err(Error::new(ErrorKind::Limit, "journal.value", message)
+                .with_retry(Retry::Never)
+                .with_fixed_limit("pass a reference to the data, or set `journal.storage` to `host`"));
         }
         let blob = BlobRef::of(&content, media);
         let mut response = self.hold(holder, &blob).await?;

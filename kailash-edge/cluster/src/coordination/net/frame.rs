@@ -76,7 +76,8 @@ fn split_message(bytes: &mut BytesMut) -> Result<Option<Bytes>> {
     };
     if length > MAX_MESSAGE {
         let message = format!("a message has {length} bytes, more than the limit of {MAX_MESSAGE}");
-        return Err(Error::new(ErrorKind::Limit, "peer.too_large", message));
+        return Err(Error::new(ErrorKind::Limit, "peer.too_large", message)
+            .with_fixed_limit("send less data at once"));
     }
     if bytes.len() < 4 + length {
         return Ok(None);

@@ -24,7 +24,8 @@ impl Encoded {
     pub fn of(value: &Value) -> Result<Self> {
         let max_depth = MAX_DEPTH - SPARE_DEPTH;
         if value.is_deeper(max_depth) {
-            return Err(Error::invalid("value.depth", format!("the value has more than {max_depth} levels")));
+            return Err(Error::invalid("value.depth", format!("the value has more than {max_depth} levels"))
+                .with_fixed_limit("flatten the value"));
         }
         Self::of_any_depth(value)
     }

@@ -126,6 +126,12 @@ impl Refusal {
 
 impl From<Refusal> for Error {
     fn from(refusal: Refusal) -> Self {
-        Self::new(refusal.kind, refusal.code.to_string(), &*refusal.message).with_retry(Retry::Never)
+        let error =
+            Self::new(refusal.kind, refusal.code.to_string(), &*refusal.message).with_retry(Retry::Never);
+        // A refusal is a stored record without a field for a hint.
+        if error.code() == "journal.full" {
+            return error.with_hint("wait for runs to end, or raise `journal.cluster_bytes`");
+        }
+        error
     }
 }

@@ -166,7 +166,9 @@ impl HubClient {
             }
         }
         let message = format!("more than {MAX_REDIRECTS} redirects, the last one to {}", redacted_url(&url));
-        Err(Error::new(ErrorKind::Limit, "http.redirects", message).with_retry(Retry::Never))
+        Err(Error::new(ErrorKind::Limit, "http.redirects", message)
+            .with_retry(Retry::Never)
+            .with_fixed_limit("use the final URL"))
     }
 
     async fn authorization(&self) -> Result<Option<HeaderValue>> {

@@ -66,6 +66,7 @@ impl WebState {
         let permit = Arc::clone(&self.viewers).try_acquire_owned().map_err(|_| {
             let message = format!("the limit of {MAX_VIEWERS} viewers is reached");
             Error::new(ErrorKind::Unavailable, "gateway.viewers", message)
+                .with_fixed_limit("close the page elsewhere")
         })?;
         Ok(ViewerPermit { permit: Arc::new(permit), shutdown: self.shutdown.clone() })
     }
