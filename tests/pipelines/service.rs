@@ -61,8 +61,9 @@ fn answer(mut stream: &TcpStream, state: &ServiceState) -> std::io::Result<()> {
         ("/pair", _) => drop(state.pair.wait()),
         _ => {}
     }
-    let message = json!({"role": "assistant", "content": "fine"});
-    let body = json!({"model": "m", "response": "fine", "message": message, "done": true}).to_string();
+    let answer = r#"{"synthesized": "fine"}"#;
+    let message = json!({"role": "assistant", "content": answer});
+    let body = json!({"model": "m", "response": answer, "message": message, "done": true}).to_string();
     let head = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\nconnection: close";
     write!(stream, "{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }

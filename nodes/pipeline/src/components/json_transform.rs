@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use kailash_core::{Map, Result, Text, Value, value};
+use kailash_core::{Error, Map, Result, Text, Value, node::Context, value};
 
-use super::{Fields, compute, inline, invalid_setting, query::JmesQuery};
+use super::{Fields, compute, embedded_json::extract_json, inline, invalid_setting, query::JmesQuery};
 use crate::{
     component::{Component, ComponentType, PipelineDialect, StageSetup},
     condition::WorkBudget,
@@ -27,19 +27,20 @@ fn prepare(setup: &StageSetup<'_>) -> Result<Arc<dyn Component>> {
     let source = Fields::new(setup.literal).filled(QUERY).ok().flatten();
     let query = source.and_then(|source| JmesQuery::parse(&source).ok());
     if setup.written.contains_key(QUERY) || setup.written.contains_key("flatten") {
-        return compute(move |call, _| transform(Fields::new(&call.settings), query.as_ref()));
+        return compute(move |call, cx| transform(Fields::new(&call.settings), query.as_ref(), cx));
     }
-    inline(|call, _| transform(Fields::new(&call.settings), None))
+    inline(|call, cx| transform(Fields::new(&call.settings), None, cx))
 }
 
-fn transform(fields: Fields<'_>, prepared: Option<&JmesQuery>) -> Result<Value> {
+fn transform(fields: Fields<'_>, prepared: Option<&JmesQuery>, cx: &Context) -> Result<Value> {
     let mut data: Value = fields.required("data")?;
     let mapping: Vec<(Text, Text)> = fields.optional("mapping")?.unwrap_or_default();
     let defaults = fields.dict("defaults")?.unwrap_or_default();
     let excluded: Vec<Text> = fields.optional("exclude_fields")?.unwrap_or_default();
     let flattens = fields.or("flatten", false)?;
     if fields.or("parse_json_strings", true)?
-        && let Some(parsed) = data.as_str().and_then(extract_json)
+        && let Some(text) = data.as_str()
+        && let Some(parsed) = parse_data(text, !mapping.is_empty(), cx)?
     {
         data = parsed;
     }
@@ -125,16 +126,19 @@ fn flatten(value: &Value, key: &str, flat: &mut Map, budget: &mut WorkBudget) ->
     Ok(())
 }
 
-/// Finds JSON in the answer of a model: in its first code block or else all of it, or the first map or list in that.
-pub(super) fn extract_json(text: &str) -> Option<Value> {
-    let block = text.split_once("```").and_then(|(_, rest)| rest.split_once("```")).map(|(block, _)| block);
-    let text = block.map_or(text, |block| block.strip_prefix("json").unwrap_or(block)).trim();
-    python::parse_json(text).or_else(|| {
-        ['{', '['].into_iter().find_map(|open| {
-            let rest = &text[text.find(open)?..];
-            let mut values = serde_json::Deserializer::from_str(rest).into_iter::<serde::de::IgnoredAny>();
-            values.next()?.ok()?;
-            python::parse_json(&rest[..values.byte_offset()])
-        })
-    })
+/// Returns the JSON in `text`. As in FlowMason, a text without valid JSON stays a text, unless its JSON is cut off.
+fn parse_data(text: &str, needs_json: bool, cx: &Context) -> Result<Option<Value>> {
+    const CODE: &str = "pipeline.json";
+    let error = |reason: &str| {
+        Error::invalid(CODE, format!("the text in `data` has {reason}")).with_hint(
+            "check the prompt and `max_tokens` if it is the answer of a model, or set `parse_json_strings: false`",
+        )
+    };
+    match extract_json(text) {
+        Err(fault) if fault.is_eof() => return Err(error("JSON that is cut off")),
+        Err(fault) => cx.warn(CODE, 1, || error(&format!("invalid JSON: {fault}"))),
+        Ok(None) if needs_json => cx.warn(CODE, 1, || error("no JSON, so `mapping` finds no field")),
+        Ok(parsed) => return Ok(parsed),
+    }
+    Ok(None)
 }

@@ -2,6 +2,7 @@
 
 mod basic;
 mod edge;
+mod embedded_json;
 mod fields;
 mod filter;
 #[cfg(feature = "http")]

@@ -190,36 +190,40 @@ mod with_server {
     }
 
     #[tokio::test]
-    async fn answer_without_json_goes_into_one_field() {
+    async fn prose_is_an_answer_only_where_no_json_is_requested() {
         let (_server, stage) = model("fine").await;
-        let settings =
-            value!({"content": "a", "feedback": "b", "candidates": ["a", "b"], "text": "a", "message": "a"});
-        for (name, field) in [
-            ("critic", "feedback"),
-            ("improver", "improved_content"),
-            ("selector", "explanation"),
-            ("summarizer", "summary"),
-            ("rewriter", "rewritten"),
-            ("analyzer", "analysis"),
-            ("chat", "response"),
-        ] {
-            assert_eq!(
-                stage.run(name, settings.clone()).await.unwrap().get(field),
-                Some(&value!("fine")),
-                "{name}"
-            );
+        let settings = value!({
+            "content": "a", "feedback": "b", "candidates": ["a", "b"], "inputs": ["a", "b"], "text": "a", "message": "a",
+        });
+        for (name, field) in [("summarizer", "summary"), ("rewriter", "rewritten"), ("chat", "response")] {
+            let record = stage.run(name, settings.clone()).await.unwrap();
+            assert_eq!(record.get(field), Some(&value!("fine")), "{name}");
+        }
+        for name in ["critic", "improver", "selector", "combiner", "analyzer"] {
+            let error = stage.run(name, settings.clone()).await.unwrap_err();
+            assert_eq!(error.code(), "pipeline.answer", "{name}");
         }
     }
 
     #[tokio::test]
-    async fn selector_survives_a_wrong_index_and_critic_rejects_a_wrong_type() {
-        let (_server, stage) = model(r#"{"selected_index": 7, "score": "high"}"#).await;
-        let record = stage.run("selector", value!({"candidates": ["a", "b"]})).await.unwrap();
-        assert_eq!(record.get("selected"), Some(&value!("a")));
-        assert_eq!(
-            stage.run("critic", value!({"content": "a"})).await.unwrap_err().code(),
-            "pipeline.answer"
-        );
+    async fn verdict_and_choice_come_from_the_answer_or_the_stage_fails() {
+        for (name, answer, expected) in [
+            ("critic", r#"{"overall_rating": "Poor"}"#, Some(value!(false))),
+            ("critic", r#"{"review": {"passes_threshold": "true"}}"#, Some(value!(true))),
+            ("critic", r#"{"passes_threshold": true} No: {"passes_threshold": false}"#, None),
+            ("critic", r#"{"passes_threshold": true} No: {"passes_threshold": fal"#, None),
+            ("critic", r#"{"passes_threshold": true, "score": "high"}"#, None),
+            ("critic", r#"{"passes_threshold": false, "score": 2}"#, None),
+            ("critic", "{}", None),
+            ("selector", r#"{"selected_index": "1"}"#, Some(value!("b"))),
+            ("selector", r#"{"selected_index": 2}"#, None),
+        ] {
+            let (_server, stage) = model(answer).await;
+            let field = if name == "critic" { "passes_threshold" } else { "selected" };
+            let outcome = stage.run(name, value!({"content": "a", "candidates": ["a", "b"]})).await;
+            let actual = outcome.as_ref().map(|record| record.get(field).cloned().unwrap());
+            assert_eq!(actual.map_err(|error| error.code()), expected.ok_or("pipeline.answer"), "{answer}");
+        }
     }
 
     #[tokio::test]

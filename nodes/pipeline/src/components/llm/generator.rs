@@ -20,7 +20,16 @@ pub(crate) const STUDIO: ComponentType = model_component(
 pub(crate) const EDGE: ComponentType = ComponentType {
     names: &["generator"],
     dialect: PipelineDialect::Edge,
-    settings: &["prompt", "system_prompt", "max_tokens", "temperature", "top_p"],
+    settings: &[
+        "prompt",
+        "system_prompt",
+        "max_tokens",
+        "temperature",
+        "top_p",
+        "num_ctx",
+        "think",
+        "keep_alive",
+    ],
     timeout_ms: None,
     counterpart: Some("LLMAgent"),
     prepare: prepare_edge,

@@ -1,12 +1,16 @@
 //! The components that ask a language model: each builds a prompt, and makes its record from the answer.
 
+mod answer;
 pub(super) mod generator;
 pub(super) mod prose;
 pub(super) mod review;
 
 use std::sync::Arc;
 
-use kailash_core::{Map, Result, Services, Text, Value, node::Effect};
+use kailash_core::{
+    Map, Result, Services, Text, Value,
+    node::{Context, Effect},
+};
 use kailash_nodes_ai::llm::{
     GenerationConfig, GenerationRequest, GenerationResult, LanguageModels, ModelChoice,
 };
@@ -16,6 +20,8 @@ use crate::component::{Component, ComponentCall, ComponentType, ComponentWork, P
 
 /// The settings that a stage may have in `config` or in `llm_settings`.
 const SAMPLING: [&str; 4] = ["max_tokens", "temperature", "top_p", "stop_sequences"];
+/// Like [`SAMPLING`], but FlowMason lacks them.
+const SERVER_SETTINGS: [&str; 3] = ["num_ctx", "think", "keep_alive"];
 
 type RecordBuilder = Box<dyn FnOnce(GenerationResult) -> Result<Value> + Send>;
 type QuestionBuilder = Box<dyn Fn(&ComponentCall) -> Result<ModelQuestion> + Send + Sync>;
@@ -83,7 +89,7 @@ fn asking(
     }))
 }
 
-/// Applies those of [`SAMPLING`] that `settings` has.
+/// Applies those of [`SAMPLING`] and [`SERVER_SETTINGS`] that `settings` has.
 fn override_sampling(config: &mut GenerationConfig, settings: &Map) -> Result<()> {
     let [max_tokens, temperature, top_p, stop_sequences] = SAMPLING;
     let fields = Fields::new(settings);
@@ -101,6 +107,11 @@ fn override_sampling(config: &mut GenerationConfig, settings: &Map) -> Result<()
         let sequences = sequences.iter().filter_map(Value::as_str).filter(|sequence| !sequence.is_empty());
         config.stop_sequences = sequences.map(str::to_owned).collect();
     }
+    for name in SERVER_SETTINGS {
+        if let Some(value) = fields.optional::<Value>(name)? {
+            config.set(name, &value)?;
+        }
+    }
     Ok(())
 }
 
@@ -111,16 +122,16 @@ impl Component for ModelStage {
 
     fn work(self: Arc<Self>, services: &Services) -> Result<ComponentWork> {
         let models = LanguageModels::of(services);
-        Ok(ComponentWork::Future(Box::new(move |call, _| {
+        Ok(ComponentWork::Future(Box::new(move |call, cx| {
             let stage = Arc::clone(&self);
             let models = models.clone();
-            Box::pin(async move { stage.ask(&models, &call).await })
+            Box::pin(async move { stage.ask(&models, &call, &cx).await })
         })))
     }
 }
 
 impl ModelStage {
-    async fn ask(&self, models: &LanguageModels, call: &ComponentCall) -> Result<Value> {
+    async fn ask(&self, models: &LanguageModels, call: &ComponentCall, cx: &Context) -> Result<Value> {
         let ModelQuestion { mut request, record } = (self.question)(call)?;
         override_sampling(&mut request.config, &self.llm_settings)?;
         override_sampling(&mut request.config, &call.settings)?;
@@ -135,7 +146,14 @@ impl ModelStage {
         } else {
             self.choice.clone()
         };
-        record(models.generate(&choice, &request).await?)
+        let answer = models.generate(&choice, &request).await?;
+        let warnings =
+            answer.warnings(&[request.system_prompt.as_deref().unwrap_or_default(), request.prompt.as_str()]);
+        let record = record(answer)?;
+        for warning in warnings {
+            cx.warn(warning.code(), 1, || warning.clone());
+        }
+        Ok(record)
     }
 }
 

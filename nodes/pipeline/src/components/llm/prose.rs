@@ -2,10 +2,10 @@
 
 use kailash_core::{Map, Result, Text, Value, value};
 
-use super::{ModelQuestion, PromptSections, asking, model_component};
+use super::{ModelQuestion, PromptSections, answer::answer_object, asking, model_component};
 use crate::{
     component::{ComponentCall, ComponentType},
-    components::{Fields, json_transform::extract_json},
+    components::{Fields, embedded_json::extract_json},
 };
 
 pub(crate) const SUMMARIZER: ComponentType =
@@ -131,8 +131,15 @@ fn analyzer(call: &ComponentCall) -> Result<ModelQuestion> {
     };
     Ok(ModelQuestion::new(&task, prompt.finish(), (0.3, 2048), move |answer| {
         let raw = answer.text.trim();
-        let analysis =
-            extract_json(raw).filter(|value| value.as_map().is_some()).unwrap_or_else(|| raw.into());
+        let analysis = if keys.is_some() {
+            Value::from(answer_object(&answer, &[kind.as_str()])?)
+        } else {
+            extract_json(raw)
+                .ok()
+                .flatten()
+                .filter(|value| value.as_map().is_some())
+                .unwrap_or_else(|| raw.into())
+        };
         Ok(value!({"analysis": analysis, "type": kind, "input": text, "raw": raw}))
     }))
 }

@@ -1,14 +1,17 @@
 //! The components that ask for a JSON object: `critic`, `improver`, `selector` and `combiner`.
 //!
-//! An answer without a JSON object goes into one field of the record, and the other fields have their defaults.
+//! An answer must have the field that the component exists for. The other fields have defaults.
 
-use kailash_core::{Error, Map, Result, Text, Value, value};
+use kailash_core::{Map, Result, Text, Value, value};
 
-use super::{ModelQuestion, PromptSections, asking, model_component};
+use super::{
+    ModelQuestion, PromptSections,
+    answer::{answer_object, fill, unreadable},
+    asking, model_component,
+};
 use crate::{
     component::{ComponentCall, ComponentType},
-    components::{Fields, invalid_setting, json_transform::extract_json},
-    condition::to_float,
+    components::{Fields, invalid_setting},
 };
 
 pub(crate) const CRITIC: ComponentType =
@@ -41,32 +44,6 @@ pub(crate) const COMBINER: ComponentType = model_component(
 /// Writes the instructions for `task`, whose answer has the `keys`.
 fn instructions(task: &str, keys: &str) -> String {
     format!("{task}\nReply with one JSON object and nothing else. Its keys:\n{keys}")
-}
-
-/// Returns the JSON object in `answer`, which small models often wrap in a code block.
-fn answer_object(answer: &str) -> Option<Map> {
-    extract_json(answer)?.into_map().ok()
-}
-
-/// Replaces the fields of `defaults` with those of `answer`. Each must have the kind of its default.
-fn fill(defaults: Value, answer: &Map) -> Result<Map> {
-    let mut record = defaults.into_map().unwrap_or_default();
-    for (name, value) in answer.iter().filter(|(_, value)| !value.is_null()) {
-        let Some(field) = record.get_mut(name) else { continue };
-        let converted = match field {
-            Value::Float(_) => to_float(value).ok().filter(|number| number.is_finite()).map(Value::Float),
-            _ => (field.kind() == value.kind()).then(|| value.clone()),
-        };
-        let Some(converted) = converted else {
-            let message =
-                format!("the model answered with {} for `{name}`, not {}", value.kind(), field.kind());
-            return Err(
-                Error::node("pipeline.answer", message).with_hint("retry the stage, or use a larger model")
-            );
-        };
-        *field = converted;
-    }
-    Ok(record)
 }
 
 fn texts(fields: Fields<'_>, name: &str) -> Result<Vec<Text>> {
@@ -114,30 +91,49 @@ fn critic(call: &ComponentCall) -> Result<ModelQuestion> {
                 criterion_scores: an object with a number from 0 to 1 for each criterion\n\
                 passes_threshold: true if the text is usable as it is, else false";
     Ok(ModelQuestion::new(&instructions(task, keys), prompt.finish(), (0.3, 2048), |answer| {
-        let object = answer_object(&answer.text);
+        let object = answer_object(&answer, &["passes_threshold", "overall_rating"])?;
         let defaults = value!({
             "overall_rating": "acceptable",
             "score": 0.5,
-            "feedback": (if object.is_some() { "" } else { answer.text.as_str() }),
+            "feedback": "",
             "strengths": [],
             "improvements": [],
             "criterion_scores": (Map::new()),
-            "passes_threshold": true,
+            "passes_threshold": false,
         });
-        fill(defaults, &object.unwrap_or_default()).map(Value::from)
+        let mut record = fill(defaults, &object)?;
+        if object.get("passes_threshold").is_none_or(Value::is_null) {
+            record.insert("passes_threshold", rating_passes(&object)?);
+        }
+        // A score of 2 out of 10 would pass every threshold of a later stage.
+        match record.get("score").and_then(Value::as_f64) {
+            Some(score) if !(0.0..=1.0).contains(&score) => {
+                Err(unreadable(&format!("has the `score` {score}, which is not from 0 to 1")))
+            }
+            _ => Ok(record.into()),
+        }
     }))
+}
+
+/// Returns the verdict that the rating in `answer` implies.
+fn rating_passes(answer: &Map) -> Result<bool> {
+    let rating = answer.get("overall_rating").and_then(Value::as_str).unwrap_or_default();
+    match rating.trim().to_lowercase().replace(' ', "_").as_str() {
+        "excellent" | "good" | "acceptable" => Ok(true),
+        "needs_improvement" | "poor" => Ok(false),
+        _ => Err(unreadable("has no `passes_threshold`, and an unknown `overall_rating`")),
+    }
 }
 
 fn improver(call: &ComponentCall) -> Result<ModelQuestion> {
     let fields = Fields::new(&call.settings);
     // FlowMason checks this setting, but always asks once.
     fields.within("max_iterations", 1_i64, 1..=5)?;
-    let preserved = texts(fields, "preserve_aspects")?;
     let prompt = PromptSections::default()
         .text("Text to revise", &fields.required::<Text>("content")?)
         .text("Feedback", &fields.required::<Text>("feedback")?)
         .list("Changes to make", &texts(fields, "improvements")?)
-        .list("Leave as it is", &preserved)
+        .list("Leave as it is", &texts(fields, "preserve_aspects")?)
         .setting("Most important", fields, "improvement_focus")?;
     let task = "Revise the user's text so that it answers the feedback. Keep its purpose and its style.";
     let keys = "improved_content: the whole revised text, as a string\n\
@@ -145,16 +141,14 @@ fn improver(call: &ComponentCall) -> Result<ModelQuestion> {
                 preserved_aspects: a list of strings, each something that you kept\n\
                 improvement_summary: one sentence";
     Ok(ModelQuestion::new(&instructions(task, keys), prompt.finish(), (0.5, 4096), |answer| {
-        let object = answer_object(&answer.text);
-        let preserved =
-            preserved.into_iter().filter(|_| object.is_none()).map(Value::from).collect::<Value>();
+        let object = answer_object(&answer, &["improved_content"])?;
         let defaults = value!({
-            "improved_content": (answer.text),
+            "improved_content": "",
             "changes_made": [],
-            "preserved_aspects": preserved,
+            "preserved_aspects": [],
             "improvement_summary": "",
         });
-        fill(defaults, &object.unwrap_or_default()).map(Value::from)
+        fill(defaults, &object).map(Value::from)
     }))
 }
 
@@ -174,22 +168,24 @@ fn selector(call: &ComponentCall) -> Result<ModelQuestion> {
                 rankings: a list of objects with index, score (0 to 1), strengths and weaknesses, the best first\n\
                 confidence: a number from 0 to 1";
     Ok(ModelQuestion::new(&instructions(&task, keys), prompt.finish(), (0.2, 2048), move |answer| {
-        let object = answer_object(&answer.text);
+        let object = answer_object(&answer, &["selected_index"])?;
         let defaults = value!({
             "selected": "",
             "selected_index": 0,
-            "explanation": (if object.is_some() { "" } else { answer.text.as_str() }),
+            "explanation": "",
             "rankings": [],
             "confidence": 0.5,
         });
-        let mut record = fill(defaults, &object.unwrap_or_default())?;
-        let index = record
-            .get("selected_index")
-            .and_then(Value::as_u64)
-            .and_then(|index| usize::try_from(index).ok());
-        let index = index.filter(|index| *index < candidates.len()).unwrap_or(0);
-        record.insert("selected", candidates[index].clone());
-        record.insert("selected_index", index);
+        let mut record = fill(defaults, &object)?;
+        let index: i64 = Fields::new(&record).required("selected_index")?;
+        let selected =
+            usize::try_from(index).ok().and_then(|index| candidates.get(index)).ok_or_else(|| {
+                unreadable(&format!(
+                    "has the `selected_index` {index}, which is not from 0 to {}",
+                    candidates.len() - 1
+                ))
+            })?;
+        record.insert("selected", selected.clone());
         Ok(record.into())
     }))
 }
@@ -215,8 +211,9 @@ fn combiner(call: &ComponentCall) -> Result<ModelQuestion> {
     let keys = "synthesized: the combined text, as a string\nkey_themes: a list of strings";
     let count = sources.len();
     Ok(ModelQuestion::new(&instructions(&task, keys), prompt.finish(), (0.5, 4096), move |answer| {
-        let object = answer_object(&answer.text).unwrap_or_default();
-        let defaults = value!({"synthesized": (answer.text), "sources_used": 0, "strategy_applied": strategy, "key_themes": []});
+        let object = answer_object(&answer, &["synthesized"])?;
+        let defaults =
+            value!({"synthesized": "", "sources_used": 0, "strategy_applied": strategy, "key_themes": []});
         let mut record = fill(defaults, &object)?;
         record.insert("sources_used", count);
         Ok(record.into())
