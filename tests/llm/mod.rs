@@ -7,6 +7,7 @@
     reason = "a test fails by panicking"
 )]
 
+mod answers;
 mod host;
 mod needs_llama_cpp;
 mod nodes;

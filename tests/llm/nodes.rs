@@ -60,7 +60,7 @@ async fn agent_rejects_bad_input_without_a_request() {
         (value!({"system_prompt": "only this"}), "no message to answer"),
         (value!({"prompt": "hi", "provider": "anthropic"}), "unknown provider `anthropic`"),
         (value!({"prompt": "hi", "generation_config": {"temperature": 3}}), "from 0 to 2, not 3"),
-        (value!({"prompt": "hi", "generation_config": {"mirostat": 1}}), "unknown field `mirostat`"),
+        (value!({"prompt": "hi", "generation_config": {"temprature": 1}}), "unknown field `temprature`"),
         (value!({"prompt": "hi", "max_retries": 101}), "at most 100"),
         (value!({"messages": [{"role": "tool", "content": "1"}]}), "message 0 is invalid"),
         (value!({"messages": image}), "message 0 is invalid"),

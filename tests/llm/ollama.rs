@@ -47,8 +47,10 @@ async fn request_has_the_documented_form() {
     let result = Ollama::new(server.address()).generate(MODEL, &request).await.unwrap();
     assert_eq!((result.text.as_str(), result.tokens_generated), ("a grey ✓ ", 3));
     let options = json!({"num_predict": 1024, "temperature": 0.7, "top_p": 0.9, "top_k": 3, "stop": ["cat"]});
-    let body =
-        json!({"model": MODEL, "prompt": "hi", "system": "be brief", "stream": false, "options": options});
+    let body = json!({
+        "model": MODEL, "prompt": "hi", "system": "be brief", "stream": false, "options": options,
+        "truncate": false, "shift": false,
+    });
     assert_eq!(server.requests()[0].body, body);
 }
 

@@ -147,7 +147,7 @@ pub(crate) fn ollama(request: &ReceivedRequest, is_loaded: &AtomicBool) -> Respo
 
 fn generation(request: &ReceivedRequest) -> Response {
     let options = &request.body["options"];
-    let limit = usize::try_from(options["num_predict"].as_u64().unwrap()).unwrap();
+    let limit = options["num_predict"].as_u64().map_or(usize::MAX, |limit| usize::try_from(limit).unwrap());
     let is_stop =
         |token: &&str| options["stop"].as_array().is_some_and(|stops| stops.contains(&json!(token.trim())));
     let tokens: Vec<_> =

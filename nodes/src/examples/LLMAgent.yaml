@@ -8,4 +8,4 @@ nodes:
       model: llama3.2
       system_prompt: Answer with one word, urgent or routine.
       prompt: The oven is at 240 degrees and rising.
-      generation_config: { temperature: 0, max_tokens: 5 }
+      generation_config: { temperature: 0 }

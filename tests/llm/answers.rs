@@ -1,0 +1,90 @@
+//! Answers that are empty, filtered or cut off or that have reasoning, and input that is too long.
+
+use kailash::{
+    Value,
+    llm::{Embedding, GenerationRequest, LanguageModel, LlmAgent, Ollama, OpenAiCompatible},
+    node::NodeType,
+    value,
+};
+use kailash_core::testing::NodeTest;
+use serde_json::json;
+
+use crate::llm::{
+    nodes::calling,
+    scripted::{MODEL, ScriptedServer, chunked, reply},
+};
+
+fn node<T: NodeType>(server: &ScriptedServer, config: Value) -> NodeTest {
+    NodeTest::new::<T>(calling(server, config), &kailash_nodes::default_services().unwrap()).unwrap()
+}
+
+#[tokio::test]
+async fn adapters_separate_reasoning_and_fail_without_an_answer() {
+    let parts = json!([{"type": "thinking", "thinking": [{"type": "text", "text": "hm"}]}, {"type": "text", "text": "yes"}]);
+    for (is_ollama, message, reason, code) in [
+        (true, json!({"content": "yes", "thinking": "hm"}), "stop", None),
+        (true, json!({"content": "<think>hm</think>\nyes"}), "stop", None),
+        (true, json!({"content": "", "thinking": "hm"}), "length", Some("llm.empty")),
+        (false, json!({"content": "\nyes", "reasoning": "hm", "reasoning_content": "hm"}), "stop", None),
+        (false, json!({"content": parts}), "stop", None),
+        (false, json!({"content": " \n"}), "stop", Some("llm.empty")),
+        (false, json!({"content": "ye"}), "content_filter", Some("llm.filtered")),
+        (false, json!({"content": null, "refusal": "no"}), "stop", Some("llm.filtered")),
+    ] {
+        let body = json!({"message": message, "done": true, "done_reason": reason, "choices": [{"delta": message, "finish_reason": reason}]});
+        let stream = chunked(&format!("{}{body}\n", if is_ollama { "" } else { "data: " }));
+        let server = ScriptedServer::replying(vec![reply(200, body), stream]).await;
+        let ollama = Ollama::new(server.address());
+        let openai = OpenAiCompatible::new(server.address());
+        let backend: &dyn LanguageModel = if is_ollama { &ollama } else { &openai };
+        let request = GenerationRequest::new("hi");
+        let mut text = String::new();
+        let whole = backend.generate(MODEL, &request).await;
+        let streamed = backend.stream(MODEL, &request, &mut |piece| text.push_str(piece)).await;
+        for outcome in [whole, streamed] {
+            let actual = outcome
+                .as_ref()
+                .map(|result| [result.reasoning.as_str(), result.text.as_str(), text.as_str()]);
+            assert_eq!(
+                actual.map_err(kailash::Error::code),
+                code.map_or(Ok(["hm", "yes", "yes"]), Err),
+                "{message}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn agent_warns_of_cut_text_and_fails_if_it_needs_json() {
+    let server = ScriptedServer::ollama().await;
+    for (words, settings, error, warning) in [
+        (9, value!({}), None, ""),
+        (300, value!({}), None, "llm.input_cut"),
+        (1, value!({"max_tokens": 2}), None, "llm.cut_off"),
+        (1, value!({"max_tokens": 2, "format": "json"}), Some("llm.cut_off"), ""),
+        (1, value!({"format": "json"}), Some("llm.format"), ""),
+    ] {
+        let agent = node::<LlmAgent>(&server, value!({"generation_config": settings}));
+        let outcome = agent.run(value!({"prompt": ("a ".repeat(words))})).await;
+        assert_eq!(outcome.as_ref().err().map(kailash::Error::code), error);
+        assert_eq!(agent.warnings().iter().map(|(_, example)| example.code()).collect::<String>(), warning);
+    }
+    assert_eq!(server.requests()[0].body["options"], json!({}));
+}
+
+#[tokio::test]
+async fn embedding_names_the_text_that_is_cut() {
+    let server = ScriptedServer::start(|request| {
+        let texts = request.body["input"].as_array().unwrap();
+        if request.body["truncate"] == false && texts.contains(&json!("long")) {
+            return reply(400, json!({"error": "the input length exceeds the context length"}));
+        }
+        reply(200, json!({"embeddings": vec![[1]; texts.len()]}))
+    })
+    .await;
+    let embedding = node::<Embedding>(&server, value!({"operation": "embed_batch", "batch_size": 2}));
+    embedding.run(value!({"input_texts": ["a", "b", "c", "long", "long"]})).await.unwrap();
+    let (count, example) = embedding.warnings().remove(0);
+    assert_eq!(count, 2);
+    assert!(example.message().starts_with("text 3 "), "{example}");
+}
