@@ -23,7 +23,7 @@ type EncoderSlot = Arc<OnceCell<Arc<SentenceEncoder>>>;
 ///
 /// A model is a repository of a Hugging Face hub, which is downloaded into the [`ModelCache`] at its first use, or a
 /// folder whose path starts with `/` or `.`. It needs `tokenizer.json` for WordPiece, and `onnx/model.onnx`. A vector
-/// is the mean over the first 256 tokens of a text, scaled to length 1.
+/// pools the first 256 tokens of a text as `1_Pooling/config.json` says, or else by their mean, and has length 1.
 #[derive(Clone)]
 pub struct LocalEmbedder {
     cache: ModelCache,

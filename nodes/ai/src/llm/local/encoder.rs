@@ -1,7 +1,7 @@
 //! A loaded sentence encoder. All functions block.
 //!
 //! ```text
-//! tokens ──pad──> ONNX model ──> one vector for each token ──mean──> one for the text ──normalize──> length 1
+//! tokens ──pad──> ONNX model ──> one vector for each token ──pool──> one for the text ──normalize──> length 1
 //! ```
 
 use std::{fs, path::Path};
@@ -12,6 +12,7 @@ use rten_text::TokenId;
 
 use super::{
     model_error,
+    pooling::PoolingMode,
     source::EncoderFiles,
     tokenizer::{BertTokenizer, MAX_TEXT_BYTES},
 };
@@ -25,13 +26,14 @@ const MAX_BATCH_TOKENS: usize = 2048;
 pub(super) struct SentenceEncoder {
     tokenizer: BertTokenizer,
     pub(super) max_tokens: usize,
+    pooling: PoolingMode,
     model: Model,
     input_ids: NodeId,
     attention_mask: NodeId,
     token_type_ids: Option<NodeId>,
     output: NodeId,
     /// A device needs the files again after a restart, perhaps without a network.
-    _pins: [Option<LockedFile>; 2],
+    _pins: [Option<LockedFile>; 3],
 }
 
 /// The tokens of a text, and its position in the request.
@@ -42,7 +44,9 @@ pub(super) struct TokenizedText {
 }
 
 impl SentenceEncoder {
-    pub(super) fn load(EncoderFiles { tokenizer, weights, max_tokens, pins }: EncoderFiles) -> Result<Self> {
+    pub(super) fn load(
+        EncoderFiles { tokenizer, weights, pooling, max_tokens, pins }: EncoderFiles,
+    ) -> Result<Self> {
         let tokenizer = BertTokenizer::parse(&read_file(&tokenizer, MAX_JSON_BYTES)?)?;
         let model = Model::load(read_file(&weights, MAX_WEIGHTS_BYTES)?).map_err(model_error)?;
         let input = |name| model.node_id(name).map_err(model_error);
@@ -56,6 +60,7 @@ impl SentenceEncoder {
         Ok(Self {
             tokenizer,
             max_tokens,
+            pooling,
             model,
             input_ids,
             attention_mask,
@@ -125,7 +130,10 @@ impl SentenceEncoder {
         }
         let texts = batch.iter().zip(states.chunks_exact(width * dimensions));
         texts
-            .map(|(text, row)| Ok((text.position, pool(&row[..text.tokens.len() * dimensions], dimensions)?)))
+            .map(|(text, row)| {
+                let tokens = self.pooling.pooled_tokens(text.tokens.len());
+                Ok((text.position, pool(&row[..tokens * dimensions], dimensions)?))
+            })
             .collect()
     }
 }

@@ -2,6 +2,7 @@
 
 mod embedder;
 mod encoder;
+mod pooling;
 mod source;
 #[cfg(test)]
 mod tests;

@@ -2,13 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-use kailash_core::{Error, Result, artifact::LockedFile};
+use kailash_core::{Error, ErrorKind, Result, artifact::LockedFile};
 use kailash_nodes_kit::{blocking::blocking, policy::NodePolicy};
 use serde::Deserialize;
 
 use super::{
     encoder::{MAX_JSON_BYTES, read_file},
     model_error,
+    pooling::PoolingMode,
     tokenizer::BertTokenizer,
 };
 use crate::llm::{
@@ -17,6 +18,7 @@ use crate::llm::{
 };
 
 const TOKENIZER: &str = "tokenizer.json";
+const POOLING: &str = "1_Pooling/config.json";
 const WEIGHTS: &str = "onnx/model.onnx";
 /// The limit with which sentence-transformers runs the default model.
 const DEFAULT_MAX_TOKENS: usize = 256;
@@ -24,9 +26,10 @@ const DEFAULT_MAX_TOKENS: usize = 256;
 pub(super) struct EncoderFiles {
     pub(super) tokenizer: PathBuf,
     pub(super) weights: PathBuf,
+    pub(super) pooling: PoolingMode,
     pub(super) max_tokens: usize,
     /// Protect the files of the cache from eviction.
-    pub(super) pins: [Option<LockedFile>; 2],
+    pub(super) pins: [Option<LockedFile>; 3],
 }
 
 /// The file in which sentence-transformers keeps the limit of a model.
@@ -63,7 +66,8 @@ pub(super) fn in_folder(folder: &Path, policy: &NodePolicy) -> Result<EncoderFil
     if !(3..=8192).contains(&max_tokens) {
         return Err(model_error(format!("its `max_seq_length` must be from 3 to 8192, not {max_tokens}")));
     }
-    Ok(EncoderFiles { tokenizer, weights, max_tokens, pins: [None, None] })
+    let pooling = PoolingMode::read(find(folder.join(POOLING))?.as_deref())?;
+    Ok(EncoderFiles { tokenizer, weights, pooling, max_tokens, pins: [None, None, None] })
 }
 
 /// Returns the files of `repository`, and downloads those that `cache` lacks.
@@ -77,9 +81,35 @@ pub(super) async fn in_cache(
     // The weights of an unusable model would evict other models for nothing.
     let path = tokenizer.clone();
     blocking(move || BertTokenizer::parse(&read_file(&path, MAX_JSON_BYTES)?).map(drop)).await?;
+    let config = pooling_config(cache, repository, listener).await?;
+    let config_pin = config.as_deref().and_then(LockedFile::pin);
+    let pooling = blocking(move || PoolingMode::read(config.as_deref())).await?;
     let weights = ensure(cache, repository, WEIGHTS, listener).await?;
-    let pins = [tokenizer_pin, LockedFile::pin(&weights)];
-    Ok(EncoderFiles { tokenizer, weights, max_tokens: DEFAULT_MAX_TOKENS, pins })
+    // Used last, so that it is not evicted before the weights.
+    use_cached(cache, repository, POOLING).await?;
+    let pins = [tokenizer_pin, config_pin, LockedFile::pin(&weights)];
+    Ok(EncoderFiles { tokenizer, weights, pooling, max_tokens: DEFAULT_MAX_TOKENS, pins })
+}
+
+/// Many repositories lack this file. The hub is asked only before the weights, so that a cached model needs no network.
+async fn pooling_config(
+    cache: &ModelCache,
+    repository: &str,
+    listener: PullListener<'_>,
+) -> Result<Option<PathBuf>> {
+    if use_cached(cache, repository, WEIGHTS).await?.is_some() {
+        return use_cached(cache, repository, POOLING).await;
+    }
+    match ensure(cache, repository, POOLING, listener).await {
+        Err(error) if error.kind() == ErrorKind::Missing => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+async fn use_cached(cache: &ModelCache, repository: &str, file: &str) -> Result<Option<PathBuf>> {
+    let cache = cache.clone();
+    let name = format!("{repository}/{file}");
+    blocking(move || cache.path(&name)).await
 }
 
 async fn ensure(

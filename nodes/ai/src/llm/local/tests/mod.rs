@@ -11,7 +11,7 @@ use kailash_nodes_kit::{
 };
 use serde::Deserialize;
 
-use super::{LocalEmbedder, source, tokenizer::BertTokenizer};
+use super::{LocalEmbedder, pooling::PoolingMode, source, tokenizer::BertTokenizer};
 use crate::llm::{
     Embedding, GenerationRequest, LanguageModel, LanguageModels,
     files::{ModelCache, tests::mock_hub::MockHub},
@@ -168,4 +168,18 @@ async fn unusable_models_are_rejected_with_a_reason() {
     assert_eq!(confined.load(path).await.unwrap_err().code(), "policy.file");
     let generated = embedder.generate(MODEL, &GenerationRequest::new("a")).await;
     assert_eq!(generated.unwrap_err().code(), "llm.unsupported");
+}
+
+#[tokio::test]
+async fn pooling_of_a_repository_is_cached_with_its_weights() {
+    let hub = MockHub::start().await;
+    let folder = tempfile::tempdir().unwrap();
+    hub.put("tokenizer.json", &fs::read(real_files().await.tokenizer).unwrap());
+    hub.put("1_Pooling/config.json", br#"{"pooling_mode_cls_token": true}"#);
+    hub.put("onnx/model.onnx", b"weights");
+    let cache = ModelCache::open(folder.path(), 1 << 24).unwrap().with_hub_url(&hub.url).unwrap();
+    for is_cached in [false, true] {
+        let files = source::in_cache(&cache, "owner/repo", &mut |_| ()).await.unwrap();
+        assert_eq!((files.pooling, hub.requests().is_empty()), (PoolingMode::FirstToken, is_cached));
+    }
 }
