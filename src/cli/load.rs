@@ -94,7 +94,7 @@ pub(super) fn confined_nodes(policy: NodePolicy) -> Result<(Registry, Services)>
 
 /// Returns the services of a command that runs nodes outside a host.
 pub(super) fn services(policy: NodePolicy) -> Result<Services> {
-    kailash_nodes::services(ServiceOptions {
+    let services = kailash_nodes::services(ServiceOptions {
         #[cfg(feature = "wasm")]
         sandbox: Some(kailash_nodes::wasm::user_sandbox(&policy)),
         #[cfg(feature = "wasm")]
@@ -106,7 +106,15 @@ pub(super) fn services(policy: NodePolicy) -> Result<Services> {
         },
         policy,
         ..ServiceOptions::default()
-    })
+    })?;
+    #[cfg(feature = "http")]
+    if let Some(program) = std::env::var_os("KAILASH_LLM__LLAMA_SERVER").filter(|program| !program.is_empty())
+    {
+        let mut settings = kailash_nodes::llm::LanguageModelSettings::default();
+        settings.llama_server = Some(program.into());
+        kailash_nodes::llm::LanguageModels::of(&services).configure(settings)?;
+    }
+    Ok(services)
 }
 
 /// Reads the document from the file at `path`, or from stdin for `-`. A FlowMason pipeline is translated.

@@ -34,6 +34,8 @@ REQUIRED_KEYS = {"discovery.hosts.id"}
 TYPES = {
     "bool": "boolean",
     "u32": "integer",
+    "i32": "integer",
+    "NonZeroU8": "integer",
     "u64": "integer",
     "usize": "integer",
     "f64": "number",

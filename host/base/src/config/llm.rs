@@ -1,6 +1,8 @@
 //! The `[llm]` config section: the default server and models of the nodes that call language models.
 
-use kailash_core::{Error, Result};
+use std::{num::NonZeroU8, path::PathBuf};
+
+use kailash_core::{Error, Result, path_text};
 use kailash_nodes::SecretRef;
 #[cfg(feature = "http")]
 use kailash_nodes::llm::{LanguageModelSettings, ServerApi};
@@ -28,6 +30,21 @@ pub struct LlmSection {
     pub api_key: Option<SecretRef>,
     /// Time to wait for an answer, in seconds.
     pub timeout_s: u64,
+    /// The `llama-server` that the host starts to run GGUF files: a path, or a name on `PATH`.
+    #[serde(with = "path_text::optional", skip_serializing_if = "Option::is_none")]
+    pub llama_server: Option<PathBuf>,
+    /// Maximum number of these servers. The default is 2. One more replaces the least recently used.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_servers: Option<NonZeroU8>,
+    /// Tokens of a prompt and its answer together, for a GGUF file. The default is 4,096; 0 means the model's maximum.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub n_ctx: Option<u32>,
+    /// Threads that compute, for a GGUF file. By default llama.cpp chooses.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub n_threads: Option<u32>,
+    /// Layers on the GPU, for a GGUF file; -1 means all. By default llama.cpp chooses.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub n_gpu_layers: Option<i32>,
 }
 
 impl Default for LlmSection {
@@ -39,6 +56,11 @@ impl Default for LlmSection {
             base_url: None,
             api_key: None,
             timeout_s: 120,
+            llama_server: None,
+            max_servers: None,
+            n_ctx: None,
+            n_threads: None,
+            n_gpu_layers: None,
         }
     }
 }
@@ -62,6 +84,15 @@ impl LlmSection {
         settings.base_url.clone_from(&self.base_url);
         settings.api_key.clone_from(&self.api_key);
         settings.timeout = Some(std::time::Duration::from_secs(self.timeout_s));
+        settings.llama_server.clone_from(&self.llama_server);
+        settings.max_servers = self.max_servers;
+        settings.gguf.n_ctx = self.n_ctx;
+        settings.gguf.n_threads = self.n_threads;
+        settings.gguf.n_gpu_layers = self.n_gpu_layers;
+        settings.gguf.validate().map_err(|error| {
+            let key = format!("llm.{}", error.place().unwrap_or_default());
+            error.at(key)
+        })?;
         settings.validate().map_err(|error| error.at("llm.base_url"))?;
         Ok(settings)
     }

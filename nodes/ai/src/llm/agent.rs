@@ -39,7 +39,7 @@ impl NodeType for LlmAgent {
             Input::optional(
                 "model",
                 Kind::Text,
-                "The name of the model. The default is that of the host, or llama2 for Ollama.",
+                "The name of the model, or a GGUF file. The default is that of the host, or llama2 for Ollama.",
             ),
             Input::optional("prompt", Kind::Text, "A message of the user, which follows `messages`."),
             Input::optional(

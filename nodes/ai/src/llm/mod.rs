@@ -3,7 +3,7 @@
 //! ```text
 //! node ──ModelChoice──> LanguageModels ──> dyn LanguageModel ──> ModelServer ──> HTTP client, node policy
 //!                       defaults, retries,  Ollama, OpenAiCompatible,
-//!                       token counts        LlamaCpp, LocalEmbedder
+//!                       token counts        LlamaCpp, GgufBackend, LocalEmbedder
 //! ```
 
 mod agent;
@@ -14,6 +14,7 @@ mod embedding;
 mod failure;
 pub mod files;
 mod generation_settings;
+mod gguf;
 mod lines;
 mod llama_cpp;
 #[cfg(feature = "embeddings")]
@@ -22,6 +23,7 @@ mod node_config;
 mod ollama;
 mod openai;
 mod reasoning;
+mod selected_model;
 mod server;
 mod service;
 mod settings;
@@ -32,6 +34,7 @@ mod usage;
 pub use agent::LlmAgent;
 pub use backend::{LanguageModel, PullListener, TextListener};
 pub use embedding::Embedding;
+pub use gguf::GgufOptions;
 use kailash_core::{Registry, Result};
 pub use llama_cpp::LlamaCpp;
 #[cfg(feature = "embeddings")]

@@ -8,7 +8,7 @@ use kailash_core::{
 use kailash_nodes_kit::{policy::is_loopback, seconds::seconds};
 
 use super::{
-    ModelChoice, ModelServer, ServerApi,
+    GgufOptions, ModelChoice, ModelServer, ServerApi,
     service::{is_local, unbound_key},
 };
 
@@ -34,6 +34,12 @@ macro_rules! model_node_config {
             timeout_s: Option<f64>,
             /// The maximum number of retries while the server is unreachable or busy, up to 100. The default is 3.
             max_retries: Option<u32>,
+            /// For a GGUF file, the tokens of a prompt and its answer together. The default is that of the host, or 4,096.
+            n_ctx: Option<u32>,
+            /// For a GGUF file, the threads that compute. The default is that of the host, or of llama.cpp.
+            n_threads: Option<u32>,
+            /// For a GGUF file, the layers on the GPU; -1 means all. The default is that of the host, or of llama.cpp.
+            n_gpu_layers: Option<i32>,
             $($fields)*
         }
 
@@ -45,6 +51,11 @@ macro_rules! model_node_config {
                     api_key: self.api_key.clone(),
                     timeout: super::node_config::timeout(self.timeout_s)?,
                     max_retries: self.max_retries,
+                    gguf: super::GgufOptions {
+                        n_ctx: self.n_ctx,
+                        n_threads: self.n_threads,
+                        n_gpu_layers: self.n_gpu_layers,
+                    },
                     ..super::ModelChoice::default()
                 })
             }
@@ -66,6 +77,14 @@ pub(super) fn validate(server: &ModelChoice, allows_local: bool, setup: &mut Set
     if let Some(retries) = server.max_retries.filter(|retries| *retries > MAX_RETRIES) {
         let message = format!("`max_retries` must be at most {MAX_RETRIES}, not {retries}");
         return Err(Error::invalid("config.invalid", message).at("max_retries"));
+    }
+    server.gguf.validate()?;
+    let has_other_provider =
+        provider.is_some_and(|name| ServerApi::parse(name).ok() != Some(ServerApi::LlamaCpp));
+    if server.gguf != GgufOptions::default() && (has_other_provider || server.base_url.is_some()) {
+        let message = "`n_ctx`, `n_threads` and `n_gpu_layers` apply only to a GGUF file that Kailash runs";
+        return Err(Error::invalid("config.invalid", message)
+            .with_hint("set them on that server; Ollama takes `num_ctx` in `generation_config`"));
     }
     let Some(url) = &server.base_url else {
         return if server.api_key.is_some() { Err(unbound_key().at("api_key")) } else { Ok(()) };

@@ -3,20 +3,25 @@
 use std::{
     collections::BTreeSet,
     fmt,
-    hash::{BuildHasher, RandomState},
     sync::{Arc, Mutex},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
-use kailash_core::{Error, ErrorKind, Result, Retry, Services, exec::RetryPolicy, locks::MutexExt};
-use kailash_nodes_kit::{policy::NodePolicy, secret::SecretRef};
+use kailash_core::{Error, Result, Services, locks::MutexExt};
+use kailash_nodes_kit::{
+    policy::{FileAccess, NodePolicy},
+    secret::SecretRef,
+};
 use kailash_nodes_net::http::HttpClient;
 
 use super::{
     ChatMessage, EmbeddingResult, GenerationConfig, GenerationRequest, GenerationResult, LanguageModel,
     LanguageModelSettings, ModelServer, ModelUsage, ServerApi,
     backend::UNSUPPORTED,
-    failure::{BUSY, LOADING, NO_MODEL},
+    failure::NO_MODEL,
+    files::ModelCache,
+    gguf::{GgufBackend, GgufOptions, GgufSource, ServerPool},
+    selected_model::SelectedModel,
     server::DEFAULT_TIMEOUT,
     usage::UsageCounts,
 };
@@ -24,7 +29,6 @@ use super::{
 /// The retries after a server was busy or unreachable, unless a choice gives another number.
 const DEFAULT_RETRIES: u32 = 3;
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
-const LOADING_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The maximum number of models that [`LanguageModels::unload`] remembers.
 const MAX_USED_MODELS: usize = 64;
 /// The names of the provider that runs inside the process. The second is the SDK's.
@@ -41,6 +45,7 @@ pub struct LanguageModels {
     client: HttpClient,
     policy: NodePolicy,
     local: Option<Arc<dyn LanguageModel>>,
+    gguf_source: GgufSource,
 }
 
 #[derive(Default)]
@@ -51,6 +56,7 @@ struct SharedState {
     usage: UsageCounts,
     /// The models that have answered on the default server.
     used: Mutex<BTreeSet<String>>,
+    servers: Mutex<Arc<ServerPool>>,
 }
 
 /// The server and model that a node asks for. The defaults of the host fill what is `None`.
@@ -59,7 +65,7 @@ struct SharedState {
 pub struct ModelChoice {
     /// The backend: `ollama`, `openai`, `llamacpp`, or `local` for embeddings inside the process.
     pub provider: Option<String>,
-    /// The name of the model.
+    /// The name of the model, or the path of a GGUF file.
     pub model: Option<String>,
     /// The URL of the server, which the node policy must allow. It never receives the key of the host.
     pub base_url: Option<String>,
@@ -69,15 +75,8 @@ pub struct ModelChoice {
     pub timeout: Option<Duration>,
     /// The maximum number of retries. Defaults to 3.
     pub max_retries: Option<u32>,
-}
-
-/// A backend with the model to call on it.
-pub(super) struct SelectedModel {
-    pub(super) backend: Arc<dyn LanguageModel>,
-    model: String,
-    is_default_server: bool,
-    timeout: Duration,
-    max_retries: u32,
+    /// The resources of a GGUF file.
+    pub gguf: GgufOptions,
 }
 
 /// What a model is selected for.
@@ -107,7 +106,10 @@ impl LanguageModels {
         let local: Option<Arc<dyn LanguageModel>> = Some(Arc::new(super::LocalEmbedder::of(services)));
         #[cfg(not(feature = "embeddings"))]
         let local = None;
-        Self { shared, client: HttpClient::from_services(services), policy: NodePolicy::of(services), local }
+        let policy = NodePolicy::of(services);
+        let files = FileAccess { dir: services.get().cloned().unwrap_or_default(), policy: policy.clone() };
+        let gguf_source = GgufSource { cache: ModelCache::of(services), files };
+        Self { shared, client: HttpClient::from_services(services), policy, local, gguf_source }
     }
 
     /// Replaces the defaults of all clones.
@@ -116,6 +118,7 @@ impl LanguageModels {
     /// As [`LanguageModelSettings::validate`].
     pub fn configure(&self, settings: LanguageModelSettings) -> Result<()> {
         settings.validate()?;
+        *self.shared.servers.locked() = Arc::new(ServerPool::new(settings.max_servers));
         *self.shared.settings.locked() = settings;
         self.shared.used.locked().clear();
         Ok(())
@@ -133,6 +136,33 @@ impl LanguageModels {
     /// # Errors
     /// Codes `llm.provider` and `http.url`; the errors of the node policy.
     pub fn backend(&self, choice: &ModelChoice) -> Result<Arc<dyn LanguageModel>> {
+        let settings = self.shared.settings.locked().clone();
+        let model = choice.model.as_deref().or(settings.model.as_deref()).unwrap_or_default();
+        match self.gguf_backend(choice, &settings, model) {
+            Some(backend) => Ok(backend),
+            None => self.provider_backend(choice),
+        }
+    }
+
+    fn gguf_backend(
+        &self,
+        choice: &ModelChoice,
+        settings: &LanguageModelSettings,
+        model: &str,
+    ) -> Option<Arc<dyn LanguageModel>> {
+        let program = settings.llama_server.clone().filter(|_| settings.means_file(choice, model))?;
+        Some(Arc::new(GgufBackend {
+            program,
+            options: choice.gguf.or(settings.gguf),
+            source: self.gguf_source.clone(),
+            pool: Arc::clone(&self.shared.servers.locked()),
+            client: self.shared.trusted_client.clone(),
+            timeout: choice.timeout.or(settings.timeout).unwrap_or(DEFAULT_TIMEOUT),
+            model: model.to_owned(),
+        }))
+    }
+
+    fn provider_backend(&self, choice: &ModelChoice) -> Result<Arc<dyn LanguageModel>> {
         if choice.provider.as_deref().is_some_and(is_local) {
             return self.local_backend(choice);
         }
@@ -169,13 +199,13 @@ impl LanguageModels {
     }
 
     pub(super) fn select(&self, choice: &ModelChoice, task: ModelTask) -> Result<SelectedModel> {
-        let backend = self.backend(choice)?;
+        let backend = self.provider_backend(choice)?;
         let settings = self.shared.settings.locked().clone();
         let api = ServerApi::parse(backend.name()).ok();
         let is_default_server = choice.base_url.is_none() && api == Some(settings.backend);
         let (configured, key, usual) = match task {
             ModelTask::Generation => {
-                (settings.model, "model", api.map_or(Some(""), ServerApi::default_model))
+                (settings.model.clone(), "model", api.map_or(Some(""), ServerApi::default_model))
             }
             ModelTask::Embedding => {
                 let usual = match api {
@@ -185,7 +215,7 @@ impl LanguageModels {
                     None => Some(super::LocalEmbedder::DEFAULT_MODEL),
                     _ => None,
                 };
-                (settings.embedding_model, "embedding_model", usual)
+                (settings.embedding_model.clone(), "embedding_model", usual)
             }
         };
         let model = choice.model.clone().filter(|model| !model.is_empty());
@@ -196,7 +226,22 @@ impl LanguageModels {
         })?;
         let timeout = choice.timeout.or(settings.timeout).unwrap_or(DEFAULT_TIMEOUT);
         let max_retries = choice.max_retries.unwrap_or(DEFAULT_RETRIES);
-        Ok(SelectedModel { backend, model, is_default_server, timeout, max_retries })
+        let gguf = self.gguf_backend(choice, &settings, &model);
+        if gguf.is_none() && choice.gguf != GgufOptions::default() {
+            tracing::warn!(
+                target: "kailash_nodes::llm::service",
+                model,
+                "ignoring `n_ctx`, `n_threads` and `n_gpu_layers`, which need a GGUF file and `llm.llama_server`"
+            );
+        }
+        Ok(SelectedModel {
+            is_default_server: is_default_server && gguf.is_none(),
+            lacks_program: gguf.is_none() && settings.means_file(choice, &model),
+            backend: gguf.unwrap_or(backend),
+            model,
+            timeout,
+            max_retries,
+        })
     }
 
     /// Answers a prompt. A node that calls it declares `Effect::Idempotent` and is host-local.
@@ -274,14 +319,15 @@ impl LanguageModels {
     }
 
     /// Unloads the models that this service has used on the default server, if that server can unload. Contacts no
-    /// server if none was used.
+    /// server if none was used. Also ends the servers that it has started.
     ///
     /// # Errors
     /// The first error of [`LanguageModel::unload`]. The next call tries the remaining models again.
     pub async fn unload(&self) -> Result<()> {
+        self.shared.servers.locked().clear();
         let used = self.shared.used.locked().clone();
         for model in used {
-            match self.backend(&ModelChoice::default())?.unload(&model).await {
+            match self.provider_backend(&ModelChoice::default())?.unload(&model).await {
                 Err(error) if ![UNSUPPORTED, NO_MODEL].contains(&error.code()) => return Err(error),
                 _ => self.shared.used.locked().remove(&model),
             };
@@ -292,60 +338,4 @@ impl LanguageModels {
 
 pub(super) fn unbound_key() -> Error {
     Error::invalid("llm.api_key", "`api_key` has no server to go to").with_hint("set `base_url` next to it")
-}
-
-/// Returns the wait after a rate limit that names none. Services count by the minute, so three retries span one.
-fn rate_limit_wait(error: &Error, attempt: u32) -> Duration {
-    if error.kind() != ErrorKind::Limit || error.retry() != Retry::After(Duration::ZERO) {
-        return Duration::ZERO;
-    }
-    Duration::from_secs(match attempt {
-        1 => 2,
-        2 => 10,
-        _ => 48,
-    })
-}
-
-impl SelectedModel {
-    /// Repeats `call` while the server generates nothing. Waiting for a model to load counts towards the timeout, not
-    /// towards the retries.
-    async fn retry<T, F>(&self, call: impl Fn() -> F) -> Result<T>
-    where
-        F: Future<Output = Result<T>>,
-    {
-        let policy = RetryPolicy {
-            max_attempts: self.max_retries.saturating_add(1),
-            delay_ms: 250,
-            max_delay_ms: 60_000,
-            ..RetryPolicy::default()
-        };
-        let start = Instant::now();
-        let mut attempt = 0;
-        loop {
-            let error = match call().await {
-                Ok(result) => return Ok(result),
-                Err(error) => error,
-            };
-            let delay = match error.code() {
-                LOADING => (start.elapsed() < self.timeout).then_some(LOADING_POLL_INTERVAL),
-                BUSY | "http.connect" => {
-                    attempt += 1;
-                    let random = (RandomState::new().hash_one(attempt) >> 11) as f64 / (1_u64 << 53) as f64;
-                    policy
-                        .next_delay(attempt, &error, random)
-                        .map(|delay| delay + rate_limit_wait(&error, attempt))
-                }
-                _ => None,
-            };
-            let Some(delay) = delay else { return Err(error) };
-            tracing::debug!(
-                target: "kailash_nodes::llm::service",
-                backend = self.backend.name(),
-                error = error.code(),
-                ?delay,
-                "retrying a model request"
-            );
-            tokio::time::sleep(delay).await;
-        }
-    }
 }

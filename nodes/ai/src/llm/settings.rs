@@ -1,12 +1,14 @@
 //! The providers of language models, and the defaults of a host.
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{net::IpAddr, num::NonZeroU8, path::PathBuf, sync::Arc, time::Duration};
 
 use kailash_core::{Error, Result};
 use kailash_nodes_kit::secret::SecretRef;
 use reqwest::Url;
 
-use super::{LanguageModel, LlamaCpp, ModelServer, Ollama, OpenAiCompatible};
+use super::{
+    GgufOptions, LanguageModel, LlamaCpp, ModelChoice, ModelServer, Ollama, OpenAiCompatible, gguf::is_gguf,
+};
 
 const OLLAMA_PORT: u16 = 11434;
 
@@ -116,9 +118,28 @@ pub struct LanguageModelSettings {
     pub api_key: Option<SecretRef>,
     /// How long to wait for an answer. Defaults to 120 s.
     pub timeout: Option<Duration>,
+    /// The `llama-server` to start for GGUF files: a path, or a name on `PATH`. Without it, no program is started.
+    pub llama_server: Option<PathBuf>,
+    /// The maximum number of such servers. Defaults to 2.
+    pub max_servers: Option<NonZeroU8>,
+    /// The resources of each.
+    pub gguf: GgufOptions,
 }
 
 impl LanguageModelSettings {
+    /// Returns whether `choice` means a file of this machine by `model`, and not the model of a running server.
+    pub(super) fn means_file(&self, choice: &ModelChoice, model: &str) -> bool {
+        if choice.base_url.is_some() || choice.api_key.is_some() {
+            return false;
+        }
+        match choice.provider.as_deref().map_or(Ok(self.backend), ServerApi::parse) {
+            Ok(ServerApi::LlamaCpp) => self.backend != ServerApi::LlamaCpp || self.base_url.is_none(),
+            Ok(ServerApi::Ollama) => choice.provider.is_none() && is_gguf(model),
+            // Servers with OpenAI's API name their models after files too.
+            _ => false,
+        }
+    }
+
     /// Checks that the settings name a server, without contacting it.
     ///
     /// # Errors
@@ -150,6 +171,24 @@ mod tests {
             (" https://gpu.example ", "https://gpu.example"),
         ] {
             assert_eq!(ollama_url(variable), expected, "{variable}");
+        }
+    }
+
+    #[test]
+    fn model_is_a_file_only_if_no_server_is_named_for_it() {
+        for (backend, has_url, provider, model, expected) in [
+            (ServerApi::Ollama, true, None, "a.gguf", true),
+            (ServerApi::Ollama, true, None, "a", false),
+            (ServerApi::Ollama, true, Some("ollama"), "a.gguf", false),
+            (ServerApi::Ollama, true, Some("llamacpp"), "a", true),
+            (ServerApi::LlamaCpp, false, None, "a", true),
+            (ServerApi::LlamaCpp, true, None, "a.gguf", false),
+            (ServerApi::OpenAi, true, None, "a.gguf", false),
+        ] {
+            let base_url = has_url.then(|| "http://models.example".to_owned());
+            let settings = LanguageModelSettings { backend, base_url, ..LanguageModelSettings::default() };
+            let choice = ModelChoice { provider: provider.map(String::from), ..ModelChoice::default() };
+            assert_eq!(settings.means_file(&choice, model), expected, "{backend:?} {provider:?} {model}");
         }
     }
 

@@ -8,7 +8,7 @@ pub(super) mod review;
 use std::sync::Arc;
 
 use kailash_core::{
-    Map, Result, Services, Text, Value,
+    Map, Result, Services, Text, Value, from_value,
     node::{Context, Effect},
 };
 use kailash_nodes_ai::llm::{
@@ -81,6 +81,8 @@ fn asking(
     let mut choice = ModelChoice::default();
     choice.provider = text("provider")?;
     choice.model = text("model")?;
+    choice.gguf = from_value(&Value::from(setup.llm_settings.clone()))?;
+    choice.gguf.validate()?;
     override_sampling(&mut GenerationConfig::default(), setup.llm_settings)?;
     Ok(Arc::new(ModelStage {
         question: Box::new(question),
