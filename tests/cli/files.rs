@@ -20,7 +20,7 @@ const FOLLOW: &str = r#"
 format: "1.0"
 name: follow
 nodes:
-  read: { type: JSONLinesReader, config: { file_path: app.log } }
+  read: { type: JSONLinesReader, config: { file_path: app.log }, flow: { on_error: stop } }
   log: { type: JSONLinesLog, config: { folder: out } }
 connections: [{ from: read.data, to: log.data, stream: durable }]
 "#;

@@ -186,9 +186,13 @@ pub(crate) fn without_bom(bytes: &[u8]) -> &[u8] {
     bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)
 }
 
-/// Returns whether `bytes` are UTF-8. The last character may be truncated.
+/// Returns whether `bytes` are UTF-8. The last character may be truncated, and so may a few among many intact ones, as
+/// in torn lines.
 fn is_utf_8(bytes: &[u8]) -> bool {
-    std::str::from_utf8(bytes).map_or_else(|error| error.error_len().is_none(), |_| true)
+    let intact =
+        || bytes.utf8_chunks().flat_map(|chunk| chunk.valid().chars()).filter(|c| !c.is_ascii()).count();
+    let torn = || bytes.utf8_chunks().filter(|chunk| !chunk.invalid().is_empty()).count();
+    std::str::from_utf8(bytes).err().is_none_or(|error| error.error_len().is_none() || intact() >= 2 * torn())
 }
 
 /// Returns whether windows-1252 decodes to symbols such as `”` between two letters, where DOS encodings have `ö`.
@@ -205,10 +209,11 @@ fn has_symbols_within_words(bytes: &[u8]) -> bool {
 /// Detects UTF-16 without a byte order mark: nearly every second byte is zero, and no other text contains zeros.
 fn detect_utf_16(bytes: &[u8]) -> Option<&'static Codec> {
     let head = bytes.get(..bytes.len().min(1024)).unwrap_or_default();
-    let zeros = |from: usize| head.iter().skip(from).step_by(2).filter(|byte| **byte == 0).count();
-    let even = zeros(0);
-    let odd = zeros(1);
-    let pairs = head.len() / 2;
+    // Two zero bytes are damage in either encoding.
+    let units = || head.chunks_exact(2).filter(|unit| *unit != [0, 0]);
+    let even = units().filter(|unit| unit[0] == 0).count();
+    let odd = units().filter(|unit| unit[1] == 0).count();
+    let pairs = units().count();
     match pairs > 0 {
         true if odd * 2 > pairs && even == 0 => Some(UTF_16LE),
         true if even * 2 > pairs && odd == 0 => Some(UTF_16BE),

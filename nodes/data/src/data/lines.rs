@@ -5,12 +5,20 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kailash_core::{Error, ErrorKind, Result, Retry};
+use kailash_core::{Error, ErrorKind, Result, Retry, Value};
 use kailash_nodes_kit::files::MAX_RECORD_BYTES;
 
-use super::{encoding::without_bom, table::read_error};
+use super::{
+    encoding::without_bom,
+    invalid_line::{InvalidLine, LinePart, leading_zeros, no_line_break_error, zero_bytes_error},
+    stream::RowReader,
+    table::{is_cut_off, read_error},
+};
 
 const BUFFER_BYTES: usize = 64 << 10;
+
+/// Converts a line to its row, if it has one.
+pub(super) type LineParser = fn(&[u8]) -> Result<Option<Value>>;
 
 /// An open file that is read line by line.
 pub(super) struct LineReader {
@@ -19,57 +27,132 @@ pub(super) struct LineReader {
     path: PathBuf,
     number: u64,
     bytes: u64,
+    parse: LineParser,
+    /// Whether a last line without a line break is invalid.
+    needs_line_break: bool,
+    /// Whether `line` is still to be parsed.
+    has_line: bool,
+    /// Whether the file ends within `line`. Bytes appended to it would be mistaken for a new line.
+    is_at_end: bool,
+    invalid: Option<InvalidLine>,
 }
 
 impl LineReader {
     /// Creates a reader for `source`. Messages refer to it as `path`.
-    pub(super) fn new(source: impl Read + Send + 'static, path: &Path) -> Self {
+    pub(super) fn new(
+        source: impl Read + Send + 'static,
+        path: &Path,
+        parse: LineParser,
+        needs_line_break: bool,
+    ) -> Self {
         let reader = BufReader::with_capacity(BUFFER_BYTES, Box::new(source) as Box<dyn Read + Send>);
-        Self { reader, line: Vec::new(), path: path.to_owned(), number: 0, bytes: 0 }
+        Self {
+            reader,
+            line: Vec::new(),
+            path: path.to_owned(),
+            number: 0,
+            bytes: 0,
+            parse,
+            needs_line_break,
+            has_line: false,
+            is_at_end: false,
+            invalid: None,
+        }
     }
 
-    /// Reads the next line. Returns `false` at the end of the file.
+    /// Reads the next line.
     ///
     /// # Errors
     /// Kind `Limit`, code `file.line_size`, for a line over 16 MiB. Also fails on I/O errors.
-    pub(super) fn advance(&mut self) -> Result<bool> {
-        // Bytes appended to an unterminated line would be mistaken for a new line.
-        if self.lacks_line_break() {
-            return Ok(false);
-        }
+    fn advance(&mut self) -> Result<()> {
         self.line.clear();
-        let mut bounded = (&mut self.reader).take(MAX_RECORD_BYTES as u64 + 1);
-        let read =
-            bounded.read_until(b'\n', &mut self.line).map_err(|error| read_error(&self.path, error))?;
         self.number += 1;
-        self.bytes += read as u64;
+        // A hole in a file can be longer than any line.
+        loop {
+            let room = (MAX_RECORD_BYTES + 1 - self.line.len()) as u64;
+            let read = match (&mut self.reader).take(room).read_until(b'\n', &mut self.line) {
+                Ok(read) => read as u64,
+                Err(error) if is_cut_off(&error) => {
+                    self.is_at_end = true;
+                    self.reject(LinePart::Incomplete, read_error(&self.path, error));
+                    return Ok(());
+                }
+                Err(error) => return Err(read_error(&self.path, error)),
+            };
+            self.bytes += read;
+            let (zeros, has_row) = leading_zeros(&self.line);
+            self.line.drain(..zeros);
+            if has_row {
+                self.reject(LinePart::Prefix, zero_bytes_error());
+            }
+            if zeros == 0 || read < room || self.line.ends_with(b"\n") {
+                break;
+            }
+            // A device may have no end.
+            if !self.path.is_file() {
+                return Err(zero_bytes_error().at(self.location()));
+            }
+        }
         if self.line.len() > MAX_RECORD_BYTES {
             let message = format!("the line is longer than {MAX_RECORD_BYTES} bytes");
             let error = Error::new(ErrorKind::Limit, "file.line_size", message);
             return Err(error.with_retry(Retry::Never).at(self.location()));
         }
-        Ok(read > 0)
+        self.has_line = !self.line.is_empty();
+        self.is_at_end = !self.line.ends_with(b"\n");
+        Ok(())
     }
 
     /// Returns the current line without its line ending and byte order mark.
-    pub(super) fn line(&self) -> &[u8] {
+    fn line(&self) -> &[u8] {
         let line = self.line.strip_suffix(b"\n").unwrap_or(&self.line);
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         if self.number == 1 { without_bom(line) } else { line }
     }
 
-    /// Returns whether the file ends within the current line.
-    pub(super) fn lacks_line_break(&self) -> bool {
-        self.line.last().is_some_and(|byte| *byte != b'\n')
+    fn parse_line(&self) -> Result<Option<Value>> {
+        if memchr::memchr(0, &self.line).is_some() {
+            return Err(zero_bytes_error());
+        }
+        if self.is_at_end && self.needs_line_break {
+            return Err(no_line_break_error());
+        }
+        (self.parse)(self.line())
+    }
+
+    fn reject(&mut self, part: LinePart, error: Error) {
+        let text: &[u8] = if part == LinePart::Prefix { &[] } else { self.line() };
+        self.invalid = Some(InvalidLine::new(part, text, error.at(self.location())));
     }
 
     /// Returns the location of the current line, for messages.
-    pub(super) fn location(&self) -> String {
+    fn location(&self) -> String {
         format!("{} line {}", self.path.display(), self.number)
     }
+}
 
-    /// Returns the number of bytes read so far.
-    pub(super) fn bytes(&self) -> u64 {
+impl RowReader for LineReader {
+    fn next_row(&mut self) -> Result<Option<Value>> {
+        while self.invalid.is_none() && (self.has_line || !self.is_at_end) {
+            if !std::mem::take(&mut self.has_line) {
+                self.advance()?;
+                continue;
+            }
+            match self.parse_line() {
+                Ok(None) => {}
+                Ok(row) => return Ok(row),
+                Err(error) if self.is_at_end => self.reject(LinePart::Incomplete, error),
+                Err(error) => self.reject(LinePart::Whole, error),
+            }
+        }
+        Ok(None)
+    }
+
+    fn take_invalid(&mut self) -> Option<InvalidLine> {
+        self.invalid.take()
+    }
+
+    fn bytes_read(&self) -> u64 {
         self.bytes
     }
 }
@@ -80,20 +163,24 @@ mod tests {
 
     use super::*;
 
-    fn lines(content: &[u8]) -> Result<Vec<Vec<u8>>> {
+    fn open(path: &Path) -> LineReader {
+        LineReader::new(
+            File::open(path).unwrap(),
+            path,
+            |line| Ok(Some(Value::from(&*String::from_utf8_lossy(line)))),
+            false,
+        )
+    }
+
+    fn lines(content: &[u8]) -> Result<Vec<Value>> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), content).unwrap();
-        let mut lines = LineReader::new(File::open(file.path()).unwrap(), file.path());
-        let mut all = Vec::new();
-        while lines.advance()? {
-            all.push(lines.line().to_vec());
-        }
-        Ok(all)
+        open(file.path()).read_batch(10)
     }
 
     #[test]
     fn lines_exclude_line_endings_and_the_byte_order_mark() {
-        assert_eq!(lines(b"\xef\xbb\xbfa\r\n\nb").unwrap(), [&b"a"[..], b"", b"b"]);
+        assert_eq!(lines(b"\xef\xbb\xbfa\r\n\nb").unwrap(), ["a", "", "b"].map(Value::from));
         assert!(lines(b"").unwrap().is_empty());
     }
 
@@ -108,9 +195,9 @@ mod tests {
     fn remainder_of_a_partial_line_is_not_a_new_line() {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         std::io::Write::write_all(&mut file, b"fir").unwrap();
-        let mut lines = LineReader::new(File::open(file.path()).unwrap(), file.path());
-        assert!(lines.advance().unwrap() && lines.lacks_line_break());
+        let mut lines = open(file.path());
+        assert!(lines.next_row().unwrap().is_some());
         std::io::Write::write_all(&mut file, b"st\n").unwrap();
-        assert!(!lines.advance().unwrap());
+        assert!(lines.next_row().unwrap().is_none());
     }
 }

@@ -1,8 +1,11 @@
 //! Data nodes: file readers and writers, and list operations such as filter, map, sort and aggregate.
 
 mod csv;
+#[cfg(test)]
+mod damage_tests;
 mod directory;
 mod encoding;
+mod invalid_line;
 mod json;
 mod lines;
 mod list;

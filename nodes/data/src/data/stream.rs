@@ -8,10 +8,12 @@
 
 use async_trait::async_trait;
 use kailash_core::{
-    Error, Result, Text, Value,
+    Error, ErrorKind, Result, Text, Value,
     columns::{Columns, segments},
     node::{Context, Emit, Item, Outcome, Outputs, Progress, Source, Stage},
 };
+
+use super::invalid_line::{InvalidLine, LinePart, SkipPolicy};
 
 /// Maximum number of rows in a batch.
 pub(super) const BATCH_ROWS: usize = 1024;
@@ -20,17 +22,34 @@ const BATCH_BYTES: u64 = 1 << 20;
 
 /// A blocking reader of rows.
 pub(super) trait RowReader: Send + Sized + 'static {
-    /// Returns the next row, or `None` at the end.
+    /// Returns the next row. Returns `None` at the end, and before an invalid line until that is taken.
     fn next_row(&mut self) -> Result<Option<Value>>;
     /// Returns the number of bytes read so far.
     fn bytes_read(&self) -> u64;
+
+    /// Takes the invalid line at which [`RowReader::next_row`] has stopped.
+    fn take_invalid(&mut self) -> Option<InvalidLine> {
+        None
+    }
+
+    /// Returns the next row after the invalid lines that `skip` allows, or `None` at the end.
+    fn next_valid_row(&mut self, skip: SkipPolicy, cx: &Context) -> Result<Option<Value>> {
+        loop {
+            if let Some(row) = self.next_row()? {
+                return Ok(Some(row));
+            }
+            let Some(line) = self.take_invalid() else { return Ok(None) };
+            skip.apply(&line, cx)?;
+            cx.check()?;
+        }
+    }
 
     /// Returns the maximum number of rows to convert at once, if a row can be far larger than its bytes in the file.
     fn max_rows(&self) -> usize {
         usize::MAX
     }
 
-    /// Reads up to `limit` rows. The result is empty at the end.
+    /// Reads up to `limit` rows. The result is empty at the end, and before an invalid line.
     fn read_batch(&mut self, limit: usize) -> Result<Vec<Value>> {
         let mut rows = Vec::new();
         let start = self.bytes_read();
@@ -48,31 +67,34 @@ pub(super) trait RowReader: Send + Sized + 'static {
         Ok(None)
     }
 
-    /// Reads the next rows, as columns if requested and possible. The result is empty at the end.
-    fn read_chunk(&mut self, wants_columns: bool, limit: usize) -> Result<RowChunk> {
-        match if wants_columns { self.read_columns()? } else { None } {
-            Some(columns) => Ok(RowChunk::Columns(columns)),
-            None => self.read_batch(limit).map(RowChunk::Rows),
+    /// Reads the next rows, as columns if requested and possible. Returns `None` at the end.
+    fn read_chunk(&mut self, wants_columns: bool, limit: usize) -> Result<Option<RowChunk>> {
+        if wants_columns && let Some(columns) = self.read_columns()? {
+            return Ok(Some(RowChunk::Columns(columns)));
         }
+        let rows = self.read_batch(limit)?;
+        Ok(if rows.is_empty() {
+            self.take_invalid().map(RowChunk::Invalid)
+        } else {
+            Some(RowChunk::Rows(rows))
+        })
     }
 
-    /// Skips `count` rows. Returns `false` if there are fewer.
-    fn skip_rows(&mut self, count: u64, cx: &Context) -> Result<bool> {
-        for row in 0..count {
-            if row % BATCH_ROWS as u64 == 0 {
-                cx.check()?;
-            }
-            if self.next_row()?.is_none() {
-                return Ok(false);
-            }
+    /// Skips `count` rows, valid or not. Returns `false` if there are fewer.
+    fn skip_rows(&mut self, mut count: u64, cx: &Context) -> Result<bool> {
+        while count > 0 {
+            cx.check()?;
+            let limit = usize::try_from(count).unwrap_or(usize::MAX);
+            let Some(chunk) = self.read_chunk(false, limit)? else { return Ok(false) };
+            count = count.saturating_sub(chunk.rows());
         }
         Ok(true)
     }
 
     /// Reads all remaining rows.
-    fn read_all(mut self, cx: &Context) -> Result<Vec<Value>> {
+    fn read_all(mut self, skip: SkipPolicy, cx: &Context) -> Result<Vec<Value>> {
         let mut rows = Vec::new();
-        while let Some(row) = self.next_row()? {
+        while let Some(row) = self.next_valid_row(skip, cx)? {
             rows.push(row);
             if rows.len() % BATCH_ROWS == 0 {
                 cx.check()?;
@@ -82,26 +104,52 @@ pub(super) trait RowReader: Send + Sized + 'static {
     }
 }
 
-/// A batch of rows, either as values or as columns.
+/// A batch of rows, either as values or as columns, or the invalid line between two batches.
 pub(super) enum RowChunk {
     Rows(Vec<Value>),
     Columns(Columns),
+    Invalid(InvalidLine),
 }
 
 impl RowChunk {
-    pub(super) fn len(&self) -> usize {
+    /// Returns the number of rows by which the chunk advances a position.
+    pub(super) fn rows(&self) -> u64 {
         match self {
-            Self::Rows(rows) => rows.len(),
-            Self::Columns(columns) => columns.len(),
+            Self::Rows(rows) => rows.len() as u64,
+            Self::Columns(columns) => columns.len() as u64,
+            Self::Invalid(line) => u64::from(line.part == LinePart::Whole),
         }
     }
 
-    pub(super) async fn emit(self, port: usize, out: &mut dyn Emit) -> Result<()> {
+    pub(super) async fn emit(
+        self,
+        port: usize,
+        skip: SkipPolicy,
+        cx: &Context,
+        out: &mut dyn Emit,
+    ) -> Result<()> {
         match self {
             Self::Rows(rows) => out.emit(port, Item::all(rows)).await,
             Self::Columns(columns) => out.emit_columns(port, columns).await,
+            Self::Invalid(line) => {
+                let Err(error) = skip.apply(&line, cx) else { return Ok(()) };
+                let error = if cx.flow_start().is_some() { into_permanent_error(error) } else { error };
+                out.leave_out(line.text.into(), error).await
+            }
         }
     }
+}
+
+/// Makes a content error non-retryable: a flow retries without limit, and a partial row may never be completed. The
+/// file and line move into the message, because the flow reports the node as the location.
+pub(super) fn into_permanent_error(error: Error) -> Error {
+    if error.kind() != ErrorKind::Invalid {
+        return error;
+    }
+    let location = error.place().map(|location| format!("{location}: ")).unwrap_or_default();
+    let permanent =
+        Error::new(ErrorKind::Invalid, error.code().to_owned(), format!("{location}{}", error.message()));
+    error.hint().into_iter().fold(permanent, Error::with_hint)
 }
 
 /// A blocking writer of rows. It leaves no file behind unless it is finished.
@@ -187,12 +235,13 @@ pub(super) struct FileSource<R> {
     rows: BlockingHandle<R>,
     /// The output port on which rows are emitted.
     port: usize,
+    pub(super) skip: SkipPolicy,
 }
 
 impl<R: RowReader> FileSource<R> {
     /// Creates a source that emits `rows` on output `port`.
     pub(super) fn new(rows: BlockingHandle<R>, port: usize) -> Self {
-        Self { rows, port }
+        Self { rows, port, skip: SkipPolicy::default() }
     }
 }
 
@@ -202,10 +251,8 @@ impl<R: RowReader> Source for FileSource<R> {
         let wants_columns = out.carries_columns();
         let limit = out.room();
         let chunk = self.rows.with(cx, move |rows| rows.read_chunk(wants_columns, limit)).await?;
-        if chunk.len() == 0 {
-            return Ok(Progress::End);
-        }
-        chunk.emit(self.port, out).await?;
+        let Some(chunk) = chunk else { return Ok(Progress::End) };
+        chunk.emit(self.port, self.skip, cx, out).await?;
         Ok(Progress::More)
     }
 }

@@ -56,6 +56,7 @@ fn append_without_new_columns_preserves_existing_bytes() {
         ("city,,note\nWien,x,good\nGraz,y,\n", value!({"city": "Linz", "note": "ok"}), "Linz,,ok\n"),
         ("Report\n\nday,km\nMo,5\n", value!({"km": 6, "day": "Tu"}), "Tu,6\n"),
         ("a,a,\r\n\"1\", 2,\r\n\r\na,a,\r\n", value!({"a": 3, "a_2": 4}), "3,4,\n"),
+        ("day,km\nMo,5\n\0\0Tu,\"6\n", value!({"day": "We"}), "We,\n"),
         ("sep=,\nid,km\n1,2\n", value!({"id": 3}), "3,\n"),
     ] {
         assert_eq!(text(content, &value!([row])), format!("{content}{line}"));

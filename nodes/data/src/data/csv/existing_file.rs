@@ -46,7 +46,10 @@ impl ExistingFile {
         if !path.exists() || byte_order_mark(path)?.1 {
             return Ok(None);
         }
-        let table = open_table(path, options)?;
+        let table = match open_table(path, options) {
+            Err(error) if error.code() == "csv.empty" => return Ok(None),
+            table => table?,
+        };
         check_format(&table, path, options)?;
         let (lines_above, mut columns) = find_header(&table, path, options, first)?;
         let mut file = Self { path: path.to_owned(), columns: Vec::new(), lines_above, is_spaced: false };
@@ -89,14 +92,26 @@ impl ExistingFile {
         columns: &[Text],
         options: &CsvWriteOptions,
     ) -> Result<()> {
+        let fail = |error| Error::io(&self.path, error);
+        let mut file = files::open(&self.path)?;
+        let line_feed = options.encoding.encode("\n")?;
+        let has_line_break = ends_with(&mut file, &line_feed).map_err(fail)?;
+        if !has_line_break {
+            tracing::warn!(
+                target: "kailash::data",
+                path = %self.path.display(),
+                "appending after a row without a line break, which may be cut off"
+            );
+        }
         let new = columns.get(self.columns.len()..).unwrap_or_default();
         if !new.is_empty() {
             return self.copy_widened(out, new, options);
         }
-        let fail = |error| Error::io(&self.path, error);
-        let mut file = files::open(&self.path)?;
-        std::io::copy(&mut file, out).map_err(fail)?;
-        if !ends_with(&mut file, &options.encoding.encode("\n")?).map_err(fail)? {
+        // Half a character of UTF-16 would shift all that follows.
+        let length = file.metadata().map_err(fail)?.len();
+        file.rewind().map_err(fail)?;
+        std::io::copy(&mut file.take(length - length % line_feed.len() as u64), out).map_err(fail)?;
+        if !has_line_break {
             out.write_all(&options.encoding.encode(options.rows.line_end())?).map_err(fail)?;
         }
         Ok(())
@@ -201,7 +216,7 @@ fn open_table(path: &Path, options: &CsvWriteOptions) -> Result<Table> {
 
 fn settings(options: &CsvWriteOptions) -> TableSettings {
     let encoding = (!options.encoding.is_utf_8()).then(|| options.encoding.name());
-    TableSettings { headers: options.headers, encoding, ..TableSettings::default() }
+    TableSettings { headers: options.headers, encoding, skip_invalid: true, ..TableSettings::default() }
 }
 
 fn check_format(table: &Table, path: &Path, options: &CsvWriteOptions) -> Result<()> {

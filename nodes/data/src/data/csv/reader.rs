@@ -23,6 +23,7 @@ use super::{
 };
 use crate::data::{
     encoding::Encoding,
+    invalid_line::SkipPolicy,
     rotation::{FileSegment, RotatingSource},
     static_input,
     stream::RowReader,
@@ -52,6 +53,10 @@ pub(in crate::data) struct CsvReader {
     /// Whether to read the file like Python's `csv` module: no format detection and no trimming of spaces. Extra cells
     /// are dropped, and a row has no value for a missing cell.
     plain: bool,
+    /// Whether to skip a damaged line with a warning. Otherwise it fails a run, and a flow applies `flow.on_error`.
+    skip_invalid: bool,
+    /// Whether to leave a last line without a line break for later, because the file is still being written.
+    skip_incomplete: bool,
     /// The maximum file size in bytes, unless the rows are sent over a stream connection. It also limits the
     /// decompressed size of a compressed file, which is 64 MiB if not set.
     #[schemars(with = "u64", default = "default_max_bytes")]
@@ -139,6 +144,7 @@ impl NodeType for CsvReader {
         let dir = FileAccess::of(cx);
         let settings = self.settings();
         let max_bytes = self.max_bytes.unwrap_or(DEFAULT_MAX_BYTES);
+        let skip = SkipPolicy { invalid: self.skip_invalid, incomplete: self.skip_incomplete };
         let stream_dir = dir.clone();
         let stream_settings = settings.clone();
         let read_all = move |inputs: Inputs, cx: Context| {
@@ -146,7 +152,7 @@ impl NodeType for CsvReader {
             async move {
                 let request = request?;
                 let task_cx = cx.clone();
-                cx.blocking(move || request.read(max_bytes, &task_cx)).await
+                cx.blocking(move || request.read(max_bytes, skip, &task_cx)).await
             }
         };
         let source = move |inputs: Inputs, _: &Context| {
@@ -164,10 +170,14 @@ impl NodeType for CsvReader {
             let open = move |file: &FileSegment| {
                 TableRowReader::open(
                     &file.path,
-                    TableSettings { is_rotated: file.is_rotated, ..settings.clone() },
+                    TableSettings {
+                        needs_line_break: skip.incomplete && !file.is_rotated,
+                        ..settings.clone()
+                    },
                 )
             };
-            Ok(Box::new(RotatingSource::new(path, file, 0, &stream_dir.policy, open)) as Box<dyn Source>)
+            Ok(Box::new(RotatingSource::new(path, file, 0, skip, &stream_dir.policy, open))
+                as Box<dyn Source>)
         };
         Ok(Body::future(read_all).with_source(source))
     }
@@ -184,6 +194,10 @@ impl CsvReader {
             dates: self.dates,
             skip_lines: self.skip_lines,
             is_plain: self.plain,
+            // The node decides on each invalid row once it has passed on the rows above.
+            skip_invalid: true,
+            needs_line_break: self.skip_incomplete,
+            accepts_empty: true,
             max_bytes: self.max_bytes.unwrap_or(DEFAULT_MAX_DECOMPRESSED_BYTES),
             ..TableSettings::default()
         }
@@ -212,11 +226,11 @@ impl CsvReadRequest {
         Ok(Self { path, settings, index })
     }
 
-    fn read(self, max_bytes: u64, cx: &Context) -> Result<Outcome> {
+    fn read(self, max_bytes: u64, skip: SkipPolicy, cx: &Context) -> Result<Outcome> {
         files::open_bounded(&self.path, max_bytes)?;
         let path = self.path.clone();
         let decompressed_limit = self.settings.max_bytes;
-        self.read_rows(cx).map_err(|error| match error.code() {
+        self.read_rows(skip, cx).map_err(|error| match error.code() {
             "file.too_large" => {
                 let message = format!(
                     "{} is compressed, and its table exceeds `max_bytes` ({decompressed_limit})",
@@ -230,7 +244,7 @@ impl CsvReadRequest {
         })
     }
 
-    fn read_rows(self, cx: &Context) -> Result<Outcome> {
+    fn read_rows(self, skip: SkipPolicy, cx: &Context) -> Result<Outcome> {
         // A pipe can be read only once.
         let is_compressed = self.path.is_file() && files::is_compressed(&self.path)?;
         let memory = self.settings.max_bytes.saturating_mul(MEMORY_PER_BYTE);
@@ -240,8 +254,10 @@ impl CsvReadRequest {
         }
         let format = rows.format().to_string();
         let (data, indexed) = match self.index {
-            None => (rows.read_all(cx)?, None),
-            Some(index) => read_indexed(rows, &index, cx).map(|(data, indexed)| (data, Some(indexed)))?,
+            None => (rows.read_all(skip, cx)?, None),
+            Some(index) => {
+                read_indexed(rows, &index, skip, cx).map(|(data, indexed)| (data, Some(indexed)))?
+            }
         };
         let mut outputs = Outputs::none(3);
         outputs.set(0, data);
@@ -255,12 +271,17 @@ impl CsvReadRequest {
     }
 }
 
-fn read_indexed(mut rows: TableRowReader, index: &str, cx: &Context) -> Result<(Vec<Value>, Map)> {
+fn read_indexed(
+    mut rows: TableRowReader,
+    index: &str,
+    skip: SkipPolicy,
+    cx: &Context,
+) -> Result<(Vec<Value>, Map)> {
     let column = rows.column(index)?;
     let mut data = Vec::new();
     let mut indexed = Map::new();
     let mut bytes = 0;
-    while let Some(row) = rows.next_row()? {
+    while let Some(row) = rows.next_valid_row(skip, cx)? {
         bytes += min_bytes(&row);
         cx.check_value_bytes("the rows", bytes)?;
         let key = rows.cell(column);

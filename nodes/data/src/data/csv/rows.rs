@@ -9,6 +9,7 @@ use kailash_core::{
 };
 
 use crate::data::{
+    invalid_line::{InvalidLine, SkipPolicy},
     stream::{RowChunk, RowReader},
     table::{Batch, Table, TableFormat, TableSettings},
 };
@@ -59,9 +60,9 @@ impl TableRowReader {
         self.table.format()
     }
 
-    /// Returns the index of the column `name`.
+    /// Returns the index of the column `name`. An empty file has no row that could lack it.
     pub(super) fn column(&self, name: &str) -> Result<usize> {
-        self.table.position(name)
+        if self.table.columns().is_empty() { Ok(0) } else { self.table.position(name) }
     }
 
     /// Returns the text in column `index` of the most recent row.
@@ -88,6 +89,16 @@ impl TableRowReader {
         Ok(())
     }
 
+    /// Returns how many of the next `limit` rows of the batch come before an invalid line.
+    fn valid_rows(&mut self, limit: usize) -> usize {
+        let Some(batch) = &self.batch else { return 0 };
+        let rows = self.next..batch.len().min(self.next + limit);
+        match self.table.invalid_rows().first_line() {
+            Some(line) => rows.take_while(|row| batch.line(*row) < line).count(),
+            None => rows.len(),
+        }
+    }
+
     /// Counts the `bytes` of rows against the limit, if there is one.
     fn charge(&mut self, bytes: impl FnOnce() -> u64) -> Result<()> {
         if let Some(remaining) = &mut self.memory_left {
@@ -103,14 +114,22 @@ impl TableRowReader {
 impl RowReader for TableRowReader {
     fn next_row(&mut self) -> Result<Option<Value>> {
         self.fill()?;
-        let Some(batch) = &self.batch else { return Ok(None) };
+        let is_valid = self.valid_rows(1) > 0;
+        let Some(batch) = self.batch.as_ref().filter(|_| is_valid) else { return Ok(None) };
         self.next += 1;
-        let row = batch.row(self.next - 1)?;
+        let row = match batch.row(self.next - 1) {
+            Ok(row) => row,
+            Err(error) => return self.table.reject(batch, self.next - 1, error).map(|()| None),
+        };
         self.charge(|| match &row {
             Value::Map(map) => estimate_memory(map.values().map(Cell::from)),
             other => estimate_memory(other.as_list().unwrap_or_default().iter().map(Cell::from)),
         })?;
         Ok(Some(row))
+    }
+
+    fn take_invalid(&mut self) -> Option<InvalidLine> {
+        self.table.invalid_rows().take_up_to(u64::MAX)
     }
 
     fn bytes_read(&self) -> u64 {
@@ -123,9 +142,9 @@ impl RowReader for TableRowReader {
 
     fn read_columns(&mut self) -> Result<Option<Columns>> {
         self.fill()?;
-        let batch = self.batch.as_ref().filter(|batch| batch.len() - self.next >= MIN_COLUMN_ROWS);
-        let columns =
-            batch.and_then(|batch| batch.to_columns(self.next..batch.len().min(self.next + self.max_rows())));
+        let rows = self.valid_rows(self.max_rows());
+        let batch = self.batch.as_ref().filter(|_| rows >= MIN_COLUMN_ROWS.min(self.max_rows()));
+        let columns = batch.and_then(|batch| batch.to_columns(self.next..self.next + rows));
         let Some(columns) = columns else { return Ok(None) };
         self.next += columns.len();
         let row_memory = |row| estimate_memory(columns.iter().map(|(_, column)| column.cell(row)));
@@ -133,16 +152,17 @@ impl RowReader for TableRowReader {
         Ok(Some(columns))
     }
 
-    fn read_all(mut self, cx: &Context) -> Result<Vec<Value>> {
+    fn read_all(mut self, skip: SkipPolicy, cx: &Context) -> Result<Vec<Value>> {
         let mut rows = Vec::new();
         let mut bytes = 0;
         loop {
             cx.check()?;
             let start = rows.len();
             match self.read_chunk(self.bytes_read() > SHARED_ROWS_THRESHOLD_BYTES, usize::MAX)? {
-                RowChunk::Columns(columns) => columns.shared_rows(&mut rows),
-                RowChunk::Rows(more) if more.is_empty() => return Ok(rows),
-                RowChunk::Rows(mut more) => rows.append(&mut more),
+                Some(RowChunk::Columns(columns)) => columns.shared_rows(&mut rows),
+                Some(RowChunk::Rows(mut more)) => rows.append(&mut more),
+                Some(RowChunk::Invalid(line)) => skip.apply(&line, cx)?,
+                None => return Ok(rows),
             }
             bytes += rows[start..].iter().map(min_bytes).sum::<u64>();
             cx.check_value_bytes("the rows", bytes)?;

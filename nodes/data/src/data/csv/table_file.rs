@@ -100,6 +100,15 @@ impl CsvFileWriter {
         })
     }
 
+    /// Starts the table with the columns `names`, if there are any, so that it has a header even without rows.
+    pub(super) fn with_columns(mut self, names: &[String]) -> Result<Self> {
+        if !names.is_empty() {
+            let row: Map = names.iter().map(|name| (Text::from(name.as_str()), Value::Null)).collect();
+            self.shape = Some(self.start_table(&row.into())?);
+        }
+        Ok(self)
+    }
+
     fn start_table(&mut self, first: &Value) -> Result<RowShape> {
         if self.options.append && matches!(first, Value::Map(_) | Value::List(_)) {
             self.existing = ExistingFile::open(&self.path, &self.options, first)?;
@@ -206,6 +215,9 @@ impl RowWriter for CsvFileWriter {
         match (&shape, row) {
             (RowShape::Maps, Value::Map(map)) => self.write_map(map)?,
             (RowShape::Lists(count), Value::List(items)) => self.write_list(*count, items)?,
+            (RowShape::Maps, other) if self.rows == 0 => {
+                return Err(self.shape_error(other, "a map if `columns` is set"));
+            }
             (RowShape::Maps, other) => return Err(self.shape_error(other, "a map like the first row")),
             (RowShape::Lists(_), other) => return Err(self.shape_error(other, "a list like the first row")),
         }

@@ -26,7 +26,10 @@ use crate::data::{
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(in crate::data) struct CsvWriter {
-    /// How to handle keys of later rows that the first row does not have.
+    /// The columns in their order, so that a file without rows has its header, too. Defaults to the keys of the first
+    /// row.
+    columns: Vec<String>,
+    /// How to handle keys that are not among the columns.
     extra: ExtraKeys,
     /// The line ending to write.
     line_ending: LineEnding,
@@ -72,7 +75,7 @@ impl NodeType for CsvWriter {
     }
 
     fn sdk(_: &str) -> SdkNode {
-        SdkNode::new().set("line_ending", "crlf").set("create_directories", true)
+        SdkNode::new().set("line_ending", "crlf").set("create_directories", true).ignored(&["columns"])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -92,14 +95,18 @@ impl NodeType for CsvWriter {
         let write_all = move |mut inputs: Inputs, cx: Context| {
             let rows = inputs.list(DATA);
             let request = this.request(inputs, &dir, encoding);
+            let columns = this.columns.clone();
             async move {
                 let (file_path, path, options) = request?;
-                write_rows(move || CsvFileWriter::create(&path, options), rows?, file_path, &cx).await
+                let create = move || CsvFileWriter::create(&path, options)?.with_columns(&columns);
+                write_rows(create, rows?, file_path, &cx).await
             }
         };
         let stage = move |inputs: Inputs, _: &Context| {
             let (file_path, path, options) = stage.request(inputs, &stage_dir, encoding)?;
-            let sink = BlockingHandle::lazy(move || CsvFileWriter::create(&path, options));
+            let columns = stage.columns.clone();
+            let sink =
+                BlockingHandle::lazy(move || CsvFileWriter::create(&path, options)?.with_columns(&columns));
             Ok(Box::new(FileStage { sink, file_path }) as Box<dyn Stage>)
         };
         Ok(Body::future(write_all).with_stage(stage))

@@ -1,44 +1,45 @@
 //! `JSONLinesReader`: reads a file with one JSON value per line as a list or a stream.
 
 use std::{
-    io::{BufRead, BufReader, Read},
+    io::{BufRead, BufReader},
     path::Path,
     sync::Arc,
-    time::Duration,
 };
 
 use kailash_core::{
-    Error, Kind, Result, Retry, Value,
+    Kind, Result, Value,
     node::{
         Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Source, Spec,
     },
 };
-use kailash_nodes_kit::{
-    files::{self, DEFAULT_MAX_BYTES},
-    policy::FileAccess,
-};
+use kailash_nodes_kit::{files::DEFAULT_MAX_BYTES, policy::FileAccess};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::data::{
     encoding::Encoding,
+    invalid_line::SkipPolicy,
     lines::LineReader,
     rotation::{FileSegment, RotatingSource},
     stream::RowReader,
-    table::Transcoder,
+    table::{Transcoder, open_decompressed, read_error},
 };
 
-/// Reads a JSON Lines file.
+/// Reads a JSON Lines file, optionally compressed (`.gz`, `.zst`).
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(in crate::data) struct JsonLinesReader {
-    /// The maximum file size in bytes, unless the values are sent over a stream connection.
+    /// The maximum file size in bytes, also after decompression, unless the values are sent over a stream connection.
     max_bytes: u64,
+    /// Whether to skip a damaged line with a warning. Otherwise it fails a run, and a flow applies `flow.on_error`.
+    skip_invalid: bool,
+    /// Whether to leave a last line without a line break for later, because the file is still being written.
+    skip_incomplete: bool,
 }
 
 impl Default for JsonLinesReader {
     fn default() -> Self {
-        Self { max_bytes: DEFAULT_MAX_BYTES }
+        Self { max_bytes: DEFAULT_MAX_BYTES, skip_invalid: false, skip_incomplete: false }
     }
 }
 
@@ -61,6 +62,7 @@ impl NodeType for JsonLinesReader {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let dir = FileAccess::of(cx);
         let max_bytes = self.max_bytes;
+        let skip = SkipPolicy { invalid: self.skip_invalid, incomplete: self.skip_incomplete };
         let source_dir = dir.clone();
         let read_all = move |mut inputs: Inputs, cx: Context| {
             let path = inputs.text(0).and_then(|path| dir.readable(&path));
@@ -68,7 +70,7 @@ impl NodeType for JsonLinesReader {
                 let path = path?;
                 let task_cx = cx.clone();
                 let rows = cx.blocking(move || {
-                    JsonRowReader::new(files::open_bounded(&path, max_bytes)?, &path)?.read_all(&task_cx)
+                    open_lines(&path, max_bytes, skip.incomplete)?.read_all(skip, &task_cx)
                 });
                 Ok(Outcome::Done(Outputs::one(rows.await?)))
             }
@@ -76,78 +78,34 @@ impl NodeType for JsonLinesReader {
         let source = move |mut inputs: Inputs, _: &Context| {
             let name = inputs.text(0)?;
             let path = source_dir.readable(&name)?;
-            let open = |file: &FileSegment| {
-                Ok(JsonRowReader {
-                    is_rotated: file.is_rotated,
-                    ..JsonRowReader::new(file.content()?, &file.path)?
-                })
+            let open = move |file: &FileSegment| {
+                open_lines(&file.path, u64::MAX, skip.incomplete && !file.is_rotated)
             };
-            Ok(Box::new(RotatingSource::new(path, name, 0, &source_dir.policy, open)) as Box<dyn Source>)
+            Ok(Box::new(RotatingSource::new(path, name, 0, skip, &source_dir.policy, open))
+                as Box<dyn Source>)
         };
         Ok(Body::future(read_all).with_source(source))
     }
 }
 
-struct JsonRowReader {
-    lines: LineReader,
-    /// Whether a truncated last line is skipped instead of rejected.
-    is_rotated: bool,
+/// Opens the file as UTF-8, unless it starts with a byte order mark or with the zero bytes of UTF-16. Blocks.
+fn open_lines(path: &Path, max_bytes: u64, needs_line_break: bool) -> Result<LineReader> {
+    let mut file = BufReader::new(open_decompressed(path, max_bytes)?);
+    let head = file.fill_buf().map_err(|error| read_error(path, error))?;
+    let is_utf_16 = matches!(head, [0, 1..=255, ..] | [1..=255, 0, ..]);
+    let text = Transcoder::new(Box::new(file), (!is_utf_16).then_some(Encoding::UTF_8), Arc::default());
+    Ok(LineReader::new(text, path, parse_line, needs_line_break))
 }
 
-impl JsonRowReader {
-    /// Reads `file` as UTF-8, unless it starts with a byte order mark or with the zero bytes of UTF-16.
-    fn new(file: impl Read + Send + 'static, path: &Path) -> Result<Self> {
-        let mut file = BufReader::new(file);
-        let head = file.fill_buf().map_err(|error| Error::io(path, error))?;
-        let declared = head.iter().take(2).all(|byte| *byte != 0).then_some(Encoding::UTF_8);
-        let lines = LineReader::new(Transcoder::new(Box::new(file), declared, Arc::default()), path);
-        Ok(Self { lines, is_rotated: false })
-    }
-
-    /// Reads the next line. Returns `false` at the end of the file.
-    fn advance(&mut self) -> Result<bool> {
-        // The decoder's hint names the setting `encoding`, which this node does not have.
-        self.lines.advance().map_err(|error| match error.code() {
-            "text.encoding" => error.with_hint("save the file as UTF-8"),
-            _ => error,
-        })
-    }
-}
-
-impl RowReader for JsonRowReader {
-    fn next_row(&mut self) -> Result<Option<Value>> {
-        while self.advance()? {
-            let line = self.lines.line();
-            if line.iter().all(u8::is_ascii_whitespace) {
-                continue;
-            }
-            return match Value::from_external_json(line).map_err(|error| error.at(self.lines.location())) {
-                Ok(value) => Ok(Some(value)),
-                Err(error) if !self.lines.lacks_line_break() => Err(error),
-                Err(error) if self.is_rotated => {
-                    tracing::warn!(
-                        target: "kailash_nodes::data::json::lines_reader",
-                        %error,
-                        "skipped the truncated last line of a rotated file"
-                    );
-                    Ok(None)
-                }
-                Err(error) => Err(error
-                    .with_retry(Retry::After(Duration::ZERO))
-                    .with_hint("the file ends within this line: if it is still being written, try again")),
-            };
-        }
-        Ok(None)
-    }
-
-    fn bytes_read(&self) -> u64 {
-        self.lines.bytes()
-    }
+fn parse_line(line: &[u8]) -> Result<Option<Value>> {
+    (!line.trim_ascii().is_empty()).then(|| Value::from_external_json(line)).transpose()
 }
 
 #[cfg(test)]
 mod tests {
-    use kailash_core::{Services, testing::NodeTest, value};
+    use std::time::Duration;
+
+    use kailash_core::{Retry, Services, testing::NodeTest, value};
 
     use super::*;
 
@@ -184,7 +142,10 @@ mod tests {
         assert_eq!(without_bom.run(value!({})).await.unwrap().get("data"), Some(&value!([1, 2])));
         let (_file, truncated) = node(b"\xff\xfe1\0\n\x002");
         let error = truncated.run(value!({})).await.unwrap_err();
-        assert_eq!((error.code(), error.hint()), ("text.encoding", Some("save the file as UTF-8")));
+        assert_eq!(
+            (error.code(), error.message()),
+            ("file.incomplete", "the file ends within a character of utf-16le")
+        );
     }
 
     #[tokio::test]

@@ -3,21 +3,20 @@
 use std::path::Path;
 
 use kailash_core::{
-    Kind, Result, Value,
+    Error, Kind, Result, Value,
     node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Spec},
 };
-use kailash_nodes_kit::{
-    files::{self, DEFAULT_MAX_BYTES},
-    policy::FileAccess,
-};
+use kailash_nodes_kit::{files::DEFAULT_MAX_BYTES, policy::FileAccess};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-/// Reads a JSON file.
+use crate::data::table::read_decompressed;
+
+/// Reads a JSON file, optionally compressed (`.gz`, `.zst`).
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(in crate::data) struct JsonReader {
-    /// The maximum file size in bytes.
+    /// The maximum file size in bytes, also after decompression.
     max_bytes: u64,
 }
 
@@ -54,14 +53,28 @@ impl NodeType for JsonReader {
 }
 
 fn read(path: &Path, max_bytes: u64) -> Result<Value> {
-    let content = files::read(path, max_bytes)?;
+    let content = read_decompressed(path, max_bytes)?;
     Value::from_external_json(&content).map_err(|error| {
         let location = match error.place() {
             Some(location) => format!("{} {location}", path.display()),
             None => path.display().to_string(),
         };
-        error.at(location)
+        likely_cause(&content).into_iter().fold(error.at(location), Error::with_hint)
     })
+}
+
+/// Explains why `content` is not one JSON value.
+fn likely_cause(content: &[u8]) -> Option<&'static str> {
+    let lines = content.trim_ascii().split(|byte| *byte == b'\n');
+    if content.trim_ascii().is_empty() {
+        Some("the file is empty: write `[]` for a result without rows")
+    } else if memchr::memmem::find(content, &[0; 3]).is_some() {
+        Some("the file has zero bytes, which a power loss leaves in place of data: restore it")
+    } else if lines.take(2).filter(|line| Value::from_external_json(line).is_ok()).count() == 2 {
+        Some("the file has one value per line: read it with JSONLinesReader")
+    } else {
+        None
+    }
 }
 
 #[cfg(test)]

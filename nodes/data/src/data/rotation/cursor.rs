@@ -5,7 +5,7 @@
 
 use std::{fs::File, os::unix::fs::MetadataExt, path::PathBuf, sync::Arc};
 
-use kailash_core::{Error, Result, Value, node::Context};
+use kailash_core::{Error, Result, node::Context};
 use kailash_nodes_kit::{
     files,
     fingerprint::{Fingerprint, PART_BYTES},
@@ -13,7 +13,10 @@ use kailash_nodes_kit::{
 };
 
 use super::segments::{FileSegment, SegmentFinder};
-use crate::data::stream::RowReader;
+use crate::data::{
+    invalid_line::LinePart,
+    stream::{RowChunk, RowReader},
+};
 
 /// Opens a file at its first row.
 pub(super) type SegmentOpener<R> = Arc<dyn Fn(&FileSegment) -> Result<R> + Send + Sync>;
@@ -42,6 +45,14 @@ struct OpenSegment<R> {
     file: Option<File>,
 }
 
+/// The result of reading from a file.
+enum SegmentRead {
+    Chunk(RowChunk),
+    End,
+    /// The file must be located again.
+    Moved,
+}
+
 impl<R: RowReader> RotationCursor<R> {
     pub(super) fn new(
         path: PathBuf,
@@ -57,17 +68,23 @@ impl<R: RowReader> RotationCursor<R> {
         &mut self,
         limit: usize,
         cx: &Context,
-    ) -> Result<Option<(Vec<Value>, ReadPosition)>> {
+    ) -> Result<Option<(RowChunk, ReadPosition)>> {
         loop {
             cx.check()?;
             let next = match self.current.take() {
                 None => self.resume()?,
                 Some(mut current) => match self.read(&mut current, limit)? {
-                    None => continue,
-                    Some(rows) if rows.is_empty() => self.next_segment()?,
-                    Some(rows) => {
+                    SegmentRead::Moved => continue,
+                    SegmentRead::End => self.next_segment()?,
+                    SegmentRead::Chunk(RowChunk::Invalid(line))
+                        if line.part == LinePart::Incomplete && current.segment.is_rotated =>
+                    {
+                        line.warn(cx);
+                        self.next_segment()?
+                    }
+                    SegmentRead::Chunk(chunk) => {
                         self.current = Some(current);
-                        return Ok(Some((rows, self.position)));
+                        return Ok(Some((chunk, self.position)));
                     }
                 },
             };
@@ -76,9 +93,9 @@ impl<R: RowReader> RotationCursor<R> {
         }
     }
 
-    /// Reads the next rows of `current`. Returns `None` if the file must be located again.
-    fn read(&mut self, current: &mut OpenSegment<R>, limit: usize) -> Result<Option<Vec<Value>>> {
-        let rows = current.rows.read_batch(limit);
+    /// Reads the next rows of `current`.
+    fn read(&mut self, current: &mut OpenSegment<R>, limit: usize) -> Result<SegmentRead> {
+        let chunk = current.rows.read_chunk(false, limit);
         let mut fingerprint = self.position.fingerprint;
         // A compressed file does not change, so it keeps the fingerprint that located it.
         if let (Some(file), Some(previous)) = (&current.file, fingerprint)
@@ -89,19 +106,20 @@ impl<R: RowReader> RotationCursor<R> {
             // Compute this before the check, so that it never describes new content.
             fingerprint = Some(Fingerprint::from_file(file, length).map_err(io_error)?);
             if !previous.matches(file).map_err(io_error)? {
-                return Ok(None);
+                return Ok(SegmentRead::Moved);
             }
             // A truncated last row is not an error once the file is rotated.
-            if rows.is_err()
+            if matches!(&chunk, Ok(Some(RowChunk::Invalid(line))) if line.part == LinePart::Incomplete)
                 && !current.segment.is_rotated
                 && self.segments.find(&previous)?.is_some_and(|located| located.is_rotated)
             {
-                return Ok(None);
+                return Ok(SegmentRead::Moved);
             }
         }
-        let rows = rows?;
-        self.position = ReadPosition { rows: self.position.rows + rows.len() as u64, fingerprint };
-        Ok(Some(rows))
+        let chunk = chunk?;
+        self.position =
+            ReadPosition { rows: self.position.rows + chunk.as_ref().map_or(0, RowChunk::rows), fingerprint };
+        Ok(chunk.map_or(SegmentRead::End, SegmentRead::Chunk))
     }
 
     /// Returns the file and position at which reading resumes.

@@ -14,14 +14,17 @@ use std::{path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
 use kailash_core::{
-    Error, ErrorKind, Result, Text, Value,
-    node::{Context, Emit, Item, Progress, Source, StageState},
+    Result, Text, Value,
+    node::{Context, Emit, Progress, Source, StageState},
 };
 use kailash_nodes_kit::{fingerprint::Fingerprint, policy::NodePolicy};
 
 use self::cursor::{ReadPosition, RotationCursor, SegmentOpener};
 pub(super) use self::segments::FileSegment;
-use super::stream::{BlockingHandle, FileSource, RowReader};
+use super::{
+    invalid_line::SkipPolicy,
+    stream::{BlockingHandle, FileSource, RowReader, into_permanent_error},
+};
 
 /// State keys: the configured file, and the number of rows emitted from the fingerprinted file.
 const FILE_KEY: &str = "file";
@@ -48,13 +51,15 @@ impl<R: RowReader> RotatingSource<R> {
         path: PathBuf,
         name: impl Into<Text>,
         port: usize,
+        skip: SkipPolicy,
         policy: &NodePolicy,
         open: impl Fn(&FileSegment) -> Result<R> + Send + Sync + 'static,
     ) -> Self {
         let open: SegmentOpener<R> = Arc::new(open);
         let open_untracked = Arc::clone(&open);
         let segment = FileSegment::untracked(&path);
-        let untracked = FileSource::new(BlockingHandle::lazy(move || open_untracked(&segment)), port);
+        let mut untracked = FileSource::new(BlockingHandle::lazy(move || open_untracked(&segment)), port);
+        untracked.skip = skip;
         Self {
             path,
             name: name.into(),
@@ -78,18 +83,6 @@ fn load_position(state: &mut StageState, name: &Text) -> Result<ReadPosition> {
     Ok(ReadPosition { rows, fingerprint: Fingerprint::load(state)? })
 }
 
-/// Makes a content error non-retryable: a flow retries without limit, and a partial row may never be completed. The
-/// file and line move into the message, because the flow reports the node as the location.
-fn into_permanent_error(error: Error) -> Error {
-    if error.kind() != ErrorKind::Invalid {
-        return error;
-    }
-    let location = error.place().map(|location| format!("{location}: ")).unwrap_or_default();
-    let permanent =
-        Error::new(ErrorKind::Invalid, error.code().to_owned(), format!("{location}{}", error.message()));
-    error.hint().into_iter().fold(permanent, Error::with_hint)
-}
-
 #[async_trait]
 impl<R: RowReader> Source for RotatingSource<R> {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
@@ -107,13 +100,16 @@ impl<R: RowReader> Source for RotatingSource<R> {
         let limit = out.room();
         let task_cx = cx.clone();
         let next = cursor.with(cx, move |cursor| cursor.next_batch(limit, &task_cx)).await;
-        let Some((rows, position)) = next.map_err(into_permanent_error)? else { return Ok(Progress::End) };
-        state.set(ROWS_KEY, position.rows);
-        match position.fingerprint {
-            Some(fingerprint) => fingerprint.store(state),
-            None => Fingerprint::clear(state),
+        let Some((chunk, position)) = next.map_err(into_permanent_error)? else { return Ok(Progress::End) };
+        let has_advanced = chunk.rows() > 0;
+        chunk.emit(self.port, self.untracked.skip, cx, out).await.map_err(into_permanent_error)?;
+        if has_advanced {
+            state.set(ROWS_KEY, position.rows);
+            match position.fingerprint {
+                Some(fingerprint) => fingerprint.store(state),
+                None => Fingerprint::clear(state),
+            }
         }
-        out.emit(self.port, Item::all(rows)).await?;
         Ok(Progress::More)
     }
 

@@ -35,9 +35,9 @@ impl FileSegment {
     }
 
     /// Opens the content for reading, decompressing it if needed.
-    pub(in crate::data) fn content(&self) -> Result<Box<dyn Read + Send>> {
+    pub(super) fn content(&self) -> Result<Box<dyn Read + Send>> {
         match self.is_compressed {
-            true => table::open_decompressed(&self.path),
+            true => table::open_decompressed(&self.path, u64::MAX),
             false => Ok(Box::new(files::open(&self.path)?)),
         }
     }

@@ -8,8 +8,8 @@ use std::{
 };
 
 use kailash_core::{
-    Registry, Services,
-    node::{BuildContext, Inputs, Streaming},
+    Error, Registry, Services,
+    node::{BuildContext, Inputs, Item, Streaming},
     validate::Nesting,
     value,
 };
@@ -31,6 +31,8 @@ struct LogFixture {
     source: Option<Box<dyn Source>>,
     state: StageState,
     numbers: Vec<u64>,
+    /// The codes of the failed lines, if the flow continues after them.
+    failures: Option<Vec<String>>,
 }
 
 #[async_trait]
@@ -45,6 +47,12 @@ impl Emit for LogFixture {
         self.numbers.extend(items.iter().map(|item| number(&item.value).unwrap()));
         Ok(())
     }
+
+    async fn leave_out(&mut self, _: Item, error: Error) -> Result<()> {
+        let Some(failures) = &mut self.failures else { return Err(error) };
+        failures.push(error.code().to_owned());
+        Ok(())
+    }
 }
 
 impl LogFixture {
@@ -53,7 +61,7 @@ impl LogFixture {
         let dir = tempfile::tempdir().unwrap();
         let policy = NodePolicy::default();
         let state = StageState::default();
-        let mut log = Self { reader, dir, policy, source: None, state, numbers: Vec::new() };
+        let mut log = Self { reader, dir, policy, source: None, state, numbers: Vec::new(), failures: None };
         log.write("app.log", 0..OLD_ROWS);
         assert_eq!(log.pull().await.unwrap(), Progress::More);
         assert!(log.numbers.len() < OLD_ROWS as usize);
@@ -249,6 +257,21 @@ async fn truncated_row_fails_only_until_the_file_is_rotated() {
         log.rename("app.log", "app.log.1");
         log.write("app.log", OLD_ROWS..OLD_ROWS + 10);
         log.expect(0..OLD_ROWS + 10).await;
+    }
+}
+
+#[tokio::test]
+async fn restarts_around_damaged_lines_neither_lose_nor_repeat_rows() {
+    for reader in ["JSONLinesReader", "CSVReader"] {
+        let mut log =
+            LogFixture { source: None, failures: Some(Vec::new()), ..LogFixture::started(reader).await };
+        let last = log.rows(OLD_ROWS + 1..OLD_ROWS + 2);
+        log.append("app.log", &format!("[1,2,[3\n\0\0{}{}", log.rows(OLD_ROWS..OLD_ROWS + 1), &last[..3]));
+        while log.pull().await.unwrap() == Progress::More {}
+        assert_eq!(log.failures.take().unwrap().len(), 3, "{reader}");
+        log.source = None;
+        log.append("app.log", &last[3..]);
+        log.expect(0..OLD_ROWS + 2).await;
     }
 }
 

@@ -77,6 +77,14 @@ impl CellBuffer {
         self.row(row).get(column).map_or(0..0, |cell| cell.start as usize..cell.end as usize)
     }
 
+    /// Returns the range from the first to the last cell of `row`, with their quotes.
+    pub(super) fn row_range(&self, row: usize) -> Range<usize> {
+        let cells = self.row(row);
+        let start = cells.first().map_or(0, |cell| cell.start.saturating_sub(cell.is_quoted.into()));
+        let end = cells.last().map_or(0, |cell| cell.end + u32::from(cell.is_quoted));
+        start as usize..end as usize
+    }
+
     /// Retains the rows for which `keep` returns `true`.
     pub(super) fn retain(&mut self, mut keep: impl FnMut(&Self, usize) -> bool) {
         let mask: Vec<bool> = (0..self.len()).map(|row| keep(self, row)).collect();

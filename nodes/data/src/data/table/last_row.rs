@@ -3,66 +3,59 @@
 //! Many complete files lack the final line break, and some omit trailing empty cells. A row therefore counts as
 //! truncated only if it has no line break and fewer cells than every earlier row.
 
-use std::{path::Path, time::Duration};
+use std::path::Path;
 
-use kailash_core::{Error, Result, Retry};
+use kailash_core::{Error, Result};
 
-use super::cells::CellBuffer;
+use super::{cells::CellBuffer, invalid_rows::InvalidRows};
 
 /// Tracks the row widths of one table to detect a truncated last row.
+#[derive(Default)]
 pub(super) struct LastRowCheck {
-    /// Whether a truncated row is skipped instead of rejected.
-    skip_truncated: bool,
     min_cells: Option<usize>,
 }
 
 impl LastRowCheck {
-    pub(super) fn new(skip_truncated: bool) -> Self {
-        Self { skip_truncated, min_cells: None }
-    }
-
-    /// Checks the next rows. If `lacks_line_break` is set, `cells` holds only the last row of the file.
+    /// Checks the next rows, and moves a truncated one to `invalid`.
     ///
     /// # Errors
     /// Code `csv.incomplete`.
     pub(super) fn check(
         &mut self,
         cells: &mut CellBuffer,
-        lacks_line_break: bool,
+        invalid: &mut InvalidRows,
         path: &Path,
     ) -> Result<()> {
-        let count = cells.row(0).len();
-        if let Some(min) = self.min_cells.filter(|min| lacks_line_break && count < *min) {
-            let location = format!("{} line {}", path.display(), cells.line(0));
-            if self.skip_truncated {
-                tracing::warn!(
-                    target: "kailash_nodes::data::table::last_row",
-                    location,
-                    "skipped the truncated last row of a rotated file"
-                );
-                cells.pop_row();
-                return Ok(());
-            }
-            let message = format!("the file ends within a row, after {count} of {min} fields");
-            return Err(Error::invalid("csv.incomplete", message)
-                .with_retry(Retry::After(Duration::ZERO))
-                .at(location)
-                .with_hint(
-                    "if it is still being written, try again; if it is complete, end it with a line break",
-                ));
-        }
         // Some programs end the header with a delimiter.
         let first_row = || {
-            (0..count).rfind(|column| !cells.cell_bytes(0, *column).is_empty()).map_or(0, |index| index + 1)
+            cells.row(0).iter().rposition(|cell| !cells.bytes(*cell).is_empty()).map_or(0, |index| index + 1)
         };
-        let min = self.min_cells.unwrap_or_else(first_row);
-        self.min_cells = Some((0..cells.len()).map(|row| cells.row(row).len()).fold(min, usize::min));
+        let last = cells.len().saturating_sub(1);
+        let min = (0..last)
+            .map(|row| cells.row(row).len())
+            .fold(self.min_cells.unwrap_or_else(first_row), usize::min);
+        let count = cells.row(last).len();
+        self.min_cells = Some(min.min(count));
+        if count < min && invalid.incomplete_line == Some(cells.line(last)) {
+            let message = format!("the file ends within a row, after {count} of {min} fields");
+            let error =
+                Error::invalid("csv.incomplete", message).with_hint("end a complete row with a line break");
+            invalid.add(
+                cells.line(last),
+                cells.text.get(cells.row_range(last)).unwrap_or_default(),
+                error,
+                path,
+            )?;
+            cells.pop_row();
+        }
         Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use kailash_core::Retry;
+
     use super::*;
     use crate::data::table::{Table, TableSettings};
 

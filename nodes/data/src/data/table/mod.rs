@@ -11,6 +11,7 @@ mod batch;
 mod cells;
 mod format;
 mod input;
+mod invalid_rows;
 mod last_row;
 mod layout;
 mod number;
@@ -24,10 +25,12 @@ mod simple_row;
 #[cfg(test)]
 mod tests;
 mod time;
+mod transcoder;
 mod workbook;
 mod zstd;
 
-pub(super) use input::{Transcoder, open_decompressed, read_error};
+pub(super) use input::{is_cut_off, open_decompressed, read_decompressed, read_error};
+pub(super) use transcoder::Transcoder;
 
 pub use batch::{Batch, ColumnData};
 pub use format::TableFormat;

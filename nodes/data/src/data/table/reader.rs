@@ -7,9 +7,9 @@ use kailash_nodes_kit::files::{self, MAX_RECORD_BYTES};
 
 use super::{
     batch::Batch,
-    cells::CellBuffer,
     format::TableFormat,
     input::TableInput,
+    invalid_rows::InvalidRows,
     profile::ColumnProfile,
     rows::BodyReader,
     schema::{Column, TableSchema},
@@ -122,36 +122,37 @@ impl Table {
 
     /// Like [`Table::next_batch`], but reuses the memory of the batch `recycled`.
     pub(crate) fn next_into(&mut self, recycled: Option<Batch>) -> Result<Option<Batch>> {
-        let buffer = recycled.map(Batch::into_cells).unwrap_or_default();
-        let Some(mut cells) = self.rows.next(buffer, &self.path)? else { return Ok(None) };
-        let text = match String::from_utf8(std::mem::take(&mut cells.text)) {
-            Ok(text) => text,
-            Err(error) => {
-                let offset = error.utf8_error().valid_up_to();
-                return Err(self.utf8_error(&cells, offset));
+        let mut buffer = recycled.map(Batch::into_cells).unwrap_or_default();
+        while let Some(mut cells) = self.rows.next(buffer, &self.path)? {
+            let invalid = &mut self.rows.scanner.invalid;
+            let text =
+                invalid.take_valid_text(&mut cells, &self.schema.columns, &self.settings, &self.path)?;
+            if cells.len() > 0 {
+                return Ok(Some(Batch {
+                    text,
+                    cells,
+                    schema: Arc::clone(&self.schema),
+                    path: Arc::clone(&self.path),
+                }));
             }
-        };
-        let batch = Batch { text, cells, schema: Arc::clone(&self.schema), path: Arc::clone(&self.path) };
-        let columns = self.schema.columns.len();
-        for row in 0..batch.len() {
-            let cells = batch.cells.row(row);
-            if !self.settings.is_plain
-                && cells.len() > columns
-                && let Some(extra) =
-                    (columns..cells.len()).find(|extra| !batch.text(row, *extra).trim().is_empty())
-            {
-                let first = if self.settings.headers { "header" } else { "first row" };
-                let message = format!(
-                    "the row has {} fields, but the {first} has {columns}: `{}` has no column",
-                    cells.len(),
-                    batch.text(row, extra),
-                );
-                let hint =
-                    "check for an unquoted delimiter, or set `delimiter` and `skip_lines` to match the file";
-                return Err(batch.locate(row, Error::invalid("csv.row", message).with_hint(hint)));
-            }
+            buffer = cells;
         }
-        Ok(Some(batch))
+        Ok(None)
+    }
+
+    /// Returns the errors of the rows that [`TableSettings::skip_invalid`] has skipped since the last call.
+    pub fn take_skipped(&mut self) -> Vec<Error> {
+        std::iter::from_fn(|| self.invalid_rows().take_up_to(u64::MAX)).map(|row| row.error).collect()
+    }
+
+    pub(in crate::data) fn invalid_rows(&mut self) -> &mut InvalidRows {
+        &mut self.rows.scanner.invalid
+    }
+
+    /// Adds `row` of `batch` to the invalid rows.
+    pub(in crate::data) fn reject(&mut self, batch: &Batch, row: usize, error: Error) -> Result<()> {
+        let text = batch.text.as_bytes().get(batch.cells.row_range(row)).unwrap_or_default();
+        self.rows.scanner.invalid.add(batch.line(row), text, error, &self.path)
     }
 
     /// Returns the number of text bytes read so far.
@@ -162,6 +163,9 @@ impl Table {
     /// Infers the column types from the rows.
     fn infer(&mut self, mut schema: TableSchema) -> Result<()> {
         self.schema = Arc::new(schema.clone());
+        if schema.columns.is_empty() {
+            return Ok(());
+        }
         for (name, _) in &self.settings.types {
             self.position(name)?;
         }
@@ -208,24 +212,6 @@ impl Table {
             self.rows = BodyReader::open(&self.input, &self.settings)?.0;
         }
         Ok(())
-    }
-
-    /// Builds the error for invalid UTF-8 at `offset`.
-    fn utf8_error(&self, cells: &CellBuffer, offset: usize) -> Error {
-        let positions =
-            (0..cells.len()).flat_map(|row| (0..cells.row(row).len()).map(move |column| (row, column)));
-        let (row, column) = positions
-            .take_while(|(row, column)| cells.range(*row, *column).start <= offset)
-            .last()
-            .unwrap_or_default();
-        let name = self
-            .schema
-            .columns
-            .get(column)
-            .map_or_else(|| (column + 1).to_string(), |column_def| format!("`{}`", column_def.name()));
-        Error::invalid("csv.utf8", format!("column {name} is not UTF-8"))
-            .at(format!("{} line {}", self.path.display(), cells.line(row)))
-            .with_hint("set `encoding` to the encoding of the file, such as `windows-1252`")
     }
 }
 

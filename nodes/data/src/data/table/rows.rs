@@ -12,11 +12,12 @@ use kailash_core::{Error, Result, Text};
 use super::{
     cells::CellBuffer,
     format::{DeclaredSettings, TableFormat},
-    input::{self, CompressionFormat, TableInput, Transcoder},
+    input::{self, CompressionFormat, TableInput},
     last_row::LastRowCheck,
     layout::{LayoutSettings, TextLayout},
     scanner::RowScanner,
     settings::TableSettings,
+    transcoder::Transcoder,
     workbook,
 };
 
@@ -25,7 +26,7 @@ const SAMPLE_BYTES: usize = 64 << 10;
 
 /// Reads the data rows of a table.
 pub(super) struct BodyReader {
-    scanner: RowScanner,
+    pub(super) scanner: RowScanner,
     /// Rows that were read but not yet returned.
     pub(super) pending: VecDeque<CellBuffer>,
     header: Option<HeaderRow>,
@@ -49,12 +50,27 @@ impl BodyReader {
             skipped_lines: settings.skip_lines.is_some(),
         };
         let mut format = TableFormat { delimiter: b',', declared, ..TableFormat::default() };
-        let (scanner, is_fenced) = open_scanner(input, settings, &mut format)?;
+        let (mut scanner, is_fenced) = open_scanner(input, settings, &mut format)?;
+        scanner.invalid.is_lenient = settings.skip_invalid;
+        scanner.needs_line_break = settings.needs_line_break && !settings.is_sheet;
         let is_sheet = settings.is_sheet;
-        let last_row =
-            (!is_fenced && !is_sheet && !settings.is_plain).then(|| LastRowCheck::new(settings.is_rotated));
+        let last_row = (!is_fenced && !is_sheet && !settings.is_plain).then(LastRowCheck::default);
         let mut rows =
             Self { scanner, pending: VecDeque::new(), header: None, is_fenced, is_sheet, last_row };
+        let first = rows.next(CellBuffer::default(), input.path())?;
+        if first.is_none() && settings.accepts_empty {
+            return Ok((rows, Vec::new(), format));
+        }
+        // Otherwise a row of data would take the place of the header.
+        let first_line = first.as_ref().map_or(u64::MAX, |cells| cells.line(0));
+        if settings.headers
+            && let Some(header) = rows.scanner.invalid.take_up_to(first_line)
+        {
+            return Err(header
+                .error
+                .with_hint("repair the header, or set `skip_lines` if it is further down"));
+        }
+        rows.pending.extend(first);
         let names = rows.read_column_names(input.path(), settings, &mut format)?;
         Ok((rows, names, format))
     }
@@ -141,9 +157,7 @@ impl BodyReader {
                         return Ok(None);
                     }
                     if let Some(last_row) = &mut self.last_row {
-                        let lacks_line_break =
-                            self.scanner.is_at_end() && !matches!(cells.text.last(), Some(b'\n' | b'\r'));
-                        last_row.check(&mut cells, lacks_line_break, path)?;
+                        last_row.check(&mut cells, &mut self.scanner.invalid, path)?;
                     }
                     if self.is_sheet {
                         workbook::restore_line_breaks(&mut cells.text);
@@ -213,14 +227,16 @@ fn open_scanner(
         if sample.len() >= SAMPLE_BYTES && lines_above == 0 {
             break;
         }
-        let count = text.read(&mut chunk).map_err(io_error)?;
+        let count = input::defer_cut_off(text.read(&mut chunk)).map_err(io_error)?;
         is_complete = count == 0;
         if is_complete {
             break;
         }
         sample.extend_from_slice(chunk.get(..count).unwrap_or_default());
     }
-    if sample.iter().take(1024).any(|byte| *byte == 0) {
+    // In a file, zero bytes without other control characters are damage. Those of a device may never end.
+    let head = sample.get(..1024).unwrap_or(&sample);
+    if head.contains(&0) && (!is_file || head.iter().any(|byte| (1..b'\t').contains(byte))) {
         return Err(Error::invalid("table.format", "the file is not text")
             .at(input.path().display().to_string())
             .with_hint("save it as CSV"));

@@ -7,16 +7,18 @@
 //! The `csv` crate miscounts lines after `\r\n`, and treats an unclosed quote as text up to the end of the file. Both
 //! matter to a user who has to fix a file. This scanner also avoids copying cells.
 
-use std::{
-    io::{self, Read},
-    path::Path,
-};
+use std::{io::Read, ops::Range, path::Path};
 
 use kailash_core::{Error, ErrorKind, Result, Retry};
 use kailash_nodes_kit::files::MAX_RECORD_BYTES;
-use memchr::{memchr, memchr_iter};
+use memchr::{memchr, memchr_iter, memchr2};
 
-use super::cells::CellBuffer;
+use super::{
+    cells::CellBuffer,
+    input::{is_cut_off, read_error},
+    invalid_rows::InvalidRows,
+};
+use crate::data::invalid_line::{LinePart, leading_zeros, no_line_break_error, zero_bytes_error};
 
 /// Number of bytes read at once.
 const FILL_BYTES: usize = 256 << 10;
@@ -40,6 +42,11 @@ pub(super) struct RowScanner {
     line: u64,
     bytes: u64,
     has_odd_quotes: bool,
+    /// Whether a last row without a line break is invalid.
+    pub(super) needs_line_break: bool,
+    /// Why the source has ended early, until that is reported.
+    cut: Option<Error>,
+    pub(super) invalid: InvalidRows,
 }
 
 /// The result of scanning a row.
@@ -48,8 +55,8 @@ enum RowScan {
     Row(usize),
     /// More bytes are needed.
     Incomplete,
-    /// The quoting is invalid. Holds the line offset within the row and the reason.
-    BadQuote(u64, &'static str),
+    /// The quoting is invalid. Holds the offset of the opening quote and the reason.
+    BadQuote(usize, &'static str),
 }
 
 /// The result of scanning a quoted cell.
@@ -63,17 +70,23 @@ enum QuotedScan {
 impl RowScanner {
     /// Creates a scanner for `source`, whose first line has the number `line`.
     pub(super) fn new(source: Box<dyn Read + Send>, dialect: CsvDialect, line: u64) -> Self {
-        Self { source, dialect, rest: Vec::new(), is_at_end: false, line, bytes: 0, has_odd_quotes: false }
+        Self {
+            source,
+            dialect,
+            rest: Vec::new(),
+            is_at_end: false,
+            line,
+            bytes: 0,
+            has_odd_quotes: false,
+            needs_line_break: false,
+            cut: None,
+            invalid: InvalidRows::default(),
+        }
     }
 
     /// Returns the number of bytes scanned so far.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
-    }
-
-    /// Returns whether the source has ended. This is detected only when no complete row is left.
-    pub(super) fn is_at_end(&self) -> bool {
-        self.is_at_end
     }
 
     /// Returns whether text followed a closing quote, which suggests a different delimiter.
@@ -84,19 +97,27 @@ impl RowScanner {
     /// Replaces `cells` with the next rows, or empties it at the end. Blank rows are skipped.
     ///
     /// # Errors
-    /// Fails on an I/O error, an unclosed quote, or a row over 16 MiB.
+    /// Fails on an I/O error, a row over 16 MiB, or as [`InvalidRows::add`]. The invalid row is then the last of `cells`.
     pub(super) fn read(&mut self, cells: &mut CellBuffer, path: &Path) -> Result<()> {
         cells.clear();
         std::mem::swap(&mut cells.text, &mut self.rest);
         let mut from = 0;
+        // One search for each buffer is cheaper than one for each row.
+        let mut zero = next_zero(&cells.text, 0);
         while !self.is_at_end || from < cells.text.len() {
+            if zero <= from {
+                from = self.skip_zeros(cells, from, path)?;
+                zero = next_zero(&cells.text, from);
+            }
             match self.scan_row(cells, from) {
                 RowScan::Row(end) => {
-                    self.bytes += (end - from) as u64;
-                    from = end;
                     if cells.is_last_empty() {
                         cells.pop_row();
+                    } else if zero < end || self.is_at_end {
+                        self.check_row(cells, from..end, None, path)?;
                     }
+                    self.bytes += (end - from) as u64;
+                    from = end;
                 }
                 RowScan::Incomplete => {
                     cells.pop_row();
@@ -108,14 +129,26 @@ impl RowScanner {
                     if cells.text.len() > MAX_RECORD_BYTES {
                         return Err(row_too_long_error(path, self.line));
                     }
-                    self.fill(&mut cells.text).map_err(|error| super::input::read_error(path, error))?;
+                    self.fill(&mut cells.text, path)?;
+                    zero = next_zero(&cells.text, 0);
                 }
-                RowScan::BadQuote(lines, message) => {
-                    return Err(Error::invalid("csv.quote", message)
-                        .at(format!("{} line {}", path.display(), self.line + lines))
-                        .with_hint("close the quote; double a quote inside a quoted cell"));
+                RowScan::BadQuote(quote, message) => {
+                    // The row was torn on the line of the quote, so the next line starts a row.
+                    let end = line_end(&cells.text, quote).unwrap_or(cells.text.len());
+                    self.line += line_breaks(cells.text.get(from..quote).unwrap_or_default());
+                    cells.pop_row();
+                    cells.start_row(self.line);
+                    let error = Error::invalid("csv.quote", message)
+                        .with_hint("close the quote; double a quote inside a quoted cell");
+                    self.check_row(cells, from..end, Some(error), path)?;
+                    self.line += 1;
+                    self.bytes += (end - from) as u64;
+                    from = end;
                 }
             }
+        }
+        if let Some(error) = self.cut.take() {
+            self.invalid.add_part(self.line, LinePart::Incomplete, b"", error, path)?;
         }
         self.rest.clear();
         self.rest.extend_from_slice(cells.text.get(from..).unwrap_or_default());
@@ -123,7 +156,44 @@ impl RowScanner {
         Ok(())
     }
 
-    fn fill(&mut self, text: &mut Vec<u8>) -> io::Result<()> {
+    /// Returns the offset after the zero bytes at `from`.
+    #[cold]
+    fn skip_zeros(&mut self, cells: &mut CellBuffer, from: usize, path: &Path) -> Result<usize> {
+        let (zeros, has_row) = leading_zeros(cells.text.get(from..).unwrap_or_default());
+        if has_row {
+            let added = self.invalid.add_part(self.line, LinePart::Prefix, b"", zero_bytes_error(), path);
+            added.inspect_err(|_| cells.start_row(self.line))?;
+        }
+        self.bytes += zeros as u64;
+        Ok(from + zeros)
+    }
+
+    /// Removes the last row of `cells`, whose text is at `range`, if it is damaged or has an `error`.
+    #[cold]
+    fn check_row(
+        &mut self,
+        cells: &mut CellBuffer,
+        range: Range<usize>,
+        mut error: Option<Error>,
+        path: &Path,
+    ) -> Result<()> {
+        let line = cells.line(cells.len().saturating_sub(1));
+        let text = cells.text.get(range).unwrap_or_default();
+        if text.contains(&0) {
+            error = Some(zero_bytes_error());
+        }
+        if !matches!(text.last(), Some(b'\n' | b'\r')) {
+            self.invalid.incomplete_line = Some(line);
+            error = self.cut.take().or(error).or_else(|| self.needs_line_break.then(no_line_break_error));
+        }
+        if let Some(error) = error {
+            self.invalid.add(line, text, error, path)?;
+            cells.pop_row();
+        }
+        Ok(())
+    }
+
+    fn fill(&mut self, text: &mut Vec<u8>, path: &Path) -> Result<()> {
         // Grow in proportion to the buffer, so that a long row is not rescanned too often.
         let length = text.len();
         let additional = FILL_BYTES.max(text.len());
@@ -131,7 +201,12 @@ impl RowScanner {
         // Read only once, so that available data from a pipe is not delayed.
         let read = self.source.read(&mut text[length..]);
         text.truncate(length + *read.as_ref().unwrap_or(&0));
-        self.is_at_end = read? == 0;
+        self.is_at_end = text.len() == length;
+        match read {
+            Ok(_) => {}
+            Err(error) if is_cut_off(&error) => self.cut = Some(read_error(path, error)),
+            Err(error) => return Err(read_error(path, error)),
+        }
         Ok(())
     }
 
@@ -161,7 +236,7 @@ impl RowScanner {
                         self.has_odd_quotes |= has_trailing_text;
                         if inner_breaks > 0 && has_trailing_text {
                             let message = "a quoted cell that starts here spans the next lines and is followed by more text";
-                            return RowScan::BadQuote(breaks, message);
+                            return RowScan::BadQuote(offset, message);
                         }
                         breaks += inner_breaks;
                         has_escapes |= needs_unescape;
@@ -169,7 +244,16 @@ impl RowScanner {
                         offset = end;
                     }
                     QuotedScan::Unclosed if self.is_at_end => {
-                        return RowScan::BadQuote(breaks, "a quote is opened here and never closed");
+                        return RowScan::BadQuote(offset, "a quote is opened here and never closed");
+                    }
+                    QuotedScan::Unclosed
+                        if cells.text.len() - from > MAX_RECORD_BYTES
+                            && line_end(&cells.text, offset).is_some() =>
+                    {
+                        return RowScan::BadQuote(
+                            offset,
+                            "a quote is opened here and not closed within 16 MiB",
+                        );
                     }
                     QuotedScan::Unclosed => return RowScan::Incomplete,
                 }
@@ -228,6 +312,17 @@ impl RowScanner {
     }
 }
 
+/// Returns the offset of the first zero byte at or after `from`, or `usize::MAX`.
+fn next_zero(text: &[u8], from: usize) -> usize {
+    memchr(0, text.get(from..).unwrap_or_default()).map_or(usize::MAX, |offset| from + offset)
+}
+
+/// Returns the offset after the first line ending at or after `from`.
+fn line_end(text: &[u8], from: usize) -> Option<usize> {
+    let end = from + memchr2(b'\n', b'\r', text.get(from..)?)?;
+    Some(end + 1 + usize::from(text.get(end..)?.starts_with(b"\r\n")))
+}
+
 /// Counts the line endings (`\n`, `\r\n` or `\r`) in `text`.
 fn line_breaks(text: &[u8]) -> u64 {
     let ends = memchr_iter(b'\n', text).count();
@@ -243,98 +338,4 @@ fn row_too_long_error(path: &Path, line: u64) -> Error {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn scan(text: &str, delimiter: u8, is_spaced: bool) -> Result<Vec<(u64, Vec<String>)>> {
-        // Read byte by byte, so that each row is split at every position.
-        struct OneByteReader(std::vec::IntoIter<u8>);
-        impl Read for OneByteReader {
-            fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-                Ok(self.0.next().map_or(0, |byte| {
-                    buffer[0] = byte;
-                    1
-                }))
-            }
-        }
-        scan_from(Box::new(OneByteReader(text.as_bytes().to_vec().into_iter())), delimiter, is_spaced)
-    }
-
-    fn scan_from(
-        source: Box<dyn Read + Send>,
-        delimiter: u8,
-        is_spaced: bool,
-    ) -> Result<Vec<(u64, Vec<String>)>> {
-        let mut scanner = RowScanner::new(source, CsvDialect { delimiter, is_spaced }, 1);
-        let mut cells = CellBuffer::default();
-        let mut rows = Vec::new();
-        loop {
-            scanner.read(&mut cells, "t.csv".as_ref())?;
-            if cells.len() == 0 {
-                return Ok(rows);
-            }
-            rows.extend((0..cells.len()).map(|row| {
-                let text = |cell: &_| String::from_utf8(cells.bytes(*cell).to_vec()).unwrap();
-                (cells.line(row), cells.row(row).iter().map(text).collect())
-            }));
-        }
-    }
-
-    fn row(line: u64, cells: &[&str]) -> (u64, Vec<String>) {
-        (line, cells.iter().map(|cell| (*cell).to_owned()).collect())
-    }
-
-    #[test]
-    fn line_numbers_are_correct_for_every_line_ending() {
-        for end in ["\n", "\r\n", "\r"] {
-            let text = format!("a,b{end}1,\"x{end}\"\"y\"\"\"{end}{end},{end}  {end}2,{end}");
-            let quoted = format!("x{end}\"y\"");
-            let rows = [row(1, &["a", "b"]), row(2, &["1", &quoted]), row(7, &["2", ""])];
-            assert_eq!(scan(&text, b',', false).unwrap(), rows, "{end:?}");
-        }
-    }
-
-    #[test]
-    fn quotes_are_read_as_spreadsheets_write_them() {
-        let rows = [row(1, &["", "5\" pipe", "ab c", ";"]), row(2, &[""])];
-        assert_eq!(scan("\"\";5\" pipe;\"a\"b c;\";\"\n\"\"", b';', false).unwrap(), rows);
-        assert_eq!(scan("a, \"b, c\", d", b',', true).unwrap(), [row(1, &["a", "b, c", "d"])]);
-        assert_eq!(scan("a, \"b\"", b',', false).unwrap(), [row(1, &["a", " \"b\""])]);
-    }
-
-    #[test]
-    fn unclosed_quote_error_has_the_line_number() {
-        for text in ["a,b\r\n1,\"x\r\n2,y\r\n", "a,b\n1,\"x\n2,\"y\"\n"] {
-            let error = scan(text, b',', false).unwrap_err();
-            assert_eq!((error.code(), error.place()), ("csv.quote", Some("t.csv line 2")), "{text:?}");
-        }
-    }
-
-    #[test]
-    fn fast_path_matches_the_general_scanner() {
-        use proptest::prelude::*;
-        // Without spaces in the text, `is_spaced` only turns the fast path off.
-        proptest!(|(text in "(([aä\\x0b-]{0,10}|\"[a,]{0,9}\"|[a\"\r\n]{0,2})(,|,|\n|\r\n)){0,20}")| {
-            let scanned = |is_spaced| {
-                scan_from(Box::new(io::Cursor::new(text.clone())), b',', is_spaced).map_err(|error| format!("{error:?}"))
-            };
-            prop_assert_eq!(scanned(false), scanned(true));
-        });
-    }
-
-    #[test]
-    fn well_formed_text_from_the_csv_crate_round_trips() {
-        use proptest::prelude::*;
-        let cell = prop_oneof!["[a-c ]{0,3}", "[a,\"\r\n;]{0,5}"];
-        let table = proptest::collection::vec(proptest::collection::vec(cell, 2..4), 0..5);
-        proptest!(ProptestConfig::with_cases(64), |(table in table)| {
-            let mut writer = csv::WriterBuilder::new().flexible(true).quote_style(csv::QuoteStyle::Always).from_writer(Vec::new());
-            for cells in &table {
-                writer.write_record(cells).unwrap();
-            }
-            let text = String::from_utf8(writer.into_inner().unwrap()).unwrap();
-            let rows: Vec<Vec<String>> = scan(&text, b',', false).unwrap().into_iter().map(|row| row.1).collect();
-            prop_assert_eq!(rows, table);
-        });
-    }
-}
+mod tests;

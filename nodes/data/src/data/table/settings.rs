@@ -76,10 +76,15 @@ pub struct TableSettings {
     pub is_stream: bool,
     /// The maximum decompressed size of a compressed file, in bytes.
     pub max_bytes: u64,
+    /// Whether reading continues after a damaged row. [`Table::take_skipped`](super::Table::take_skipped) returns its
+    /// error.
+    pub skip_invalid: bool,
+    /// Whether a last row without a line break counts as damaged, even if it looks complete.
+    pub needs_line_break: bool,
     /// Whether the text was converted from a workbook sheet.
     pub(crate) is_sheet: bool,
-    /// Whether a truncated last row is skipped instead of rejected, because the file is no longer written.
-    pub(crate) is_rotated: bool,
+    /// Whether a file without a header is a table without columns.
+    pub(crate) accepts_empty: bool,
 }
 
 impl Default for TableSettings {
@@ -98,8 +103,10 @@ impl Default for TableSettings {
             inference: Inference::Off,
             is_stream: false,
             max_bytes: u64::MAX,
+            skip_invalid: false,
+            needs_line_break: false,
             is_sheet: false,
-            is_rotated: false,
+            accepts_empty: false,
         }
     }
 }

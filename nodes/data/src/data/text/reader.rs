@@ -9,33 +9,35 @@ use kailash_core::{
         Source, Spec,
     },
 };
-use kailash_nodes_kit::{
-    files::{self, DEFAULT_MAX_BYTES},
-    policy::FileAccess,
-};
+use kailash_nodes_kit::{files::DEFAULT_MAX_BYTES, policy::FileAccess};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::data::{
     encoding::Encoding,
+    invalid_line::{SkipPolicy, zero_bytes_error},
     lines::LineReader,
     rotation::{FileSegment, RotatingSource},
     static_input,
-    stream::RowReader,
-    table::Transcoder,
+    table::{Transcoder, open_decompressed, read_decompressed},
 };
 
-/// Reads a text file.
+/// Reads a text file, optionally compressed (`.gz`, `.zst`).
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(in crate::data) struct TextReader {
-    /// The maximum file size in bytes, unless the lines are sent over a stream connection.
+    /// The maximum file size in bytes, also after decompression, unless the lines are sent over a stream connection.
     max_bytes: u64,
+    /// Whether to skip a damaged line of `lines` with a warning. Otherwise it fails a run, and a flow applies
+    /// `flow.on_error`.
+    skip_invalid: bool,
+    /// Whether to leave a last line without a line break out of `lines`, because it is still being written.
+    skip_incomplete: bool,
 }
 
 impl Default for TextReader {
     fn default() -> Self {
-        Self { max_bytes: DEFAULT_MAX_BYTES }
+        Self { max_bytes: DEFAULT_MAX_BYTES, skip_invalid: false, skip_incomplete: false }
     }
 }
 
@@ -76,13 +78,15 @@ impl NodeType for TextReader {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let dir = FileAccess::of(cx);
         let max_bytes = self.max_bytes;
+        let skip = SkipPolicy { invalid: self.skip_invalid, incomplete: self.skip_incomplete };
         let source_dir = dir.clone();
         let read_all = move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
                 let path = dir.readable(&inputs.text(0)?)?;
                 let encoding = inputs.text(1)?.parse()?;
-                let text = cx.blocking(move || read(&path, encoding, max_bytes)).await?;
+                let task_cx = cx.clone();
+                let text = cx.blocking(move || read(&path, encoding, max_bytes, &task_cx)).await?;
                 let mut outputs = Outputs::none(2);
                 outputs.set(0, text);
                 Ok(Outcome::Done(outputs))
@@ -93,50 +97,40 @@ impl NodeType for TextReader {
             let file = path.display().to_string();
             let encoding = inputs.text(1)?.parse()?;
             let open = move |file: &FileSegment| {
-                let text = Transcoder::new(file.content()?, Some(encoding), Arc::default());
-                Ok(TextRowReader(LineReader::new(text, &file.path)))
+                let text =
+                    Transcoder::new(open_decompressed(&file.path, u64::MAX)?, Some(encoding), Arc::default());
+                Ok(LineReader::new(text, &file.path, parse_line, skip.incomplete && !file.is_rotated))
             };
-            let source = RotatingSource::new(path, file, LINES_PORT, &source_dir.policy, open);
+            let source = RotatingSource::new(path, file, LINES_PORT, skip, &source_dir.policy, open);
             Ok(Box::new(source) as Box<dyn Source>)
         };
         Ok(Body::future(read_all).with_source(source))
     }
 }
 
-fn read(path: &Path, encoding: Encoding, max_bytes: u64) -> Result<Text> {
-    let content = files::read(path, max_bytes)?;
+fn read(path: &Path, encoding: Encoding, max_bytes: u64, cx: &Context) -> Result<Text> {
+    let content = read_decompressed(path, max_bytes)?;
     let (encoding, bom_len) = Encoding::from_bom(&content).unwrap_or((encoding, 0));
     let content = content.get(bom_len..).unwrap_or_default();
     let text = encoding.decode(content).map_err(|valid| {
         let line = content[..valid].split(|byte| *byte == b'\n').count();
-        utf8_error(format!("{} line {line}", path.display()))
+        utf8_error().at(format!("{} line {line}", path.display()))
     })?;
+    if let Some((above, _)) = text.split_once('\0') {
+        let line = above.split('\n').count();
+        cx.warn("file.zero_bytes", 1, || zero_bytes_error().at(format!("{} line {line}", path.display())));
+    }
     Ok(Text::from(&*text))
 }
 
-fn utf8_error(location: String) -> Error {
-    Error::invalid("text.utf8", "the line is not UTF-8").at(location).with_hint(
+fn utf8_error() -> Error {
+    Error::invalid("text.utf8", "the line is not UTF-8").with_hint(
         "set `encoding` to the encoding of the file, such as `windows-1252`, or read bytes with FileReader",
     )
 }
 
-/// Reads the lines of a file, decoding it incrementally.
-struct TextRowReader(LineReader);
-
-impl RowReader for TextRowReader {
-    fn next_row(&mut self) -> Result<Option<Value>> {
-        if !self.0.advance()? {
-            return Ok(None);
-        }
-        match std::str::from_utf8(self.0.line()) {
-            Ok(text) => Ok(Some(Value::from(text))),
-            Err(_) => Err(utf8_error(self.0.location())),
-        }
-    }
-
-    fn bytes_read(&self) -> u64 {
-        self.0.bytes()
-    }
+fn parse_line(line: &[u8]) -> Result<Option<Value>> {
+    std::str::from_utf8(line).map(|text| Some(Value::from(text))).map_err(|_| utf8_error())
 }
 
 #[cfg(test)]

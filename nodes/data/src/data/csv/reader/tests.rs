@@ -158,8 +158,7 @@ async fn late_type_mismatch_in_a_stream_reports_line_column_and_setting() {
 }
 
 #[tokio::test]
-async fn empty_missing_and_oversized_files_are_rejected() {
-    assert_eq!(read_error("", value!({})).await.code(), "csv.empty");
+async fn missing_and_oversized_files_are_rejected() {
     let missing = node(value!({})).run(value!({"file_path": "/no/such.csv"})).await.unwrap_err();
     assert_eq!(missing.code(), "io.not_found");
     let directory = node(value!({})).run(value!({"file_path": "/"})).await.unwrap_err();
