@@ -58,6 +58,8 @@ pub use value::{
     ARRAY_TAG, Array, BYTES_TAG, DEFAULT_MAX_VALUE_BYTES, Kind, List, MAX_DEPTH, Map, Numbers, Path, Size,
     SizeCache, Text, Value, comparison, from_value, memory_of, to_ordered_value, to_value,
 };
+#[doc(hidden)]
+pub use value::{data_warnings, order_check};
 pub use version::FormatVersion;
 pub use workflow::{Workflow, WorkflowBuilder};
 

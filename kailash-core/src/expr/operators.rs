@@ -18,6 +18,8 @@ use super::{
 use crate::value::{
     comparison::{display_value, text_order},
     number::Number,
+    order_check::{number_to_match, record_unordered},
+    time_key::text_equal,
 };
 
 /// Registers the filters and tests in `environment`.
@@ -60,7 +62,20 @@ const COMPARISON_TESTS: [(&[&str], ComparisonTest); 8] = [
 fn ordered(a: &Value, b: &Value, predicate: fn(Ordering) -> bool) -> Result<bool, Error> {
     guard::walk(a)?;
     guard::walk(b)?;
-    Ok(order(a, b).is_some_and(predicate))
+    let order = order(a, b);
+    if order.is_none()
+        && let Some((a, b)) = scalar(a).zip(scalar(b))
+    {
+        record_unordered(&a, &b);
+    }
+    Ok(order.is_some_and(predicate))
+}
+
+/// Converts `value` for a warning, unless that would copy a container or a long text.
+fn scalar(value: &Value) -> Option<crate::Value> {
+    let is_small =
+        value.is_number() || value.as_str().is_some_and(|text| text.len() < budget::LARGE_TEXT_BYTES);
+    is_small.then(|| from_jinja(value))?
 }
 
 fn require_defined(a: &Value, b: &Value) -> Result<(), Error> {
@@ -87,9 +102,13 @@ fn to_value(number: Number) -> Value {
 /// Whether `a == b`. Values other than text and numbers use the engine's equality.
 fn equal(a: &Value, b: &Value) -> bool {
     match (a.kind(), b.kind()) {
-        (ValueKind::String, ValueKind::Number) | (ValueKind::Number, ValueKind::String) => {
-            let order = number(a).zip(number(b)).and_then(|(a, b)| a.order(b));
-            order == Some(Ordering::Equal)
+        (ValueKind::String, ValueKind::String) => {
+            a.as_str().zip(b.as_str()).is_some_and(|(a, b)| text_equal(a, b))
+        }
+        (ValueKind::Number, ValueKind::String) => equal(b, a),
+        (ValueKind::String, ValueKind::Number) => {
+            let parsed = guard::scan(a).ok().and_then(|()| number_to_match(a.as_str()?));
+            parsed.zip(number(b)).and_then(|(a, b)| a.order(b)) == Some(Ordering::Equal)
         }
         _ => a == b,
     }

@@ -12,16 +12,21 @@ use super::{
     budget, guard,
     operators::{invalid_operation, items, lookup_path, number},
 };
-use crate::value::number::Number;
+use crate::value::{
+    number::Number,
+    order_check::{OrderClass, check_classes},
+    time_key::TimeKey,
+};
 
 /// The steps charged per key, for the comparisons that involve it.
 const STEPS_PER_KEY: usize = 8;
 
-/// A sort key. The order of kinds is: booleans, numbers (including numeric text), text, lists, other values, null,
-/// undefined.
+/// A sort key. The order of kinds is: booleans, numbers (including numeric text), times, text, lists, other values,
+/// null, undefined.
 struct FilterSortKey {
     rank: u8,
     number: Option<Number>,
+    time: Option<TimeKey>,
     text: String,
     /// The keys of the items of a list.
     item_keys: Vec<Self>,
@@ -35,6 +40,7 @@ impl FilterSortKey {
             return Self {
                 rank: 6,
                 number: None,
+                time: None,
                 text: String::new(),
                 item_keys: Vec::new(),
                 value: Value::UNDEFINED,
@@ -65,7 +71,12 @@ impl FilterSortKey {
                 .collect(),
             _ => Vec::new(),
         };
-        Self { rank, number, text, item_keys, value }
+        let time = value.as_str().filter(|_| rank == 2).and_then(TimeKey::parse);
+        Self { rank, number, time, text, item_keys, value }
+    }
+
+    fn class(&self) -> OrderClass<'_> {
+        OrderClass::new(self.number, self.time, self.value.as_str())
     }
 
     fn charge(value: &Value) -> Result<(), Error> {
@@ -82,7 +93,10 @@ impl FilterSortKey {
     fn order(&self, other: &Self) -> Ordering {
         self.rank.cmp(&other.rank).then_with(|| match (self.number, other.number) {
             (Some(a), Some(b)) => a.total_order(b),
-            _ if self.rank == 2 => self.text.cmp(&other.text),
+            _ if self.rank == 2 => match (self.time, other.time) {
+                (Some(a), Some(b)) => a.instant.cmp(&b.instant),
+                (a, b) => (a.is_none(), &self.text).cmp(&(b.is_none(), &other.text)),
+            },
             _ if self.rank == 3 => order(&self.item_keys, &other.item_keys)
                 .then(self.item_keys.len().cmp(&other.item_keys.len())),
             _ => self.value.cmp(&other.value),
@@ -97,6 +111,7 @@ impl FilterSortKey {
         }
         match (self.rank, self.value.as_str(), other.value.as_str()) {
             (1, Some(a), Some(b)) => a == b,
+            (2, ..) => self.time == other.time,
             (3, ..) => self.value == other.value,
             _ => true,
         }
@@ -115,6 +130,16 @@ fn keys(item: &Value, attribute: Option<&str>, case_sensitive: bool) -> Vec<Filt
 
 fn order(a: &[FilterSortKey], b: &[FilterSortKey]) -> Ordering {
     a.iter().zip(b).map(|(a, b)| a.order(b)).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
+}
+
+/// Returns whether the first of `keys` is a number or a time.
+fn is_measure(keys: &[FilterSortKey]) -> bool {
+    keys.first().is_some_and(|key| key.class().is_measure())
+}
+
+/// Records the first keys whose position is in doubt.
+fn check_keys(keyed: &[(Vec<FilterSortKey>, Value)]) {
+    check_classes(keyed.iter().filter_map(|(keys, _)| keys.first()).map(FilterSortKey::class));
 }
 
 /// Reads a boolean option, which defaults to false.
@@ -137,7 +162,10 @@ fn sorted(mut keyed: Vec<(Vec<FilterSortKey>, Value)>, reverse: bool) -> Vec<Val
     if budget::is_exceeded() {
         return Vec::new();
     }
-    keyed.sort_by(|(a, _), (b, _)| if reverse { order(b, a) } else { order(a, b) });
+    keyed.sort_by(|(a, _), (b, _)| {
+        if reverse { is_measure(b).cmp(&is_measure(a)).then_with(|| order(b, a)) } else { order(a, b) }
+    });
+    check_keys(&keyed);
     keyed.into_iter().map(|(_, item)| item).collect()
 }
 
@@ -170,14 +198,18 @@ pub(super) fn max(list: &Value, options: Kwargs) -> Result<Value, Error> {
 }
 
 /// Returns the first minimum or the last maximum, or undefined for an empty list. Items without a value count only if
-/// no item has one.
+/// no item has one, and other values only if there is no number or time.
 fn extreme(list: &Value, options: &Kwargs, better: fn(Ordering) -> bool) -> Result<Value, Error> {
     let attribute = options.get::<Option<&str>>("attribute")?;
     let case_sensitive = flag(options, "case_sensitive")?;
     options.assert_all_used()?;
     let items = items(list)?.into_iter().map(|item| (keys(&item, attribute, case_sensitive), item));
-    let (present, absent): (Vec<_>, Vec<_>) =
+    let (mut present, absent): (Vec<_>, Vec<_>) =
         items.partition(|(keys, _)| keys.iter().any(|key| !key.value.is_none() && !key.value.is_undefined()));
+    check_keys(&present);
+    if present.iter().any(|(keys, _)| is_measure(keys)) {
+        present.retain(|(keys, _)| is_measure(keys));
+    }
     let mut best: Option<(Vec<FilterSortKey>, Value)> = None;
     for (key, item) in if present.is_empty() { absent } else { present } {
         if best.as_ref().is_none_or(|(best, _)| better(order(&key, best))) {

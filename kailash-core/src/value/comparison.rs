@@ -5,10 +5,10 @@
 //!
 //! | | |
 //! |---|---|
-//! | numeric text | digits with an optional sign, point and exponent, and optional surrounding whitespace |
+//! | numeric text | digits with an optional sign, point and exponent, and optional surrounding whitespace; also `180,5` and `1,250.50`, but not the ambiguous `1,250` |
 //! | a number and text | compare by value: `"21.5" > 20`, `"10.0" == 10`; non-numeric text is unequal to and unordered with any number |
-//! | two strings | are equal if they are identical; `<` and `>` compare by value if both are numeric, otherwise by code points |
-//! | sorting | booleans, numbers and numeric text by value, other text by code points, bytes, lists, maps, null |
+//! | two strings | are equal if they are identical or the same ISO 8601 time; `<` and `>` compare by value if both are numeric or both are times, otherwise by code points |
+//! | sorting | booleans, numbers and numeric text by value, times, other text by code points, bytes, lists, maps, null |
 //! | arithmetic | accepts numbers and numeric text, and fails for anything else |
 //!
 //! Integers compare exactly, regardless of their number of digits. So do a double and an integer.
@@ -18,7 +18,16 @@ use std::cmp::Ordering;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Value, number::Number};
+use super::{
+    Value,
+    number::Number,
+    order_check::{OrderClass, check_classes, number_to_match, record_unordered},
+    time_key::{TimeKey, compare_by_day, starts_with_date, text_equal},
+};
+pub use super::{
+    order_check::{is_missing_marker, is_total_label},
+    time_key::canonical_time,
+};
 use crate::{Error, Result};
 
 #[doc(hidden)]
@@ -29,7 +38,7 @@ pub use crate::deprecated::comparison::*;
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Comparison {
-    /// Numeric text compares by value with numbers and with other numeric text.
+    /// Numeric text compares by value with numbers and with other numeric text, and times compare as instants.
     #[default]
     Number,
     /// Text compares only with text, by code points, as in Python.
@@ -41,11 +50,12 @@ impl Comparison {
     #[must_use]
     pub fn equal(self, a: &Value, b: &Value) -> bool {
         match (a, b) {
+            (Value::Str(a), Value::Str(b)) if self == Self::Number => text_equal(a, b),
             (Value::Str(a), Value::Str(b)) => a == b,
             (Value::Str(text), number) | (number, Value::Str(text)) => {
                 self == Self::Number
                     && Number::from_value(number).is_some_and(|number| {
-                        Number::parse(text).and_then(|parsed| parsed.order(number)) == Some(Ordering::Equal)
+                        number_to_match(text).and_then(|parsed| parsed.order(number)) == Some(Ordering::Equal)
                     })
             }
             _ => a == b,
@@ -62,11 +72,17 @@ impl Comparison {
         match (a, b) {
             (Value::Str(a), Value::Str(b)) if self == Self::Number => Some(text_order(a, b)),
             (Value::List(a), Value::List(b)) => self.list_order(a, b),
-            _ => match (self.number(a), self.number(b)) {
-                (Some(a), Some(b)) => a.order(b),
-                (None, None) => a.partial_cmp(b),
-                _ => None,
-            },
+            _ => {
+                let order = match (self.number(a), self.number(b)) {
+                    (Some(a), Some(b)) => a.order(b),
+                    (None, None) => a.partial_cmp(b),
+                    _ => None,
+                };
+                if order.is_none() {
+                    record_unordered(a, b);
+                }
+                order
+            }
         }
     }
 
@@ -89,25 +105,39 @@ impl Comparison {
     }
 }
 
-/// Orders two strings by value if both are numeric, otherwise by code points, so that `"2022-03-01" < "2024"`.
+/// Orders two strings by value if both are numeric or both are times, otherwise by code points, so that
+/// `"2022-03-01" < "2024"`.
 ///
 /// This order is not transitive, so sorting cannot use it: `"10" < "1a" < "9"`, but `"9" < "10"`.
 pub(crate) fn text_order(a: &str, b: &str) -> Ordering {
-    match (Number::parse(a), Number::parse(b)) {
-        (Some(a), Some(b)) => a.total_order(b),
+    let is_period = |text: &str| matches!(text.as_bytes(), [b'1' | b'2', _, _, _] | [_, _, _, _, b'-', _, _]);
+    if compare_by_day(a, b) || (starts_with_date(a) && is_period(b)) || (is_period(a) && starts_with_date(b))
+    {
+        return a.cmp(b);
+    }
+    let numbers = [a, b].map(Number::parse);
+    if let [Some(a), Some(b)] = numbers {
+        return a.total_order(b);
+    }
+    let classes = [(a, numbers[0]), (b, numbers[1])]
+        .map(|(text, number)| OrderClass::new(number, TimeKey::parse(text), Some(text)));
+    check_classes(classes.into_iter());
+    match classes {
+        [OrderClass::Time(a, _), OrderClass::Time(b, _)] => a.instant.cmp(&b.instant),
         _ => a.cmp(b),
     }
 }
 
 /// A sort key for a value. The order is total for all values.
 ///
-/// `booleans < numbers < text < bytes < lists < maps and arrays < null`. It agrees with [`Comparison::order`] wherever
-/// that is defined, except that all numeric text precedes non-numeric text.
+/// `booleans < numbers < times < text < bytes < lists < maps and arrays < null`. It agrees with [`Comparison::order`]
+/// wherever that is defined, except that numeric text and times precede other text, and that a date is its midnight.
 #[derive(Clone, Debug)]
 pub struct SortKey<'a> {
     comparison: Comparison,
     rank: u8,
     number: Option<Number>,
+    time: Option<TimeKey>,
     value: &'a Value,
 }
 
@@ -116,22 +146,50 @@ impl<'a> SortKey<'a> {
     #[must_use]
     pub fn new(comparison: Comparison, value: &'a Value) -> Self {
         let number = comparison.number(value);
+        let text = value.as_str().filter(|_| comparison == Comparison::Number && number.is_none());
+        let time = text.and_then(TimeKey::parse);
         let rank = match value {
             Value::Bool(_) => 0,
             _ if number.is_some() => 1,
             Value::Int(_) | Value::UInt(_) | Value::Float(_) => 1,
-            Value::Str(_) => 2,
-            Value::Bytes(_) => 3,
-            Value::List(_) => 4,
-            Value::Map(_) | Value::Array(_) => 5,
-            Value::Null => 6,
+            Value::Str(_) if time.is_some() => 2,
+            Value::Str(_) => 3,
+            Value::Bytes(_) => 4,
+            Value::List(_) => 5,
+            Value::Map(_) | Value::Array(_) => 6,
+            Value::Null => 7,
         };
-        Self { comparison, rank, number, value }
+        Self { comparison, rank, number, time, value }
+    }
+
+    /// Whether the value is a number or a time. In a maximum or a descending sort, no other value precedes these.
+    #[inline]
+    #[must_use]
+    pub fn is_measure(&self) -> bool {
+        self.class().is_measure()
+    }
+
+    /// Records a warning for each of `keys` whose position among the others is in doubt.
+    #[doc(hidden)]
+    pub fn check_all(keys: impl Iterator<Item = &'a Self> + Clone) {
+        check_classes(keys.map(Self::class));
+    }
+
+    #[inline]
+    fn class(&self) -> OrderClass<'a> {
+        OrderClass::new(
+            self.number,
+            self.time,
+            self.value.as_str().filter(|_| self.comparison == Comparison::Number),
+        )
     }
 }
 
 impl Ord for SortKey<'_> {
     fn cmp(&self, other: &Self) -> Ordering {
+        if let (Some(a), Some(b)) = (self.time, other.time) {
+            return a.instant.cmp(&b.instant);
+        }
         let same_rank_order = || match (self.number, other.number, self.value, other.value) {
             (Some(a), Some(b), ..) => a.total_order(b),
             (_, _, Value::List(a), Value::List(b)) => {
@@ -196,14 +254,16 @@ pub fn plain_number(text: &str) -> Option<Value> {
 }
 
 /// Returns the key by which rows with this value are looked up. Numbers use their shortest text, so `7`, `7.0` and
-/// `"7"` are the same key, and `"007"` is a different one.
+/// `"7"` are the same key, and `"007"` is a different one. Equal times are the same key.
 ///
 /// # Errors
 /// Kind `Invalid` for a value that JSON cannot represent.
 pub fn key_text(value: &Value) -> Result<String> {
     match value {
         // Quotes distinguish the text `null` from null.
-        Value::Str(text) if plain_number(text).is_none() => Value::Str(text.clone()).to_json(),
+        Value::Str(text) if plain_number(text).is_none() => {
+            canonical_time(text).map_or_else(|| value.clone(), Value::from).to_json()
+        }
         Value::Str(text) => Ok(text.to_string()),
         _ => value.as_i64().map_or_else(|| value.to_json(), |n| Ok(n.to_string())),
     }
@@ -235,176 +295,4 @@ pub fn display_value(value: &Value) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-    use crate::value;
-
-    const NUMBER: Comparison = Comparison::Number;
-
-    #[test]
-    fn numeric_text_compares_with_numbers_by_value() {
-        assert!(NUMBER.equal(&value!("10.0"), &value!(10)));
-        assert_eq!(NUMBER.order(&value!("21.5"), &value!(20)), Some(Ordering::Greater));
-        assert_eq!(NUMBER.order(&value!("100"), &value!("20")), Some(Ordering::Greater));
-        assert!(
-            !NUMBER.equal(&value!("1.0"), &value!("1")),
-            "two strings are equal only if they are identical"
-        );
-        assert_eq!(NUMBER.order(&value!("2022-03-01"), &value!("2024")), Some(Ordering::Less));
-        assert_eq!(NUMBER.order(&value!("2024"), &value!("2022-03-01")), Some(Ordering::Greater));
-        assert_eq!(NUMBER.order(&value!("n/a"), &value!(10)), None);
-        assert_eq!(NUMBER.order(&value!(null), &value!(10)), None);
-        assert_eq!(NUMBER.order(&value!(true), &value!(10)), None);
-    }
-
-    #[test]
-    fn text_comparison_does_not_parse_numbers() {
-        let text = Comparison::Text;
-        assert!(!text.equal(&value!("10"), &value!(10)));
-        assert_eq!(text.order(&value!("100"), &value!("20")), Some(Ordering::Less));
-        assert_eq!(text.order(&value!("100"), &value!(20)), None);
-        assert_eq!(text.order(&value!(100), &value!(20.5)), Some(Ordering::Greater));
-    }
-
-    #[test]
-    fn long_ids_keep_every_digit() {
-        let a = value!("1234567890123456789012");
-        let b = value!("1234567890123456789013");
-        assert_eq!(NUMBER.order(&a, &b), Some(Ordering::Less));
-        assert!(NUMBER.equal(&value!("18446744073709551615"), &value!(u64::MAX)));
-        assert!(!NUMBER.equal(&value!("9007199254740993"), &value!(9_007_199_254_740_992.0)));
-    }
-
-    #[test]
-    fn sorting_orders_values_by_kind() {
-        let mut values = [
-            value!(null),
-            value!({}),
-            value!([]),
-            value!("a"),
-            value!("2"),
-            value!("10"),
-            value!(""),
-            value!(1.5),
-            value!(true),
-        ];
-        values.sort_by(|a, b| SortKey::new(NUMBER, a).cmp(&SortKey::new(NUMBER, b)));
-        assert_eq!(Value::list(values.to_vec()), value!([true, 1.5, "2", "10", "", "a", [], {}, null]));
-    }
-
-    #[test]
-    fn plain_number_accepts_only_lossless_text() {
-        for (text, number) in
-            [("7", value!(7)), ("-10.50", value!(-10.5)), ("0", value!(0)), ("0.25", value!(0.25))]
-        {
-            assert_eq!(plain_number(text), Some(number), "{text}");
-        }
-        for text in [
-            "01067",
-            "+4179",
-            "1E5",
-            "1234567890123456789012",
-            "0.1234567890123456789",
-            " 7",
-            ".5",
-            "5.",
-            "-",
-            "",
-            "n/a",
-        ] {
-            assert_eq!(plain_number(text), None, "{text}");
-        }
-    }
-
-    #[test]
-    fn keys_are_equal_across_numbers_and_their_plain_text() {
-        let key = |value: Value| key_text(&value).unwrap();
-        assert_eq!(key(value!(7)), key(value!("7")));
-        assert_eq!(key(value!(7.0)), key(value!("7")));
-        assert_ne!(key(value!(7)), key(value!("007")));
-        assert_ne!(key(value!(null)), key(value!("null")));
-    }
-
-    fn any_value() -> impl Strategy<Value = Value> {
-        let number = prop_oneof![
-            any::<i64>().prop_map(Value::from),
-            any::<u64>().prop_map(Value::from),
-            any::<f64>().prop_map(Value::from),
-            (-20_i64..20).prop_map(|n| Value::from(n as f64 / 2.0)),
-            (-2_i64..3).prop_map(|n| Value::from((1_i64 << 53) + n)),
-            Just(value!(9_007_199_254_740_992.0)),
-            Just(value!(f64::NAN)),
-        ];
-        let text = prop_oneof![
-            "[a-c]{0,2}",
-            "-?[0-9]{1,3}(\\.[0-9]{1,2})?",
-            "[0-9]{1,2}[ae-][0-9]?",
-            "[0-9]{17,40}"
-        ];
-        let leaf = prop_oneof![
-            4 => number,
-            4 => text.prop_map(Value::from),
-            1 => any::<bool>().prop_map(Value::from),
-            1 => Just(Value::Null),
-        ];
-        leaf.prop_recursive(2, 8, 3, |inner| prop::collection::vec(inner, 0..3).prop_map(Value::list))
-    }
-
-    /// Whether exactly one of two compared strings, possibly inside lists, is numeric. Sorting puts that one first.
-    fn only_one_is_numeric(a: &Value, b: &Value) -> bool {
-        match (a, b) {
-            (Value::Str(a), Value::Str(b)) => Number::parse(a).is_some() != Number::parse(b).is_some(),
-            (Value::List(a), Value::List(b)) => {
-                a.iter().zip(b.iter()).any(|(a, b)| only_one_is_numeric(a, b))
-            }
-            _ => false,
-        }
-    }
-
-    fn comparison() -> impl Strategy<Value = Comparison> {
-        prop_oneof![Just(Comparison::Number), Just(Comparison::Text)]
-    }
-
-    proptest! {
-        #[test]
-        fn sorting_is_a_total_order(by in comparison(), a in any_value(), b in any_value(), c in any_value()) {
-            let key = |value| SortKey::new(by, value);
-            prop_assert_eq!(key(&a).cmp(&key(&b)), key(&b).cmp(&key(&a)).reverse());
-            prop_assert_eq!(key(&a).cmp(&key(&a)), Ordering::Equal);
-            if key(&a) <= key(&b) && key(&b) <= key(&c) {
-                prop_assert!(key(&a) <= key(&c));
-            }
-        }
-
-        #[test]
-        fn sorting_agrees_with_comparison(by in comparison(), a in any_value(), b in any_value()) {
-            let numbers_first = by == Comparison::Number && only_one_is_numeric(&a, &b);
-            if let Some(order) = by.order(&a, &b).filter(|_| !numbers_first) {
-                prop_assert_eq!(order, SortKey::new(by, &a).cmp(&SortKey::new(by, &b)));
-            }
-            if by.equal(&a, &b) && !a.is_null() && a.as_list().is_none() {
-                prop_assert_eq!(by.order(&a, &b), Some(Ordering::Equal));
-            }
-        }
-
-        #[test]
-        fn a_number_equals_its_text(n in any::<i64>(), x in -1e15_f64..1e15) {
-            prop_assert!(NUMBER.equal(&value!(n), &Value::from(n.to_string())));
-            prop_assert!(NUMBER.equal(&value!(x), &Value::from(x.to_string())));
-        }
-
-        #[test]
-        fn plain_numbers_lose_no_digit(text in "-?[0-9]{1,20}(\\.[0-9]{0,17})?(E[0-9])?") {
-            if let Some(number) = plain_number(&text) {
-                let printed = number.to_json().unwrap();
-                let normalize = |text: &str| match text.split_once('.') {
-                    Some(_) => text.trim_end_matches('0').trim_end_matches('.').replace("-0", "0"),
-                    None => text.replace("-0", "0"),
-                };
-                prop_assert_eq!(normalize(&printed), normalize(&text));
-            }
-        }
-    }
-}
+mod tests;

@@ -13,6 +13,8 @@ mod array;
 mod coerce;
 mod compare;
 pub mod comparison;
+#[doc(hidden)]
+pub mod data_warnings;
 mod de;
 mod json;
 mod json_numbers;
@@ -20,11 +22,14 @@ mod kind;
 mod map;
 mod map_iter;
 pub(crate) mod number;
+#[doc(hidden)]
+pub mod order_check;
 mod path;
 mod ser;
 mod serializer;
 mod size;
 mod text;
+pub(crate) mod time_key;
 
 use std::sync::Arc;
 

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use super::Value;
+use super::{Value, data_warnings};
 use crate::columns::{Cell, Decimal};
 
 /// A number. Integers are exact up to 38 digits, so that long ids in text do not become equal.
@@ -33,13 +33,35 @@ impl Number {
         }
     }
 
-    /// Parses digits with an optional sign, point and exponent, and optional surrounding whitespace.
+    /// Parses digits with an optional sign, point and exponent, and optional surrounding whitespace. Also parses
+    /// the regional notations that have only one reading.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         match Decimal::parse(text) {
             Some(Decimal { number: Cell::Int(n), .. }) => Some(Self::Int(n.into())),
-            Some(Decimal { number: Cell::Float(x), point: Some(b'.'), .. }) => Some(Self::Float(x)),
-            _ => Self::parse_general(text),
+            Some(Decimal { number: Cell::Float(x), point: Some(b'.'), .. }) => {
+                if matches!(text.as_bytes(), [.., b'.', _, _, _]) && (1.0..1000.0).contains(&x.abs()) {
+                    data_warnings::note_ambiguous_point(text);
+                }
+                Some(Self::Float(x))
+            }
+            _ => Self::parse_general(text).or_else(|| Self::parse_regional(text.trim())),
         }
+    }
+
+    /// Parses `180,5`, `1,250.50`, `1.250,50` and `1'250`, but not `1,250`, whose comma has two readings.
+    fn parse_regional(text: &str) -> Option<Self> {
+        const MAX_BYTES: usize = 40;
+        let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+        if text.len() > MAX_BYTES || !unsigned.starts_with(|c: char| c.is_ascii_digit()) {
+            return None;
+        }
+        let mut points = ['.', ','].into_iter().filter(|point| has_notation(unsigned, *point));
+        let point = points.next().filter(|_| points.next().is_none())?;
+        if point == ',' {
+            data_warnings::note_decimal_comma(text);
+        }
+        let significant = text.chars().filter(|c| c.is_ascii_digit() || *c == '-' || *c == point);
+        Self::parse_general(&significant.map(|c| if c == point { '.' } else { c }).collect::<String>())
     }
 
     fn parse_general(text: &str) -> Option<Self> {
@@ -90,6 +112,21 @@ impl Number {
         let is_nan = |number| matches!(number, Self::Float(x) if x.is_nan());
         self.order(other).unwrap_or_else(|| is_nan(self).cmp(&is_nan(other)))
     }
+}
+
+/// Returns whether `text` is an unsigned number with the decimal separator `point`, and perhaps groups of thousands.
+fn has_notation(text: &str, point: char) -> bool {
+    let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+    let (whole, separators) = match text.split_once(point) {
+        Some((whole, fraction)) if is_digits(fraction) => (whole, ",'’\u{a0}\u{202f}. "),
+        // Without a fraction, points and spaces also group the digits of addresses and phone numbers.
+        None if point == '.' => (text, ",'’\u{a0}\u{202f}"),
+        _ => return false,
+    };
+    let Some(separator) = whole.chars().find(|c| separators.contains(*c)) else { return is_digits(whole) };
+    let mut groups = whole.split(separator);
+    groups.next().is_some_and(|first| is_digits(first) && first.len() <= 3 && !first.starts_with('0'))
+        && groups.all(|group| is_digits(group) && group.len() == 3)
 }
 
 #[expect(clippy::cast_precision_loss, reason = "the caller requests a double")]

@@ -6,7 +6,12 @@ use crate::{
     Value,
     columns::{Cell, Column, Decimal},
     expr::budget::LARGE_TEXT_BYTES,
-    value::{comparison::text_order, number::Number},
+    value::{
+        comparison::text_order,
+        number::Number,
+        order_check::{number_to_match, record_unordered},
+        time_key::text_equal,
+    },
 };
 
 /// Integers up to this value are exact as doubles. The engine's operators differ in how they treat larger ones.
@@ -135,7 +140,13 @@ impl BinaryOperator {
             (Self::NotEqual, ..) => !equal(a, b)?,
             (Self::Ordered(_), Cell::Bool(_), _) | (Self::Ordered(_), _, Cell::Bool(_)) => return None,
             (Self::Ordered(predicate), Cell::Text(a), Cell::Text(b)) => predicate(text_order(a, b)),
-            (Self::Ordered(predicate), ..) => numeric_order(a, b).is_some_and(predicate),
+            (Self::Ordered(predicate), ..) => match numeric_order(a, b) {
+                Some(order) => predicate(order),
+                None => {
+                    record_unordered(&a.to_value(), &b.to_value());
+                    false
+                }
+            },
             (Self::InText, Cell::Text(part), Cell::Text(text)) => text.contains(part),
             (Self::StartsWith, Cell::Text(text), Cell::Text(part)) => text.starts_with(part),
             (Self::EndsWith, Cell::Text(text), Cell::Text(part)) => text.ends_with(part),
@@ -181,12 +192,14 @@ impl ArithmeticOperator {
 #[inline]
 fn equal(a: Cell<'_>, b: Cell<'_>) -> Option<bool> {
     Some(match (a, b) {
-        (Cell::Text(a), Cell::Text(b)) => a == b,
+        (Cell::Text(a), Cell::Text(b)) => text_equal(a, b),
         (Cell::Int(a), Cell::Int(b)) => a == b,
         (Cell::Bool(a), Cell::Bool(b)) => a == b,
         (Cell::Null, Cell::Null) => true,
         (Cell::Null, _) | (_, Cell::Null) => false,
-        (Cell::Text(_), _) | (_, Cell::Text(_)) => numeric_order(a, b) == Some(Ordering::Equal),
+        (Cell::Text(text), other) | (other, Cell::Text(text)) => {
+            number(other).and_then(|other| number_to_match(text)?.order(other)) == Some(Ordering::Equal)
+        }
         _ => exact_f64(number(a)?)? == exact_f64(number(b)?)?,
     })
 }
