@@ -8,6 +8,8 @@ use std::cmp::Reverse;
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use kailash_core::{
     Error, Map, Result, RunId, Text, Value,
+    data_warnings::DataWarnings,
+    node::Context,
     secrets::{MASK, MIN_SECRET_BYTES, is_secret_name, is_sensitive_name},
 };
 use url::{Url, form_urlencoded};
@@ -146,7 +148,10 @@ impl StageSecrets {
 
     /// Masks `error`. One that contains a secret loses its causes, which cannot be changed.
     pub(crate) fn mask_error(&self, error: Error) -> Error {
-        let message = self.mask_message(error.message());
+        // A long value is cut at an ellipsis, which may leave the start of a secret.
+        let parts: Vec<_> =
+            self.mask_text(error.message()).split('…').map(|part| self.mask_message(part)).collect();
+        let message = parts.join("…");
         if message == error.message() && !self.occur_in_text(&format!("{error:?}")) {
             return error;
         }
@@ -158,6 +163,14 @@ impl StageSecrets {
             masked = masked.with_hint(self.mask_text(hint));
         }
         masked.with_retry(error.retry())
+    }
+
+    /// Runs `work`, and reports the warnings of its conditions and comparisons without the secrets.
+    pub(crate) fn reporting<T>(&self, cx: &Context, work: impl FnOnce() -> T) -> T {
+        let mut warnings = DataWarnings::default();
+        let result = warnings.collect(work);
+        warnings.report(cx, |example| self.mask_error(example));
+        result
     }
 }
 

@@ -180,7 +180,7 @@ impl StageAdapter {
         }
         let secrets = self.runtime.secrets(cx);
         let result = self.start(inputs, &secrets, cx).and_then(|(call, deadline)| {
-            let record = work(call, cx)?;
+            let record = secrets.reporting(cx, || work(call, cx))?;
             // Budgets bound synchronous work. It cannot be interrupted, so a late result is discarded.
             deadline.filter(|deadline| deadline.has_passed()).map_or(Ok(record), |passed| Err(passed.error()))
         });

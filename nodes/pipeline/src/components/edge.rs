@@ -93,7 +93,7 @@ fn filter(setup: &StageSetup<'_>) -> Result<Arc<dyn Component>> {
         return inline(move |call, _| Ok(items(call)));
     };
     let condition = Condition::parse_edge(&source)?;
-    compute(move |call, cx| {
+    compute(move |call, _| {
         let items = match items(call) {
             Value::List(items) => items,
             Value::Map(map) => Arc::new(map.keys().cloned().map(Value::from).collect()),
@@ -106,14 +106,6 @@ fn filter(setup: &StageSetup<'_>) -> Result<Arc<dyn Component>> {
             }
         };
         let verdicts = condition.test_each(&items, &call.inputs)?;
-        if !items.is_empty() && verdicts.iter().all(Option::is_none) {
-            tracing::warn!(
-                target: "kailash_nodes::pipeline::components::edge",
-                unit = %cx.unit(),
-                condition = ?source,
-                "a condition failed for every item"
-            );
-        }
         Ok(items
             .iter()
             .zip(verdicts)

@@ -23,7 +23,7 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 
-use kailash_core::{Map, Result, Value};
+use kailash_core::{Error, Map, Result, Value, data_warnings::record};
 
 pub(crate) use self::{
     budget::{EvalFailure, EvalResult, WorkBudget, exceeded, raise},
@@ -126,12 +126,19 @@ impl Condition {
     }
 
     fn run(&self, evaluator: &mut TermEvaluator<'_>) -> Result<Evaluation> {
-        match self.term.as_ref().map(|term| evaluator.value(term)) {
-            Err(message) => Ok(Err(message.clone())),
-            Ok(Ok(value)) => Ok(Ok(value)),
-            Ok(Err(EvalFailure::Raised(message))) => Ok(Err(format!("Evaluation error: {message}"))),
-            Ok(Err(EvalFailure::Fatal(error))) => Err(error),
-        }
+        const CODE: &str = "pipeline.condition.failed";
+        let message = match self.term.as_ref().map(|term| evaluator.value(term)) {
+            Err(message) => message.clone(),
+            Ok(Ok(value)) => return Ok(Ok(value)),
+            Ok(Err(EvalFailure::Raised(message))) => format!("Evaluation error: {message}"),
+            Ok(Err(EvalFailure::Fatal(error))) => return Err(error),
+        };
+        record(CODE, || {
+            Error::invalid(CODE, format!("a condition cannot be evaluated: {message:.200}")).with_hint(
+                "correct the condition or the data; `.get('name', 0)` reads a field that may be missing",
+            )
+        });
+        Ok(Err(message))
     }
 }
 

@@ -2,7 +2,11 @@
 
 use std::{cmp::Ordering, sync::Arc};
 
-use kailash_core::{List, Map, Text, Value};
+use kailash_core::{
+    Error, List, Map, Text, Value,
+    comparison::{Comparison, SortKey, as_number, display_value},
+    data_warnings::record,
+};
 
 use super::budget::{EvalResult, WorkBudget, raise};
 use crate::template::python::{self, type_name};
@@ -167,7 +171,8 @@ pub(crate) fn find(items: &[Value], wanted: &Value, budget: &mut WorkBudget) -> 
     Ok(None)
 }
 
-/// Orders two numbers, texts or lists for the operator `symbol`. NaN has no order.
+/// Orders two numbers, texts or lists for the operator `symbol`. NaN has no order. Unlike in Python, two
+/// times compare as instants.
 pub(crate) fn order(
     symbol: &str,
     a: &Value,
@@ -181,13 +186,40 @@ pub(crate) fn order(
             None => Ok(Some(a.len().cmp(&b.len()))),
         },
         (Value::Bool(_), _, Some((a, b))) | (_, Value::Bool(_), Some((a, b))) => Ok(a.partial_cmp(&b)),
-        (Value::Str(_), Value::Str(_), _) | (_, _, Some(_)) => Ok(a.partial_cmp(b)),
+        (Value::Str(_), Value::Str(other), _) => {
+            budget.scan(other)?;
+            Ok(text_order(a, b))
+        }
+        (_, _, Some(_)) => Ok(Comparison::Text.order(a, b)),
         _ => {
+            if a.as_str().or(b.as_str()).is_some() && as_float(a).or(as_float(b)).is_some() {
+                record_text_for_number(a, b);
+            }
             let a = type_name(a);
             let b = type_name(b);
             raise(format!("'{symbol}' not supported between instances of '{a}' and '{b}'"))
         }
     }
+}
+
+/// Orders two texts. Numbers in quotes keep Python's order, with a warning where their values have another.
+fn text_order(a: &Value, b: &Value) -> Option<Ordering> {
+    let by_value = Comparison::Number.order(a, b);
+    let by_code_points = a.partial_cmp(b);
+    if by_value == by_code_points || as_number(a).is_none() {
+        return by_value;
+    }
+    record_text_for_number(a, b);
+    by_code_points
+}
+
+fn record_text_for_number(a: &Value, b: &Value) {
+    const CODE: &str = "compare.text";
+    record(CODE, || {
+        let [a, b] = [a, b].map(display_value);
+        Error::invalid(CODE, format!("{a} and {b} are not compared as numbers, because a pipeline keeps text as text"))
+            .with_hint("send numbers without quotes; in the Studio dialect, `float(..)` and `to_number(..)` convert them")
+    });
 }
 
 /// Sorts pairs of a key and an item by their keys, and returns the items. Equal keys keep their order.
@@ -217,15 +249,21 @@ pub(crate) fn sort_by_keys(pairs: &[(Value, Value)], budget: &mut WorkBudget) ->
     Ok(sorted.into_iter().map(|(_, item)| item.clone()).collect())
 }
 
-/// Returns the first item whose key is the greatest, or with `Ordering::Less` the least.
+/// Returns the first item whose key is the greatest, or with `Ordering::Less` the least. A word never beats a
+/// number or a time.
 pub(crate) fn extreme(
     pairs: &[(Value, Value)],
     wanted: Ordering,
     budget: &mut WorkBudget,
 ) -> EvalResult<Option<Value>> {
+    let is_word =
+        |key: &Value| key.as_bool().is_none() && !SortKey::new(Comparison::Number, key).is_measure();
     let Some((mut best, rest)) = pairs.split_first() else { return Ok(None) };
     for pair in rest {
-        if order(if wanted.is_lt() { "<" } else { ">" }, &pair.0, &best.0, budget)? == Some(wanted) {
+        let is_better =
+            order(if wanted.is_lt() { "<" } else { ">" }, &pair.0, &best.0, budget)? == Some(wanted);
+        let [key_is_word, best_is_word] = [&pair.0, &best.0].map(is_word);
+        if (best_is_word && !key_is_word) || (is_better && key_is_word == best_is_word) {
             best = pair;
         }
     }

@@ -1,6 +1,6 @@
 //! Tests of conditions: FlowMason's results, refused code, and limits.
 
-use kailash_core::{ErrorKind, value};
+use kailash_core::{ErrorKind, data_warnings::DataWarnings, value};
 use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
 
 use super::*;
@@ -99,6 +99,19 @@ fn template_can_insert_a_long_list() {
 fn exception_drops_only_its_item() {
     let items = [value!({"n": 2}), value!({"n": "2"}), value!(null), value!({"n": 0})];
     assert_eq!(Condition::parse("item['n'] > 1").unwrap().select(&items).unwrap(), items[..1]);
+}
+
+#[test]
+fn exceptions_and_words_among_numbers_are_recorded() {
+    for (source, holds, code) in [
+        ("'7.5' > 5", false, "pipeline.condition.failed"),
+        ("'9' > '10'", true, "compare.text"),
+        ("max(['21', 'unavailable', '23']) == '23'", true, "compare.value"),
+    ] {
+        let mut warnings = DataWarnings::default();
+        let verdict = warnings.collect(|| Condition::parse(source).unwrap().holds(&Map::new()).unwrap());
+        assert_eq!((verdict, warnings.find(code).is_some()), (holds, true), "{source}");
+    }
 }
 
 #[test]

@@ -230,7 +230,7 @@ impl ControlNode {
                 match self
                     .runtime
                     .resolve(inputs, &secrets, cx)
-                    .and_then(|settings| enter(self, &settings, inputs))
+                    .and_then(|settings| secrets.reporting(cx, || enter(self, &settings, inputs)))
                 {
                     Ok(OpenedBlock { mut state, data, timeout_ms }) => {
                         for field in DATA_FIELDS {
