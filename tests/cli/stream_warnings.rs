@@ -1,4 +1,4 @@
-//! Warnings about streams: a field that no item had, and items that fill the memory.
+//! Warnings about streams: a field that no item had, values without an order, and items that fill the memory.
 
 use std::{
     io::{BufRead, BufReader},
@@ -35,6 +35,18 @@ fn a_field_that_no_item_of_a_stream_had_is_reported_once() {
                 assert_eq!((output.code, counts), (0, [warnings; 2]), "{command:?} {node}: {}", output.err);
             }
         }
+    }
+}
+
+#[test]
+fn a_run_logs_a_warning_once_and_a_flow_at_each_tenfold_count() {
+    let switch = json!({"type": "Switch", "config": {"operator": ">", "value": 0}});
+    let folder = streamed(&"\"n/a\"\n".repeat(25), &switch, "input_data");
+    for (command, lines) in [(&["run", "w.json"][..], 1), (&["flow", "run", "w.json"][..], 3)] {
+        let output = folder.kailash(command);
+        let counts =
+            ["`n/a` cannot be compared with `0`", "count=25"].map(|text| output.err.matches(text).count());
+        assert_eq!((output.code, counts), (0, [lines, 1]), "{command:?}: {}", output.err);
     }
 }
 

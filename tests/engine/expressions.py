@@ -246,6 +246,8 @@ def number(x):
 def as_number(x):
     """Returns the value as a number, parsing numeric text."""
     if isinstance(x, str):
+        if "," in x and re.fullmatch(r"\s*[-+]?\d[\d., ]*\d\s*", x):
+            raise Unsure("regional notations of numbers")
         if not re.fullmatch(r"\s*[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d+)?\s*", x):
             return None
         return int(x) if re.fullmatch(r"\s*[-+]?\d+\s*", x) else float(x)

@@ -83,6 +83,8 @@ def sort(config, given):
         require_field(given["data"], given["field"], False)
     known = [item for item in given["data"] if key(item) is not None]
     known.sort(key=lambda item: order(key(item)), reverse=given["reverse"])
+    if given["reverse"]:
+        known.sort(key=lambda item: as_number(key(item)) is None)
     return [known + [item for item in given["data"] if key(item) is None]]
 
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use kailash_core::{
     Error, Map, Path, Result, Text, Value,
     columns::{Column, Columns},
+    data_warnings::DataWarnings,
     expr::Expr,
     nearest,
     node::{Context, Inputs, Item, StreamProgress},
@@ -168,6 +169,17 @@ pub fn record_columns(columns: &Columns, cx: &Context) {
         stream.advance(columns.len());
         stream.settle();
     }
+}
+
+/// Runs `work`, and reports the warnings of its comparisons as those of `field`.
+pub fn comparing<T>(field: Option<&Field>, cx: &Context, work: impl FnOnce() -> T) -> T {
+    let mut warnings = DataWarnings::default();
+    let result = warnings.collect(work);
+    warnings.report(cx, |example| match field {
+        Some(field) => example.at(format!("field `{}`", field.name)),
+        None => example,
+    });
+    result
 }
 
 /// Evaluates `expr` for an item. Names refer to the item's keys, and `item` refers to the whole item.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use kailash_core::{
     Error, Kind, Map, Result, Value,
     comparison::{as_number, not_a_number},
+    data_warnings::reporting,
     expr::Expr,
     import::SdkNode,
     node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
@@ -119,9 +120,9 @@ impl NodeType for ConvergenceChecker {
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let expression = self.compiled.clone();
-        Ok(Body::compute(move |inputs: Inputs, _| {
+        Ok(Body::compute(move |inputs: Inputs, cx| {
             let mut iteration = Iteration::from_inputs(&inputs)?;
-            let (converged, reason) = iteration.check(expression.as_deref())?;
+            let (converged, reason) = reporting(cx, || iteration.check(expression.as_deref()))?;
             let history_len = iteration.stability_window.max(iteration.improvement_window);
             let history = iteration.history.split_off(iteration.history.len().saturating_sub(history_len));
             let outputs = [

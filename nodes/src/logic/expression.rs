@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kailash_core::{
     Kind, Result, Text,
+    data_warnings::reporting,
     expr::{Expr, Variable},
     node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter},
 };
@@ -51,8 +52,9 @@ impl NodeType for Expression {
             None => Arc::new(Expr::compile(&self.expression)?),
         };
         let names: Arc<[Text]> = cx.inputs.into();
-        let body = Body::compute(move |inputs: Inputs, _| {
-            Ok(Outputs::one(expression.eval(variables::from_inputs(&names, &inputs))?).into())
+        let body = Body::compute(move |inputs: Inputs, cx| {
+            Ok(Outputs::one(reporting(cx, || expression.eval(variables::from_inputs(&names, &inputs)))?)
+                .into())
         });
         Ok(body.bounded().with_stream_adapter(StreamAdapter::PerItem))
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kailash_core::{
     Error, Kind, Result, Text,
+    data_warnings::reporting,
     expr::{Expr, Template, Variable},
     node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter},
 };
@@ -78,9 +79,9 @@ impl NodeType for Reject {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let rule = self.compiled.clone().map_or_else(|| self.compile(), Ok)?;
         let names: Arc<[Text]> = cx.inputs.into();
-        let body = Body::compute(move |mut inputs: Inputs, _| {
+        let body = Body::compute(move |mut inputs: Inputs, cx| {
             let variables = Arc::new(variables::from_inputs(&names, &inputs));
-            if rule.when.holds(Arc::clone(&variables))? {
+            if reporting(cx, || rule.when.holds(Arc::clone(&variables)))? {
                 return Err(Error::reject(shorten(rule.message.render(variables)?)));
             }
             Ok(Outputs::one(inputs.take(ITEM).unwrap_or_default()).into())

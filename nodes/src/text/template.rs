@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kailash_core::{
     Kind, Result, Text,
+    data_warnings::reporting,
     expr::{self, Variable},
     node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter},
 };
@@ -57,8 +58,9 @@ impl NodeType for Template {
             None => Arc::new(self.compile()?),
         };
         let names: Arc<[Text]> = cx.inputs.into();
-        let body = Body::compute(move |inputs: Inputs, _| {
-            Ok(Outputs::one(template.render(variables::from_inputs(&names, &inputs))?).into())
+        let body = Body::compute(move |inputs: Inputs, cx| {
+            Ok(Outputs::one(reporting(cx, || template.render(variables::from_inputs(&names, &inputs)))?)
+                .into())
         });
         Ok(body.bounded().with_stream_adapter(StreamAdapter::PerItem))
     }

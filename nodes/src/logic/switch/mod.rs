@@ -16,6 +16,7 @@ use cases::SwitchCases;
 use kailash_core::{
     Error, Kind, Result, Value,
     comparison::Comparison,
+    data_warnings::reporting,
     expr::Expr,
     import::SdkNode,
     node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter},
@@ -214,7 +215,8 @@ impl NodeType for Switch {
             let operand = inputs.take(VALUE).unwrap_or_default();
             let decision = SwitchRouter { subject, operator, compare, optional };
             let input = inputs.value(INPUT)?;
-            let (branches, result) = decision.branches(input, cases.as_ref(), &operand, cx)?;
+            let (branches, result) =
+                reporting(cx, || decision.branches(input, cases.as_ref(), &operand, cx))?;
             let result = passes_result.then_some(Some(result));
             Ok(branches.into_iter().chain(result).collect::<Outputs>().into())
         });

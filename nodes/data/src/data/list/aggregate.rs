@@ -19,6 +19,7 @@ use serde::Deserialize;
 use super::{
     group::{AggregatePlan, DurableAggregate, GroupTable},
     metric::{MetricOp, Metrics},
+    total_rows,
 };
 
 /// Computes metrics over groups of items.
@@ -84,8 +85,11 @@ impl NodeType for AggregateNode {
             if let (Some(items), false) = (data.as_list(), optional) {
                 plan.fields().try_for_each(|field| field.check_present(items, cx))?;
             }
-            add_items(&mut groups, &plan, &data, cx)?;
-            Ok(Outcome::Done(Outputs::one(groups.finish(&plan))))
+            let items = data.as_list().ok_or_else(|| {
+                Error::invalid("input.kind", format!("`data` must be a list of maps, not {}", data.kind()))
+            })?;
+            add_list(&mut groups, &plan, items, cx)?;
+            groups.checked(cx, |groups| Ok(Outcome::Done(Outputs::one(groups.finish(&plan)))))
         };
         let stage = move |_: Inputs, cx: &Context| {
             let required = stage_plan.fields().filter(|_| !optional).cloned();
@@ -100,10 +104,20 @@ impl NodeType for AggregateNode {
     }
 }
 
-fn add_items(groups: &mut GroupTable, plan: &AggregatePlan, data: &Value, cx: &Context) -> Result<()> {
-    let items = data.as_list().ok_or_else(|| {
-        Error::invalid("input.kind", format!("`data` must be a list of maps, not {}", data.kind()))
-    })?;
+/// Adds `items` without their total rows.
+fn add_list(groups: &mut GroupTable, plan: &AggregatePlan, items: &[Value], cx: &Context) -> Result<()> {
+    groups.checked(cx, |groups| {
+        let mut start = 0;
+        for total in plan.total_rows(items.iter(), cx) {
+            add_items(groups, plan, &items[start..total], cx)?;
+            groups.skip_item();
+            start = total + 1;
+        }
+        add_items(groups, plan, &items[start..], cx)
+    })
+}
+
+fn add_items(groups: &mut GroupTable, plan: &AggregatePlan, items: &[Value], cx: &Context) -> Result<()> {
     for segment in segments(items) {
         if let Some((columns, rows)) = &segment.batch
             && let Some(columns) = plan.columns(columns)
@@ -130,7 +144,7 @@ struct AggregateStage {
 impl Stage for AggregateStage {
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, _: &mut dyn Emit) -> Result<()> {
         self.unseen.observe(&items, cx);
-        items.iter().try_for_each(|item| self.groups.add(&self.plan, &item.value).map(drop))
+        add_list(&mut self.groups, &self.plan, &Item::values(items), cx)
     }
 
     async fn process_columns(
@@ -142,7 +156,13 @@ impl Stage for AggregateStage {
     ) -> Result<()> {
         if let Some(plan_columns) = self.plan.columns(&columns) {
             self.unseen.clear();
-            return self.groups.add_rows(&self.plan, &plan_columns, &columns.all_rows());
+            let rows = columns.all_rows();
+            if total_rows::may_have_total(&columns, &rows) {
+                let mut items = Vec::new();
+                columns.shared_rows(&mut items);
+                return add_list(&mut self.groups, &self.plan, &items, cx);
+            }
+            return self.groups.checked(cx, |groups| groups.add_rows(&self.plan, &plan_columns, &rows));
         }
         for items in columns.items() {
             cx.check()?;
@@ -153,7 +173,7 @@ impl Stage for AggregateStage {
 
     async fn finish(&mut self, cx: &Context, _: &mut dyn Emit) -> Result<Outputs> {
         self.unseen.report(cx);
-        Ok(Outputs::one(std::mem::take(&mut self.groups).finish(&self.plan)))
+        self.groups.checked(cx, |groups| Ok(Outputs::one(groups.finish(&self.plan))))
     }
 }
 
@@ -196,6 +216,40 @@ mod tests {
             value!([{"n": 2, "max": 3}])
         );
         assert_eq!(aggregate(config, value!([])).await.unwrap(), value!([{"n": 0, "max": null}]));
+    }
+
+    #[tokio::test]
+    async fn words_among_numbers_are_reported_or_fail() {
+        for (op, values, expected) in [
+            ("max", value!(["°C", "20.5", "unavailable", "23,5", (f64::NAN)]), Ok((value!(23.5), 3))),
+            ("max", value!(["NAN"]), Ok((Value::Null, 1))),
+            ("max", value!(["apple", "pear"]), Ok((value!("pear"), 0))),
+            ("mean", value!(["1", "n/a", 3]), Ok((value!(2), 1))),
+            ("max", value!(["20", "90 °C"]), Err("aggregate.number")),
+            ("sum", value!(["7,5", "1.250"]), Err("compare.separators")),
+        ] {
+            let node = node(value!({"metrics": {"v": {"op": op, "field": "v"}}})).unwrap();
+            let batches = values.into_list().unwrap().into_iter().map(|v| vec![value!({"v": v})]).collect();
+            let streamed = node.stream(value!({}), batches).await;
+            match expected {
+                Ok((v, warnings)) => {
+                    assert_eq!(streamed.unwrap().outputs.get("result"), Some(&value!([{"v": v}])));
+                    assert_eq!(node.warnings().iter().map(|(count, _)| count).sum::<u64>(), warnings);
+                }
+                Err(code) => assert_eq!(streamed.unwrap_err().code(), code),
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn labelled_row_is_left_out_only_if_it_holds_the_sum() {
+        for (last, max) in [(30, 20), (25, 25)] {
+            let node = node(value!({"metrics": {"max": {"op": "max", "field": "v"}}})).unwrap();
+            let data = value!([{"k": "a", "v": 10}, {"k": "b", "v": 20}, {"k": "Total", "v": last}]);
+            let outputs = node.run(value!({"data": data})).await.unwrap();
+            assert_eq!(outputs.get("result"), Some(&value!([{"max": max}])));
+            assert_eq!(node.warnings()[0].1.code(), "data.total");
+        }
     }
 
     #[tokio::test]

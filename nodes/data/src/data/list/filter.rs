@@ -13,12 +13,12 @@ use kailash_core::{
 };
 use kailash_nodes_kit::{
     compare::{Operator, matches_by},
-    field::{CANCEL_CHECK_ITEMS, Field, at_item, record_columns, with_streamed_item},
+    field::{CANCEL_CHECK_ITEMS, Field, at_item, comparing, record_columns, with_streamed_item},
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::item_expr::ItemExpr;
+use super::{item_expr::ItemExpr, total_rows};
 use crate::data::static_input;
 
 /// Filters the items of a list.
@@ -114,16 +114,23 @@ impl Run for FilterBody {
         if let (Some(field), Some(items)) = (required, data.as_list()) {
             field.check_present(items, cx)?;
         }
-        let selected = match data {
-            Value::List(items) => filter_list(&items, &predicate, cx)?,
-            other => filter_list(&Inputs::from_iter([Some(other)]).list(0)?, &predicate, cx)?,
-        };
+        let selected = comparing(predicate.only_field(), cx, || match data {
+            Value::List(items) => filter_list(&items, &predicate, cx),
+            other => filter_list(&Inputs::from_iter([Some(other)]).list(0)?, &predicate, cx),
+        })?;
+        total_rows::warn(&selected, cx);
         Ok(Outcome::Done(Outputs::one(selected)))
     }
 
     fn run_columns(&self, columns: &Columns, mut inputs: Inputs, cx: &Context) -> Option<Columns> {
         let predicate = FilterPredicate::new(&mut inputs, self.condition.as_ref(), self.compare).ok()?;
-        let selected = predicate.matching_rows(columns, columns.all_rows(), cx)?;
+        let selected = comparing(predicate.only_field(), cx, || {
+            predicate.matching_rows(columns, columns.all_rows(), cx)
+        })?;
+        if total_rows::may_have_total(columns, &selected) {
+            let rows: Vec<Value> = selected.iter().map(|row| columns.row(*row).into()).collect();
+            total_rows::warn(&rows, cx);
+        }
         record_columns(columns, cx);
         Some(columns.take(&selected))
     }
@@ -196,6 +203,11 @@ impl<'a> FilterPredicate<'a> {
         let condition_only = condition.is_some() && !compares;
         let comparison = (!condition_only).then(|| (operator, value.unwrap_or_default()));
         Ok(Self { compare, field, comparison, condition })
+    }
+
+    /// Returns the compared field, unless a condition may compare others.
+    fn only_field(&self) -> Option<&Field> {
+        self.field.as_ref().filter(|_| self.condition.is_none())
     }
 
     /// Returns whether the predicate has no comparison or only tests for null.
@@ -282,6 +294,17 @@ mod tests {
     async fn items_themselves_are_compared_without_a_field() {
         let config = value!({"operator": ">", "value": 3});
         assert_eq!(filter(config, value!([1, 5, "4", null, "x"])).await.unwrap(), value!([5, "4"]));
+    }
+
+    #[tokio::test]
+    async fn values_without_an_order_are_reported_with_a_count() {
+        for config in [value!({"operator": ">", "value": 30}), value!({"condition": "item > 30"})] {
+            let node = node(config).unwrap();
+            let outputs = node.run(value!({"data": ["180,5", "40 °C", "NAN", "", null, 7]})).await.unwrap();
+            assert_eq!(outputs.get("filtered_data"), Some(&value!(["180,5"])));
+            let (count, example) = node.warnings().remove(0);
+            assert_eq!((count, example.message()), (2, "`40 °C` cannot be compared with `30`"));
+        }
     }
 
     #[tokio::test]

@@ -5,11 +5,20 @@ mod durable;
 
 use std::collections::HashMap;
 
-use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value, columns::Cell};
+use kailash_core::{
+    Error, ErrorKind, Map, Result, Retry, Text, Value,
+    columns::Cell,
+    comparison::{Comparison, SortKey, canonical_time},
+    data_warnings::{DataWarnings, SEPARATORS},
+    node::Context,
+};
 use kailash_nodes_kit::field::{Field, at_item};
 
 pub(super) use self::durable::DurableAggregate;
-use super::metric::{Accumulator, Metrics};
+use super::{
+    metric::{Accumulator, Metrics, NOT_A_NUMBER, record_passed_over},
+    total_rows,
+};
 
 /// The grouping fields and metrics of a node. Shared between runs.
 #[derive(Debug)]
@@ -36,6 +45,16 @@ impl AggregatePlan {
     pub(super) fn fields(&self) -> impl Iterator<Item = &Field> {
         self.group_by.iter().chain(self.metrics.iter().filter_map(|(_, field, _)| field.as_ref()))
     }
+
+    /// Returns the positions of the total rows to leave out.
+    pub(super) fn total_rows<'a>(
+        &self,
+        rows: impl DoubleEndedIterator<Item = &'a Value> + Clone,
+        cx: &Context,
+    ) -> Vec<usize> {
+        let fields: Vec<&Field> = self.metrics.iter().filter_map(|(_, field, _)| field.as_ref()).collect();
+        total_rows::find(rows, &fields, &self.group_by, cx)
+    }
 }
 
 struct GroupState {
@@ -49,9 +68,34 @@ pub(super) struct GroupTable {
     by_key: HashMap<Text, usize>,
     groups: Vec<GroupState>,
     items: usize,
+    warnings: DataWarnings,
 }
 
 impl GroupTable {
+    /// Runs `work` on the groups, and reports its warnings. Those that put the result in doubt fail a run. A flow
+    /// continues, because a failure would lose its groups.
+    pub(super) fn checked<T>(
+        &mut self,
+        cx: &Context,
+        work: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        let mut warnings = std::mem::take(&mut self.warnings);
+        let result = warnings.collect(|| work(self))?;
+        if let Some(error) = warnings.find(NOT_A_NUMBER).or_else(|| warnings.find(SEPARATORS))
+            && cx.flow_start().is_none()
+        {
+            return Err(error.clone());
+        }
+        warnings.report(cx, |example| example);
+        self.warnings = warnings;
+        Ok(result)
+    }
+
+    /// Counts an item that is left out, so that errors name the positions of later ones.
+    pub(super) fn skip_item(&mut self) {
+        self.items += 1;
+    }
+
     /// Adds an item and returns the index of its group.
     pub(super) fn add(&mut self, plan: &AggregatePlan, item: &Value) -> Result<usize> {
         let index = self.items;
@@ -89,11 +133,29 @@ impl GroupTable {
     }
 
     /// Returns one map per group. Without `group_by` there is always one map, even for no items.
-    pub(super) fn finish(mut self, plan: &AggregatePlan) -> Vec<Value> {
+    pub(super) fn finish(&mut self, plan: &AggregatePlan) -> Vec<Value> {
         if plan.group_by.is_empty() && self.groups.is_empty() {
             self.groups.push(GroupState { keys: Vec::new(), accumulators: new_accumulators(plan) });
         }
-        self.groups.into_iter().map(|group| group.finish(plan)).collect()
+        for (index, (_, field, accumulator)) in plan.metrics.iter().enumerate() {
+            if let (Some(field), Accumulator::Extreme { .. }) = (field, accumulator) {
+                self.clear_words(index, field);
+            }
+        }
+        std::mem::take(self).groups.into_iter().map(|group| group.finish(plan)).collect()
+    }
+
+    /// Clears the extreme `metric` of the groups that had only words, if other groups had numbers or times.
+    fn clear_words(&mut self, metric: usize, field: &Field) {
+        let extremes = self.groups.iter_mut().filter_map(|group| match group.accumulators.get_mut(metric) {
+            Some(Accumulator::Extreme { best, .. }) => Some(best),
+            _ => None,
+        });
+        let is_measure = |value: &Value| SortKey::new(Comparison::default(), value).is_measure();
+        let (measures, words): (Vec<_>, Vec<_>) = extremes.partition(|best| best.iter().any(is_measure));
+        if !measures.is_empty() {
+            words.into_iter().filter_map(Option::take).for_each(|word| record_passed_over(field, &word));
+        }
     }
 }
 
@@ -111,7 +173,8 @@ fn new_accumulators(plan: &AggregatePlan) -> Vec<Accumulator> {
     plan.metrics.iter().map(|(_, _, accumulator)| accumulator.clone()).collect()
 }
 
-/// Encodes `keys` as text that is identical exactly for equal keys. 1 and 1.0 are equal.
+/// Encodes `keys` as text that is identical exactly for equal keys. 1 and 1.0 are equal, and so are two spellings of
+/// a time.
 fn encode_keys(keys: &[Value]) -> Result<Text> {
     let mut text = String::new();
     keys.iter().try_for_each(|key| push_encoded_key(&mut text, key.into()))?;
@@ -121,6 +184,9 @@ fn encode_keys(keys: &[Value]) -> Result<Text> {
 fn push_encoded_key(text: &mut String, key: Cell<'_>) -> Result<()> {
     match key {
         Cell::Float(x) => Value::Float(x).as_i64().map_or(key, Cell::Int).push_json(text)?,
+        Cell::Text(written) => {
+            Cell::Text(canonical_time(written).as_deref().unwrap_or(written)).push_json(text)?
+        }
         _ => key.push_json(text)?,
     }
     text.push(',');

@@ -4,6 +4,7 @@ use kailash_core::{
     Error, Kind, Result, Size, Text, Value,
     columns::{Column, Columns, segments},
     comparison::{as_number, not_a_number},
+    data_warnings::reporting,
     expr::Expr,
     node::{
         Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Run, Setup, Spec,
@@ -88,8 +89,8 @@ struct MapBody {
     optional: bool,
 }
 
-impl Run for MapBody {
-    fn run(&self, mut inputs: Inputs, cx: &Context) -> Result<Outcome> {
+impl MapBody {
+    fn map_list(&self, mut inputs: Inputs, cx: &Context) -> Result<Outcome> {
         let mut items = inputs.list(DATA)?;
         let transform = MapTransform::new(&mut inputs, self.expression.as_ref())?;
         let required = transform.field.as_ref().filter(|_| !self.optional && transform.expression.is_none());
@@ -127,10 +128,16 @@ impl Run for MapBody {
         }
         Ok(Outcome::Done(Outputs::one(items)))
     }
+}
+
+impl Run for MapBody {
+    fn run(&self, inputs: Inputs, cx: &Context) -> Result<Outcome> {
+        reporting(cx, || self.map_list(inputs, cx))
+    }
 
     fn run_columns(&self, columns: &Columns, mut inputs: Inputs, cx: &Context) -> Option<Columns> {
         let transform = MapTransform::new(&mut inputs, self.expression.as_ref()).ok()?;
-        let (mapped, _) = transform.apply_columns(columns, cx.max_value_bytes(), cx)?;
+        let (mapped, _) = reporting(cx, || transform.apply_columns(columns, cx.max_value_bytes(), cx))?;
         record_columns(columns, cx);
         Some(mapped)
     }

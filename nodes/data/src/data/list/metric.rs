@@ -7,11 +7,18 @@ use std::fmt;
 
 use kailash_core::{
     Error, Result, Text, Value,
-    comparison::{Comparison, SortKey, as_number, display_value, plain_number},
+    comparison::{
+        Comparison, SortKey, as_number, display_value, is_missing_marker, parse_number, plain_number,
+    },
+    data_warnings::record,
+    order_check::{READING_HINT, record_unreadable, resembles_measure},
 };
 use kailash_nodes_kit::field::Field;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::MapAccess};
+
+/// The code for a value without which a metric would be wrong.
+pub(super) const NOT_A_NUMBER: &str = "aggregate.number";
 
 /// The aggregate function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -23,9 +30,9 @@ pub(super) enum MetricOp {
     Sum,
     /// The arithmetic mean; null if there are no values.
     Mean,
-    /// The smallest value; null if there are no values. Numbers, including numeric text, sort before other text.
+    /// The smallest value; null if there are no values. Words count only if there is no number or time.
     Min,
-    /// The largest value; null if there are no values.
+    /// The largest value; null if there are no values. Words count only if there is no number or time.
     Max,
     /// The first value; null if there are no values.
     First,
@@ -128,7 +135,7 @@ impl Accumulator {
         match self {
             Self::Count(n) => *n += 1,
             Self::Sum { integer_sum, sum, correction } => {
-                let value = to_number(field, &value)?;
+                let Some(value) = to_number(&value) else { return skip(field, &value) };
                 *integer_sum = integer_sum.and_then(|sum| sum.checked_add(to_integer(&value)?));
                 let x = value.as_f64().unwrap_or(f64::NAN);
                 let next = *sum + x;
@@ -136,19 +143,15 @@ impl Accumulator {
                 *sum = next;
             }
             Self::Moments { n, mean, squares, .. } => {
-                let x = to_number(field, &value)?.as_f64().unwrap_or(f64::NAN);
+                let Some(value) = to_number(&value) else { return skip(field, &value) };
+                let x = value.as_f64().unwrap_or(f64::NAN);
                 *n += 1;
                 let delta = x - *mean;
                 *mean += delta / as_f64(*n);
                 *squares += delta * (x - *mean);
             }
             Self::Extreme { best, is_max } => {
-                let key = |value| SortKey::new(Comparison::default(), value);
-                let better = best.as_ref().is_none_or(|best| {
-                    let order = key(&value).cmp(&key(best));
-                    if *is_max { order.is_gt() } else { order.is_lt() }
-                });
-                if better {
+                if is_better(field, &value, best.as_ref(), *is_max) {
                     *best = Some(value);
                 }
             }
@@ -177,7 +180,10 @@ impl Accumulator {
             Self::Moments { .. } => Value::Null,
             // Text is converted to a number only if the conversion is lossless.
             Self::Extreme { best: Some(Value::Str(text)), .. } => {
-                plain_number(&text).unwrap_or(Value::Str(text))
+                let regional = || {
+                    parse_number(&text).filter(|_| text.contains(',') && text.len() <= f64::DIGITS as usize)
+                };
+                plain_number(&text).or_else(regional).unwrap_or(Value::Str(text))
             }
             Self::Extreme { best, .. } => best.into(),
             Self::First(value) | Self::Last(value) => value.into(),
@@ -185,12 +191,65 @@ impl Accumulator {
     }
 }
 
-fn to_number(field: &Field, value: &Value) -> Result<Value> {
-    as_number(value).ok_or_else(|| {
+#[inline]
+fn to_number(value: &Value) -> Option<Value> {
+    as_number(value).filter(|number| !is_nan(number))
+}
+
+fn is_nan(value: &Value) -> bool {
+    matches!(value, Value::Float(x) if x.is_nan())
+}
+
+/// Returns whether `value` states that there is no value, so that a metric is right without it.
+fn is_gap(value: &Value) -> bool {
+    is_nan(value) || value.as_str().is_some_and(is_missing_marker)
+}
+
+/// Records a gap, and fails for any other value.
+#[cold]
+fn skip(field: &Field, value: &Value) -> Result<()> {
+    if !is_gap(value) {
         let message = format!("field `{}` is {}, not a number", field.name(), display_value(value));
-        Error::invalid("aggregate.number", message)
-            .with_hint("filter such items out first, or use count, min, max, first or last")
-    })
+        return Err(Error::invalid(NOT_A_NUMBER, message).with_hint(READING_HINT));
+    }
+    record_unreadable(value, Some(field.name()));
+    Ok(())
+}
+
+/// Returns whether `value` replaces `best` as the minimum or maximum. A number or a time beats any other value.
+fn is_better(field: &Field, value: &Value, best: Option<&Value>, is_max: bool) -> bool {
+    let key = SortKey::new(Comparison::default(), value);
+    if !key.is_measure() && is_gap(value) {
+        record_unreadable(value, Some(field.name()));
+        return false;
+    }
+    let Some(best) = best else { return true };
+    let best_key = SortKey::new(Comparison::default(), best);
+    if key.is_measure() != best_key.is_measure() {
+        record_passed_over(field, if key.is_measure() { best } else { value });
+        return key.is_measure();
+    }
+    if value.as_str().is_some() {
+        // A word that is the best so far would count again with every item.
+        SortKey::check_all(std::iter::once(&key).chain(key.is_measure().then_some(&best_key)));
+    }
+    if is_max { key > best_key } else { key < best_key }
+}
+
+/// Records a value that takes no part in a minimum or maximum. One such as `90 °C` might have been the result.
+pub(super) fn record_passed_over(field: &Field, value: &Value) {
+    if value.as_str().is_some_and(resembles_measure) {
+        record(NOT_A_NUMBER, || {
+            let value = display_value(value);
+            let message = format!(
+                "field `{}` is {value}, which cannot be compared with its other values",
+                field.name()
+            );
+            Error::invalid(NOT_A_NUMBER, message).with_hint(READING_HINT)
+        });
+    } else {
+        record_unreadable(value, Some(field.name()));
+    }
 }
 
 fn to_integer(value: &Value) -> Option<i128> {

@@ -10,6 +10,7 @@ mod metric;
 #[cfg(test)]
 mod restarts;
 mod sort;
+mod total_rows;
 mod window;
 
 use kailash_nodes_kit::field;

@@ -8,9 +8,11 @@ use kailash_core::{
     import::SdkNode,
     node::{Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Spec},
 };
-use kailash_nodes_kit::field::Field;
+use kailash_nodes_kit::field::{Field, comparing};
 use schemars::JsonSchema;
 use serde::Deserialize;
+
+use super::total_rows;
 
 /// Sorts a list. The sort is stable, also in reverse.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
@@ -30,14 +32,14 @@ impl NodeType for SortNode {
                 Input::required(
                     "data",
                     Kind::List,
-                    "The items. Kinds sort in this order: booleans, numbers (including numeric text), other text (by code points), bytes, lists, maps.",
+                    "The items. Kinds sort in this order: booleans, numbers (including numeric text), times, other text (by code points), bytes, lists, maps.",
                 ),
                 Input::optional("field", Kind::Text, "The field or dot path to sort map items by."),
                 Input::with_default(
                     "reverse",
                     Kind::Bool,
                     false,
-                    "Whether to sort in descending order. Null and missing fields always come last.",
+                    "Whether to sort in descending order. Numbers and times then come first. Null and missing fields always come last.",
                 ),
             ])
             .outputs([Output::new("sorted_data", Kind::List, "The sorted items.")])
@@ -60,7 +62,7 @@ impl NodeType for SortNode {
             let reverse = inputs.bool(2)?.unwrap_or(false);
             let sorted = match field {
                 None => {
-                    let order = sorted_indices(&items, comparison, reverse);
+                    let order = comparing(None, cx, || sorted_indices(&items, comparison, reverse));
                     permute(items, order)
                 }
                 Some(field) => {
@@ -69,7 +71,9 @@ impl NodeType for SortNode {
                     }
                     let values: Vec<Value> =
                         items.iter().map(|item| field.get(item).unwrap_or_default()).collect();
-                    permute(items, sorted_indices(&values, comparison, reverse))
+                    total_rows::warn(&items, cx);
+                    let order = comparing(Some(&field), cx, || sorted_indices(&values, comparison, reverse));
+                    permute(items, order)
                 }
             };
             Ok(Outcome::Done(Outputs::one(sorted)))
@@ -77,15 +81,20 @@ impl NodeType for SortNode {
     }
 }
 
-/// Returns the indices of `values` in sorted order. Null is last in both directions.
+/// Returns the indices of `values` in sorted order. In both directions, words follow numbers, and null is last.
 fn sorted_indices(values: &[Value], comparison: Comparison, reverse: bool) -> Vec<usize> {
     let keys: Vec<SortKey<'_>> = values.iter().map(|value| SortKey::new(comparison, value)).collect();
     let compare = |a: usize, b: usize| -> Ordering {
         let order = keys[a].cmp(&keys[b]);
-        if reverse && !values[a].is_null() && !values[b].is_null() { order.reverse() } else { order }
+        if reverse && !values[a].is_null() && !values[b].is_null() {
+            keys[b].is_measure().cmp(&keys[a].is_measure()).then(order.reverse())
+        } else {
+            order
+        }
     };
     let mut order: Vec<usize> = (0..values.len()).collect();
     order.sort_by(|a, b| compare(*a, *b));
+    SortKey::check_all(order.iter().map(|index| &keys[*index]));
     order
 }
 
@@ -108,7 +117,7 @@ mod tests {
     #[tokio::test]
     async fn items_sort_in_both_directions_with_numeric_text_by_value() {
         assert_eq!(sort(value!({}), value!([3, 1.5, 2])).await, value!([1.5, 2, 3]));
-        assert_eq!(sort(value!({"reverse": true}), value!(["9", "10", "b"])).await, value!(["b", "10", "9"]));
+        assert_eq!(sort(value!({"reverse": true}), value!(["9", "10", "b"])).await, value!(["10", "9", "b"]));
         let prices = value!(["100", "n/a", "7.50", 20, "", "03"]);
         assert_eq!(sort(value!({}), prices).await, value!(["03", "7.50", 20, "100", "", "n/a"]));
         assert_eq!(sort(value!({"compare": "text"}), value!(["9", "10"])).await, value!(["10", "9"]));

@@ -2,6 +2,7 @@
 
 use kailash_core::{
     Kind, Map, Result, Value,
+    comparison::as_number,
     import::SdkNode,
     node::{Effect, Input, NodeType, Output, Spec},
     value,
@@ -166,7 +167,8 @@ fn record(allocation: &Allocation, inputs: &OperationInputs) -> Result<Operation
         (None, None) => return Err(inputs.missing_input("total", "set `total` or `available`")),
     };
     let metadata = inputs.get("metadata").cloned().unwrap_or_else(|| Map::new().into());
-    let requested = metadata.get("requested").and_then(Value::as_f64).unwrap_or_default();
+    let requested =
+        metadata.get("requested").and_then(|amount| as_number(amount)?.as_f64()).unwrap_or_default();
     let amounts = Amounts { used, available, total, requested };
     let (now, utilization) = allocation.analyzer(|analyzer, now| {
         analyzer.record_metric(&key, now, amounts).map(|utilization| (now, utilization))

@@ -53,7 +53,7 @@ impl DurableAggregate {
     }
 
     /// Adds an item to all metrics of its group, or to none if one fails. Returns the index of the group.
-    fn add(&mut self, item: &Value) -> Result<usize> {
+    fn add(&mut self, item: &Value, cx: &Context) -> Result<usize> {
         let plan = &*self.plan;
         let groups = &mut self.groups;
         // Failure depends only on the item, so a trial with new accumulators detects it before any state changes.
@@ -64,7 +64,7 @@ impl DurableAggregate {
             groups.items += 1;
             return Err(at_item(error, groups.items - 1));
         }
-        groups.add(plan, item)
+        groups.checked(cx, |groups| groups.add(plan, item))
     }
 
     fn decode_group(&self, stored: &Value) -> Option<GroupState> {
@@ -102,8 +102,13 @@ impl Stage for DurableAggregate {
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
         self.unseen.observe(&items, cx);
         let mut changed = BTreeSet::new();
-        for item in items {
-            match self.add(&item.value) {
+        let totals = self.plan.total_rows(items.iter().map(|item| &item.value), cx);
+        for (index, item) in items.into_iter().enumerate() {
+            if totals.binary_search(&index).is_ok() {
+                self.groups.skip_item();
+                continue;
+            }
+            match self.add(&item.value, cx) {
                 Ok(position) => drop(changed.insert(position)),
                 // Failing the whole batch would make the flow restore all groups for each invalid item.
                 Err(error) => out.leave_out(item, error).await?,
@@ -120,7 +125,7 @@ impl Stage for DurableAggregate {
 
     async fn finish(&mut self, cx: &Context, _: &mut dyn Emit) -> Result<Outputs> {
         self.unseen.report(cx);
-        Ok(Outputs::one(std::mem::take(&mut self.groups).finish(&self.plan)))
+        self.groups.checked(cx, |groups| Ok(Outputs::one(groups.finish(&self.plan))))
     }
 
     fn state(&mut self) -> Option<&mut StageState> {

@@ -1,9 +1,9 @@
 //! Join keys and their normalized form for hash lookups.
 //!
-//! Two texts match if they are identical, and two numbers if they are equal. A text matches a number if it parses as
-//! that number. The normalized form therefore depends on which key values are text on each side.
+//! Two texts match if they are identical or the same time, and two numbers if they are equal. A text matches a number
+//! if it parses as that number. The normalized form therefore depends on which key values are text on each side.
 
-use kailash_core::{Error, Result, Text, Value};
+use kailash_core::{Error, Result, Text, Value, comparison::canonical_time};
 use kailash_nodes_kit::compare::parse_number;
 
 use super::super::field::Field;
@@ -34,7 +34,9 @@ impl JoinKey {
     pub(super) fn parts(&self, other: TextMask) -> Option<Box<[KeyPart]>> {
         let part = |(index, value): (usize, &Value)| match value {
             Value::Str(text) if other & 1 << index == 0 => KeyPart::number(&parse_number(text)?),
-            Value::Str(text) => Some(KeyPart::Text(text.clone())),
+            Value::Str(text) => {
+                Some(KeyPart::Text(canonical_time(text).map_or_else(|| text.clone(), Text::from)))
+            }
             number => KeyPart::number(number).or_else(|| KeyPart::other(number)),
         };
         self.0.iter().enumerate().map(part).collect()

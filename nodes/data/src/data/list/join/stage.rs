@@ -48,18 +48,11 @@ impl JoinStage {
     }
 
     /// Logs one warning for a key column that no row has had so far.
-    fn warn_missing_key(&mut self, joiner: &HashJoiner) {
+    fn warn_missing_key(&mut self, joiner: &HashJoiner, cx: &Context) {
         if self.rows == MISSING_KEY_WARN_ROWS
             && let Some(field) = self.check.unseen(&self.plan.left)
         {
-            let error = unknown_key_error(field, "left", joiner.left.names());
-            tracing::warn!(
-                target: "kailash_nodes::data::list::join::stage",
-                rows = self.rows,
-                hint = error.hint(),
-                error = error.message(),
-                "key column is missing from the stream"
-            );
+            cx.warn("join.key", 1, || unknown_key_error(field, "left", joiner.left.names()));
         }
     }
 }
@@ -83,7 +76,7 @@ impl Stage for JoinStage {
             }
             self.check.add(&self.plan.left, &item.value);
             self.rows += 1;
-            self.warn_missing_key(&joiner);
+            self.warn_missing_key(&joiner, cx);
             let positions = joiner.find(&self.plan, &item.value);
             for positions in positions.chunks(MAX_BATCH_ROWS).chain(positions.is_empty().then_some(&[][..])) {
                 joiner.rows(self.plan.join_type, item.value.clone(), positions, |row| {
