@@ -1,4 +1,4 @@
-//! Tests of language models: against scripted servers, and against llama.cpp's server with a real model.
+//! Tests of language models: against scripted servers, and against llama.cpp and Ollama with a real model.
 
 #![expect(
     clippy::unwrap_used,
@@ -10,8 +10,10 @@
 mod answers;
 mod host;
 mod needs_llama_cpp;
+mod needs_ollama;
 mod nodes;
 mod ollama;
 mod openai;
+mod real_model;
 mod resume;
 pub(crate) mod scripted;

@@ -1,9 +1,10 @@
 //! Both adapters and both nodes against llama.cpp's server with a real model. `tests/slow tools` installs the server.
 
+mod gguf;
+
 use std::{
     io::{BufRead, BufReader},
     os::unix::process::CommandExt,
-    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
 };
 
@@ -19,10 +20,12 @@ use kailash_nodes::SecretRef;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
 
-use crate::llm::nodes::run;
+use crate::llm::{
+    nodes::run,
+    real_model::{PROMPT, program, write_model},
+};
 
 const MODEL: &str = "stories";
-const PROMPT: &str = "Once upon a time";
 /// How llama2.c continues the prompt when it always takes the most likely token.
 const STORY: &str = ", there was a little girl named Lily. She loved to play outside in the park. One day, she saw a \
                      big, red ball. She wanted to play with it, but it was too high.";
@@ -34,23 +37,15 @@ struct LlamaServer {
     folder: TempDir,
 }
 
-fn program() -> PathBuf {
-    let installed = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../llama.cpp/bin/llama-server");
-    if installed.exists() { installed } else { "llama-server".into() }
-}
-
 impl LlamaServer {
     /// Starts the server with `models`, the arguments that name `models/stories.gguf` or its folder.
     fn start(models: &[&str]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         std::fs::create_dir(folder.path().join("models")).unwrap();
         std::fs::write(folder.path().join("key"), "test-key\n").unwrap();
-        let converter = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/llm/model/to_gguf.py");
-        let converted =
-            Command::new("python3").arg(converter).arg(folder.path().join("models/stories.gguf")).status();
-        assert!(converted.unwrap().success());
+        write_model(&folder.path().join("models/stories.gguf"));
         let (output, writer) = std::io::pipe().unwrap();
-        let process = Command::new(program())
+        let process = Command::new(program("llama.cpp", "llama-server"))
             .args(models)
             .args(["--host", "127.0.0.1", "--port", "0", "--api-key", "test-key", "--no-webui"])
             .args([
