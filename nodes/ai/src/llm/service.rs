@@ -229,7 +229,7 @@ impl LanguageModels {
         let gguf = self.gguf_backend(choice, &settings, &model);
         if gguf.is_none() && choice.gguf != GgufOptions::default() {
             tracing::warn!(
-                target: "kailash_nodes::llm::service",
+                target: "kailash::data",
                 model,
                 "ignoring `n_ctx`, `n_threads` and `n_gpu_layers`, which need a GGUF file and `llm.llama_server`"
             );

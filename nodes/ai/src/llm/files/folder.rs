@@ -324,7 +324,7 @@ impl CacheFolder {
         let former_origin = replaced.as_ref().and_then(|former| former.label.origin.as_deref());
         if former_origin.is_some() && former_origin != record.label.origin.as_deref() {
             tracing::warn!(
-                target: "kailash_nodes::llm::files::folder",
+                target: "kailash::data",
                 model = record.label.name,
                 replaced = former_origin,
                 "replaced a model from another source; to keep both, give each a name (`--name`)"
