@@ -88,7 +88,9 @@ fn is_missing_model(reason: &str) -> bool {
 /// Returns whether a server's message says that the input is too long for the model.
 pub(super) fn exceeds_context(reason: &str) -> bool {
     let reason = reason.to_ascii_lowercase();
-    ["context length", "context size", "context window"].into_iter().any(|words| reason.contains(words))
+    ["context length", "context size", "context window", "physical batch size"]
+        .into_iter()
+        .any(|words| reason.contains(words))
 }
 
 pub(super) fn missing_model(message: String) -> Error {
