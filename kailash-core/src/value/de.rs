@@ -57,9 +57,9 @@ impl<'de> Deserializer<'de> for &'de Value {
             Value::Array(array) => {
                 let count = array.len();
                 let items = (0..count).filter_map(|i| array.numbers().get(i)).map(ArrayElement);
-                visitor.visit_seq(SeqDeserializer::new(items))
+                SeqDeserializer::new(items).deserialize_any(visitor)
             }
-            Value::List(items) => visitor.visit_seq(SeqDeserializer::new(items.iter())),
+            Value::List(items) => SeqDeserializer::new(items.iter()).deserialize_any(visitor),
             Value::Map(map) => map.deserialize_any(visitor),
         }
     }
@@ -222,6 +222,12 @@ mod tests {
     fn a_mismatch_names_the_path() {
         let v = value!({"name": "a", "mode": {"slow": {"factor": "x"}}});
         assert_eq!(from_value::<TestConfig>(&v).unwrap_err().place(), Some("mode.slow.factor"));
+    }
+
+    #[test]
+    fn a_tuple_rejects_surplus_elements() {
+        assert_eq!(from_value::<(u8, u8)>(&value!([1, 2])).unwrap(), (1, 2));
+        assert!(from_value::<(u8, u8)>(&value!([1, 2, 3])).unwrap_err().message().contains("length 3"));
     }
 
     #[test]
