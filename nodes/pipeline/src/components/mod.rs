@@ -96,7 +96,7 @@ pub(crate) struct JsonSchemaCheck(schema::DataSchema);
 
 impl JsonSchemaCheck {
     pub(crate) fn compile(root: &Value) -> Result<Self> {
-        schema::DataSchema::new(root.clone(), schema::SchemaDraft::Current).map(Self)
+        schema::DataSchema::new(root.clone(), schema::SchemaDraft::of(root).0).map(Self)
     }
 
     /// Describes the most relevant way in which `data` violates the schema.

@@ -42,9 +42,15 @@ impl SchemaCheck {
     ) -> Result<()> {
         let mut violation = None;
         for candidate in candidates {
-            violation =
-                self.schema.first_violation(candidate, cx).unwrap_or_else(|error| Some(error.to_string()));
-            cx.check()?;
+            violation = match self.schema.first_violation(candidate, cx) {
+                Ok(violation) => violation,
+                Err(error) if self.is_strict => return Err(error.at(format!("{side}_schema"))),
+                Err(error) => {
+                    cx.check()?;
+                    cx.warn("pipeline.schema", 1, || error.at(format!("{side}_schema")));
+                    return Ok(());
+                }
+            };
             if violation.is_none() {
                 break;
             }

@@ -29,6 +29,21 @@ pub(super) enum SchemaDraft {
     Current,
 }
 
+impl SchemaDraft {
+    /// Returns the draft that the `$schema` of `root` names, or 2020-12, and its metaschema.
+    pub(super) fn of(root: &Value) -> (Self, &'static str) {
+        let named = root.get("$schema").and_then(Value::as_str).and_then(boon::Draft::from_url);
+        match named {
+            Some(boon::Draft::V4) => (Self::Seven, "http://json-schema.org/draft-04/schema"),
+            Some(boon::Draft::V6 | boon::Draft::V7) => {
+                (Self::Seven, "http://json-schema.org/draft-07/schema")
+            }
+            Some(boon::Draft::V2019_09) => (Self::Current, "https://json-schema.org/draft/2019-09/schema"),
+            _ => (Self::Current, "https://json-schema.org/draft/2020-12/schema"),
+        }
+    }
+}
+
 /// A schema that refers to nothing outside itself.
 pub(super) struct DataSchema {
     root: Value,
@@ -52,17 +67,7 @@ impl DataSchema {
     /// # Errors
     /// As [`DataSchema::new`]; kind `Invalid`, code `pipeline.schema`.
     pub(super) fn checked(root: Value) -> Result<Self> {
-        let named = root.get("$schema").and_then(Value::as_str).and_then(boon::Draft::from_url);
-        let (draft, metaschema) = match named {
-            Some(boon::Draft::V4) => (SchemaDraft::Seven, "http://json-schema.org/draft-04/schema"),
-            Some(boon::Draft::V6 | boon::Draft::V7) => {
-                (SchemaDraft::Seven, "http://json-schema.org/draft-07/schema")
-            }
-            Some(boon::Draft::V2019_09) => {
-                (SchemaDraft::Current, "https://json-schema.org/draft/2019-09/schema")
-            }
-            _ => (SchemaDraft::Current, "https://json-schema.org/draft/2020-12/schema"),
-        };
+        let (draft, metaschema) = SchemaDraft::of(&root);
         let schema = Self::new(root, draft)?;
         // The metaschemas are built into `boon`, so nothing is loaded.
         let mut compiled = boon::Schemas::new();
@@ -112,12 +117,13 @@ impl DataSchema {
 
     /// Returns the part of the schema that a JSON pointer such as `#/$defs/a` names.
     fn resolve(&self, reference: &str) -> Result<&Value> {
+        let decoded = percent_encoding::percent_decode_str(reference).decode_utf8_lossy();
         let pointer =
-            reference.strip_prefix('#').filter(|pointer| pointer.is_empty() || pointer.starts_with('/'));
+            decoded.strip_prefix('#').filter(|pointer| pointer.is_empty() || pointer.starts_with('/'));
         let found = pointer.and_then(|pointer| {
             pointer.split('/').skip(1).try_fold(&self.root, |value, part| match value {
                 Value::List(items) => items.get(part.parse::<usize>().ok()?),
-                _ => value.get(&part.replace("%20", " ").replace("~1", "/").replace("~0", "~")),
+                _ => value.get(&part.replace("~1", "/").replace("~0", "~")),
             })
         });
         found.ok_or_else(|| malformed(&format!("the reference `{reference}` is no pointer to a part of it")))

@@ -32,6 +32,32 @@ fn violations_have_pythons_messages_order_and_layout() {
 }
 
 #[test]
+fn drafts_escaped_references_and_unevaluated_members_decide_the_verdict() {
+    for (schema, valid, invalid) in [
+        (
+            value!({"$schema": "http://json-schema.org/draft-07/schema#", "dependencies": {"a": ["b"]}}),
+            value!({"a": 1, "b": 2}),
+            value!({"a": 1}),
+        ),
+        (value!({"$defs": {"ü%": {"const": 1}}, "$ref": "#/$defs/%C3%BC%25"}), value!(1), value!(2)),
+        (
+            value!({"anyOf": [{"properties": {"a": {"const": 1}}}, true], "unevaluatedProperties": false}),
+            value!({"a": 1}),
+            value!({"a": 2}),
+        ),
+        (
+            value!({"prefixItems": [true], "contains": {"const": 2}, "unevaluatedItems": false}),
+            value!([1, 2]),
+            value!([1, 2, 3]),
+        ),
+    ] {
+        let compiled = DataSchema::new(schema.clone(), SchemaDraft::of(&schema).0).unwrap();
+        let counts = [valid, invalid].map(|data| compiled.violations(&data, &|| Ok(())).unwrap().len());
+        assert_eq!(counts, [0, 1], "{schema:?}");
+    }
+}
+
+#[test]
 fn references_to_files_and_urls_are_refused() {
     for target in ["file:///schemas/a.json", "https://schemas.invalid/a.json", "../a.json"] {
         let schema = value!({"properties": {"unused": {"$ref": target}}});

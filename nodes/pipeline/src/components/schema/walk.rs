@@ -1,5 +1,7 @@
 //! Applies a schema to data: the keywords that have subschemas, and those that report several violations.
 
+mod unevaluated;
+
 use kailash_core::{Map, Result, Text, Value};
 
 use super::{DataSchema, SchemaDraft, SchemaViolation, assertions, malformed, malformed_keyword};
@@ -143,9 +145,10 @@ impl<'a> SchemaWalk<'a> {
             ("items" | "additionalItems", Value::List(items)) => self.items(check, items),
             ("prefixItems", Value::List(items)) if is_current => self.items(check, items),
             ("contains", Value::List(items)) => self.contains(check, items),
-            ("unevaluatedItems" | "unevaluatedProperties" | "$dynamicRef" | "$recursiveRef", _)
-                if is_current =>
-            {
+            ("unevaluatedItems", Value::List(_)) | ("unevaluatedProperties", Value::Map(_)) if is_current => {
+                self.unevaluated(check)
+            }
+            ("$dynamicRef" | "$recursiveRef", _) if is_current => {
                 Err(malformed(&format!("the keyword `{}` is not supported", check.keyword)))
             }
             _ => match assertions::message(
@@ -236,16 +239,22 @@ impl<'a> SchemaWalk<'a> {
         self.root.matches(pattern, name)
     }
 
+    /// Returns whether the `properties` or `patternProperties` of `schema` apply to `name`.
+    fn declares(&mut self, schema: &Value, name: &str) -> Result<bool> {
+        let mut is_declared = schema.get("properties").is_some_and(|known| known.get(name).is_some());
+        for pattern in schema.get("patternProperties").and_then(Value::as_map).into_iter().flat_map(Map::keys)
+        {
+            is_declared = is_declared || self.matches(pattern, name)?;
+        }
+        Ok(is_declared)
+    }
+
     fn additional_properties(&mut self, check: &mut KeywordCheck<'_>, map: &Map) -> Result<()> {
         let patterns = check.schema.get("patternProperties").and_then(Value::as_map);
         let mut extras = Vec::new();
         self.budget.spend(map.len())?;
         for (name, value) in map {
-            let mut is_declared =
-                check.schema.get("properties").is_some_and(|known| known.get(name).is_some());
-            for pattern in patterns.into_iter().flat_map(Map::keys) {
-                is_declared = is_declared || self.matches(pattern, name)?;
-            }
+            let is_declared = self.declares(check.schema, name)?;
             if !is_declared && check.rule.as_map().is_some() {
                 self.descend((check.rule, None), (value, Some(name.clone().into())), &mut check.violations)?;
             } else if !is_declared && !check.rule.is_truthy() {
