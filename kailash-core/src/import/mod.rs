@@ -31,8 +31,9 @@
 //! ```
 //!
 //! Rules that depend on other values belong in [`SdkNode::rewrite`], which can also change the type of the node. A key
-//! that no rule names is unchanged, so the type itself accepts or rejects it. If several SDK types map to one native
-//! type (`AsyncMergeNode`), the others are aliases in the spec, and `type_name` distinguishes them.
+//! that no rule names is unchanged if the type knows it, and otherwise dropped with a warning, because the SDK ignores
+//! it. If several SDK types map to one native type (`AsyncMergeNode`), the others are aliases in the spec, and
+//! `type_name` distinguishes them.
 //!
 //! The SDK ignores a connection to an input that a node does not have, but still runs the node after the source. If the
 //! node has side effects or reads external state, such a connection is retained as an ordering constraint.

@@ -10,6 +10,7 @@ pub struct SdkNode {
     fixed: Vec<FixedKey>,
     without_effect: Vec<&'static str>,
     ignored: Vec<&'static str>,
+    unsupported: Vec<&'static str>,
     options: Vec<(&'static str, Value)>,
     rewrite: Option<fn(&mut SdkConfig<'_>)>,
     primary: Option<&'static str>,
@@ -70,6 +71,14 @@ impl SdkNode {
         self
     }
 
+    /// Keeps `keys` an error: they have an effect in the SDK, but no counterpart. Other unknown keys are dropped with a
+    /// warning.
+    #[must_use]
+    pub fn unsupported(mut self, keys: &[&'static str]) -> Self {
+        self.unsupported.extend(keys);
+        self
+    }
+
     /// Sets `option` to `value` on import, unless the document sets it.
     #[must_use]
     pub fn set(mut self, option: &'static str, value: impl Into<Value>) -> Self {
@@ -93,6 +102,10 @@ impl SdkNode {
 
     pub(super) fn primary_input(&self) -> Option<&'static str> {
         self.primary
+    }
+
+    pub(super) fn is_unsupported(&self, key: &str) -> bool {
+        self.unsupported.contains(&key)
     }
 
     /// Whether only some values of `key` are accepted.

@@ -18,7 +18,7 @@ use crate::{
 struct RequestNode {
     #[serde(default)]
     raise_for_status: bool,
-    #[serde(default)]
+    #[serde(default, alias = "wait")]
     seconds: f64,
     #[serde(default)]
     inner: Option<String>,
@@ -39,6 +39,7 @@ impl NodeType for RequestNode {
             .rename("auth_token", "token")
             .only("log_requests", false, "the host decides what is logged")
             .without_effect(&["log_level"])
+            .unsupported(&["odd"])
             .set("raise_for_status", true)
             .rewrite(|config: &mut SdkConfig<'_>| {
                 if let Some(millis) = config.take("timeout_ms").and_then(|value| value.as_f64()) {
@@ -145,6 +146,16 @@ fn unsupported_value_is_rejected_once_with_its_reason() {
     ];
     assert_eq!(actual, expected, "{issues}");
     assert_eq!(issues.0[1].message, "`log_requests` cannot be `true`: the host decides what is logged");
+}
+
+#[test]
+fn unknown_key_is_a_warning_that_names_the_nearest_key() {
+    let source = builder(value!({"secnds": 1, "wait": 2}));
+    let (document, issues) = translated(&source);
+    let issues: Vec<_> = issues.iter().map(|issue| (issue.is_error(), issue.hint.as_deref())).collect();
+    assert_eq!(issues, [(false, Some("did you mean `seconds`?"))]);
+    assert_eq!(write(&document, Dialect::Builder).unwrap(), source);
+    WorkflowBuilder::from(document).build(&registry()).unwrap();
 }
 
 #[test]

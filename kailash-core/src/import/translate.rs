@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     Map, RegisteredType, Registry, Text, Value,
-    validate::Issue,
+    validate::{Issue, Severity},
     workflow::{ConnectionDraft, Dialect, Document, NodeDraft},
 };
 
@@ -18,7 +18,7 @@ use crate::{
 const DESCRIPTIVE_KEYS: [&str; 5] = ["name", "description", "version", "author", "tags"];
 
 /// Translates `document` into the native dialect in place, and returns the issues for what cannot be translated. A
-/// native document is unchanged. A key that has no counterpart stays in its config.
+/// native document is unchanged. A key of the SDK that has no counterpart stays in its config.
 pub fn translate(document: &mut Document, registry: &Registry) -> Vec<Issue> {
     if document.dialect == Dialect::Own {
         return Vec::new();
@@ -92,7 +92,7 @@ fn translate_node(
     }
     let mut config = SdkConfig::new(&type_name, &mut node.config, registry, connected);
     sdk.apply(&mut config);
-    let result = config.result;
+    let mut result = config.result;
     for issue in result.issues.iter().filter(|issue| issue.is_error()) {
         let key = issue.place.as_deref().and_then(|location| location.strip_prefix("config."));
         if let Some((key, value)) = key.and_then(|key| Some((key, before.get(key)?))) {
@@ -102,11 +102,28 @@ fn translate_node(
     if let Some(new_type) = &result.type_name {
         node.type_name = new_type.clone();
     }
+    if let Ok(registered) = registry.get(&node.type_name) {
+        drop_unknown_keys(&mut node.config, registered, sdk, &mut result.issues);
+    }
     let types = result.type_name.clone().map(|native_name| (native_name, type_name));
     if let Some(record) = node_record::for_node(&before, &node.config, types) {
         node.extra.insert(SDK_RECORD, record);
     }
     result
+}
+
+/// Removes the keys that the SDK ignores, each with a warning. A key that `issues` already rejects stays.
+fn drop_unknown_keys(config: &mut Map, registered: &RegisteredType, sdk: &SdkNode, issues: &mut Vec<Issue>) {
+    let rejected: Vec<_> =
+        issues.iter().filter(|issue| issue.is_error()).map(|issue| issue.place.clone()).collect();
+    config.retain(|key, value| match registered.unknown_key_issue(key, value) {
+        Some(issue) if !sdk.is_unsupported(key) && !rejected.contains(&issue.place) => {
+            let message = format!("{}, so the key is ignored", issue.message);
+            issues.push(Issue { severity: Severity::Warning, message, ..issue });
+            false
+        }
+        _ => true,
+    });
 }
 
 /// Older exports put the parameters of a node under `config` inside its config.

@@ -39,6 +39,7 @@ pub struct NodeConfig {
 }
 
 type ConfigureFn = fn(&RegisteredType, &Map, &Registry, &Nesting) -> Result<NodeConfig, Vec<Issue>>;
+type FieldIssuesFn = fn(&RegisteredType, Vec<(&str, &Value)>) -> Vec<Issue>;
 
 /// A node type in a registry.
 pub struct RegisteredType {
@@ -46,6 +47,7 @@ pub struct RegisteredType {
     schema: OnceLock<Json>,
     struct_schema: fn() -> Json,
     configure: ConfigureFn,
+    field_issues: FieldIssuesFn,
     sdk: fn(&str) -> SdkNode,
     /// The shared instance of a type without static parameters.
     body_only_node: Option<SharedNode>,
@@ -77,6 +79,7 @@ impl RegisteredType {
             schema: OnceLock::new(),
             struct_schema: struct_schema::<T>,
             configure: configure::<T>,
+            field_issues: field_issues::<T>,
             sdk: T::sdk,
             body_only_node: None,
             overrides: T::overrides(),
@@ -100,6 +103,7 @@ impl RegisteredType {
             schema: OnceLock::new(),
             struct_schema: struct_schema::<EmptyConfig>,
             configure: configure_body_only,
+            field_issues: field_issues::<EmptyConfig>,
             sdk: |_| SdkNode::new(),
             body_only_node: Some(node),
             overrides: &[],
@@ -145,6 +149,17 @@ impl RegisteredType {
     /// Returns whether the config has a parameter or input called `name`.
     pub(crate) fn has_parameter(&self, name: &str) -> bool {
         self.schema()["properties"].get(name).is_some()
+    }
+
+    /// Returns the error for a config key that the type does not know.
+    pub(crate) fn unknown_key_issue(&self, key: &str, value: &Value) -> Option<Issue> {
+        if value.is_null() || self.has_parameter(key) {
+            return None;
+        }
+        // The schema lacks the aliases of parameters, so only parsing tells. Null hides the keys within the value.
+        (self.field_issues)(self, vec![(key, &Value::Null)])
+            .into_iter()
+            .find(|issue| issue.code == "config.unknown")
     }
 
     /// Returns the inputs that input `name` overrides.

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use kailash_core::{
     Kind, Result, Value,
+    import::SdkNode,
     node::{
         Body, BuildContext, Context, Effect, Emit, Input, Inputs, Item, NodeType, Output, Outputs, Setup,
         Spec, Stage,
@@ -105,6 +106,10 @@ impl NodeType for SqlBulkUpsert {
         }
         self.connection_string.validate().map_err(|error| error.at("connection_string"))?;
         self.table().map(drop)
+    }
+
+    fn sdk(_: &str) -> SdkNode {
+        SdkNode::new().unsupported(&["conflict_columns", "database_type", "records", "table_name"])
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {

@@ -21,6 +21,7 @@ pub(crate) fn database() -> SdkNode {
         .only("optimistic_locking", false, locking)
         .only("user_context", Value::Null, "the host decides who may run a workflow")
         .only("connect_args", Map::new(), "put server options in the connection string")
+        .unsupported(&["access_control_manager"])
         .set("outputs", "sdk")
         .rewrite(|config| {
             let format = config.get("result_format").and_then(Value::as_str).map(str::to_owned);
@@ -72,4 +73,5 @@ pub(crate) fn async_database() -> SdkNode {
         .only("connection_name", Value::Null, "set `connection_string`")
         .only("config_file", Value::Null, "set `connection_string`")
         .only("password", Value::Null, password)
+        .unsupported(&["access_control_manager", "credential_provider"])
 }

@@ -2,6 +2,7 @@
 
 use kailash_core::{
     Error, Kind, Map, Result, Value,
+    import::SdkNode,
     node::{Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Spec},
 };
 use schemars::JsonSchema;
@@ -48,6 +49,10 @@ impl NodeType for TextSplitter {
 
     fn always_emits(&self, _: &str) -> bool {
         true
+    }
+
+    fn sdk(_: &str) -> SdkNode {
+        SdkNode::new().unsupported(&["metadata", "preserve_sentences", "separator", "strategy"])
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {

@@ -132,6 +132,7 @@ impl NodeType for Embedding {
             .only("chunk_size", Value::Null, "the node splits no texts; put a `TextSplitter` before it")
             .only("cache_enabled", false, CACHE)
             .only("cache_ttl", Value::Null, CACHE)
+            .unsupported(&["model_name", "max_tokens", "texts"])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

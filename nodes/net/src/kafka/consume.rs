@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use kailash_core::{
     Kind, Result, Value,
+    import::SdkNode,
     node::{
         Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Setup, Source, Spec,
     },
@@ -153,6 +154,17 @@ impl NodeType for KafkaConsumer {
             Some(topics) => topic::parse_list(topics).map(drop).map_err(|error| error.at("topics")),
             None => Ok(()),
         }
+    }
+
+    fn sdk(_: &str) -> SdkNode {
+        SdkNode::new().unsupported(&[
+            "enable_auto_commit",
+            "max_poll_records",
+            "security_protocol",
+            "timeout_ms",
+            "topic",
+            "value_deserializer",
+        ])
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {

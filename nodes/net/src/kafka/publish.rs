@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use kailash_core::{
     Kind, Map, Result, Value,
+    import::SdkNode,
     node::{
         Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
         Stage,
@@ -146,6 +147,10 @@ impl NodeType for StreamPublisher {
             Some(topic) => topic::validate(topic).map_err(|error| error.at("topic")),
             None => Ok(()),
         }
+    }
+
+    fn sdk(_: &str) -> SdkNode {
+        SdkNode::new().unsupported(&["batch_size", "protocol", "retry_count"])
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {

@@ -2,6 +2,7 @@
 
 use kailash_core::{
     Kind, Result, Value,
+    import::SdkNode,
     node::{Body, BuildContext, Effect, Input, NodeType, Output, Setup, Spec},
 };
 use kailash_edge::coordination::Coordination;
@@ -104,6 +105,10 @@ impl NodeType for EdgeStateMachine {
 
     fn code_inputs() -> &'static [&'static str] {
         &["update_fn"]
+    }
+
+    fn sdk(_: &str) -> SdkNode {
+        SdkNode::new().unsupported(&["compliance_zones", "edge_strategy", "preferred_locations"])
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {

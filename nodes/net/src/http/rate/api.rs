@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use kailash_core::{
     Kind, Result, Text, Value,
+    import::SdkNode,
     node::{Body, BuildContext, Effect, NodeType, Output, Setup, Spec},
     validate::Issue,
 };
@@ -120,6 +121,15 @@ impl NodeType for RateLimitedApi {
             Some(name) => parse_method(name).map(drop).map_err(|error| error.at("method")),
             None => Ok(()),
         }
+    }
+
+    fn sdk(_: &str) -> SdkNode {
+        SdkNode::new().unsupported(&[
+            "rate_limit_config",
+            "respect_rate_limits",
+            "wait_on_rate_limit",
+            "wrapped_node",
+        ])
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {

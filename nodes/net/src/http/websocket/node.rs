@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use kailash_core::{
     Error, Kind, Result, Value,
     exec::RetryPolicy,
+    import::SdkNode,
     node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Setup, Source, Spec},
     validate::Issue,
 };
@@ -189,6 +190,16 @@ impl NodeType for WebSocket {
             setup.ports.inputs = setup.ports.inputs.iter().take(MESSAGE).cloned().collect();
         }
         Ok(())
+    }
+
+    fn sdk(_: &str) -> SdkNode {
+        SdkNode::new().unsupported(&[
+            "action",
+            "connection_config",
+            "max_reconnect_attempts",
+            "ping_interval",
+            "ssl_verify",
+        ])
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
