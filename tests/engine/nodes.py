@@ -326,9 +326,6 @@ def read(kind, config, given, files):
         return [[json.loads(line) for line in content.split("\n") if line.strip()]]
     rows = list(csv.reader(io.StringIO(content, newline=""), delimiter=given["delimiter"]))
     if given["headers"]:
-        if not rows:
-            # silent: a file without a header, which CSVWriter produces for no rows, is rejected.
-            raise Fail("no header")
         rows = [dict(zip(rows[0], row)) for row in rows[1:]]
     return [rows, ABSENT]
 
