@@ -100,9 +100,11 @@ pub(crate) fn timeout(limit: Duration) -> Error {
 /// Disables the retry of an I/O error or timeout, because the write may have been applied.
 pub(crate) fn in_doubt(error: Error) -> Error {
     match error.code() {
-        "sql.io" | "sql.timeout" => error.with_retry(Retry::Never).with_hint(
-            "the write may have been applied; a node with `read_only` or `on_conflict: update` is safe to retry",
-        ),
+        "sql.io" | "sql.timeout" => {
+            let doubt = "the write may have been applied; a node with `read_only` or `on_conflict: update` is safe to retry";
+            let hint = error.hint().map_or_else(|| doubt.to_owned(), |hint| format!("{doubt}; {hint}"));
+            error.with_retry(Retry::Never).with_hint(hint)
+        }
         _ => error,
     }
 }

@@ -259,7 +259,7 @@ impl ServerCall<'_> {
     fn too_large(&self, max_bytes: usize) -> Error {
         Error::new(ErrorKind::Limit, "llm.too_large", format!("the reply is longer than {max_bytes} bytes"))
             .with_retry(Retry::Never)
-            .with_hint("lower `max_tokens` or `batch_size`")
+            .with_fixed_limit("lower `max_tokens` or `batch_size`")
             .at(redacted_url(&self.url))
     }
 }

@@ -95,7 +95,8 @@ impl LineReader {
         }
         if self.line.len() > MAX_RECORD_BYTES {
             let message = format!("the line is longer than {MAX_RECORD_BYTES} bytes");
-            let error = Error::new(ErrorKind::Limit, "file.line_size", message);
+            let error = Error::new(ErrorKind::Limit, "file.line_size", message)
+                .with_fixed_limit("write one record on each line");
             return Err(error.with_retry(Retry::Never).at(self.location()));
         }
         self.has_line = !self.line.is_empty();

@@ -66,7 +66,8 @@ async fn handle_request(State(state): State<ListenerState>, request: Request) ->
         biased;
         result = timeout(state.response_timeout, state.dispatch(request)) => result.unwrap_or_else(|_| {
             let message = format!("the flow produced no response within {:?}", state.response_timeout);
-            Err(Error::new(ErrorKind::Timeout, "requests.timeout", message).with_hint("check that no node drops the item, or raise `timeout_s` of `HTTPRequests`").into())
+            let hint = "check that no node drops the item, or raise `timeout_s` of `HTTPRequests`";
+            Err(Error::new(ErrorKind::Timeout, "requests.timeout", message).with_hint(hint).into())
         }),
         () = state.shutdown.cancelled() => Err(stopped().into()),
     };

@@ -123,7 +123,7 @@ impl LanguageModel for LocalEmbedder {
     async fn embed(&self, model: &str, texts: &[String]) -> Result<EmbeddingResult> {
         if texts.len() > MAX_TEXTS {
             let message = format!("the request has {} texts, and the limit is {MAX_TEXTS}", texts.len());
-            return Err(Error::invalid("llm.request", message).with_hint("split the list"));
+            return Err(Error::invalid("llm.request", message).with_fixed_limit("split the list"));
         }
         let mut result = EmbeddingResult {
             vectors: vec![Vec::new(); texts.len()],
