@@ -129,6 +129,7 @@ guides! {
         configuration_works_as_written: "configuration.md";
         custom_tool_works_as_written: "custom-tool.md";
         damage_works_as_written: "damage.md";
+        databases_works_as_written: "databases.md";
         debugging_works_as_written: "debugging.md";
         design_decisions_works_as_written: "design-decisions.md";
         durability_works_as_written: "durability.md";

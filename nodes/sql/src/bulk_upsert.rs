@@ -41,7 +41,7 @@ pub enum TransactionScope {
 /// Writes many rows to a table: inserts new rows, and updates rows whose key exists.
 ///
 /// Each row is a map of column to value; columns that it omits are not changed. Rows are written in order, so the last
-/// row with a given key wins.
+/// row with a given key wins. An empty text becomes null in a column of numbers, times or booleans.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SqlBulkUpsert {
@@ -233,7 +233,7 @@ impl UpsertWriter {
             }
             let mut written = 0;
             for group in groups {
-                written += pooled.connection.insert(&settings.table, group).await?;
+                written += pooled.connection.insert(&settings.table, group, cx).await?;
             }
             if settings.scope == TransactionScope::Batch {
                 pooled.connection.end("COMMIT").await?;

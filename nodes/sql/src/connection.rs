@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::FutureExt;
-use kailash_core::{Error, ErrorKind, Result, SyncBox};
+use kailash_core::{Error, ErrorKind, Result, SyncBox, node::Context};
 use kailash_nodes_kit::policy::{
     NodePolicy,
     database::{DatabaseLocation, invalid_address, pin_addresses, server_options},
@@ -38,7 +38,12 @@ pub(crate) enum DatabaseTarget {
     Sqlite { options: SqliteConnectOptions, memory: bool, confined: bool },
     /// A PostgreSQL server. Unless the address sets `sslmode`, TLS is used if the server offers it, and the certificate
     /// is not verified.
-    Postgres(PgConnectOptions, NodePolicy),
+    Postgres {
+        options: PgConnectOptions,
+        policy: NodePolicy,
+        /// Whether statements may depend on the server's date style and time zone, which cost a second login.
+        uses_dates: bool,
+    },
 }
 
 impl DatabaseTarget {
@@ -79,7 +84,7 @@ impl DatabaseTarget {
                         "a database password may be sent without TLS; set sslmode=verify-full"
                     );
                 }
-                Self::Postgres(postgres::configure(options), policy)
+                Self::Postgres { options: postgres::configure(options), policy, uses_dates: true }
             }
         })
     }
@@ -88,7 +93,7 @@ impl DatabaseTarget {
     pub(crate) fn dialect(&self) -> SqlDialect {
         match self {
             Self::Sqlite { .. } => SqlDialect::Sqlite,
-            Self::Postgres(..) => SqlDialect::Postgres,
+            Self::Postgres { .. } => SqlDialect::Postgres,
         }
     }
 
@@ -103,7 +108,7 @@ impl DatabaseTarget {
         match self {
             Self::Sqlite { memory: true, .. } => "sqlite::memory:".into(),
             Self::Sqlite { options, .. } => format!("sqlite:{}", options.get_filename().display()),
-            Self::Postgres(options, _) => {
+            Self::Postgres { options, .. } => {
                 let host = match options.get_socket() {
                     Some(socket) => socket.display().to_string(),
                     None => options.get_host().to_owned(),
@@ -125,9 +130,11 @@ impl DatabaseTarget {
                 .await
                 .map(SyncBox::new)
                 .map(SqlConnection::Sqlite),
-            Self::Postgres(options, policy) => {
-                connect_server(options, policy).boxed().await.map(SyncBox::new).map(SqlConnection::Postgres)
-            }
+            Self::Postgres { options, policy, uses_dates } => connect_server(options, policy, *uses_dates)
+                .boxed()
+                .await
+                .map(SyncBox::new)
+                .map(SqlConnection::Postgres),
         };
         result.map_err(|error| self.locate(error))
     }
@@ -142,10 +149,15 @@ impl DatabaseTarget {
 async fn connect_server(
     options: &PgConnectOptions,
     policy: &NodePolicy,
+    uses_dates: bool,
 ) -> Result<postgres::PostgresConnection> {
     let mut result = Err(invalid_address());
     for options in pin_addresses(options, policy).await? {
-        result = postgres::PostgresConnection::open(&options).await;
+        result = if uses_dates {
+            postgres::PostgresConnection::open_with_date_settings(&options).await
+        } else {
+            postgres::PostgresConnection::open(&options).await
+        };
         if !result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unavailable) {
             break;
         }
@@ -193,10 +205,31 @@ impl SqlConnection {
         }
     }
 
+    /// Like [`run`](Self::run), for the statement of a node, whose parameters may be the cells of a file.
+    pub(crate) async fn run_for_node(
+        &mut self,
+        statement: &SqlStatement,
+        read_only: bool,
+        batcher: &mut RowBatcher<'_>,
+        cx: &Context,
+    ) -> SqlResult<u64> {
+        let fitted = match self {
+            Self::Sqlite(connection) => connection.fit_statement(statement, cx).boxed().await?,
+            // The server names the type of each parameter.
+            Self::Postgres(_) => None,
+        };
+        self.run(fitted.as_ref().unwrap_or(statement), read_only, batcher).await
+    }
+
     /// Writes the rows of `group` to `table`, and returns the number of changed rows.
-    pub(crate) async fn insert(&mut self, table: &UpsertTable, group: RowGroup) -> SqlResult<u64> {
+    pub(crate) async fn insert(
+        &mut self,
+        table: &UpsertTable,
+        group: RowGroup,
+        cx: &Context,
+    ) -> SqlResult<u64> {
         match self {
-            Self::Sqlite(connection) => connection.insert(table, group).boxed().await,
+            Self::Sqlite(connection) => connection.insert(table, group, cx).boxed().await,
             Self::Postgres(connection) => connection.insert(table, group).boxed().await,
         }
     }

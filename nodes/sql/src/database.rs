@@ -26,6 +26,9 @@ use crate::{
 /// Each statement runs in its own transaction. Parameters are always bound, never pasted into the text. Session changes
 /// (`SET`, `PRAGMA`, `ATTACH`, temporary tables, session locks) end with the statement.
 ///
+/// The date style and the time zone of a PostgreSQL server apply as in `psql`; dates and times in the result are ISO 8601.
+/// The parameter of `IN (?)` may be a list. An empty text is stored as null in a column of numbers, times or booleans.
+///
 /// PgBouncer works with its default settings, in session and in transaction pooling; only procedures that commit need session
 /// pooling, and statement pooling is not supported. A write to a standby fails with `sql.read_only` and may be retried: the next attempt connects again.
 ///

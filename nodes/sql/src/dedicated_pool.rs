@@ -41,7 +41,7 @@ impl DedicatedPool {
         if let Some(name) = given.get_application_name() {
             options = options.application_name(name);
         }
-        Ok(Self::new(DatabaseTarget::Postgres(options, policy), size))
+        Ok(Self::new(DatabaseTarget::Postgres { options, policy, uses_dates: false }, size))
     }
 
     fn new(target: DatabaseTarget, size: usize) -> Self {

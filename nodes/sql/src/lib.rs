@@ -4,6 +4,7 @@
 //! `postgres` hold what differs between the two databases.
 
 mod address;
+mod assignments;
 mod async_database;
 mod bulk_upsert;
 mod confinement;
@@ -12,6 +13,7 @@ mod database;
 mod dedicated_pool;
 mod error;
 mod lease;
+mod list_parameter;
 mod pool;
 mod pool_registry;
 mod postgres;

@@ -98,7 +98,7 @@ impl QueryExecutor {
         let pooled = pool.acquire(self.timeout).await?;
         let mut sink = RowCollector::new(self.max_rows, self.max_bytes);
         let started = cx.clock().monotonic();
-        let run = self.run(pooled, statement, &mut sink);
+        let run = self.run(pooled, statement, &mut sink, cx);
         let outcome = timeout(self.timeout, run).await.unwrap_or_else(|_| Err(error::timeout(self.timeout)));
         let summary =
             outcome.map_err(|error| pool.target.locate(in_doubt(error, self.pool_config.read_only)))?;
@@ -114,7 +114,7 @@ impl QueryExecutor {
     ) -> Result<StatementSummary> {
         let (pool, statement) = self.statement(query, parameters, &cx).await?;
         let pooled = pool.acquire(self.timeout).await?;
-        let outcome = self.run(pooled, &statement, &mut sink).await;
+        let outcome = self.run(pooled, &statement, &mut sink, &cx).await;
         outcome.map_err(|error| pool.target.locate(in_doubt(error, self.pool_config.read_only)))
     }
 
@@ -134,9 +134,10 @@ impl QueryExecutor {
         mut pooled: PooledConnection,
         statement: &SqlStatement,
         sink: &mut dyn RowSink,
+        cx: &Context,
     ) -> Result<StatementSummary> {
         let mut batcher = RowBatcher::new(self.format, self.max_bytes, sink);
-        match pooled.connection.run(statement, self.pool_config.read_only, &mut batcher).await {
+        match pooled.connection.run_for_node(statement, self.pool_config.read_only, &mut batcher, cx).await {
             Ok(changed) => {
                 if !statement.changes_session {
                     pooled.release();

@@ -1,5 +1,7 @@
 //! Formats result rows, enforces size limits, and passes the rows to a sink in batches.
 
+use std::collections::{HashMap, HashSet};
+
 use async_trait::async_trait;
 use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value};
 use schemars::JsonSchema;
@@ -9,7 +11,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ResultFormat {
-    /// A map of column to value. If two columns have the same name, the last one wins.
+    /// A map of column to value. A second column of the same name becomes `name_2`.
     #[default]
     Dict,
     /// A list of values in the order of the columns.
@@ -55,6 +57,9 @@ impl<'a> RowBatcher<'a> {
     /// Sets the column names.
     pub(crate) fn set_columns(&mut self, columns: impl Iterator<Item = Text>) {
         self.columns = columns.collect();
+        if self.format == ResultFormat::Dict {
+            number_repeats(&mut self.columns);
+        }
     }
 
     /// Adds a row, and flushes the batch if it is full.
@@ -91,6 +96,27 @@ impl<'a> RowBatcher<'a> {
     async fn flush(&mut self) -> Result<()> {
         let bytes = std::mem::take(&mut self.bytes);
         self.sink.accept(std::mem::take(&mut self.batch), bytes).await
+    }
+}
+
+/// Appends a number to each name that an earlier column has. No column loses its name to a numbered one.
+fn number_repeats(columns: &mut [Text]) {
+    let names: HashSet<Text> = columns.iter().cloned().collect();
+    if names.len() == columns.len() {
+        return;
+    }
+    let mut counts = HashMap::new();
+    for column in columns {
+        let name = column.clone();
+        let count = counts.entry(name.clone()).or_insert(0_usize);
+        if *count == 0 {
+            *count = 1;
+            continue;
+        }
+        while names.contains(&*column) {
+            *count += 1;
+            *column = format!("{name}_{count}").into();
+        }
     }
 }
 

@@ -1,10 +1,16 @@
 //! Validates a query against its parameters, and renders its placeholders for a database.
 
-use std::{fmt::Write, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write,
+    ops::Range,
+};
 
 use kailash_core::{Error, Result, Text, Value};
 
 use crate::{
+    assignments::Assignments,
+    list_parameter::{ListTest, plain_list},
     session,
     tokens::{SqlDialect, SqlToken, scan},
     verbs::{changes_rows, check_single, is_write_verb, words},
@@ -17,6 +23,10 @@ pub(crate) struct SqlStatement {
     text: Text,
     /// The placeholders in order, each with its byte range and the index of its parameter.
     placeholders: Vec<(Range<usize>, usize)>,
+    /// The replacements for `IN (?)` with a list, by the index of the placeholder.
+    lists: BTreeMap<usize, ListTest>,
+    /// The columns that it sets to a parameter.
+    pub(crate) assignments: Assignments,
     /// The parameter values.
     pub(crate) values: Vec<Value>,
     /// Whether its main verb changes rows, so that it reports a count of changed rows.
@@ -43,7 +53,7 @@ impl SqlStatement {
         let changes_rows = changes_rows(&text, &tokens);
         let may_change = changes_rows || words(&text, &tokens).any(is_write_verb);
         let changes_session = session::may_change(&text, &tokens, dialect);
-        let (placeholders, values) = match parameters {
+        let (placeholders, mut values) = match parameters {
             Value::Map(map) => bind_named(&text, &tokens, &map, dialect)?,
             Value::Null => (bind_positional(&tokens, 0, dialect)?, Vec::new()),
             Value::List(list) => (bind_positional(&tokens, list.len(), dialect)?, list.to_vec()),
@@ -57,11 +67,33 @@ impl SqlStatement {
         if values.len() > dialect.max_parameters() {
             let message =
                 format!("{} parameters exceed the limit of {}", values.len(), dialect.max_parameters());
-            return Err(parameter_error(message));
+            return Err(parameter_error(message)
+                .with_fixed_limit("pass a list for `IN (?)`, or write rows with SQLBulkUpsert"));
         }
+        let mut lists = BTreeMap::new();
+        let mut list_parameters = BTreeSet::new();
+        for (index, (span, parameter)) in placeholders.iter().enumerate() {
+            if matches!(values[*parameter], Value::List(_) | Value::Array(_))
+                && let Some(test) = ListTest::find(&text, &tokens, span.start, dialect)
+            {
+                lists.insert(index, test);
+                list_parameters.insert(*parameter);
+            }
+        }
+        for index in list_parameters {
+            values[index] =
+                plain_list(&values[index]).map_err(|error| error.at(format!("parameter {}", index + 1)))?;
+        }
+        let assignments = if changes_rows {
+            Assignments::find(&text, &tokens, &placeholders)
+        } else {
+            Assignments::default()
+        };
         Ok(Self {
             text,
             placeholders,
+            lists,
+            assignments,
             values,
             changes_rows,
             may_change,
@@ -76,6 +108,8 @@ impl SqlStatement {
         Self {
             text,
             placeholders: Vec::new(),
+            lists: BTreeMap::new(),
+            assignments: Assignments::default(),
             values,
             changes_rows: true,
             may_change: true,
@@ -95,14 +129,28 @@ impl SqlStatement {
         Ok(Self { placeholders, is_bulk: false, is_internal: true, ..Self::bulk(text, values) })
     }
 
+    /// Returns a copy that binds null to `placeholders`. Other uses of their parameters keep the value.
+    pub(crate) fn with_nulls(&self, placeholders: &[usize]) -> Self {
+        let mut copy = self.clone();
+        for index in placeholders {
+            copy.placeholders[*index].1 = self.values.len();
+        }
+        copy.values.push(Value::Null);
+        copy
+    }
+
     /// Renders the text, calling `write` for every placeholder.
     pub(crate) fn render(&self, write: impl Fn(usize, &mut String)) -> RenderedSql {
         let mut rendered =
             RenderedSql { sql: String::with_capacity(self.text.len() + 16), marks: Vec::new() };
         let mut from = 0;
-        for (span, parameter) in &self.placeholders {
+        for (index, (span, parameter)) in self.placeholders.iter().enumerate() {
+            let list = self.lists.get(&index);
+            let span = list.map_or(span, |list| &list.span);
             rendered.push(&self.text, from..span.start);
+            rendered.sql.extend(list.map(|list| list.before));
             write(*parameter, &mut rendered.sql);
+            rendered.sql.extend(list.map(|list| list.after));
             from = span.end;
         }
         rendered.push(&self.text, from..self.text.len());

@@ -10,7 +10,12 @@ use kailash_core::{Error, Map, Result, Text, Value};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{statement::write, tokens::SqlDialect, value_text::to_text};
+use crate::{
+    error::{SqlFailure, SqlResult},
+    statement::write,
+    tokens::SqlDialect,
+    value_text::to_text,
+};
 
 /// The maximum length of a name in PostgreSQL, which truncates longer ones.
 const MAX_NAME_BYTES: usize = 63;
@@ -33,6 +38,8 @@ pub enum OnConflict {
 pub(crate) struct UpsertTable {
     /// The name, quoted.
     name: String,
+    /// The schema, if given, and the name.
+    pub(crate) path: Vec<String>,
     keys: Vec<String>,
     update: Option<Vec<String>>,
     on_conflict: OnConflict,
@@ -73,7 +80,8 @@ impl UpsertTable {
                 .at("key_columns")
                 .with_hint("name the columns of the primary key or of a unique index"));
         }
-        Ok(Self { name: parts.join("."), keys, update, on_conflict })
+        let path = name.split('.').map(str::to_owned).collect();
+        Ok(Self { name: parts.join("."), path, keys, update, on_conflict })
     }
 
     /// Splits `rows`, numbered from `first`, into groups that each fit in one statement.
@@ -144,6 +152,33 @@ impl UpsertTable {
             key.push(to_text(value)?);
         }
         Ok((dialect == SqlDialect::Postgres && self.on_conflict == OnConflict::Update).then_some(key))
+    }
+
+    /// Sets the cells to null for which `is_missing` holds, given the index of their column.
+    ///
+    /// # Errors
+    /// Kind `Invalid`, code `sql.rows`, for such a cell in a key column.
+    pub(crate) fn clear_cells(
+        &self,
+        group: &mut RowGroup,
+        is_missing: impl Fn(usize, &Value) -> bool,
+    ) -> SqlResult<()> {
+        for (number, row) in (group.first..).zip(&mut group.rows) {
+            for (index, (cell, column)) in row.iter_mut().zip(&group.columns).enumerate() {
+                if !is_missing(index, cell) {
+                    continue;
+                }
+                if self.keys.iter().any(|key| key == column.as_str()) {
+                    let error =
+                        Error::invalid("sql.rows", format!("key column `{column}` of the row is empty"))
+                            .at(format!("row {number}"))
+                            .with_hint("fill in the key, or remove such rows with a Filter");
+                    return Err(SqlFailure { usable: true, ..SqlFailure::from(error) });
+                }
+                *cell = Value::Null;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the statement that inserts `columns` from `source`.

@@ -30,6 +30,11 @@ pub(crate) fn to_text(value: &Value) -> Result<String> {
     })
 }
 
+/// Returns whether `value` is the text of an empty cell.
+pub(crate) fn is_blank(value: &Value) -> bool {
+    matches!(value, Value::Str(text) if text.trim().is_empty())
+}
+
 pub(crate) fn json(value: &Value) -> Result<String> {
     value.to_json().map_err(|error| Error::invalid("sql.parameters", error.message().to_owned()))
 }

@@ -11,7 +11,7 @@ use sqlx::{
 
 use crate::{
     statement::write,
-    value_text::{json, to_text},
+    value_text::{is_blank, json, to_text},
 };
 
 /// How one parameter is sent.
@@ -134,6 +134,29 @@ fn base_type(type_info: &PgTypeInfo) -> &PgTypeInfo {
 
 fn is_json(type_info: &PgTypeInfo) -> bool {
     matches!(base_type(type_info).name(), "JSON" | "JSONB")
+}
+
+/// Returns whether `value` is an empty cell for a type that has no empty value.
+pub(super) fn is_missing(type_info: &PgTypeInfo, value: &Value) -> bool {
+    is_blank(value)
+        && matches!(
+            base_type(type_info).name(),
+            "INT2"
+                | "INT4"
+                | "INT8"
+                | "FLOAT4"
+                | "FLOAT8"
+                | "NUMERIC"
+                | "MONEY"
+                | "BOOL"
+                | "UUID"
+                | "DATE"
+                | "TIME"
+                | "TIMETZ"
+                | "TIMESTAMP"
+                | "TIMESTAMPTZ"
+                | "INTERVAL"
+        )
 }
 
 /// Encodes `value` in the binary form of the type `name`, if that is supported. The inner `None` is null.

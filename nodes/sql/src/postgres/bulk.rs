@@ -28,7 +28,7 @@ impl PostgresConnection {
         written
     }
 
-    async fn write(&mut self, table: &UpsertTable, group: RowGroup) -> SqlResult<u64> {
+    async fn write(&mut self, table: &UpsertTable, mut group: RowGroup) -> SqlResult<u64> {
         let failed = |error: sqlx::Error| to_failure(&error, None);
         let mut values = String::from("VALUES (");
         for column in 0..group.columns.len() {
@@ -43,6 +43,9 @@ impl PostgresConnection {
             Some(Either::Left(types)) => types,
             _ => &[],
         };
+        table.clear_cells(&mut group, |column, cell| {
+            types.get(column).is_some_and(|type_info| bind::is_missing(type_info, cell))
+        })?;
         let sql = table.insert_sql(&group.columns, &unnest_source(types))?;
         let mut arguments = PgArguments::default();
         for (column, type_info) in types.iter().enumerate() {

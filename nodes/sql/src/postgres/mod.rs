@@ -2,6 +2,7 @@
 
 mod bind;
 mod bulk;
+mod date_settings;
 mod decode;
 mod error;
 mod interval;
@@ -10,8 +11,8 @@ mod pooler;
 mod rejected_row;
 mod time;
 
-use futures_util::TryStreamExt;
-use kailash_core::{Result, Text};
+use futures_util::{FutureExt, TryStreamExt};
+use kailash_core::{Result, Text, Value};
 use sqlx::{
     AssertSqlSafe, Column, ConnectOptions, Connection as _, Either, Executor, PgConnection, Row, SqlSafeStr,
     Statement as _,
@@ -54,7 +55,23 @@ pub(crate) struct PostgresConnection {
 }
 
 impl PostgresConnection {
-    /// Connects to a server.
+    /// Connects to a server, with the date style and the time zone that the server gives other clients.
+    pub(crate) async fn open_with_date_settings(options: &PgConnectOptions) -> Result<Self> {
+        let failed = |error| from_connect(error, error::translate_connect);
+        // One login follows the other, so that they need one slot of the server. The driver has the better errors.
+        let settings = date_settings::statements(options).boxed().await;
+        let mut opened = Self::open(options).await?;
+        let settings = match settings {
+            Ok(settings) => settings,
+            // The server has just become available.
+            Err(_) => date_settings::statements(options).boxed().await.map_err(failed)?,
+        };
+        // PgBouncer tracks both settings for each client, so they follow this one from session to session.
+        opened.connection.execute(AssertSqlSafe(settings)).await.map_err(failed)?;
+        Ok(opened)
+    }
+
+    /// Connects to a server, with the time zone UTC.
     pub(crate) async fn open(options: &PgConnectOptions) -> Result<Self> {
         let failed = |error| from_connect(error, error::translate_connect);
         let mut connection = Box::new(PgConnection::connect_with(options).await.map_err(failed)?);
@@ -219,7 +236,14 @@ impl PostgresConnection {
             _ => &[],
         };
         self.types = types.to_vec();
-        let parameters = bind::encode_parameters(types, &statement.values)?;
+        let mut values = statement.values.clone();
+        for assignment in &statement.assignments.columns {
+            let index = assignment.parameter;
+            if types.get(index).is_some_and(|type_info| bind::is_missing(type_info, &values[index])) {
+                values[index] = Value::Null;
+            }
+        }
+        let parameters = bind::encode_parameters(types, &values)?;
         let rendered = if parameters.iter().any(bind::BoundParameter::is_text) {
             statement.render(|index, sql| bind::write_placeholder(index, parameters.get(index), sql))
         } else {

@@ -1,6 +1,7 @@
 //! SQLite connections. Each runs on a dedicated thread and interrupts its statement when dropped.
 
 mod bulk;
+mod column_types;
 mod value;
 
 use std::sync::{

@@ -2,6 +2,8 @@
 
 mod bulk;
 mod cancel;
+mod cells;
+mod date_settings;
 mod failover;
 mod failures;
 mod fixture;

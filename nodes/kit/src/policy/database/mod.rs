@@ -60,7 +60,7 @@ pub fn server_options(text: &str, policy: &NodePolicy) -> Result<PgConnectOption
 }
 
 /// Returns the Unix socket that `options` refer to, if any.
-fn socket(options: &PgConnectOptions) -> Option<PathBuf> {
+pub fn socket(options: &PgConnectOptions) -> Option<PathBuf> {
     let host = options.get_host();
     let folder = options.get_socket().cloned().or_else(|| host.starts_with('/').then(|| host.into()))?;
     Some(folder.join(format!(".s.PGSQL.{}", options.get_port())))

@@ -1,0 +1,132 @@
+//! Finds the placeholders that an `INSERT` or an `UPDATE` stores in a column as they are.
+
+use std::{ops::Range, sync::Arc};
+
+use crate::tokens::SqlToken;
+
+/// The columns that a statement sets to a parameter.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Assignments {
+    /// The schema, if given, and the name of the table.
+    pub(crate) table: Vec<String>,
+    pub(crate) columns: Vec<Assignment>,
+}
+
+/// A column with the indices of its placeholder and of the parameter for that.
+#[derive(Clone, Debug)]
+pub(crate) struct Assignment {
+    pub(crate) column: ColumnRef,
+    pub(crate) placeholder: usize,
+    pub(crate) parameter: usize,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum ColumnRef {
+    Name(Arc<str>),
+    /// The position in the table, for an `INSERT` without a list of columns.
+    Position(usize),
+}
+
+/// A part of a statement.
+#[derive(Clone, Copy)]
+enum Clause {
+    Start,
+    Target,
+    Values,
+    Set,
+    Other,
+}
+
+/// The tokens that may follow the whole value for a column. The empty one stands for the end of the statement.
+const VALUE_ENDS: [&str; 7] = [",", ")", ";", "", "where", "from", "returning"];
+
+impl Assignments {
+    /// Reads `VALUES (?, ?)` and `SET column = ?`. Each of `placeholders` has a byte range and its parameter.
+    pub(crate) fn find(
+        text: &str,
+        tokens: &[(SqlToken, Range<usize>)],
+        placeholders: &[(Range<usize>, usize)],
+    ) -> Self {
+        let words: Vec<String> =
+            tokens.iter().map(|(_, span)| text[span.clone()].to_ascii_lowercase()).collect();
+        let word = |index: usize| words.get(index).map_or("", String::as_str);
+        let mut found = Self::default();
+        let mut clause = Clause::Start;
+        let mut names: Vec<Arc<str>> = Vec::new();
+        let mut depth = 0_usize;
+        let mut position = 0;
+        for (index, (_, span)) in tokens.iter().enumerate() {
+            let previous = word(index.wrapping_sub(1));
+            match (clause, depth, word(index)) {
+                (_, _, "(") => depth += 1,
+                (_, _, ")") => depth = depth.saturating_sub(1),
+                (Clause::Start, 0, "into" | "update") => clause = Clause::Target,
+                (Clause::Target, 0, "values") => clause = Clause::Values,
+                (_, 0, "set") => clause = Clause::Set,
+                (_, 0, "select" | "on" | "from" | "where" | "returning") => clause = Clause::Other,
+                // `UPDATE OR IGNORE table`
+                (Clause::Target, 0, name) if name == "or" || previous == "or" => {}
+                (Clause::Target, 0, name) if found.table.is_empty() || previous == "." => {
+                    found.table.push(unquote(name))
+                }
+                (Clause::Target, 1, name) if name != "," => names.push(unquote(name).into()),
+                (Clause::Values, 0, ",") => position = 0,
+                (Clause::Values, 1, ",") => position += 1,
+                _ => {}
+            }
+            let Ok(placeholder) = placeholders.binary_search_by_key(&span.start, |(span, _)| span.start)
+            else {
+                continue;
+            };
+            let column = match (clause, depth, previous) {
+                _ if !VALUE_ENDS.contains(&word(index + 1)) => continue,
+                (Clause::Values, 1, "(" | ",") => {
+                    names.get(position).cloned().map_or(ColumnRef::Position(position), ColumnRef::Name)
+                }
+                (Clause::Set, 0, "=") if matches!(word(index.wrapping_sub(3)), "set" | ",") => {
+                    ColumnRef::Name(unquote(word(index - 2)).into())
+                }
+                _ => continue,
+            };
+            found.columns.push(Assignment { column, placeholder, parameter: placeholders[placeholder].1 });
+        }
+        found
+    }
+}
+
+fn unquote(name: &str) -> String {
+    let quotes = [("\"", "\""), ("`", "`"), ("'", "'"), ("[", "]")];
+    let unquoted = quotes.into_iter().find_map(|(open, close)| {
+        Some(name.strip_prefix(open)?.strip_suffix(close)?.replace(&close.repeat(2), close))
+    });
+    unquoted.unwrap_or_else(|| name.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tokens::{SqlDialect, scan};
+
+    #[test]
+    fn only_parameters_that_are_stored_unchanged_are_assignments() {
+        for (sql, expected) in [
+            ("INSERT INTO t VALUES (?, f(?, ?), ?), (1, ? + 1, ?)", "t 0=0 2=3 2=5"),
+            ("REPLACE INTO main.[T 1] AS x (a, \"b \"\"\") VALUES (?, ?);", "main.t 1 a=0 b \"=1"),
+            ("INSERT INTO t (a) VALUES (?) ON CONFLICT (a) DO UPDATE SET b = ? WHERE c = ?", "t a=0 b=1"),
+            ("WITH w AS (VALUES (?)) UPDATE OR IGNORE t SET a = ?, b = c = ?, d = ?", "t a=1 d=3"),
+            ("INSERT INTO t SELECT a, b = ? FROM u", "t"),
+            ("DELETE FROM t WHERE a = ?", ""),
+        ] {
+            let tokens = scan(sql, SqlDialect::Sqlite);
+            let spans = sql.match_indices('?').map(|(offset, _)| offset..offset + 1);
+            let placeholders: Vec<_> = spans.zip(0_usize..).collect();
+            let found = Assignments::find(sql, &tokens, &placeholders);
+            let mut parts = vec![found.table.join(".")];
+            parts.extend(found.columns.iter().map(|assignment| match &assignment.column {
+                ColumnRef::Name(name) => format!("{name}={}", assignment.parameter),
+                ColumnRef::Position(position) => format!("{position}={}", assignment.parameter),
+            }));
+            assert_eq!(parts.join(" "), expected, "{sql}");
+        }
+    }
+}

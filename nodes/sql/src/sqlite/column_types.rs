@@ -1,0 +1,135 @@
+//! Fits text to the declared types of columns. SQLite stores any text in a numeric column, where it counts as 0 in a mean
+//! and wins every maximum.
+
+use kailash_core::{Error, Value, node::Context};
+
+use super::InterruptibleSqlite;
+use crate::{
+    ResultFormat, SqlDialect,
+    assignments::ColumnRef,
+    error::SqlResult,
+    row_batcher::{RowBatcher, RowCollector},
+    statement::SqlStatement,
+    upsert::{RowGroup, UpsertTable},
+    value_text::is_blank,
+};
+
+const TABLE_COLUMNS: &str = "SELECT name, upper(type) FROM pragma_table_info(?, ?) ORDER BY cid";
+
+/// The most characters of a value that a warning quotes.
+const MAX_QUOTED_CHARS: usize = 40;
+
+/// A column of a table.
+struct TableColumn {
+    name: String,
+    is_numeric: bool,
+    /// Whether an empty text is a value of its type.
+    allows_blank: bool,
+}
+
+impl TableColumn {
+    /// Reads a row of [`TABLE_COLUMNS`]. The name of a type is free text, which SQLite also judges by its parts.
+    fn from_row(row: &Value) -> Option<Self> {
+        let cells = row.as_list()?;
+        let declared = cells.get(1)?.as_str()?;
+        let has = |parts: &[&str]| parts.iter().any(|part| declared.contains(*part));
+        let is_numeric = has(&["INT", "REAL", "FLOA", "DOUB", "NUMERIC", "NUMBER", "DEC", "MONEY"]);
+        let allows_blank = !is_numeric && !has(&["DATE", "TIME", "BOOL"]);
+        Some(Self { name: cells.first()?.as_str()?.to_owned(), is_numeric, allows_blank })
+    }
+
+    fn is_missing(&self, value: &Value) -> bool {
+        !self.allows_blank && is_blank(value)
+    }
+
+    /// Warns if `value`, from the row or parameter with this `number`, stays text among numbers.
+    fn warn_of_text(&self, value: &Value, source: &str, number: u64, cx: &Context) {
+        if self.is_numeric && stays_text(value) && !is_blank(value) {
+            cx.warn("sql.value", 1, || {
+                let text: String =
+                    value.as_str().unwrap_or_default().chars().take(MAX_QUOTED_CHARS).collect();
+                Error::invalid(
+                    "sql.value",
+                    format!("`{text}` is stored as text in the numeric column `{}`", self.name),
+                )
+                .at(format!("{source} {number}"))
+                .with_hint("it distorts `avg` and `max`: convert it to a number or to null first")
+            });
+        }
+    }
+}
+
+/// Returns whether `value` is a text that SQLite does not convert to a number.
+fn stays_text(value: &Value) -> bool {
+    value.as_str().is_some_and(|text| !text.trim_ascii().parse::<f64>().is_ok_and(f64::is_finite))
+}
+
+fn named<'a>(columns: &'a [TableColumn], name: &str) -> Option<&'a TableColumn> {
+    columns.iter().find(|column| column.name.eq_ignore_ascii_case(name))
+}
+
+impl InterruptibleSqlite {
+    /// Replaces the empty cells of `group` with null where their columns need it.
+    pub(super) async fn fit_group(
+        &mut self,
+        table: &UpsertTable,
+        group: &mut RowGroup,
+        cx: &Context,
+    ) -> SqlResult<()> {
+        if !group.rows.iter().flatten().any(stays_text) {
+            return Ok(());
+        }
+        let declared = self.table_columns(&table.path).await?;
+        let columns: Vec<_> = group.columns.iter().map(|name| named(&declared, name)).collect();
+        for (number, row) in (group.first..).zip(&group.rows) {
+            for (cell, column) in row.iter().zip(&columns) {
+                if let Some(column) = column {
+                    column.warn_of_text(cell, "row", number, cx);
+                }
+            }
+        }
+        table.clear_cells(group, |index, cell| columns[index].is_some_and(|column| column.is_missing(cell)))
+    }
+
+    /// Returns `statement` with null in place of the empty cells that need it, or `None` if it has none.
+    pub(crate) async fn fit_statement(
+        &mut self,
+        statement: &SqlStatement,
+        cx: &Context,
+    ) -> SqlResult<Option<SqlStatement>> {
+        let assignments = &statement.assignments;
+        if !assignments.columns.iter().any(|assignment| stays_text(&statement.values[assignment.parameter])) {
+            return Ok(None);
+        }
+        let declared = self.table_columns(&assignments.table).await?;
+        let mut missing = Vec::new();
+        for assignment in &assignments.columns {
+            let column = match &assignment.column {
+                ColumnRef::Name(name) => named(&declared, name),
+                ColumnRef::Position(position) => declared.get(*position),
+            };
+            let Some(column) = column else { continue };
+            let value = &statement.values[assignment.parameter];
+            column.warn_of_text(value, "parameter", assignment.parameter as u64 + 1, cx);
+            if column.is_missing(value) {
+                missing.push(assignment.placeholder);
+            }
+        }
+        Ok((!missing.is_empty()).then(|| statement.with_nulls(&missing)))
+    }
+
+    /// Returns the columns of the table at `path`, or none if it does not exist.
+    async fn table_columns(&mut self, path: &[String]) -> SqlResult<Vec<TableColumn>> {
+        let names = match path {
+            [table] => vec![table.as_str().into(), Value::Null],
+            [schema, table] => vec![table.as_str().into(), schema.as_str().into()],
+            _ => return Ok(Vec::new()),
+        };
+        let statement = SqlStatement::internal(TABLE_COLUMNS.into(), names, SqlDialect::Sqlite)?;
+        let mut sink = RowCollector::new(usize::MAX, usize::MAX);
+        let mut batcher = RowBatcher::new(ResultFormat::List, usize::MAX, &mut sink);
+        self.run(&statement, &mut batcher).await?;
+        batcher.finish().await?;
+        Ok(sink.rows.iter().filter_map(TableColumn::from_row).collect())
+    }
+}

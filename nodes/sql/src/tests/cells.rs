@@ -1,0 +1,66 @@
+//! Tests of empty cells, words among numbers, repeated column names and lists as parameters.
+
+use kailash_core::{Value, value};
+
+use super::{TestDatabase, both_databases};
+
+const TABLE: &str = "CREATE TABLE t (id INTEGER PRIMARY KEY, price DECIMAL(9, 2), day DATE, note TEXT)";
+
+#[tokio::test]
+async fn repeated_column_names_are_numbered() {
+    let db = TestDatabase::sqlite();
+    let outputs = db.sql("SELECT 1 AS a, 2 AS a, 3 AS a_2, 4 AS a", Value::Null).await.unwrap();
+    assert_eq!(outputs.get("data"), Some(&value!([{"a": 1, "a_3": 2, "a_2": 3, "a_4": 4}])));
+    assert_eq!(outputs.get("columns"), Some(&value!(["a", "a_3", "a_2", "a_4"])));
+}
+
+#[tokio::test]
+async fn text_in_a_numeric_column_of_sqlite_gets_a_warning() {
+    let db = TestDatabase::sqlite();
+    db.execute_all([TABLE]).await;
+    let bulk = db.bulk(value!({"table": "t", "key_columns": ["id"]}));
+    let rows = ["1.5", "180,5", "NAN", ""].map(|price| value!({"id": 1, "price": price, "note": "x"}));
+    bulk.run(value!({"rows": (Value::list(rows.into()))})).await.unwrap();
+    let warnings = bulk.warnings();
+    assert_eq!((warnings[0].0, warnings[0].1.place()), (2, Some("row 2")));
+}
+
+mod needs_postgres {
+    use super::*;
+
+    #[tokio::test]
+    async fn empty_cell_is_null_unless_its_column_holds_text() {
+        for db in both_databases().await {
+            db.execute_all([TABLE, "INSERT INTO t VALUES (1, 5, '2026-03-02', 'x')"]).await;
+            for query in ["UPDATE t SET price = ?, day = ?, note = ?", "INSERT INTO t VALUES (2, ?, ?, ?)"] {
+                db.sql(query, value!(["", " ", ""])).await.unwrap();
+            }
+            let bulk = db.bulk(value!({"table": "t", "key_columns": ["id"]}));
+            bulk.run(value!({"rows": [{"id": "3", "price": "", "day": " ", "note": ""}]})).await.unwrap();
+            let error = bulk.run(value!({"rows": [{"id": "4"}, {"id": ""}]})).await.unwrap_err();
+            assert_eq!((error.code(), error.place()), ("sql.rows", Some("row 2")));
+            let rows =
+                db.rows("SELECT price, day, note, count(*) FROM t GROUP BY 1, 2, 3", Value::Null).await;
+            assert_eq!(rows, value!([[null, null, "", 3]]));
+        }
+    }
+
+    #[tokio::test]
+    async fn list_is_a_parameter_of_in() {
+        for db in both_databases().await {
+            db.execute_all([TABLE, "INSERT INTO t (id, note) VALUES (1, '7'), (2, 'a,b'), (3, 'c')"]).await;
+            for (condition, parameters, expected) in [
+                ("id IN (?)", value!([[1, "3"]]), value!([[1], [3]])),
+                ("id IN (?)", value!([2]), value!([[2]])),
+                ("id IN (?)", value!([[]]), value!([])),
+                ("id NOT IN (?) AND id > ?", value!([[2], 1]), value!([[3]])),
+                ("note in :notes", value!({"notes": [7, "a,b"]}), value!([[1], [2]])),
+            ] {
+                let query = format!("SELECT id FROM t WHERE {condition} ORDER BY id");
+                assert_eq!(db.rows(&query, parameters).await, expected, "{condition}");
+            }
+            let error = db.sql("SELECT 1 IN (?)", value!([[{"id": 1}]])).await.unwrap_err();
+            assert_eq!((error.code(), error.place()), ("sql.parameters", Some("parameter 1")));
+        }
+    }
+}
