@@ -101,9 +101,16 @@ pub(super) fn env_variables() -> impl Iterator<Item = (String, String)> {
         .filter_map(|(name, value)| Some((name.into_string().ok()?, path_text::encode(&value).into_owned())))
 }
 
+/// Prints a warning for each environment variable that nearly names a key of `config`.
+pub(super) fn warn_of_variables(config: &Config) -> std::io::Result<()> {
+    let warnings = Refusal { name: None, source: None, issues: config.misspelt_variables(env_variables()) };
+    super::diagnostics::print(&mut err(), &warnings, TermPainter::stderr())
+}
+
 /// Runs the command.
 pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
     let config = args.config().map_err(Refusal::from)?;
+    warn_of_variables(&config)?;
     if args.check {
         use std::io::Write;
         logs::filter(&config.telemetry).map_err(Refusal::from)?;

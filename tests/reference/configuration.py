@@ -17,7 +17,10 @@ INTRODUCTION = """\
 | 3. variables, with `__` between table and key | `KAILASH_HTTP__LISTEN=127.0.0.1:9000` |
 | 4. `--set`, then flags such as `--listen` and `--data` | `--set http.listen=127.0.0.1:9000` |
 
-- The value of a variable or of `--set` is parsed as TOML, or else taken as a string.
+- The value of a variable or of `--set` is parsed as TOML if the key accepts that, or else taken as a string.
+- Both reach any single key: `schedules.morning.cron`, `schedules."v1.2".cron`, `discovery.hosts.0.region`.
+- In a variable, `NIGHT_SHIFT` also stands for a name such as `Night-Shift` in the file.
+- A variable that nearly names a key, such as `KAILASH_HTTP_LISTEN`, gets a warning. Those that Kubernetes sets do not.
 - An unknown key is an error, which names the line, the variable or the setting.
 - A secret is a reference, `env:NAME` or `file:PATH`, and never the value itself. Only `edge.api_key` also takes the value.
 - `kailash serve --check` prints the effective config, and its security findings on stderr, without starting the host.

@@ -36,6 +36,10 @@ use super::{entry::report_error, refusal::Refusal};
 /// Runs the command.
 pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
     let settings = DeviceSettings::of(args).map_err(Refusal::from);
+    // A command that needs the config reports its errors.
+    if let Ok(Ok(config)) = settings.as_ref().map(DeviceSettings::config) {
+        super::serve::warn_of_variables(&config)?;
+    }
     let output = EdgeOutput::new(args.json);
     let result = settings.map_err(anyhow::Error::from).and_then(|settings| match &args.command {
         EdgeCommand::Start(start) | EdgeCommand::Serve(start) => {

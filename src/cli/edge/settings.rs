@@ -37,20 +37,24 @@ pub(super) struct SettingChange {
     /// The key, in the form `section.key`.
     pub(super) key: String,
     pub(super) value: Value,
+    /// The value for a layer, which reads `1.10` as a number or as a text, depending on the key.
+    text: String,
 }
 
 impl SettingChange {
     /// Converts `text` to the value of `name`, which is a field of [`EdgeConfig`] or a key of a host's config.
     pub(super) fn new(name: &str, text: &str) -> Result<Self> {
-        let value = match ConfigField::find(name) {
+        let field = ConfigField::find(name);
+        let value = match field {
             Some(field) => field.parse(text),
             None => text.trim().parse().unwrap_or_else(|_| text.into()),
         };
-        Ok(Self { name: name.to_owned(), key: host_key(name)?, value })
+        let text = if field.is_some() { value.to_string() } else { text.to_owned() };
+        Ok(Self { name: name.to_owned(), key: host_key(name)?, value, text })
     }
 
     pub(super) fn add_to(&self, layers: Layers) -> Result<Layers> {
-        let setting = format!("{}={}", self.key, self.value);
+        let setting = format!("{}={}", self.key, self.text);
         layers.settings([setting.as_str()]).map_err(|error| error.at(&self.name))
     }
 }

@@ -10,10 +10,8 @@ use super::{
     Config,
     renamed::{KeyNames, reject_both_names, reject_both_names_in},
     telemetry::standard_endpoint,
+    variables::{spelled_as_in, variable_path},
 };
-
-/// The prefix of config variables in the environment. `__` separates sections and keys.
-const PREFIX: &str = "KAILASH_";
 
 /// The maximum size of a config file.
 const MAX_BYTES: u64 = 1 << 20;
@@ -39,7 +37,8 @@ impl Layers {
     pub fn file(self, path: &Path) -> Result<Self> {
         let io = |error| Error::io(path, error);
         if std::fs::metadata(path).map_err(io)?.len() > MAX_BYTES {
-            return Err(Error::invalid("config.size", "the config file is larger than 1 MiB"));
+            return Err(Error::invalid("config.size", "the config file is larger than 1 MiB")
+                .with_fixed_limit("check that the path names the config file"));
         }
         let text = std::fs::read_to_string(path).map_err(io)?;
         self.text(&text).map_err(|error| match error.place() {
@@ -93,6 +92,7 @@ impl Layers {
         }
         for (name, value) in variables {
             let Some(path) = variable_path(&name) else { continue };
+            let path = spelled_as_in(&self.table, path);
             self.add(&path, &value, &name)?;
         }
         Ok(self)
@@ -108,27 +108,41 @@ impl Layers {
                 return Err(invalid_config("a setting must have the form `section.key=value`", setting));
             };
             // Errors omit the value, because it may be a misplaced secret.
-            let path: Vec<String> = key.split('.').map(|part| part.trim().to_owned()).collect();
-            self.add(&path, value.trim(), key.trim())?;
+            self.add(&key_path(key), value.trim(), key.trim())?;
         }
         Ok(self)
     }
 
-    /// Adds one value, parsed as TOML if possible and otherwise as a string.
+    /// Adds one value: as TOML if the key accepts that, and otherwise as a string.
     fn add(&mut self, path: &[String], value: &str, location: &str) -> Result<()> {
-        let text = || Value::String(value.to_owned());
+        let as_text = || self.layer(path, Value::String(value.to_owned()), location);
         let parsed = format!("value = {value}").parse::<Table>().ok();
-        let value = parsed.and_then(|mut table| table.remove("value")).unwrap_or_else(text);
-        let layer = path.iter().rev().fold(value, |value, key| {
-            let mut table = Table::new();
-            table.insert(key.clone(), value);
-            Value::Table(table)
-        });
-        let Value::Table(layer) = layer else { return Err(invalid_config("a key is missing", location)) };
-        reject_both_names_in(&layer).map_err(|error| error.at(location))?;
-        Config::deserialize(layer.clone()).map_err(|error| invalid_config(error.message(), location))?;
+        let layer = match parsed.and_then(|mut table| table.remove("value")) {
+            Some(value @ (Value::String(_) | Value::Array(_) | Value::Table(_))) => {
+                self.layer(path, value, location)
+            }
+            // A name may look like a number.
+            Some(value) => self.layer(path, value, location).or_else(|error| as_text().map_err(|_| error)),
+            None => as_text(),
+        }?;
         self.push(layer);
         Ok(())
+    }
+
+    /// Returns a valid layer that sets only the key at `path`.
+    fn layer(&self, path: &[String], value: Value, location: &str) -> Result<Table> {
+        let Some((section, keys)) = path.split_first() else {
+            return Err(invalid_config("a key is missing", location));
+        };
+        let layer = Table::from_iter([(section.clone(), nest(self.table.get(section), keys, value))]);
+        reject_both_names_in(&layer).map_err(|error| error.at(location))?;
+        match Config::deserialize(layer.clone()) {
+            // The other keys of a table may come from any layer, so only the merged config can lack one.
+            Err(error) if !error.message().starts_with("missing field") => {
+                Err(invalid_config(error.message(), location))
+            }
+            _ => Ok(layer),
+        }
     }
 
     /// Merges a valid layer over the earlier ones.
@@ -142,17 +156,40 @@ impl Layers {
     /// # Errors
     /// As [`Config::validate`].
     pub fn config(self) -> Result<Config> {
-        let config =
-            Config::deserialize(self.table).map_err(|error| invalid_config(error.message(), "config"))?;
+        let config: Config = serde_path_to_error::deserialize(self.table)
+            .map_err(|error| invalid_config(error.inner().message(), &error.path().to_string()))?;
         config.validate().map_err(|error| self.key_names.restore(error))?;
         Ok(config)
     }
 }
 
-/// Returns the sections and the key that a variable sets, or `None` if it is not a config variable.
-fn variable_path(name: &str) -> Option<Vec<String>> {
-    let key = name.strip_prefix(PREFIX).filter(|key| key.contains("__"))?;
-    Some(key.split("__").map(str::to_lowercase).collect())
+/// Splits `key` at its dots, except those in quotes.
+fn key_path(key: &str) -> Vec<String> {
+    let mut is_quoted = false;
+    let parts = key.split(|character: char| {
+        is_quoted ^= character == '"';
+        character == '.' && !is_quoted
+    });
+    parts.map(|part| part.trim().trim_matches('"').to_owned()).collect()
+}
+
+/// Returns the overlay for `base` that has `value` at `path`. A number in the path selects an item of a list.
+fn nest(base: Option<&Value>, path: &[String], value: Value) -> Value {
+    let Some((key, rest)) = path.split_first() else { return value };
+    if let Some(Value::Array(items)) = base
+        && let Ok(index) = key.parse::<usize>()
+        && index < items.len()
+    {
+        let overlay = nest(items.get(index), rest, value);
+        let mut items = items.clone();
+        match (&mut items[index], overlay) {
+            (Value::Table(item), Value::Table(overlay)) => merge(item, overlay),
+            (item, overlay) => *item = overlay,
+        }
+        return Value::Array(items);
+    }
+    let inner = nest(base.and_then(|base| base.get(key.as_str())), rest, value);
+    Value::Table(Table::from_iter([(key.clone(), inner)]))
 }
 
 fn invalid_config(message: &str, location: &str) -> Error {
@@ -192,6 +229,26 @@ mod tests {
         assert_eq!((config.http.max_requests, config.runs.max_running), (7, 4));
         assert_eq!(config.host.data, Path::new("/srv"));
         assert_eq!(config.journal, Config::default().journal);
+    }
+
+    #[test]
+    fn one_key_of_a_named_table_or_a_list_can_be_overridden() {
+        let file = "[schedules.'Day-1.a']\nworkflow = 'w'\ncron = '@daily'\n\
+                    [[discovery.hosts]]\nid = 'a'\nregion = 'north'";
+        let variable = ("KAILASH_SCHEDULES__DAY_1_A__CRON".to_owned(), "@hourly".to_owned());
+        let settings = [r#"schedules."Day-1.a".workflow=1.10"#, "discovery.hosts.0.region=south"];
+        let layers =
+            Layers::new().text(file).unwrap().variables([variable]).unwrap().settings(settings).unwrap();
+        let expected = file.replace("@daily", "@hourly").replace("'w'", "'1.10'").replace("north", "south");
+        assert_eq!(layers.table, expected.parse::<Table>().unwrap());
+    }
+
+    #[test]
+    fn named_table_needs_all_its_keys_only_at_the_end() {
+        let started = || Layers::new().settings(["schedules.a.cron=@daily"]).unwrap();
+        assert!(started().settings(["schedules.a.workflow=w"]).unwrap().config().is_ok());
+        assert_eq!(started().config().unwrap_err().place(), Some("schedules.a"));
+        assert_eq!(started().settings(["schedules.a.crn=x"]).unwrap_err().place(), Some("schedules.a.crn"));
     }
 
     #[test]

@@ -34,6 +34,7 @@ mod schedules;
 mod sections;
 mod telemetry;
 mod validate;
+mod variables;
 
 pub use artifacts::ArtifactsSection;
 pub use audit::AuditSection;

@@ -34,10 +34,12 @@ impl ScheduleSection {
     pub fn times(&self) -> Result<(Cron, jiff::tz::TimeZone)> {
         let cron = super::cron::parse(&self.cron).map_err(|error| {
             Error::invalid("schedule.cron", format!("`{}`: {error}", self.cron))
-                .with_hint("`0 6 * * *` is every day at 6:00")
+                .with_hint("`0 6 * * *` is every day at 6:00, and `*/5 * * * *` every five minutes")
         })?;
-        let zone = jiff::tz::TimeZone::get(&self.timezone)
-            .map_err(|error| Error::invalid("schedule.timezone", error.to_string()))?;
+        let zone = jiff::tz::TimeZone::get(&self.timezone).map_err(|error| {
+            Error::invalid("schedule.timezone", error.to_string())
+                .with_hint("use a name such as `Europe/Vienna`; `Etc/GMT-2` is always two hours ahead of UTC")
+        })?;
         Ok((cron, zone))
     }
 }
