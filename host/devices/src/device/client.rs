@@ -103,11 +103,7 @@ impl HubClient {
         if status.is_success() {
             return body;
         }
-        let problem = serde_json::from_slice::<HubProblem>(&body.unwrap_or_default());
-        let detail = problem.map(|problem| problem.detail).unwrap_or_default();
-        let detail: String = detail.chars().filter(|c| !c.is_control()).take(MAX_DETAIL_CHARS).collect();
-        let separator = if detail.is_empty() { "" } else { ": " };
-        let error = status_error(status, format!("the hub answered {status}{separator}{detail}"));
+        let error = response_error(status, &body.unwrap_or_default());
         Err(match retry_after {
             Some(seconds) => error.with_retry(Retry::After(Duration::from_secs(seconds))),
             None => error,
@@ -142,6 +138,23 @@ impl HubClient {
     }
 }
 
+/// Converts a failed response. The hub explains each refusal, so one without an explanation comes from elsewhere.
+fn response_error(status: StatusCode, body: &[u8]) -> Error {
+    if let Ok(HubProblem { detail }) = serde_json::from_slice(body) {
+        let detail: String = detail.chars().filter(|c| !c.is_control()).take(MAX_DETAIL_CHARS).collect();
+        return status_error(status, format!("the hub answered {status}: {detail}"));
+    }
+    let message = format!("a proxy or another server answered {status} in place of the hub");
+    if status == StatusCode::PAYLOAD_TOO_LARGE {
+        // A dead letter keeps only the message.
+        return status_error(
+            status,
+            format!("{message}; raise its limit, such as `client_max_body_size` of nginx"),
+        );
+    }
+    status_error(status, message).with_hint("check the URL, and any proxy or portal; no result is lost")
+}
+
 fn status_error(status: StatusCode, message: String) -> Error {
     match status {
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
@@ -161,4 +174,21 @@ fn status_error(status: StatusCode, message: String) -> Error {
 
 fn unavailable(message: String) -> Error {
     Error::new(ErrorKind::Unavailable, "hub.busy", message).with_retry(Retry::After(Duration::ZERO))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusal_of_a_proxy_is_not_blamed_on_the_hub() {
+        for (status, body, advice) in [
+            (StatusCode::FORBIDDEN, r#"{"detail": "revoked"}"#, "kailash edge enrol"),
+            (StatusCode::FORBIDDEN, "<html>", "any proxy"),
+            (StatusCode::PAYLOAD_TOO_LARGE, "<html>", "client_max_body_size"),
+        ] {
+            let error = format!("{:?}", response_error(status, body.as_bytes()));
+            assert!(error.contains(advice), "{error}");
+        }
+    }
 }
