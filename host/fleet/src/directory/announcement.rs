@@ -6,12 +6,12 @@
 //! ```
 //! A TXT entry holds at most 255 bytes, so the JSON of the profile is split. Announcements are not authenticated.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use kailash_core::{Error, Result};
 use kailash_edge::directory::HostProfile;
 use kailash_host_base::config::check_foreign_profile;
-use mdns_sd::{ResolvedService, ServiceInfo, TxtProperty};
+use mdns_sd::{ResolvedService, ScopedIp, ServiceInfo, TxtProperty};
 
 use super::mdns::unavailable;
 
@@ -65,8 +65,13 @@ pub(super) fn announced_profile(service: &ResolvedService) -> Option<HostProfile
 /// Returns the URL of a host that listens on all its addresses, and therefore has none in its profile.
 fn announced_url(service: &ResolvedService) -> Option<String> {
     let scheme = service.get_property_val_str("scheme")?;
-    let address =
-        service.get_addresses_v4().into_iter().min_by_key(|address| (address.is_loopback(), *address))?;
+    // A link-local IPv6 address needs an interface, which a URL cannot name. IPv4 sorts first.
+    let address = service
+        .get_addresses()
+        .iter()
+        .map(ScopedIp::to_ip_addr)
+        .filter(|address| !matches!(address, IpAddr::V6(address) if address.is_unicast_link_local()))
+        .min_by_key(|address| (address.is_loopback(), *address))?;
     (service.port != 0).then(|| format!("{scheme}://{}", SocketAddr::from((address, service.port))))
 }
 
@@ -103,6 +108,19 @@ pub(super) mod tests {
         expected.node_types.clear();
         expected.url = Some("https://127.0.0.1:8470".into());
         assert_eq!(received(&profile), Some(expected));
+    }
+
+    #[test]
+    fn url_has_an_ipv6_address_if_the_host_has_no_other() {
+        for (addresses, expected) in [
+            ("fd00::7,192.0.2.7", Some("http://192.0.2.7:80")),
+            ("fe80::7,fd00::7", Some("http://[fd00::7]:80")),
+            ("fe80::7", None),
+        ] {
+            let entries = vec![TxtProperty::from(("scheme", "http"))];
+            let service = ServiceInfo::new(SERVICE_TYPE, "a", "a.local.", addresses, 80, entries).unwrap();
+            assert_eq!(announced_url(&service.as_resolved_service()).as_deref(), expected);
+        }
     }
 
     #[test]
