@@ -1,6 +1,6 @@
 //! `CSVReader`: reads a CSV file as a list or a stream of rows.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{collections::BTreeMap, num::NonZeroUsize, path::PathBuf};
 
 use kailash_core::{
     Error, ErrorKind, Kind, Map, Result, Retry, Value,
@@ -27,7 +27,7 @@ use crate::data::{
     rotation::{FileSegment, RotatingSource},
     static_input,
     stream::RowReader,
-    table::{ColumnType, DateFormat, Inference, TableSettings},
+    table::{ColumnType, DateFormat, Inference, RepeatedHour, TableSettings},
 };
 
 /// Reads a table from CSV or other delimited text, optionally compressed (`.gz`, `.zst`), or from a sheet of an
@@ -48,6 +48,12 @@ pub(in crate::data) struct CsvReader {
     thousands: Option<char>,
     /// The date format of `time` columns. Detected if not set.
     dates: Option<DateFormat>,
+    /// The zone of the values without an offset in `time` columns, such as `Europe/Vienna` or `+01:00`. Defaults to UTC.
+    timezone: Option<String>,
+    /// Which pass of the repeated hour at the end of summer time is meant, where the order of the rows does not show it.
+    repeated_hour: Option<RepeatedHour>,
+    /// The number of rows of the header, including group names and units. Detected if not set.
+    header_rows: Option<NonZeroUsize>,
     /// The number of lines to skip above the table. Detected if not set.
     skip_lines: Option<u64>,
     /// Whether to read the file like Python's `csv` module: no format detection and no trimming of spaces. Extra cells
@@ -155,7 +161,7 @@ impl NodeType for CsvReader {
                 cx.blocking(move || request.read(max_bytes, skip, &task_cx)).await
             }
         };
-        let source = move |inputs: Inputs, _: &Context| {
+        let source = move |inputs: Inputs, cx: &Context| {
             let CsvReadRequest { path, mut settings, index } =
                 CsvReadRequest::new(inputs, &stream_dir, stream_settings.clone())?;
             if index.is_some() {
@@ -167,6 +173,7 @@ impl NodeType for CsvReader {
             }
             (settings.is_stream, settings.max_bytes) = (true, u64::MAX);
             let file = path.display().to_string();
+            let cx = cx.clone();
             let open = move |file: &FileSegment| {
                 TableRowReader::open(
                     &file.path,
@@ -174,6 +181,7 @@ impl NodeType for CsvReader {
                         needs_line_break: skip.incomplete && !file.is_rotated,
                         ..settings.clone()
                     },
+                    &cx,
                 )
             };
             Ok(Box::new(RotatingSource::new(path, file, 0, skip, &stream_dir.policy, open))
@@ -192,6 +200,9 @@ impl CsvReader {
             decimal: self.decimal,
             thousands: self.thousands,
             dates: self.dates,
+            timezone: self.timezone.clone(),
+            repeated_hour: self.repeated_hour,
+            header_rows: self.header_rows,
             skip_lines: self.skip_lines,
             is_plain: self.plain,
             // The node decides on each invalid row once it has passed on the rows above.
@@ -248,7 +259,7 @@ impl CsvReadRequest {
         // A pipe can be read only once.
         let is_compressed = self.path.is_file() && files::is_compressed(&self.path)?;
         let memory = self.settings.max_bytes.saturating_mul(MEMORY_PER_BYTE);
-        let mut rows = TableRowReader::open(&self.path, self.settings)?;
+        let mut rows = TableRowReader::open(&self.path, self.settings, cx)?;
         if is_compressed {
             rows = rows.with_memory_limit(memory);
         }

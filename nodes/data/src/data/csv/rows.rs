@@ -27,6 +27,8 @@ const SHARED_ROWS_THRESHOLD_BYTES: u64 = 1 << 20;
 /// A row reader over an open table.
 pub(super) struct TableRowReader {
     table: Table,
+    /// Receives the warnings.
+    cx: Context,
     batch: Option<Batch>,
     /// The index of the next row in the batch.
     next: usize,
@@ -36,7 +38,7 @@ pub(super) struct TableRowReader {
 
 impl TableRowReader {
     /// Opens the file at `path`. Blocks.
-    pub(super) fn open(path: &Path, settings: TableSettings) -> Result<Self> {
+    pub(super) fn open(path: &Path, settings: TableSettings, cx: &Context) -> Result<Self> {
         let table = Table::open(path, settings)?;
         let format = table.format().to_string();
         if !format.is_empty() {
@@ -47,7 +49,10 @@ impl TableRowReader {
                 "detected table format"
             );
         }
-        Ok(Self { table, batch: None, next: 0, memory_left: None })
+        for warning in table.format().warnings() {
+            cx.warn(warning.code(), 1, || warning.clone());
+        }
+        Ok(Self { table, cx: cx.clone(), batch: None, next: 0, memory_left: None })
     }
 
     /// Sets a limit: reads fail with code `file.too_large` once the rows use more than `bytes` of memory.
@@ -83,6 +88,9 @@ impl TableRowReader {
     /// Reads the next batch if the current one is exhausted. At the end, the batch is `None`.
     fn fill(&mut self) -> Result<()> {
         if self.batch.as_ref().is_none_or(|batch| self.next == batch.len()) {
+            if let Some((count, first)) = self.batch.as_ref().and_then(Batch::missing_markers) {
+                self.cx.warn("table.missing", count, || first);
+            }
             self.next = 0;
             self.batch = self.table.next_into(self.batch.take())?;
         }

@@ -1,6 +1,10 @@
 //! A batch of table rows, accessible as values or as typed columns.
 
-use std::{ops::Range, path::Path, sync::Arc};
+use std::{
+    ops::Range,
+    path::Path,
+    sync::{Arc, atomic::Ordering},
+};
 
 use kailash_core::{
     Error, Result, Value,
@@ -9,8 +13,9 @@ use kailash_core::{
 
 use super::{
     cells::CellBuffer,
+    column::{Column, is_missing},
     number::ParsedNumber,
-    schema::{Column, TableSchema},
+    schema::TableSchema,
     settings::ColumnType,
 };
 
@@ -92,6 +97,34 @@ impl Batch {
         number.map(|number| number.map(ParsedNumber::value)).map_err(|error| self.locate(row, error))
     }
 
+    /// Returns the time in a cell as microseconds since the Unix epoch. Returns `None` if the value is missing, or if
+    /// the column has another type.
+    ///
+    /// # Errors
+    /// Code `table.value`, with file and line, if the cell is not a time.
+    pub fn time(&self, row: usize, column: usize) -> Result<Option<i64>> {
+        let Some(Column { name, times: Some(times), .. }) = self.schema.columns.get(column) else {
+            return Ok(None);
+        };
+        let time = times.read(name, self.line(row), |index| self.text(row, index));
+        Ok(time.map_err(|error| self.locate(row, error))?.map(|time| time.as_microsecond()))
+    }
+
+    /// Returns the count and the first of the markers such as `n/a` among numbers, once the rows are converted.
+    pub(crate) fn missing_markers(&self) -> Option<(u64, Error)> {
+        let columns = self.columns();
+        let mut markers = (0..columns.len())
+            .filter(|column| columns[*column].has_markers.swap(false, Ordering::Relaxed))
+            .flat_map(|column| (0..self.len()).map(move |row| (row, column, self.text(row, column).trim())))
+            .filter(|(.., text)| !text.is_empty() && is_missing(text));
+        let (row, column, text) = markers.next()?;
+        let name = columns[column].name();
+        let warning =
+            Error::invalid("table.missing", format!("`{text:.60}` in column `{name}` is read as null"))
+                .with_hint(format!("set `types: {{ {name}: text }}` to keep it"));
+        Some((1 + markers.count() as u64, self.locate(row, warning)))
+    }
+
     /// Returns the values of the column at `index`, in row order.
     ///
     /// # Errors
@@ -118,7 +151,9 @@ impl Batch {
             ColumnType::Boolean => {
                 ColumnData::Boolean(self.parse_column(index, |text| column.boolean(text))?)
             }
-            ColumnType::Time => ColumnData::Time(self.parse_column(index, |text| column.time(text))?),
+            ColumnType::Time => {
+                ColumnData::Time((0..self.len()).map(|row| self.time(row, index)).collect::<Result<_>>()?)
+            }
         })
     }
 
@@ -134,7 +169,9 @@ impl Batch {
         let mut cells = vec![Cell::Null; rows.len()];
         for (index, column) in schema.columns.iter().enumerate() {
             let data = if column.kind == ColumnType::Time {
-                let times = rows.clone().map(|row| column.value(self.text(row, index)).ok());
+                let times = rows.clone().map(|row| {
+                    column.value_in_row(index, self.line(row), |other| self.text(row, other)).ok()
+                });
                 columns::Column::from_values(&times.collect::<Option<Vec<_>>>()?)
             } else {
                 column.read_cells(rows.clone().map(|row| self.text(row, index)), &mut cells)?;

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use kailash_core::Text;
+use kailash_core::{Error, Text};
 
 use crate::data::encoding::Encoding;
 
@@ -19,9 +19,12 @@ pub struct TableFormat {
     pub(super) declared: DeclaredSettings,
     pub(super) encoding: Arc<OnceLock<Encoding>>,
     pub(super) skipped_lines: u64,
+    /// The detected number of header rows, or `None` if the settings decide.
+    pub(super) header_rows: Option<usize>,
     pub(super) renamed: Vec<Text>,
     /// Columns that remain text because their numbers may be identifiers or are ambiguous.
     pub(super) ambiguous_columns: Vec<Text>,
+    pub(super) warnings: Vec<Error>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -36,6 +39,12 @@ impl TableFormat {
     #[must_use]
     pub fn delimiter(&self) -> char {
         char::from(self.delimiter)
+    }
+
+    /// Returns the signs that the table is not read as intended, each with the setting that decides.
+    #[must_use]
+    pub fn warnings(&self) -> &[Error] {
+        &self.warnings
     }
 
     /// Returns the encoding, if it is known. Text that is pure ASCII so far does not reveal it.
@@ -60,6 +69,11 @@ impl fmt::Display for TableFormat {
         }
         if self.skipped_lines > 0 && !self.declared.skipped_lines {
             parts.push(format!("{} lines above the table skipped", self.skipped_lines));
+        }
+        match self.header_rows {
+            Some(0) => parts.push("no header".to_owned()),
+            Some(rows @ 2..) => parts.push(format!("a header of {rows} rows")),
+            _ => {}
         }
         if !self.renamed.is_empty() {
             parts.push(format!("repeated column names became `{}`", self.renamed.join("`, `")));

@@ -33,6 +33,14 @@ pub(super) enum CompressionFormat {
 }
 
 impl TableInput {
+    /// Returns whether the input can be read again, unlike a pipe.
+    pub(super) fn can_reopen(&self) -> bool {
+        match self {
+            Self::Bytes(..) => true,
+            Self::File(path) => path.is_file(),
+        }
+    }
+
     pub(super) fn path(&self) -> &Path {
         match self {
             Self::File(path) | Self::Bytes(_, path) => path,

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::Path};
 
 use kailash_core::{Error, Result};
 
-use super::{cells::CellBuffer, schema::Column, settings::TableSettings};
+use super::{cells::CellBuffer, column::Column, settings::TableSettings};
 use crate::data::invalid_line::{InvalidLine, LinePart};
 
 /// Bounds the memory for a file that is hardly a table.

@@ -3,16 +3,19 @@
 //! Each delimiter is tried on a sample of the file. A delimiter is ruled out if the header lacks it or if it yields
 //! irregular rows. If two remain, the one that yields more numbers and dates wins.
 
+mod titles;
+
 use std::{io::Cursor, path::Path};
 
 use kailash_core::{Error, Result};
 
+use self::titles::find_header;
+pub(super) use self::titles::is_annotation;
 use super::{
     cells::{CellBuffer, CellSpan},
     number::NumberFormatSet,
     scanner::{CsvDialect, RowScanner},
-    schema::is_missing,
-    time::DateFormatSet,
+    time::{DateFormatSet, is_time_of_day},
 };
 
 /// The delimiters that can be detected.
@@ -75,6 +78,10 @@ impl TextLayout {
                 .into(),
         };
         let chosen = choose(&candidates, path)?;
+        // Spaces also stand between words, so they are the last resort.
+        let spaces = (delimiter.is_none() && chosen.width == 1 && chosen.typed_fraction < 0.9)
+            .then(|| DelimiterCandidate::evaluate(table, is_complete, b' ', settings));
+        let chosen = spaces.as_ref().filter(|spaces| spaces.has_columns_of_values(table)).unwrap_or(chosen);
         if settings.skip_lines.is_none() && chosen.lines_above > 0 {
             offset += after_lines(table, chosen.lines_above);
             line += chosen.lines_above;
@@ -90,6 +97,8 @@ struct DelimiterCandidate {
     lines_above: u64,
     /// The number of cells in the header.
     width: usize,
+    /// The number of rows inspected below the header.
+    rows: usize,
     /// Whether there are rows above the header.
     has_titles: bool,
     /// Whether the header row is unambiguous.
@@ -115,7 +124,9 @@ impl DelimiterCandidate {
             (dialect, cells, scanner.has_odd_quotes())
         };
         let (mut dialect, mut cells, mut is_suspicious) = scan(false);
-        if !settings.is_plain && is_spaced(&cells) {
+        let has_padding =
+            if delimiter == b' ' { is_aligned(&cells, settings.has_header) } else { is_spaced(&cells) };
+        if !settings.is_plain && has_padding {
             (dialect, cells, is_suspicious) = scan(true);
         }
         let is_first = settings.skip_lines.is_some() || !settings.has_header;
@@ -137,6 +148,7 @@ impl DelimiterCandidate {
             dialect,
             lines_above: cells.line(header).saturating_sub(1),
             width,
+            rows: rows.len(),
             has_titles: header > 0,
             has_clear_header,
             is_suspicious: is_suspicious
@@ -145,6 +157,19 @@ impl DelimiterCandidate {
             regular_fraction: fraction(regular, rows.len()),
             typed_fraction: fraction(typed, total),
         }
+    }
+
+    /// Returns whether spaces split `text` into columns, unlike those in names, addresses and phone numbers.
+    fn has_columns_of_values(&self, text: &[u8]) -> bool {
+        let has_measurements =
+            text.windows(3).any(|bytes| matches!(bytes, [b'0'..=b'9', b'.' | b',' | b':', b'0'..=b'9']));
+        let is_typed = match self.width {
+            0 | 1 => false,
+            _ if self.dialect.is_spaced => self.typed_fraction > 0.3,
+            2 => has_measurements && self.typed_fraction > 0.7,
+            _ => self.typed_fraction > if has_measurements { 0.3 } else { 0.6 },
+        };
+        is_typed && self.rows > 1 && self.regular_fraction > 0.9 && !self.is_suspicious
     }
 }
 
@@ -191,66 +216,13 @@ fn choose<'a>(candidates: &'a [DelimiterCandidate], path: &Path) -> Result<&'a D
     }
 }
 
-/// Returns the index of the header row, and whether it is unambiguous. It is the first row unless titles precede it.
-///
-/// A title can look like a header with missing columns. To count as a title, it needs evidence such as a blank line
-/// after it, a `#`, or numbers below the names.
-fn find_header(cells: &CellBuffer) -> (usize, bool) {
-    let filled = |row: usize| {
-        let is_filled = |cell: &CellSpan| cell.is_quoted || !cells.bytes(*cell).trim_ascii().is_empty();
-        cells.row(row).iter().rposition(is_filled).map_or(0, |last| last + 1)
-    };
-    let widths: Vec<usize> = (0..cells.len().min(SAMPLE_ROWS)).map(filled).collect();
-    // A row that contains `n/a` is a data row.
-    let is_name = |cell: &CellSpan| {
-        let text = cells.bytes(*cell);
-        !is_typed(text) && !std::str::from_utf8(text).is_ok_and(is_missing)
-    };
-    let typed_columns = |header: usize| {
-        let rows = header + 1..widths.len();
-        let is_column_typed = |column: &usize| {
-            let is_filled = |row: &usize| !cells.cell_bytes(*row, *column).trim_ascii().is_empty();
-            rows.clone().filter(is_filled).count() * 2 > rows.len()
-                && rows.clone().all(|row| is_typed(cells.cell_bytes(row, *column)))
-        };
-        (0..cells.row(header).len()).filter(is_column_typed).count()
-    };
-    let first = cells.row(0);
-    let second = cells.row(1);
-    // Group names that span several columns can precede the column names. But a header with a missing name looks the
-    // same, and a word in a single numeric column may be a value.
-    let has_groups = first.iter().skip(1).any(|cell| !cell.is_quoted && cells.bytes(*cell).is_empty());
-    if has_groups && first.len() == second.len() && second.iter().all(is_name) {
-        let typed = typed_columns(1);
-        if typed > 1 && typed * 2 > second.len() {
-            return (1, true);
-        }
-    }
-    let common_width = widths
-        .iter()
-        .copied()
-        .max_by_key(|width| (widths.iter().filter(|other| *other == width).count(), *width));
-    let Some(common_width) =
-        common_width.filter(|common_width| *common_width > 1 && widths.first() < Some(common_width))
-    else {
-        return (0, true);
-    };
-    let Some(header) = widths.iter().position(|width| *width >= common_width) else { return (0, true) };
-    let mut names = cells.row(header).iter().take(common_width);
-    // A column of row numbers may have no name.
-    let has_value_first = names
-        .next()
-        .map(|cell| cells.bytes(*cell))
-        .is_some_and(|text| !text.trim_ascii().is_empty() && is_typed(text));
-    if has_value_first || !names.all(is_name) {
-        return (0, true);
-    }
-    let is_comment = (0..header).all(|row| cells.cell_bytes(row, 0).starts_with(b"#"));
-    let has_blank_line = cells.line(header) > cells.line(header - 1) + 1;
-    let typed = if widths.iter().take(header).all(|width| *width == 1) { typed_columns(header) } else { 0 };
-    let is_clear = is_comment || has_blank_line || typed > 1;
-    // If delimiters follow its only name, the first line may be a header whose other names are missing.
-    if is_clear || (typed == 1 && first.len() == 1) { (header, is_clear) } else { (0, true) }
+/// Returns whether the empty cells between single spaces are padding: the header has some, or they make rows uneven.
+fn is_aligned(cells: &CellBuffer, has_header: bool) -> bool {
+    let mut rows =
+        (0..cells.len()).filter(|row| !cells.cell_bytes(*row, 0).starts_with(b"#")).map(|row| cells.row(row));
+    let has_gap = |row: &[CellSpan]| row.iter().any(|cell| !cell.is_quoted && cells.bytes(*cell).is_empty());
+    let first = rows.next().unwrap_or_default();
+    (has_header && has_gap(first)) || rows.any(|row| row.len() != first.len() && has_gap(row))
 }
 
 /// Returns whether a space follows each delimiter in the first two rows.
@@ -276,6 +248,7 @@ fn is_typed(text: &[u8]) -> bool {
     text.is_empty()
         || !NumberFormatSet::matching(text).is_empty()
         || !DateFormatSet::matching(text).is_empty()
+        || is_time_of_day(text)
 }
 
 /// Parses the delimiter from a line such as `sep=;`, which Excel reads and writes.

@@ -9,14 +9,20 @@
 
 mod batch;
 mod cells;
+mod column;
 mod format;
+mod header;
+#[cfg(test)]
+mod header_tests;
 mod input;
 mod invalid_rows;
 mod last_row;
 mod layout;
+mod names;
 mod number;
 mod profile;
 mod reader;
+mod repeated_hour;
 mod rows;
 mod scanner;
 mod schema;
@@ -25,7 +31,11 @@ mod simple_row;
 #[cfg(test)]
 mod tests;
 mod time;
+mod time_column;
+#[cfg(test)]
+mod time_tests;
 mod transcoder;
+mod units;
 mod workbook;
 mod zstd;
 
@@ -33,9 +43,10 @@ pub(super) use input::{is_cut_off, open_decompressed, read_decompressed, read_er
 pub(super) use transcoder::Transcoder;
 
 pub use batch::{Batch, ColumnData};
+pub use column::Column;
 pub use format::TableFormat;
 pub use number::NumberFormat;
 pub use reader::Table;
-pub use schema::Column;
+pub use repeated_hour::RepeatedHour;
 pub use settings::{ColumnType, Inference, TableSettings};
 pub use time::DateFormat;

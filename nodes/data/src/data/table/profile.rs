@@ -1,16 +1,18 @@
 //! Column profiles: statistics over the cells of a column, used to infer its type and format.
 
-use kailash_core::{Error, Result, columns::Decimal};
+mod series;
 
+use kailash_core::{Error, Result, columns::Decimal, comparison::is_missing_marker};
+
+use self::series::SeriesProfile;
 use super::{
     ColumnType,
     number::{
         DigitGroups, NumberFormat, NumberFormatSet, ParsedNumber, has_non_numeric_prefix, is_identifier,
     },
-    time::{DateFormat, DateFormatSet},
 };
 
-/// Minimum count of numbers in a column to trust a thousands separator. One or two could be typos.
+/// Minimum count of numbers in a column to trust a thousands separator without decimals. One or two could be typos.
 const MIN_GROUPED_NUMBERS: u64 = 3;
 
 /// Statistics over the cells of a column.
@@ -18,6 +20,9 @@ const MIN_GROUPED_NUMBERS: u64 = 3;
 pub(super) struct ColumnProfile {
     /// The number of non-empty cells.
     cells: u64,
+    /// The number of markers such as `n/a`. They are counted only until the first other word.
+    missing: u64,
+    has_words: bool,
     booleans: u64,
     numbers: u64,
     identifiers: u64,
@@ -26,10 +31,7 @@ pub(super) struct ColumnProfile {
     /// The number of integers with up to three digits.
     short_numbers: u64,
     grouped: GroupedNumbers,
-    /// The number of values such as 20240131.
-    compact_dates: u64,
-    times: u64,
-    orders: DateFormatSet,
+    series: SeriesProfile,
     min: f64,
     max: f64,
     /// Whether the settings declare the column's type.
@@ -60,6 +62,8 @@ impl Default for ColumnProfile {
     fn default() -> Self {
         Self {
             cells: 0,
+            missing: 0,
+            has_words: false,
             booleans: 0,
             numbers: 0,
             identifiers: 0,
@@ -67,9 +71,7 @@ impl Default for ColumnProfile {
             is_integer: true,
             short_numbers: 0,
             grouped: GroupedNumbers::default(),
-            compact_dates: 0,
-            times: 0,
-            orders: DateFormatSet::ALL,
+            series: SeriesProfile::default(),
             min: f64::INFINITY,
             max: f64::NEG_INFINITY,
             is_declared: false,
@@ -88,13 +90,6 @@ pub(super) fn parse_boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// Returns whether `text` is a date such as 20240131 in the last or the current century.
-fn is_compact_date(text: &str) -> bool {
-    text.len() == 8
-        && (text.starts_with("19") || text.starts_with("20"))
-        && DateFormat::YearFirst.read(text).is_some()
-}
-
 impl ColumnProfile {
     /// Adds a cell. Timestamps are detected only if `with_times` is set.
     pub(super) fn add(&mut self, text: &str, with_times: bool) {
@@ -105,7 +100,7 @@ impl ColumnProfile {
         match Decimal::parse(text) {
             _ if with_times => self.add_any(text, true),
             Some(decimal) => self.add_decimal(text, decimal),
-            None if has_non_numeric_prefix(text) => self.booleans += u64::from(parse_boolean(text).is_some()),
+            None if has_non_numeric_prefix(text) => self.add_word(text),
             None => self.add_any(text, false),
         }
     }
@@ -144,7 +139,6 @@ impl ColumnProfile {
             self.formats = self.formats.intersect(formats);
             if formats == NumberFormatSet::ALL {
                 self.short_numbers += u64::from(trimmed.trim_start_matches('-').len() <= 3);
-                self.compact_dates += u64::from(with_times && is_compact_date(trimmed));
             } else {
                 self.example.clear();
                 self.example.push_str(trimmed);
@@ -156,20 +150,31 @@ impl ColumnProfile {
             self.is_integer &= matches!(number, Some(ParsedNumber::Int(_)));
             let value = number.map_or(f64::NAN, ParsedNumber::value);
             (self.min, self.max) = (self.min.min(value), self.max.max(value));
-        } else if parse_boolean(text).is_some() {
+        } else {
+            self.add_word(text);
+        }
+        if with_times {
+            self.series.add(trimmed, formats == NumberFormatSet::ALL);
+        }
+    }
+
+    #[inline]
+    fn add_word(&mut self, text: &str) {
+        if parse_boolean(text).is_some() {
             self.booleans += 1;
+        } else if !self.has_words && is_missing_marker(text) {
+            self.missing += 1;
+        } else {
+            self.has_words = true;
         }
-        if with_times && formats != NumberFormatSet::ALL {
-            let orders = DateFormatSet::matching(trimmed);
-            if !orders.is_empty() {
-                self.times += 1;
-                self.orders = self.orders.intersect(orders);
-                if formats.is_empty() {
-                    self.example.clear();
-                    self.example.push_str(trimmed);
-                }
-            }
-        }
+    }
+
+    fn has_only_numbers(&self) -> bool {
+        self.numbers > 0 && self.numbers + self.missing == self.cells
+    }
+
+    fn is_majority(&self, count: u64) -> bool {
+        count * 2 > self.cells - self.missing
     }
 
     /// Marks the column's type as declared. A single number is then enough to determine the format.
@@ -179,7 +184,7 @@ impl ColumnProfile {
 
     /// Returns the type that all cells share. Times count as text here.
     pub(super) fn common_type(&self, allowed: NumberFormatSet) -> ColumnType {
-        let is_number = self.numbers == self.cells && self.identifiers == 0 && self.cells > 0;
+        let is_number = self.has_only_numbers() && self.identifiers == 0;
         if self.booleans == self.cells && self.cells > 0 {
             ColumnType::Boolean
         } else if is_number && self.number_format(allowed).is_some() {
@@ -191,13 +196,10 @@ impl ColumnProfile {
 
     /// Returns the type of more than half of the cells. The others may be typos, gaps or totals.
     pub(super) fn majority_type(&self) -> ColumnType {
-        let is_majority = |count: u64| count * 2 > self.cells;
         match () {
-            () if is_majority(self.times) || (is_majority(self.numbers) && self.has_compact_dates()) => {
-                ColumnType::Time
-            }
-            () if is_majority(self.numbers) => ColumnType::Number,
-            () if is_majority(self.booleans) => ColumnType::Boolean,
+            () if self.has_dates() => ColumnType::Time,
+            () if self.is_majority(self.numbers) => ColumnType::Number,
+            () if self.is_majority(self.booleans) => ColumnType::Boolean,
             () => ColumnType::Text,
         }
     }
@@ -221,14 +223,11 @@ impl ColumnProfile {
         is_enough && self.short_numbers > 0 && self.short_numbers + self.grouped.count == self.numbers
     }
 
-    fn has_compact_dates(&self) -> bool {
-        self.numbers > 0 && self.compact_dates == self.numbers
-    }
-
     /// Returns the best number format and a conflicting alternative, if any.
     fn number_format(&self, allowed: NumberFormatSet) -> Option<(NumberFormat, Option<NumberFormat>)> {
         let (format, other) = self.formats.intersect(allowed).best()?;
         let is_enough = format.thousands.is_none()
+            || self.grouped.count == 0
             || self.numbers >= MIN_GROUPED_NUMBERS
             || allowed != NumberFormatSet::ALL
             || self.is_declared;
@@ -274,44 +273,11 @@ impl ColumnProfile {
 
     /// Returns the column's formats if its numbers are unambiguous, and otherwise all formats.
     pub(super) fn unambiguous_formats(&self) -> NumberFormatSet {
-        let is_certain = self.numbers == self.cells
+        let is_certain = self.has_only_numbers()
             && self.formats != NumberFormatSet::ALL
             && !self.has_grouped_identifiers()
             && matches!(self.formats.best(), Some((_, None)));
         if is_certain { self.formats } else { NumberFormatSet::ALL }
-    }
-
-    /// Detects the date format of the column `name`.
-    ///
-    /// # Errors
-    /// Code `table.ambiguous` if several formats match all cells.
-    pub(super) fn detect_date_format(&self, name: &str) -> Result<DateFormat> {
-        let ambiguous = |first: DateFormat, other: DateFormat| {
-            let example = if self.example.is_empty() { self.min.to_string() } else { self.example.clone() };
-            let message = format!(
-                "`{example}` in column `{name}` fits `dates: {}` and `dates: {}`, and so do all others",
-                first.name(),
-                other.name(),
-            );
-            Err(Error::invalid("table.ambiguous", message).with_hint("set `dates` to the intended one"))
-        };
-        if self.times * 2 > self.cells {
-            let mut candidates = self.orders.formats();
-            return match (candidates.next(), candidates.next()) {
-                (Some(first), Some(other)) if self.orders != DateFormatSet::ALL => ambiguous(first, other),
-                (first, _) => Ok(first.unwrap_or(DateFormat::YearFirst)),
-            };
-        }
-        if self.has_compact_dates() {
-            return Ok(DateFormat::YearFirst);
-        }
-        // Spreadsheet day numbers from 1970 to 2100 are also valid Unix seconds on 1 January 1970.
-        let are_days = self.numbers > 0 && self.min >= 25_569.0 && self.max <= 73_050.0;
-        match are_days {
-            true if self.is_integer => ambiguous(DateFormat::Spreadsheet, DateFormat::Seconds),
-            true => Ok(DateFormat::Spreadsheet),
-            false => Ok(if self.numbers > 0 { DateFormat::Seconds } else { DateFormat::YearFirst }),
-        }
     }
 }
 

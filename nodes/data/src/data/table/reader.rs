@@ -7,12 +7,14 @@ use kailash_nodes_kit::files::{self, MAX_RECORD_BYTES};
 
 use super::{
     batch::Batch,
+    cells::CellBuffer,
+    column::Column,
     format::TableFormat,
     input::TableInput,
     invalid_rows::InvalidRows,
     profile::ColumnProfile,
     rows::BodyReader,
-    schema::{Column, TableSchema},
+    schema::{TableSchema, date_column},
     settings::{ColumnType, Inference, TableSettings},
     workbook,
 };
@@ -62,10 +64,16 @@ impl Table {
         settings.check()?;
         let path: Arc<Path> = input.path().into();
         let mut picked_sheet = None;
+        let mut warning = None;
         if let Some(sheet) = workbook::read(&input, &settings)? {
-            (input, picked_sheet) = (TableInput::Bytes(sheet.text.into(), path.to_path_buf()), sheet.picked);
-            (settings.delimiter, settings.encoding) = (Some(','), Some("utf-8".to_owned()));
-            (settings.decimal, settings.is_sheet) = (settings.decimal.or(sheet.decimal), true);
+            input = TableInput::Bytes(sheet.text.into(), path.to_path_buf());
+            picked_sheet = sheet.picked;
+            warning = sheet.warning.map(|warning| warning.at(path.display().to_string()));
+            settings.delimiter = Some(',');
+            settings.encoding = Some("utf-8".to_owned());
+            settings.decimal = settings.decimal.or(sheet.decimal);
+            settings.is_sheet = true;
+            settings.last_lines = sheet.last_lines;
         } else if let Some(sheet) = &settings.sheet {
             let message = format!("there is no sheet `{sheet}`, because the file is not a workbook");
             let error = Error::invalid("table.sheet", message).at(path.display().to_string());
@@ -73,11 +81,13 @@ impl Table {
         }
         let (rows, names, mut format) = BodyReader::open(&input, &settings)?;
         format.picked_sheet = picked_sheet;
+        format.warnings.extend(warning);
         let profiles = vec![ColumnProfile::default(); names.len()];
         let mut schema = TableSchema::new(&names, settings.headers, settings.inference);
         schema.omits_missing = settings.is_plain;
         let mut table = Self { input, settings, rows, schema: Arc::default(), profiles, format, path };
         table.infer(schema)?;
+        (0..names.len()).try_for_each(|column| table.find_hour_passes(column))?;
         Ok(table)
     }
 
@@ -109,7 +119,26 @@ impl Table {
         let schema = Arc::make_mut(&mut self.schema);
         schema
             .set_type((column, kind), &self.profiles, &self.settings, self.format.delimiter)
-            .map_err(|error| error.at(self.path.display().to_string()))
+            .map_err(|error| error.at(self.path.display().to_string()))?;
+        self.find_hour_passes(column)
+    }
+
+    /// Returns the column with the dates, if `column` holds times of day. Requires [`Inference::Series`].
+    #[must_use]
+    pub fn date_column(&self, column: usize) -> Option<usize> {
+        date_column(&self.profiles, column)
+    }
+
+    /// Returns whether the numbers of `column` count the rows. Requires [`Inference::Series`].
+    #[must_use]
+    pub fn is_row_number(&self, column: usize) -> bool {
+        self.profiles.get(column).is_some_and(ColumnProfile::is_row_number)
+    }
+
+    /// Returns whether all numbers of `column` are equal. Requires [`Inference`].
+    #[must_use]
+    pub fn is_constant(&self, column: usize) -> bool {
+        self.profiles.get(column).is_some_and(ColumnProfile::is_constant)
     }
 
     /// Reads the next batch of rows. Returns `None` at the end. Blocks.
@@ -158,6 +187,21 @@ impl Table {
     /// Returns the number of text bytes read so far.
     pub(crate) fn bytes_read(&self) -> u64 {
         self.rows.bytes_read()
+    }
+
+    /// Reads ahead if `column` has times in a zone with summer time, because the later rows decide a repeated hour.
+    fn find_hour_passes(&mut self, column: usize) -> Result<()> {
+        let times =
+            Arc::make_mut(&mut self.schema).columns.get_mut(column).and_then(|column| column.times.as_mut());
+        if let Some(times) = times.filter(|times| times.has_transitions() && self.input.can_reopen()) {
+            let mut rows = BodyReader::open(&self.input, &self.settings)?.0;
+            // Damage is reported when the rows themselves are read.
+            times.find_passes(std::iter::from_fn(|| {
+                while rows.scanner.invalid.take_up_to(u64::MAX).is_some() {}
+                rows.next(CellBuffer::default(), &self.path).ok().flatten()
+            }));
+        }
+        Ok(())
     }
 
     /// Infers the column types from the rows.

@@ -1,7 +1,7 @@
 //! Reads the rows of a table as text cells. Parses the header and skips rows that repeat it.
 
 use std::{
-    collections::{HashMap, HashSet, VecDeque},
+    collections::VecDeque,
     io::{Cursor, Read},
     path::Path,
     sync::Arc,
@@ -14,7 +14,8 @@ use super::{
     format::{DeclaredSettings, TableFormat},
     input::{self, CompressionFormat, TableInput},
     last_row::LastRowCheck,
-    layout::{LayoutSettings, TextLayout},
+    layout::{LayoutSettings, TextLayout, is_annotation},
+    names,
     scanner::RowScanner,
     settings::TableSettings,
     transcoder::Transcoder,
@@ -29,13 +30,18 @@ pub(super) struct BodyReader {
     pub(super) scanner: RowScanner,
     /// Rows that were read but not yet returned.
     pub(super) pending: VecDeque<CellBuffer>,
-    header: Option<HeaderRow>,
+    /// The rows of the header, if repetitions are detectable.
+    header: Vec<HeaderRow>,
+    /// The number of header rows that are still to be skipped.
+    header_rows_left: usize,
+    /// Whether this is a response of InfluxDB, which starts each of its tables with annotations and a header.
+    is_annotated: bool,
     is_fenced: bool,
     is_sheet: bool,
     last_row: Option<LastRowCheck>,
 }
 
-/// The raw header, used to recognize repeated headers in concatenated files.
+/// A raw row of the header, used to recognize repeated headers in concatenated files.
 struct HeaderRow(Vec<(Vec<u8>, bool)>);
 
 impl BodyReader {
@@ -55,8 +61,16 @@ impl BodyReader {
         scanner.needs_line_break = settings.needs_line_break && !settings.is_sheet;
         let is_sheet = settings.is_sheet;
         let last_row = (!is_fenced && !is_sheet && !settings.is_plain).then(LastRowCheck::default);
-        let mut rows =
-            Self { scanner, pending: VecDeque::new(), header: None, is_fenced, is_sheet, last_row };
+        let mut rows = Self {
+            scanner,
+            pending: VecDeque::new(),
+            header: Vec::new(),
+            header_rows_left: 0,
+            is_annotated: false,
+            is_fenced,
+            is_sheet,
+            last_row,
+        };
         let first = rows.next(CellBuffer::default(), input.path())?;
         if first.is_none() && settings.accepts_empty {
             return Ok((rows, Vec::new(), format));
@@ -87,7 +101,7 @@ impl BodyReader {
         settings: &TableSettings,
         format: &mut TableFormat,
     ) -> Result<Vec<Text>> {
-        let Some(mut cells) = self.next(CellBuffer::default(), path)? else {
+        let Some(cells) = self.next(CellBuffer::default(), path)? else {
             if !settings.headers {
                 return Ok(Vec::new());
             }
@@ -95,52 +109,12 @@ impl BodyReader {
             let error = error.at(format!("{} line 1", path.display()));
             return Err(error.with_hint("set `headers` to false to accept an empty file"));
         };
-        let is_used = |column: usize| {
-            (0..cells.len().min(1000)).any(|row| {
-                cells.row(row).get(column).is_some_and(|cell| cell.is_quoted)
-                    || !cells.cell_bytes(row, column).trim_ascii().is_empty()
-            })
-        };
-        let mut width = cells.row(0).len();
-        if !settings.headers {
-            // The first row may omit trailing empty cells.
-            width = (0..cells.len().min(100)).map(|row| cells.row(row).len()).fold(width, usize::max);
+        let (names, rows) = names::read(&cells, settings, format, path)?;
+        if rows > 0 && !settings.is_plain && HeaderRow::new(&cells, 0).is_detectable() {
+            self.header = (0..rows.min(cells.len())).map(|row| HeaderRow::new(&cells, row)).collect();
+            self.is_annotated = is_influx_header(&cells, 0);
         }
-        // Some programs end each row with a delimiter. Without a header, an empty last cell may be intentional.
-        while settings.headers && !settings.is_plain && width > 1 && !is_used(width - 1) {
-            width -= 1;
-        }
-        if !settings.headers {
-            self.pending.push_front(cells);
-            return Ok((1..=width).map(|number| Text::from(number.to_string())).collect());
-        }
-        let mut names: Vec<Text> = Vec::with_capacity(width);
-        let header: Vec<(Vec<u8>, bool)> =
-            cells.row(0).iter().map(|cell| (cells.bytes(*cell).to_vec(), cell.is_quoted)).collect();
-        let in_header: HashSet<&[u8]> = header.iter().map(|(bytes, _)| bytes.as_slice()).collect();
-        let mut used_names = HashSet::new();
-        let mut last_numbers = HashMap::new();
-        for (bytes, is_quoted) in header.iter().take(width) {
-            let text = std::str::from_utf8(bytes).map_err(|_| {
-                Error::invalid("csv.utf8", "the header is not UTF-8")
-                    .at(format!("{} line {}", path.display(), cells.line(0)))
-                    .with_hint("set `encoding` to the encoding of the file, such as `windows-1252`")
-            })?;
-            let text = if *is_quoted || settings.is_plain { text } else { text.trim() };
-            let mut name = Text::from(text);
-            if used_names.contains(&name) {
-                let last_number = last_numbers.entry(text).or_insert(1_usize);
-                while used_names.contains(&name) || in_header.contains(name.as_bytes()) {
-                    *last_number += 1;
-                    name = Text::from(format!("{text}_{last_number}"));
-                }
-                format.renamed.push(name.clone());
-            }
-            used_names.insert(name.clone());
-            names.push(name);
-        }
-        self.header = HeaderRow::new(header).filter(|_| !settings.is_plain);
-        cells.retain(|_, row| row > 0);
+        self.header_rows_left = rows;
         self.pending.push_front(cells);
         Ok(names)
     }
@@ -170,24 +144,50 @@ impl BodyReader {
                     !(cells.row(row).len() == 1 && cells.cell_bytes(row, 0).starts_with(b"```"))
                 });
             }
-            if let Some(header) = &self.header {
-                cells.retain(|cells, row| !header.is_repeated(cells, row));
-            }
+            self.remove_headers(&mut cells, path)?;
             if cells.len() > 0 {
                 return Ok(Some(cells));
             }
         }
     }
+
+    fn remove_headers(&mut self, cells: &mut CellBuffer, path: &Path) -> Result<()> {
+        let leading = self.header_rows_left.min(cells.len());
+        if leading > 0 {
+            cells.retain(|_, row| row >= leading);
+            self.header_rows_left -= leading;
+        }
+        for header in &self.header {
+            cells.retain(|cells, row| !header.is_repeated(cells, row));
+        }
+        if self.is_annotated {
+            cells.retain(|cells, row| !is_annotation(cells, row));
+            if let Some(row) = (0..cells.len()).find(|row| is_influx_header(cells, *row)) {
+                return Err(Error::invalid("table.header", "a table with other columns starts here")
+                    .at(format!("{} line {}", path.display(), cells.line(row)))
+                    .with_hint("export one measurement, or select the same columns for all with `keep()`"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_influx_header(cells: &CellBuffer, row: usize) -> bool {
+    cells.cell_bytes(row, 1) == b"result" && cells.cell_bytes(row, 2) == b"table"
 }
 
 impl HeaderRow {
-    /// Returns the header if repetitions are detectable. That requires a name that needs no quotes, because this
-    /// crate's writers quote a data row that equals the header.
-    fn new(cells: Vec<(Vec<u8>, bool)>) -> Option<Self> {
+    fn new(cells: &CellBuffer, row: usize) -> Self {
+        Self(cells.row(row).iter().map(|cell| (cells.bytes(*cell).to_vec(), cell.is_quoted)).collect())
+    }
+
+    /// Returns whether repetitions are detectable. That requires a name that needs no quotes, because this crate's
+    /// writers quote a data row that equals the header.
+    fn is_detectable(&self) -> bool {
         let is_plain = |text: &[u8]| {
             !text.is_empty() && text.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
         };
-        (cells.len() > 1 && cells.iter().any(|(text, _)| is_plain(text))).then_some(Self(cells))
+        self.0.len() > 1 && self.0.iter().any(|(text, _)| is_plain(text))
     }
 
     fn is_repeated(&self, cells: &CellBuffer, row: usize) -> bool {
@@ -213,11 +213,7 @@ fn open_scanner(
     let mut chunk = vec![0; SAMPLE_BYTES];
     let mut is_complete = false;
     // For a pipe, two lines must suffice, because more may never arrive.
-    let is_file = compression != CompressionFormat::Uncompressed
-        || match input {
-            TableInput::Bytes(..) => true,
-            TableInput::File(path) => std::fs::metadata(path).is_ok_and(|metadata| metadata.is_file()),
-        };
+    let is_file = compression != CompressionFormat::Uncompressed || input.can_reopen();
     let lines_above = settings.skip_lines.unwrap_or(0);
     loop {
         let lines = memchr::memchr_iter(b'\n', &sample).count() as u64;

@@ -27,7 +27,8 @@ const FILL_BYTES: usize = 256 << 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct CsvDialect {
     pub(super) delimiter: u8,
-    /// Whether a space follows each delimiter and is not part of a cell.
+    /// Whether a space follows each delimiter and is not part of a cell. If the delimiter is a space, any number
+    /// of them separates two cells.
     pub(super) is_spaced: bool,
 }
 
@@ -222,7 +223,11 @@ impl RowScanner {
         let mut offset = from;
         let mut breaks = 0;
         let mut has_escapes = false;
+        let is_aligned = self.dialect.is_spaced && self.dialect.delimiter == b' ';
         let end = loop {
+            if is_aligned {
+                offset = after_spaces(&cells.text, offset);
+            }
             if self.dialect.is_spaced && offset > from && cells.text.get(offset) == Some(&b' ') {
                 offset += 1;
             }
@@ -261,6 +266,11 @@ impl RowScanner {
                 let end = self.scan_unquoted(&cells.text, offset);
                 cells.push(offset..end, false);
                 offset = end;
+            }
+            if is_aligned
+                && matches!(cells.text.get(after_spaces(&cells.text, offset)), None | Some(b'\r' | b'\n'))
+            {
+                offset = after_spaces(&cells.text, offset);
             }
             match (cells.text.get(offset), cells.text.get(offset + 1)) {
                 (Some(byte), _) if *byte == self.dialect.delimiter => offset += 1,
@@ -321,6 +331,10 @@ fn next_zero(text: &[u8], from: usize) -> usize {
 fn line_end(text: &[u8], from: usize) -> Option<usize> {
     let end = from + memchr2(b'\n', b'\r', text.get(from..)?)?;
     Some(end + 1 + usize::from(text.get(end..)?.starts_with(b"\r\n")))
+}
+
+fn after_spaces(text: &[u8], from: usize) -> usize {
+    from + text.iter().skip(from).take_while(|byte| **byte == b' ').count()
 }
 
 /// Counts the line endings (`\n`, `\r\n` or `\r`) in `text`.

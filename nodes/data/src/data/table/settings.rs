@@ -1,10 +1,13 @@
 //! User settings for reading a table. All are optional.
 
-use kailash_core::{Error, Result};
+use std::num::NonZeroUsize;
+
+use jiff::tz::TimeZone;
+use kailash_core::{Error, Result, time_text::parse_zone};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{number::NumberFormat, time::DateFormat};
+use super::{number::NumberFormat, repeated_hour::RepeatedHour, time::DateFormat};
 use crate::data::encoding::Encoding;
 
 /// The type of a column.
@@ -62,6 +65,12 @@ pub struct TableSettings {
     pub thousands: Option<char>,
     /// The format of dates and timestamps.
     pub dates: Option<DateFormat>,
+    /// The zone of times without an offset, such as `Europe/Vienna` or `+01:00`. Defaults to UTC.
+    pub timezone: Option<String>,
+    /// The pass of a repeated hour, where the order of the rows does not show it.
+    pub repeated_hour: Option<RepeatedHour>,
+    /// The number of rows of the header, including group names and units.
+    pub header_rows: Option<NonZeroUsize>,
     /// The number of lines to skip above the table.
     pub skip_lines: Option<u64>,
     /// Whether to read the table like Python's `csv` module: no format detection and no trimming of spaces. Extra cells
@@ -83,6 +92,8 @@ pub struct TableSettings {
     pub needs_line_break: bool,
     /// Whether the text was converted from a workbook sheet.
     pub(crate) is_sheet: bool,
+    /// The index and the last line of each column of that sheet.
+    pub(crate) last_lines: Vec<(usize, u64)>,
     /// Whether a file without a header is a table without columns.
     pub(crate) accepts_empty: bool,
 }
@@ -97,6 +108,9 @@ impl Default for TableSettings {
             decimal: None,
             thousands: None,
             dates: None,
+            timezone: None,
+            repeated_hour: None,
+            header_rows: None,
             skip_lines: None,
             is_plain: false,
             types: Vec::new(),
@@ -106,6 +120,7 @@ impl Default for TableSettings {
             skip_invalid: false,
             needs_line_break: false,
             is_sheet: false,
+            last_lines: Vec::new(),
             accepts_empty: false,
         }
     }
@@ -115,16 +130,24 @@ impl TableSettings {
     /// Validates the settings without opening a file.
     ///
     /// # Errors
-    /// Kind `Invalid` for an unknown encoding, or an invalid delimiter or separator.
+    /// Kind `Invalid` for an unknown encoding or time zone, or an invalid delimiter or separator.
     pub fn check(&self) -> Result<()> {
         self.delimiter_byte()?;
         self.declared_encoding()?;
+        if self.zone()?.is_some() && !self.has_times() {
+            return Err(Error::invalid("time.zone", "`timezone` is set, but no column has the type `time`")
+                .with_hint("name the column, as in `types: { measured: time }`"));
+        }
         NumberFormat::check(self.decimal, self.thousands)
     }
 
     /// Returns whether timestamps must be detected.
     pub(super) fn has_times(&self) -> bool {
         self.inference == Inference::Series || self.types.iter().any(|(_, kind)| *kind == ColumnType::Time)
+    }
+
+    pub(super) fn zone(&self) -> Result<Option<TimeZone>> {
+        self.timezone.as_deref().map(parse_zone).transpose()
     }
 
     pub(super) fn delimiter_byte(&self) -> Result<Option<u8>> {

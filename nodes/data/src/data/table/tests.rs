@@ -6,7 +6,7 @@ use kailash_core::Result;
 
 use super::{ColumnData, ColumnType, DateFormat, Inference, Table, TableSettings};
 
-fn open(text: impl AsRef<[u8]>, settings: TableSettings) -> Result<Table> {
+pub(super) fn open(text: impl AsRef<[u8]>, settings: TableSettings) -> Result<Table> {
     Table::read(&mut text.as_ref(), "t.csv".as_ref(), settings)
 }
 
@@ -14,12 +14,12 @@ fn inferred() -> TableSettings {
     TableSettings { inference: Inference::Values, ..TableSettings::default() }
 }
 
-fn typed(column: &str, kind: ColumnType) -> TableSettings {
+pub(super) fn typed(column: &str, kind: ColumnType) -> TableSettings {
     TableSettings { types: vec![(column.to_owned(), kind)], ..TableSettings::default() }
 }
 
 /// Returns the cell texts of all rows.
-fn texts(table: &mut Table) -> Vec<Vec<String>> {
+pub(super) fn texts(table: &mut Table) -> Vec<Vec<String>> {
     let columns = table.columns().len();
     let mut rows = Vec::new();
     while let Some(batch) = table.next_batch().unwrap() {
@@ -80,7 +80,7 @@ fn decimal_commas_are_numbers_and_long_or_mixed_identifiers_are_text() {
         ("room;temperature\nkitchen;21,5\ncellar;9\nattic;31,0\n", [Text, Number]),
         ("plz,part\n01067,2B7\n10115,1E5\n", [Text, Text]),
         ("parcel,kg\n9400111899223197428490,2.5\n", [Text, Number]),
-        ("time,value\n2026-03-02 00:00:00,\"1,396.9\"\n2026-03-02 00:10:00,\"1,419.2\"\n", [Text, Text]),
+        ("time,value\n2026-03-02 00:00:00,\"1,396.9\"\n2026-03-02 00:10:00,\"1,419.2\"\n", [Text, Number]),
     ] {
         let table = open(text, inferred()).unwrap();
         assert_eq!([0, 1].map(|column: usize| table.columns()[column].kind()), kinds, "{text}");

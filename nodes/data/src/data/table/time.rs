@@ -1,17 +1,20 @@
-//! Parses dates and timestamps: RFC 3339, `31.01.2024 12:30`, `1/31/2024 2:05 PM`, `7 Mar 2014` and Unix time.
+//! The formats of time columns: written dates, and numbers that count from an epoch.
 //!
 //! As with numbers, the whole column resolves ambiguous cells: `01/02/2024` alone is a day in January or in February.
 
-use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
+use jiff::{Timestamp, civil, tz::TimeZone};
+use kailash_core::time_text::{DateOrder, ParsedTime};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The format of dates and timestamps. Values without an offset are in UTC.
+use super::number::{NumberFormat, ParsedNumber};
+
+/// The format of dates and timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum DateFormat {
-    /// `2024-01-31`, optionally with a time and an offset.
+    /// `2024-01-31` or `20240131`, optionally with a time and an offset.
     YearFirst,
     /// `31.01.2024` or `31/01/2024`.
     DayFirst,
@@ -23,15 +26,16 @@ pub enum DateFormat {
     Milliseconds,
     /// Days since 1900, as spreadsheets store them.
     Spreadsheet,
+    /// Microseconds since 1970.
+    Microseconds,
+    /// Nanoseconds since 1970.
+    Nanoseconds,
 }
 
 /// A set of the year-first, day-first and month-first formats. An extra bit means that all yield the same date, as for
 /// `7 Mar 2014`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct DateFormatSet(u8);
-
-const MONTHS: [&str; 12] =
-    ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 
 /// Seconds per day, and the spreadsheet day number of 1970-01-01.
 const SECONDS_PER_DAY: f64 = 86_400.0;
@@ -43,7 +47,7 @@ impl DateFormatSet {
 
     /// Returns the formats in which `text` is a valid date.
     pub(super) fn matching(text: &str) -> Self {
-        if !text.contains(['-', '/', '.', ' ']) || !text.bytes().any(|byte| byte.is_ascii_digit()) {
+        if !text.contains(['-', '/', '.', ' ', 'T', '_']) || !text.bytes().any(|byte| byte.is_ascii_digit()) {
             return Self(0);
         }
         let times = Self::FORMATS.map(|format| format.read(text));
@@ -82,153 +86,56 @@ impl DateFormat {
             Self::Seconds => "seconds",
             Self::Milliseconds => "milliseconds",
             Self::Spreadsheet => "spreadsheet",
+            Self::Microseconds => "microseconds",
+            Self::Nanoseconds => "nanoseconds",
         }
     }
 
-    /// Parses `text` as microseconds since the Unix epoch.
+    /// Parses `text` as microseconds since the Unix epoch. A time without an offset is in UTC.
     #[must_use]
     pub fn read(self, text: &str) -> Option<i64> {
-        match self {
-            Self::Seconds | Self::Milliseconds | Self::Spreadsheet => {
-                self.number_to_micros(text.parse().ok()?)
-            }
-            // Try a timestamp first, because parsing a civil time would ignore the offset.
-            Self::YearFirst => match text.parse::<Timestamp>() {
-                Ok(time) => Some(time.as_microsecond()),
-                Err(_) => match text.parse::<DateTime>() {
-                    Ok(time) => utc_micros(time),
-                    Err(_) => self.parse_parts(text),
-                },
-            },
-            Self::DayFirst | Self::MonthFirst => self.parse_parts(text),
-        }
+        Some(self.parse(text, NumberFormat::default())?.in_zone(&TimeZone::UTC)?.as_microsecond())
     }
 
-    /// Converts a number to microseconds since the Unix epoch. Returns `None` for non-numeric formats.
-    pub(super) fn number_to_micros(self, number: f64) -> Option<i64> {
+    pub(super) fn parse(self, text: &str, numbers: NumberFormat) -> Option<ParsedTime> {
+        let count = |unit_nanos: i32| since_epoch(numbers.parse(text)?, unit_nanos).map(ParsedTime::Instant);
         match self {
-            Self::Seconds => unix_seconds_to_micros(number),
-            Self::Milliseconds => unix_seconds_to_micros(number / 1e3),
-            // Round the fraction of a day to milliseconds.
-            Self::Spreadsheet => unix_seconds_to_micros(
-                ((number - SPREADSHEET_UNIX_EPOCH) * SECONDS_PER_DAY * 1e3).round() / 1e3,
-            ),
-            Self::YearFirst | Self::DayFirst | Self::MonthFirst => None,
+            Self::YearFirst => ParsedTime::parse(text, DateOrder::YearFirst),
+            Self::DayFirst => ParsedTime::parse(text, DateOrder::DayFirst),
+            Self::MonthFirst => ParsedTime::parse(text, DateOrder::MonthFirst),
+            Self::Seconds => count(1_000_000_000),
+            Self::Milliseconds => count(1_000_000),
+            Self::Microseconds => count(1000),
+            Self::Nanoseconds => count(1),
+            Self::Spreadsheet => {
+                let millis = (numbers.parse(text)?.value() - SPREADSHEET_UNIX_EPOCH) * SECONDS_PER_DAY * 1e3;
+                let time = since_epoch(ParsedNumber::Float(millis.round()), 1_000_000)?;
+                Some(ParsedTime::Local(TimeZone::UTC.to_datetime(time)))
+            }
         }
     }
 
     /// Returns whether values are numbers that count from an epoch.
     pub(super) fn is_numeric(self) -> bool {
-        matches!(self, Self::Seconds | Self::Milliseconds | Self::Spreadsheet)
+        !DateFormatSet::FORMATS.contains(&self)
     }
+}
 
-    fn parse_parts(self, text: &str) -> Option<i64> {
-        let (date, time) = match text.find(':') {
-            None => (text, ""),
-            Some(colon) => {
-                let hour = text.get(..colon)?.rfind(|symbol: char| !symbol.is_ascii_digit())?;
-                (text.get(..hour)?, text.get(hour + 1..)?)
-            }
-        };
-        let (year, month, day) = self.parse_date(date.trim_end_matches([' ', ',', 'T']))?;
-        let (hour, minute, second, nanos, offset) =
-            if time.is_empty() { (0, 0, 0, 0, 0) } else { parse_clock(time)? };
-        let time = DateTime::new(year, month, day, hour, minute, second, nanos).ok()?;
-        Some(utc_micros(time)? - offset * 1_000_000)
-    }
+/// Returns whether `text` is a time without a date, such as `08:30`.
+pub(super) fn is_time_of_day(text: &str) -> bool {
+    ParsedTime::on_date(civil::date(2000, 1, 1), text).is_some()
+}
 
-    fn parse_date(self, text: &str) -> Option<(i16, i8, i8)> {
-        let mut parts = text.split(['-', '/', '.', ' ', ',']).filter(|part| !part.is_empty());
-        let parts = [parts.next()?, parts.next()?, parts.next().filter(|_| parts.next().is_none())?];
-        if let Some(month_index) =
-            parts.iter().position(|part| part.starts_with(|symbol: char| symbol.is_alphabetic()))
-        {
-            let name = parts[month_index].get(..3)?.to_ascii_lowercase();
-            let month = 1 + MONTHS.iter().position(|month| *month == name)?;
-            let (day, year) = match month_index {
-                0 => (parts[1], parts[2]),
-                1 => (parts[0], parts[2]),
-                _ => return None,
-            };
-            return Some((full_year(year)?, i8::try_from(month).ok()?, parse_two_digits(day)?));
+fn since_epoch(count: ParsedNumber, unit_nanos: i32) -> Option<Timestamp> {
+    match count {
+        ParsedNumber::Int(count) => {
+            Timestamp::from_nanosecond(i128::from(count) * i128::from(unit_nanos)).ok()
         }
-        let [first, second, third] = parts;
-        match self {
-            // A two-digit year comes first only with hyphens: `13/02/24` starts with the day.
-            Self::YearFirst if first.len() == 4 || text.contains('-') => {
-                Some((full_year(first)?, parse_two_digits(second)?, parse_two_digits(third)?))
-            }
-            Self::DayFirst => Some((full_year(third)?, parse_two_digits(second)?, parse_two_digits(first)?)),
-            // Month-first dates are never written with dots.
-            Self::MonthFirst if !text.contains('.') => {
-                Some((full_year(third)?, parse_two_digits(first)?, parse_two_digits(second)?))
-            }
-            _ => None,
+        // Digits beyond microseconds are rounding noise.
+        ParsedNumber::Float(count) => {
+            Timestamp::from_microsecond((count * (f64::from(unit_nanos) / 1e3)).round() as i64).ok()
         }
     }
-}
-
-fn parse_two_digits(text: &str) -> Option<i8> {
-    if text.len() <= 2 { text.parse().ok() } else { None }
-}
-
-/// Parses a year of four or two digits. Two-digit years from 70 are in the last century.
-fn full_year(text: &str) -> Option<i16> {
-    let year: i16 = text.parse().ok()?;
-    match text.len() {
-        4 => Some(year),
-        2 if year < 70 => Some(2000 + year),
-        2 => Some(1900 + year),
-        _ => None,
-    }
-}
-
-/// Parses a time of day into hour, minute, second, nanosecond and the UTC offset in seconds.
-fn parse_clock(text: &str) -> Option<(i8, i8, i8, i32, i64)> {
-    let end = text
-        .find(|symbol: char| !symbol.is_ascii_digit() && !matches!(symbol, ':' | '.' | ','))
-        .unwrap_or(text.len());
-    let (digits, rest) = text.split_at(end);
-    let mut parts = digits.splitn(3, ':');
-    let mut hour = parse_two_digits(parts.next()?)?;
-    let minute = parse_two_digits(parts.next()?)?;
-    let seconds = parts.next().unwrap_or("0").replace(',', ".");
-    let (second, fraction) = seconds.split_once('.').unwrap_or((&seconds, ""));
-    let nanos = format!("{fraction:0<9}").get(..9)?.parse().ok()?;
-    let mut rest = rest.trim().to_ascii_uppercase();
-    let mut offset = 0;
-    for (name, afternoon) in [("AM", 0), ("PM", 12)] {
-        if let Some(remainder) = rest.strip_prefix(name) {
-            if !(1..=12).contains(&hour) {
-                return None;
-            }
-            hour = hour % 12 + afternoon;
-            rest = remainder.trim().to_owned();
-            break;
-        }
-    }
-    if let Some(zone) = rest.strip_prefix(['+', '-']) {
-        let digits = zone.replace(':', "");
-        let (hours, minutes) = digits.split_at_checked(2)?;
-        let minutes = if minutes.is_empty() { 0 } else { i64::from(parse_two_digits(minutes)?) };
-        offset = (i64::from(parse_two_digits(hours)?) * 60 + minutes)
-            * if rest.starts_with('-') { -60 } else { 60 };
-    } else if !matches!(rest.as_str(), "" | "Z" | "UTC" | "GMT") {
-        return None;
-    }
-    Some((hour, minute, parse_two_digits(second)?, nanos, offset))
-}
-
-fn utc_micros(time: DateTime) -> Option<i64> {
-    time.to_zoned_datetime(TimeZone::UTC).ok().map(|time| time.timestamp().as_microsecond())
-}
-
-fn unix_seconds_to_micros(seconds: f64) -> Option<i64> {
-    let micros = (seconds * 1e6).round();
-    #[expect(clippy::cast_possible_truncation, reason = "within the range of an i64")]
-    let micros = (micros.abs() < 9e18).then_some(micros as i64)?;
-    // Reject milliseconds, which as seconds would be some fifty thousand years ahead.
-    Timestamp::from_microsecond(micros).is_ok().then_some(micros)
 }
 
 #[cfg(test)]

@@ -236,3 +236,13 @@ async fn relative_paths_resolve_against_the_host_directory() {
     let outputs = node.run(value!({})).await.unwrap();
     assert_eq!(outputs.get("data"), Some(&value!([{"a": "1"}])));
 }
+
+#[tokio::test]
+async fn markers_among_numbers_are_null_with_a_warning() {
+    let file = file("n\n1\nunavailable\nNAN\n");
+    let node = node(value!({"infer_types": true, "file_path": (file.path().to_str().unwrap())}));
+    let outputs = node.run(value!({})).await.unwrap();
+    assert_eq!(outputs.get("data"), Some(&value!([{"n": 1}, {"n": null}, {"n": null}])));
+    let (count, first) = node.warnings().remove(0);
+    assert_eq!((count, first.code(), line(&first)), (2, "table.missing", "3"));
+}

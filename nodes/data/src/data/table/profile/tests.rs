@@ -1,6 +1,7 @@
 //! Tests of column profiles.
 
 use super::*;
+use crate::data::table::DateFormat;
 
 fn profile(cells: &[&str]) -> ColumnProfile {
     let mut profile = ColumnProfile::default();
@@ -36,14 +37,17 @@ fn column_has_one_common_type() {
         &[" 1"],
         &["1", "true"],
         &["1.5", "1,5"],
-        &["1,396.9", "1,419.2"],
+        &["1 396", "1 419"],
+        &["1", "n/a", "soon"],
+        &["1", "#2"],
         &["", ""],
         &["2026-11-21"],
         &["nan"],
     ] {
         assert_eq!(common(text), ColumnType::Text, "{text:?}");
     }
-    assert_eq!(common(&["1,396.9", "1,419.2", "950"]), ColumnType::Number);
+    assert_eq!(common(&["1,396.9", "950"]), ColumnType::Number);
+    assert_eq!(common(&["unavailable", "7", "NAN", "#DIV/0!"]), ColumnType::Integer);
 }
 
 #[test]

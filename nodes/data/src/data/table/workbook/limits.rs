@@ -22,7 +22,7 @@ pub(super) struct WorkbookLimits {
     /// The maximum size of a sheet as comma-separated text.
     pub(super) text_bytes: u64,
     /// The maximum size of the XML, and of the cells in memory.
-    decompressed_bytes: u64,
+    pub(super) decompressed_bytes: u64,
 }
 
 impl WorkbookLimits {
@@ -116,7 +116,7 @@ impl WorkbookLimits {
     }
 }
 
-fn repeats(element: &BytesStart<'_>, attribute: &str) -> u64 {
+pub(super) fn repeats(element: &BytesStart<'_>, attribute: &str) -> u64 {
     let found = element.attributes().flatten().find(|candidate| candidate.key.as_ref() == attribute);
     found.and_then(|attribute| attribute.value.parse().ok()).unwrap_or(1)
 }

@@ -4,6 +4,7 @@
 //! of the sheet.
 
 mod limits;
+mod merged;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -14,22 +15,33 @@ use std::{
 };
 
 use calamine::{
-    Data, Ods, Reader, SheetType, SheetVisible, Sheets, Xls, XlsError, XlsOptions, Xlsx, XlsxError,
+    Data, Dimensions, Ods, Reader, SheetType, SheetVisible, Sheets, Xls, XlsError, XlsOptions, Xlsx,
+    XlsxError,
 };
 use kailash_core::{Error, Result, nearest};
 use kailash_nodes_kit::files;
 
 pub(super) use self::text::restore_line_breaks;
-use self::{limits::WorkbookLimits, text::SheetText};
+use self::{limits::WorkbookLimits, merged::MergeFiller, text::SheetText};
 use super::{input::TableInput, settings::TableSettings};
 
 /// A workbook sheet converted to text.
+#[derive(Default)]
 pub(super) struct ConvertedSheet {
     pub(super) text: Vec<u8>,
     /// The sheet name, if it was selected automatically from several.
     pub(super) picked: Option<String>,
     /// The decimal separator of the number cells, if one of them is ambiguous, such as `1.234`.
     pub(super) decimal: Option<char>,
+    /// The index and the last line of each column that has a cell.
+    pub(super) last_lines: Vec<(usize, u64)>,
+    pub(super) warning: Option<Error>,
+}
+
+struct OpenWorkbook {
+    sheets: Sheets<Cursor<Vec<u8>>>,
+    /// The merged ranges of each sheet of an `.ods`.
+    ods_ranges: Vec<Vec<Dimensions>>,
 }
 
 /// Reads the sheet named in `settings`, or the first visible one with a table. Returns `None` if `input` is not a
@@ -44,15 +56,20 @@ pub(super) fn read(input: &TableInput, settings: &TableSettings) -> Result<Optio
     sheet.map_err(|error| error.at(input.path().display().to_string()))
 }
 
-fn read_from<R: Read + Seek>(mut source: R, settings: &TableSettings) -> Result<Option<ConvertedSheet>> {
-    let mut head = Vec::new();
-    (&mut source).take(4).read_to_end(&mut head).map_err(damaged_error)?;
-    if !files::is_workbook(&head) {
+fn read_from(mut source: impl Read, settings: &TableSettings) -> Result<Option<ConvertedSheet>> {
+    let mut bytes = Vec::new();
+    (&mut source).take(4).read_to_end(&mut bytes).map_err(damaged_error)?;
+    if !files::is_workbook(&bytes) {
         return Ok(None);
     }
     let limits = WorkbookLimits::new(settings.max_bytes);
-    let mut workbook = open(source, &head, limits)?;
+    source.take(limits.decompressed_bytes).read_to_end(&mut bytes).map_err(damaged_error)?;
+    if bytes.len() as u64 > limits.decompressed_bytes {
+        return Err(limits::too_large_error());
+    }
+    let mut workbook = open(bytes, limits)?;
     let sheets: Vec<_> = workbook
+        .sheets
         .sheets_metadata()
         .iter()
         .filter(|sheet| sheet.typ == SheetType::WorkSheet)
@@ -73,7 +90,11 @@ fn read_from<R: Read + Seek>(mut source: R, settings: &TableSettings) -> Result<
     let mut chosen: Option<(&str, SheetText)> = None;
     for name in candidates {
         let mut text = SheetText::new(decimal, limits.text_bytes);
-        write_cells(&mut workbook, name, &mut text)?;
+        // Without a header, the rows are the cells as they are stored.
+        let ranges = if settings.headers { merged_ranges(&mut workbook, name)? } else { Vec::new() };
+        let mut filler = MergeFiller::new(&mut text, ranges);
+        write_cells(&mut workbook.sheets, name, &mut filler)?;
+        filler.end_row()?;
         if !text.is_cover() {
             chosen = Some((name, text));
             break;
@@ -81,30 +102,36 @@ fn read_from<R: Read + Seek>(mut source: R, settings: &TableSettings) -> Result<
         chosen = chosen.or((!text.is_empty()).then_some((name, text)));
     }
     let Some((name, text)) = chosen else {
-        return Ok(Some(ConvertedSheet { text: Vec::new(), picked: None, decimal: None }));
+        return Ok(Some(ConvertedSheet::default()));
     };
     Ok(Some(ConvertedSheet {
         picked: (settings.sheet.is_none() && sheets.len() > 1).then(|| name.to_owned()),
         decimal: text.has_ambiguous_numbers().then_some(decimal),
+        last_lines: text.last_lines(),
+        warning: text.repeated_number.map(repeated_number_warning),
         text: text.finish(),
     }))
 }
 
-fn open<R: Read + Seek>(mut source: R, head: &[u8], limits: WorkbookLimits) -> Result<Sheets<R>> {
-    if head == files::COMPOUND_FILE_MAGIC {
-        source.rewind().map_err(damaged_error)?;
+fn open(bytes: Vec<u8>, limits: WorkbookLimits) -> Result<OpenWorkbook> {
+    let mut source = Cursor::new(bytes);
+    let mut ods_ranges = Vec::new();
+    if source.get_ref().starts_with(files::COMPOUND_FILE_MAGIC) {
         if matches!(Xlsx::new(&mut source), Err(XlsxError::Password)) {
             return Err(encrypted_error());
         }
         source.rewind().map_err(damaged_error)?;
         let mut options = XlsOptions::default();
         options.max_cells = limits.max_cells();
-        return Xls::new_with_options(source, options).map(Sheets::Xls).map_err(|error| match error {
-            XlsError::Password => encrypted_error(),
-            XlsError::CellLimitExceeded { .. } => limits::too_large_error(),
-            other => damaged_error(other),
-        });
+        let sheets =
+            Xls::new_with_options(source, options).map(Sheets::Xls).map_err(|error| match error {
+                XlsError::Password => encrypted_error(),
+                XlsError::CellLimitExceeded { .. } => limits::too_large_error(),
+                other => damaged_error(other),
+            })?;
+        return Ok(OpenWorkbook { sheets, ods_ranges });
     }
+    align_entry_times(source.get_mut())?;
     let mut archive = zip::ZipArchive::new(&mut source).map_err(damaged_error)?;
     limits.check_archive(&mut archive)?;
     let has = |name: &str| archive.index_for_name(name).is_some();
@@ -112,9 +139,10 @@ fn open<R: Read + Seek>(mut source: R, head: &[u8], limits: WorkbookLimits) -> R
     let is_xlsx = has("[Content_Types].xml") && !has("xl/workbook.bin");
     if is_ods {
         limits.check_ods_cells(archive.by_name("content.xml").map_err(damaged_error)?)?;
+        ods_ranges = merged::ods_ranges(archive.by_name("content.xml").map_err(damaged_error)?)?;
     }
     source.rewind().map_err(damaged_error)?;
-    match (is_ods, is_xlsx) {
+    let sheets = match (is_ods, is_xlsx) {
         (true, _) => Ods::new(source).map(Sheets::Ods).map_err(damaged_error),
         (_, true) => Xlsx::new(source).map(Sheets::Xlsx).map_err(damaged_error),
         _ => Err(Error::invalid(
@@ -122,10 +150,44 @@ fn open<R: Read + Seek>(mut source: R, head: &[u8], limits: WorkbookLimits) -> R
             "the file is a ZIP archive, but not an .xlsx or .ods workbook",
         )
         .with_hint("extract it, or save the sheet as .xlsx or CSV")),
+    }?;
+    Ok(OpenWorkbook { sheets, ods_ranges })
+}
+
+/// Copies the time of each ZIP entry from its central header to its local one. Some programs write different times,
+/// which calamine refuses.
+fn align_entry_times(bytes: &mut [u8]) -> Result<()> {
+    const CENTRAL_OFFSET: u64 = 12;
+    const LOCAL_OFFSET: u64 = 10;
+    const LENGTH: usize = 4;
+    let entries = zip::ZipArchive::new(Cursor::new(&*bytes)).map_err(damaged_error)?.metadata();
+    for index in 0..entries.len() {
+        let entry = entries.entry(index).map_err(damaged_error)?;
+        let from = entry.central_header_start().saturating_add(CENTRAL_OFFSET) as usize;
+        let to = entry.header_start().saturating_add(LOCAL_OFFSET) as usize;
+        if from.max(to).saturating_add(LENGTH) <= bytes.len() {
+            bytes.copy_within(from..from + LENGTH, to);
+        }
+    }
+    Ok(())
+}
+
+fn merged_ranges(workbook: &mut OpenWorkbook, name: &str) -> Result<Vec<Dimensions>> {
+    match &mut workbook.sheets {
+        Sheets::Xlsx(sheets) => sheets.merge_cells_by_sheet_name(name).map_err(damaged_error),
+        Sheets::Xls(sheets) => sheets.merge_cells_by_sheet_name(name).map_err(damaged_error),
+        sheets => {
+            let index = sheets.sheets_metadata().iter().position(|sheet| sheet.name == name);
+            Ok(index.and_then(|index| workbook.ods_ranges.get(index)).cloned().unwrap_or_default())
+        }
     }
 }
 
-fn write_cells<R: Read + Seek>(workbook: &mut Sheets<R>, name: &str, text: &mut SheetText) -> Result<()> {
+fn write_cells<R: Read + Seek>(
+    workbook: &mut Sheets<R>,
+    name: &str,
+    text: &mut MergeFiller<'_>,
+) -> Result<()> {
     let Sheets::Xlsx(workbook) = workbook else {
         let range = workbook.worksheet_range(name).map_err(damaged_error)?;
         let (top, left) = range.start().unwrap_or_default();
@@ -145,6 +207,14 @@ fn write_cells<R: Read + Seek>(workbook: &mut Sheets<R>, name: &str, text: &mut 
         text.push(cell.pos, &value)?;
     }
     Ok(())
+}
+
+fn repeated_number_warning(cell: (u32, u32)) -> Error {
+    let message = format!(
+        "the number in a merged cell is repeated in each of its rows, first in {}",
+        text::cell_name(cell)
+    );
+    Error::invalid("table.merged", message).with_hint("unmerge the cell if a sum must count it once")
 }
 
 fn unknown_sheet_error(requested: &str, names: &[&str]) -> Error {

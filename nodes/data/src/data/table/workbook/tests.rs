@@ -8,7 +8,7 @@ use std::{
 
 use kailash_core::{Result, Value, value};
 
-use crate::data::table::{ColumnType, Inference, Table, TableSettings};
+use crate::data::table::{ColumnType, Inference, Table, TableSettings, header_tests::outline};
 
 const ORDERS: [&str; 3] = ["orders.xlsx", "orders.ods", "orders.xls"];
 
@@ -141,4 +141,52 @@ fn shared_strings_and_styles_count_with_their_size_in_memory() {
         let small = TableSettings { max_bytes: 1 << 16, ..inferred() };
         assert_eq!(read_bytes(&workbook, small).unwrap_err().code(), "table.workbook_size", "{name}");
     }
+}
+
+/// Builds an `.ods` from rows such as `a,b;c,d`. The cell `a*2*3` spans two rows and three columns.
+fn ods(rows: &str) -> Vec<u8> {
+    let cell = |cell: &str| {
+        let parts: Vec<&str> = cell.split('*').chain(["1", "1"]).collect();
+        let spans = format!(
+            r#"table:number-rows-spanned="{}" table:number-columns-spanned="{}""#,
+            parts[1], parts[2]
+        );
+        match parts[0] {
+            "" => "<table:table-cell/>".to_owned(),
+            text => format!(
+                r#"<table:table-cell office:value-type="string" {spans}><text:p>{text}</text:p></table:table-cell>"#
+            ),
+        }
+    };
+    let row = |row: &str| {
+        format!("<table:table-row>{}</table:table-row>", row.split(',').map(cell).collect::<String>())
+    };
+    let content = format!(
+        r#"<table:table table:name="s">{}</table:table>"#,
+        rows.split(';').map(row).collect::<String>()
+    );
+    archive(&[
+        ("mimetype", b"application/vnd.oasis.opendocument.spreadsheet"),
+        ("META-INF/manifest.xml", b""),
+        ("content.xml", content.as_bytes()),
+    ])
+}
+
+#[test]
+fn merged_cells_and_notes_are_read_as_displayed() {
+    for (rows, expected) in [
+        ("line,n,by;A*2,1,Ann*2;,2;B,3", "line|n|by / A|1|Ann / A|2|Ann / B|3|"),
+        ("Report*1*3;day*2,A*1*2;,ok,bad;Mon,1,2", "day|A ok|A bad / Mon|1|2"),
+        ("day,early,late;Mon,Ann*1*2", "day|early|late / Mon|Ann|Ann"),
+        ("line,n;A,1;B,2,checked;C,3", "line|n| / A|1| / B|2|checked / C|3|"),
+    ] {
+        assert_eq!(outline(Table::read(&mut &*ods(rows), "upload".as_ref(), inferred()).unwrap()), expected);
+    }
+}
+
+#[test]
+fn entry_with_two_different_times_is_read() {
+    let mut bytes = ods("n;1;2");
+    bytes[10] ^= 1;
+    assert_eq!(read_bytes(&bytes, inferred()).unwrap(), value!([{"n": 1}, {"n": 2}]));
 }

@@ -1,9 +1,9 @@
 //! Converts the cells of a sheet to comma-separated text, one line per row.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::BTreeMap};
 
 use calamine::{Data, ExcelDateTime};
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Unit, civil::DateTime};
 use kailash_core::Result;
 
 use super::{damaged_error, limits};
@@ -29,7 +29,10 @@ pub(super) struct SheetText {
     text: Vec<u8>,
     /// Row and column of the last cell.
     last: Option<(u32, u32)>,
-    first_column: u32,
+    /// The last row with a cell, for each column that has one.
+    last_rows: BTreeMap<u32, u32>,
+    /// The first cell that repeats the number of a merged cell.
+    pub(super) repeated_number: Option<(u32, u32)>,
     cells: u64,
     /// Whether a row has two cells, or a cell is not text.
     is_tabular: bool,
@@ -43,7 +46,8 @@ impl SheetText {
         Self {
             text: Vec::new(),
             last: None,
-            first_column: u32::MAX,
+            last_rows: BTreeMap::new(),
+            repeated_number: None,
             cells: 0,
             is_tabular: false,
             decimal,
@@ -63,6 +67,21 @@ impl SheetText {
 
     pub(super) fn has_ambiguous_numbers(&self) -> bool {
         self.has_ambiguous_numbers
+    }
+
+    /// Returns the columns from `first` on that have a cell so far.
+    pub(super) fn used_columns_from(&self, first: u32) -> impl Iterator<Item = u32> {
+        self.last_rows.range(first..).map(|(column, _)| *column)
+    }
+
+    /// Returns the index in the text and the last line of each column that has a cell.
+    pub(super) fn last_lines(&self) -> Vec<(usize, u64)> {
+        let first = self.first_column();
+        self.last_rows.iter().map(|(column, row)| ((column - first) as usize, u64::from(*row) + 1)).collect()
+    }
+
+    fn first_column(&self) -> u32 {
+        self.used_columns_from(0).next().unwrap_or(0)
     }
 
     /// Adds a cell. Cells must arrive row by row, from left to right.
@@ -93,18 +112,21 @@ impl SheetText {
         }));
         self.is_tabular |= (self.cells > 0 && lines == 0) || !matches!(value, Data::String(_));
         self.cells += 1;
-        (self.last, self.first_column) = (Some((row, column)), self.first_column.min(column));
+        self.last = Some((row, column));
+        self.last_rows.insert(column, row);
         Ok(())
     }
 
     /// Returns the text without the empty columns to the left of the table.
     pub(super) fn finish(mut self) -> Vec<u8> {
-        let mut to_skip = self.first_column;
+        let first_column = self.first_column();
+        let mut to_skip = first_column;
         self.text.retain(|byte| {
             let keep = *byte == b'\n' || to_skip == 0;
-            to_skip = if *byte == b'\n' { self.first_column } else { to_skip.saturating_sub(1) };
+            to_skip = if *byte == b'\n' { first_column } else { to_skip.saturating_sub(1) };
             keep
         });
+        self.text.push(b'\n');
         self.text
     }
 
@@ -116,7 +138,7 @@ impl SheetText {
             Data::Float(number) => self.format_number(*number).into(),
             Data::Bool(flag) => flag.to_string().into(),
             Data::DateTime(time) => format_time(time).into(),
-            Data::DateTimeIso(time) => time.trim_end_matches("T00:00:00").replacen('T', " ", 1).into(),
+            Data::DateTimeIso(time) => format_iso_time(time).into(),
             Data::DurationIso(text) => text.parse::<SignedDuration>().map_or(text.into(), |duration| {
                 format_clock(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)).into()
             }),
@@ -145,6 +167,13 @@ fn format_time(time: &ExcelDateTime) -> String {
         0 => format!("{year:04}-{month:02}-{day:02}"),
         millis => format!("{year:04}-{month:02}-{day:02} {}", format_clock(millis)),
     }
+}
+
+fn format_iso_time(text: &str) -> String {
+    // LibreOffice truncates a computed time, so that the displayed 09:00 is stored as 08:59:59.99.
+    let truncated = text.parse::<DateTime>().ok().filter(|_| text.ends_with(":59.99"));
+    let rounded = truncated.and_then(|time| time.round(Unit::Second).ok()).map(|time| time.to_string());
+    rounded.as_deref().unwrap_or(text).trim_end_matches("T00:00:00").replacen('T', " ", 1)
 }
 
 fn format_clock(millis: i64) -> String {
