@@ -76,13 +76,11 @@ struct ForecastPoint {
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let history = series::read(&args.file, &args.columns)?;
-    let mut history: Vec<Point> = history
+    let history: Vec<Point> = history
         .into_iter()
         .filter(|point| point.value.is_finite())
         .map(|point| Point { at: point.at, value: point.value })
         .collect();
-    // Many programs write the newest row first.
-    history.sort_by_key(|point| point.at);
     let recent = training_window(&history);
     if is_too_sparse(recent) {
         warn("the values are more than three hours apart, which is too sparse for a forecast")?;

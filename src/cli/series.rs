@@ -1,14 +1,24 @@
 //! Reads time series and other timestamped rows from tables.
 
-use std::{io::Write, path::Path};
+mod columns;
+mod sources;
+
+use std::{io::Write, num::NonZeroUsize, path::Path};
 
 use anyhow::{Context, Result, anyhow, bail};
-use kailash_core::Error;
+use kailash_core::{Error, comparison::is_total_label};
 use kailash_nodes::data::table::{
-    Batch, Column, ColumnData, ColumnType, DateFormat, Inference, Table, TableSettings,
+    Batch, ColumnType, DateFormat, Inference, RepeatedHour, Table, TableSettings,
 };
+use serde::de::DeserializeOwned;
 
+pub(super) use self::columns::column_by_name;
+use self::{
+    columns::{describe_choice, text_column, time_column, value_column},
+    sources::SourceCheck,
+};
 use super::{
+    data::text::escaped,
     term::{TermPainter, err},
     warning::warn,
 };
@@ -16,7 +26,7 @@ use super::{
 /// The options that select the time column and configure the table reader.
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct TimeColumn {
-    /// Column with the time, such as `2026-07-01 12:30:00` (UTC) or seconds since 1970 [default: detected]
+    /// Column with the time, such as `2026-07-01 12:30:00` or seconds since 1970 [default: detected]
     #[arg(long, value_name = "COLUMN")]
     time: Option<String>,
     #[command(flatten)]
@@ -42,9 +52,18 @@ pub(super) struct TableOptions {
     /// Thousands separator: `,`, `.`, a space or `'`
     #[arg(long, value_name = "SIGN")]
     thousands: Option<char>,
-    /// Time format: year_first, day_first, month_first, seconds, milliseconds or spreadsheet
-    #[arg(long, value_name = "FORMAT", value_parser = parse_date_format)]
+    /// Time format: year_first, day_first, month_first, seconds, milliseconds, microseconds, nanoseconds or spreadsheet
+    #[arg(long, value_name = "FORMAT", value_parser = parse_variant::<DateFormat>)]
     dates: Option<DateFormat>,
+    /// Zone of times without an offset, such as `Europe/Vienna` or `+01:00` [default: UTC]
+    #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
+    timezone: Option<String>,
+    /// Pass of the repeated hour at the end of summer time, where the rows do not show it: earlier or later
+    #[arg(long, value_name = "PASS", value_parser = parse_variant::<RepeatedHour>)]
+    repeated_hour: Option<RepeatedHour>,
+    /// Number of header rows, including units; 0 numbers the columns
+    #[arg(long, value_name = "ROWS")]
+    header_rows: Option<usize>,
     /// Number of lines to skip before the table
     #[arg(long, value_name = "LINES")]
     skip_lines: Option<u64>,
@@ -53,9 +72,12 @@ pub(super) struct TableOptions {
 /// The options that select the time and value columns.
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct SeriesColumns {
-    /// Column with the value [default: `value`, or else the first numeric column]
+    /// Column with the value [default: `value`, or else the first column with measurements]
     #[arg(long, value_name = "COLUMN")]
     value: Option<String>,
+    /// Text that a row must have in a column, such as `sensor=hall`; repeatable
+    #[arg(long = "where", value_name = "COLUMN=TEXT", value_parser = parse_condition)]
+    conditions: Vec<(String, String)>,
     #[command(flatten)]
     time: TimeColumn,
 }
@@ -67,61 +89,60 @@ pub(super) struct SeriesPoint {
     pub(super) value: f64,
 }
 
-/// Words in the names of time columns, and of numeric columns that are identifiers and not measurements.
-const TIME_COLUMN_WORDS: [&str; 13] = [
-    "time",
-    "timestamp",
-    "date",
-    "datetime",
-    "ts",
-    "when",
-    "epoch",
-    "unix",
-    "day",
-    "datum",
-    "zeit",
-    "zeitpunkt",
-    "zeitstempel",
-];
-const ID_COLUMN_WORDS: [&str; 9] = ["id", "ids", "nr", "no", "number", "index", "idx", "row", "key"];
+fn parse_condition(text: &str) -> Result<(String, String), &'static str> {
+    let (column, value) = text.split_once('=').ok_or("expected COLUMN=TEXT")?;
+    Ok((column.to_owned(), value.to_owned()))
+}
 
-fn parse_date_format(name: &str) -> Result<DateFormat, String> {
+fn parse_variant<T: DeserializeOwned>(name: &str) -> Result<T, String> {
     serde_json::from_value(name.replace('-', "_").into()).map_err(|error| error.to_string())
 }
 
-/// Reads the points of a file in file order; `-` reads stdin.
+/// Reads the points of a file, oldest first; `-` reads stdin.
 ///
 /// # Errors
 /// Fails if the file has no readable value, or if a cell with digits is not a number. The error names the line.
 pub(super) fn read(path: &Path, columns: &SeriesColumns) -> Result<Vec<SeriesPoint>> {
     let mut table = open(path, &columns.time.table)?;
     let in_file = || format!("`{}`", path.display());
-    let time = time_column(table.columns(), &columns.time).with_context(in_file)?;
-    let value = value_column(table.columns(), time, columns.value.as_deref()).with_context(in_file)?;
+    let time = time_column(&table, columns.time.time.as_deref()).with_context(in_file)?;
+    let value = value_column(&table, time, columns.value.as_deref()).with_context(in_file)?;
+    describe_choice(&table, time, value, "value").map_or(Ok(()), |choice| note(&choice))?;
+    let mut conditions = Vec::new();
+    for (name, text) in &columns.conditions {
+        conditions.push((column_by_name(table.columns(), name).with_context(in_file)?, text.as_str()));
+    }
+    let mut sources = SourceCheck::new(&table);
     let with_path = |error: Error| file_error(path, &error);
     table.set_type(value, ColumnType::Number).map_err(with_path)?;
     let mut points = Vec::new();
     let mut words = 0;
     let mut first_word = None;
-    for_each_batch(path, &mut table, time, |batch, times| {
-        for (row, at) in times.iter().enumerate() {
-            let number = match batch.number(row, value) {
-                // Sensors write words when they have no value. A cell with digits is a malformed number instead.
-                Err(_) if !batch.text(row, value).contains(char::is_numeric) => {
-                    words += 1;
-                    first_word.get_or_insert_with(|| (batch.text(row, value).to_owned(), batch.line(row)));
-                    None
-                }
-                number => number?,
-            };
-            match at {
-                Some(at) => points.push(SeriesPoint { at: *at, value: number.unwrap_or(f64::NAN) }),
-                None if number.is_none() => {}
-                None => return Err(missing_time_error(batch, row, time)),
+    for_each_row(path, &mut table, time, |batch, row, at| {
+        if conditions.iter().any(|(column, text)| batch.text(row, *column).trim() != *text) {
+            return Ok(());
+        }
+        sources.add(batch, row);
+        let text = batch.text(row, value).trim();
+        let number = match batch.number(row, value) {
+            // Sensors write words when they have no value. A cell with digits is a malformed number instead.
+            Err(_) | Ok(None) if !text.is_empty() && !text.contains(char::is_numeric) => {
+                words += 1;
+                first_word.get_or_insert_with(|| (text.to_owned(), batch.line(row)));
+                None
             }
+            number => number?,
+        };
+        match at {
+            Some(at) => points.push(SeriesPoint { at, value: number.unwrap_or(f64::NAN) }),
+            None if number.is_none() => {}
+            None => return Err(missing_time_error(batch, row, time)),
         }
         Ok(())
     })?;
+    if points.is_empty() && !conditions.is_empty() {
+        bail!("`{}`: no row matches --where", path.display());
+    }
     let name = table.columns()[value].name();
     if !points.is_empty() && points.iter().all(|point| point.value.is_nan()) {
         let example =
@@ -133,6 +154,12 @@ pub(super) fn read(path: &Path, columns: &SeriesColumns) -> Result<Vec<SeriesPoi
             "{words} cells of column `{name}` are treated as missing, the first on line {line}: `{word}`"
         ))?;
     }
+    // Reversing also restores the order of rows with equal times.
+    if points.first().map(|point| point.at) > points.last().map(|point| point.at) {
+        points.reverse();
+    }
+    points.sort_by_key(|point| point.at);
+    sources.warning(&points).map_or(Ok(()), |message| warn(&message))?;
     Ok(points)
 }
 
@@ -145,21 +172,16 @@ pub(super) fn read_rows<T>(
     parse_row: impl Fn(i64, &str) -> Option<T>,
 ) -> Result<Vec<T>> {
     let mut table = open(path, &columns.table)?;
-    let time = time_column(table.columns(), columns).with_context(|| format!("`{}`", path.display()))?;
+    let in_file = || format!("`{}`", path.display());
+    let time = time_column(&table, columns.time.as_deref()).with_context(in_file)?;
     let (default_name, requested) = other;
-    let other = match requested {
-        Some(name) => column_by_name(table.columns(), name)?,
-        None => position(table.columns(), default_name)
-            .or_else(|| (0..table.columns().len()).find(|column| *column != time))
-            .ok_or_else(|| missing_column_error(table.columns(), default_name))?,
-    };
+    let other = text_column(&table, time, default_name, requested).with_context(in_file)?;
+    describe_choice(&table, time, other, default_name).map_or(Ok(()), |choice| note(&choice))?;
     let mut rows = Vec::new();
-    for_each_batch(path, &mut table, time, |batch, times| {
-        for (index, at) in times.iter().enumerate() {
-            let Some(at) = at else { return Err(missing_time_error(batch, index, time)) };
-            let parsed = parse_row(*at, batch.text(index, other).trim());
-            rows.push(parsed.ok_or_else(|| at_line(batch, index, format!("the {default_name} is missing")))?);
-        }
+    for_each_row(path, &mut table, time, |batch, row, at| {
+        let at = at.ok_or_else(|| missing_time_error(batch, row, time))?;
+        let parsed = parse_row(at, batch.text(row, other).trim());
+        rows.push(parsed.ok_or_else(|| at_line(batch, row, format!("the {default_name} is missing")))?);
         Ok(())
     })?;
     Ok(rows)
@@ -169,10 +191,17 @@ pub(super) fn read_rows<T>(
 pub(super) fn open(path: &Path, options: &TableOptions) -> Result<Table> {
     let mut settings = TableSettings::default();
     settings.inference = Inference::Series;
-    (settings.delimiter, settings.encoding) = (options.delimiter, options.encoding.clone());
-    (settings.decimal, settings.thousands, settings.dates) =
-        (options.decimal, options.thousands, options.dates);
-    (settings.skip_lines, settings.sheet) = (options.skip_lines, options.sheet.clone());
+    settings.sheet = options.sheet.clone();
+    settings.delimiter = options.delimiter;
+    settings.encoding = options.encoding.clone();
+    settings.decimal = options.decimal;
+    settings.thousands = options.thousands;
+    settings.dates = options.dates;
+    settings.timezone = options.timezone.clone();
+    settings.repeated_hour = options.repeated_hour;
+    settings.skip_lines = options.skip_lines;
+    settings.headers = options.header_rows != Some(0);
+    settings.header_rows = options.header_rows.and_then(NonZeroUsize::new);
     let table = match path.to_str() {
         Some("-") => Table::read(&mut std::io::stdin().lock(), path, settings),
         _ => Table::open(path, settings),
@@ -183,29 +212,40 @@ pub(super) fn open(path: &Path, options: &TableOptions) -> Result<Table> {
     })?;
     let format = table.format().to_string();
     if !format.is_empty() {
-        writeln!(
-            err(),
-            "{}: `{}` is read with {format}",
-            TermPainter::stderr().yellow("note"),
-            path.display()
-        )?;
+        note(&format!("`{}` is read with {format}", path.display()))?;
+    }
+    for warning in table.format().warnings() {
+        warn(&file_error(path, warning).to_string())?;
     }
     Ok(table)
 }
 
-/// Calls `on_batch` with each batch of rows and their times.
-fn for_each_batch(
+fn note(message: &str) -> Result<()> {
+    Ok(writeln!(err(), "{}: {}", TermPainter::stderr().yellow("note"), escaped(message))?)
+}
+
+/// Calls `on_row` with each row and its time. Rows of totals are left out.
+fn for_each_row(
     path: &Path,
     table: &mut Table,
     time: usize,
-    mut on_batch: impl FnMut(&Batch, &[Option<i64>]) -> kailash_core::Result<()>,
+    mut on_row: impl FnMut(&Batch, usize, Option<i64>) -> kailash_core::Result<()>,
 ) -> Result<()> {
     let with_path = |error: Error| file_error(path, &error);
     table.set_type(time, ColumnType::Time).map_err(with_path)?;
+    let mut totals = Vec::new();
     while let Some(batch) = table.next_batch().map_err(with_path)? {
-        if let ColumnData::Time(times) = batch.column(time).map_err(with_path)? {
-            on_batch(&batch, &times).map_err(with_path)?;
+        for row in 0..batch.len() {
+            match batch.time(row, time) {
+                Err(_) | Ok(None) if (0..=time).any(|column| is_total_label(batch.text(row, column))) => {
+                    totals.push(batch.line(row))
+                }
+                at => at.and_then(|at| on_row(&batch, row, at)).map_err(with_path)?,
+            }
         }
+    }
+    if let Some(line) = totals.first() {
+        warn(&format!("{} rows of totals are left out, the first on line {line}", totals.len()))?;
     }
     Ok(())
 }
@@ -233,84 +273,11 @@ fn missing_time_error(batch: &Batch, row: usize, time: usize) -> Error {
     at_line(batch, row, format!("`{}` in column `{name}` is not a time", batch.text(row, time)))
 }
 
-/// Returns the time column: the requested one, or else the one whose cells are times.
-fn time_column(columns: &[Column], options: &TimeColumn) -> Result<usize> {
-    if let Some(name) = &options.time {
-        return column_by_name(columns, name);
-    }
-    let of_type = |kind| (0..columns.len()).filter(move |column| columns[*column].usual_type() == kind);
-    let is_named = |column: &usize| has_word(&columns[*column], &TIME_COLUMN_WORDS);
-    let times: Vec<usize> = of_type(ColumnType::Time).collect();
-    let named_times: Vec<usize> = times.iter().copied().filter(is_named).collect();
-    match (&times[..], &named_times[..]) {
-        ([first], _) | (_, [first]) | ([first @ 0, ..], _) => Ok(*first),
-        ([first, second, ..], _) => bail!(
-            "columns `{}` and `{}` both contain times: select one with --time",
-            columns[*first].name(),
-            columns[*second].name()
-        ),
-        // Seconds look like any other number, so use the column name, or else the first column.
-        _ => (0..columns.len())
-            .find(is_named)
-            .or_else(|| of_type(ColumnType::Number).find(|column| *column == 0 && !is_id(&columns[0])))
-            .ok_or_else(|| {
-                anyhow!(
-                    "no column contains times: select one with --time; available columns: {}",
-                    column_names(columns)
-                )
-            }),
-    }
-}
-
-/// Returns the value column: the requested one, `value`, or the first one that holds measurements.
-fn value_column(columns: &[Column], time: usize, requested: Option<&str>) -> Result<usize> {
-    if let Some(name) = requested {
-        return column_by_name(columns, name);
-    }
-    let others = || (0..columns.len()).filter(|column| *column != time);
-    let is_number = |column: &usize| columns[*column].usual_type() == ColumnType::Number;
-    let is_measurement = |column: &usize| is_number(column) && !is_id(&columns[*column]);
-    let found =
-        position(columns, "value").filter(|column| *column != time).or_else(|| others().find(is_measurement));
-    found
-        .or_else(|| others().find(is_number))
-        .or_else(|| others().next())
-        .ok_or_else(|| missing_column_error(columns, "value"))
-}
-
-fn position(columns: &[Column], name: &str) -> Option<usize> {
-    columns.iter().position(|column| column.name().eq_ignore_ascii_case(name.trim()))
-}
-
-pub(super) fn column_by_name(columns: &[Column], name: &str) -> Result<usize> {
-    position(columns, name)
-        .ok_or_else(|| anyhow!("no column `{name}`; available columns: {}", column_names(columns)))
-}
-
-fn missing_column_error(columns: &[Column], default_name: &str) -> anyhow::Error {
-    anyhow!(
-        "a time column and a {default_name} column are required; available columns: {}",
-        column_names(columns)
-    )
-}
-
-fn column_names(columns: &[Column]) -> String {
-    columns.iter().map(Column::name).collect::<Vec<_>>().join(", ")
-}
-
-/// Returns whether a column holds row numbers or identifiers.
-fn is_id(column: &Column) -> bool {
-    column.name().is_empty() || has_word(column, &ID_COLUMN_WORDS)
-}
-
-fn has_word(column: &Column, words: &[&str]) -> bool {
-    let name = column.name().to_lowercase();
-    name.split(|sign: char| !sign.is_alphanumeric()).any(|part| words.contains(&part))
-}
-
 /// Parses a time into microseconds since 1970.
 pub(super) fn parse_micros(text: &str) -> Option<i64> {
-    DateFormat::YearFirst.read(text).or_else(|| DateFormat::Seconds.read(text))
+    // Ten digits can spell a date and an hour, but a single line cannot show that.
+    let date = DateFormat::YearFirst.read(text).filter(|_| text.len() != 10 || text.parse::<u64>().is_err());
+    date.or_else(|| DateFormat::Seconds.read(text))
 }
 
 /// Parses a number. Returns NaN for any other text, such as a missing sensor reading.
@@ -319,80 +286,4 @@ pub(super) fn parse_number(text: &str) -> f64 {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn select_columns(time: Option<&str>, value: Option<&str>) -> SeriesColumns {
-        let time = TimeColumn { time: time.map(str::to_owned), table: TableOptions::default() };
-        SeriesColumns { time, value: value.map(str::to_owned) }
-    }
-
-    fn points(text: &str, columns: &SeriesColumns) -> Result<Vec<SeriesPoint>> {
-        let file = tempfile::NamedTempFile::new()?;
-        std::fs::write(file.path(), text)?;
-        read(file.path(), columns)
-    }
-
-    #[test]
-    fn times_parse_in_several_formats() {
-        let expected = Some(1_404_172_800_500_000);
-        for text in
-            ["2014-07-01 00:00:00.5", "2014-07-01T00:00:00.5Z", "2014-07-01T02:00:00.5+02:00", "1404172800.5"]
-        {
-            assert_eq!(parse_micros(text), expected, "{text}");
-        }
-        for text in ["", "soon", "nan", "1e300", "1404172800500"] {
-            assert_eq!(parse_micros(text), None, "{text}");
-        }
-    }
-
-    #[test]
-    fn columns_are_selected_by_name_and_errors_list_them() {
-        let text = "time, cpu, value\n10, 1, 2\n20, , 3\n20, 7\n";
-        let read = |columns: &SeriesColumns| points(text, columns);
-        let values = |columns| read(&columns).unwrap().iter().map(|point| point.value).collect::<Vec<_>>();
-        assert_eq!(values(select_columns(None, None))[..2], [2.0, 3.0]);
-        assert!(values(select_columns(None, None))[2].is_nan(), "the row is truncated");
-        assert_eq!(values(select_columns(Some("TIME"), Some("cpu")))[0], 1.0);
-        let message = |columns| format!("{:#}", read(&columns).unwrap_err());
-        assert!(
-            message(select_columns(None, Some("memory"))).contains("available columns: time, cpu, value")
-        );
-        assert!(
-            message(select_columns(Some("cpu"), None)).contains("line 3: `` in column `cpu` is not a time")
-        );
-        assert!(points("time\n1\n", &select_columns(None, None)).is_err());
-    }
-
-    #[test]
-    fn columns_are_detected_from_their_content() {
-        let first = |text: &str| {
-            points(text, &SeriesColumns::default()).map(|points| (points[0].at / 1_000_000, points[0].value))
-        };
-        for text in [
-            "id,timestamp,value\n1,2026-03-02,21.5\n2,2026-03-03,21.6\n",
-            "id;temperature;measured\n1;21,5;02.03.2026\n2;21,6;03.03.2026\n",
-            "temperature,seconds,epoch\n21.5,7,1772409600\n21.6,8,1772496000\n",
-            "when,sensor,reading\n3/2/2026,a,21.5\n3/13/2026,b,21.6\n",
-        ] {
-            assert_eq!(first(text).unwrap(), (1_772_409_600, 21.5), "{text}");
-        }
-        let message = |text| format!("{:#}", first(text).unwrap_err());
-        assert!(message("id,value\n1,21.5\n2,21.6\n").contains("--time"));
-        assert!(
-            message("name,created,updated,value\na,2026-03-02,2026-03-02,1\n")
-                .contains("`created` and `updated`")
-        );
-    }
-
-    #[test]
-    fn series_without_a_readable_value_is_an_error() {
-        let message = |text| points(text, &SeriesColumns::default()).unwrap_err().to_string();
-        assert!(message("time,value\n1,\n2,off\n").contains("no value that can be read; line 3 has `off`"));
-        assert!(
-            message("time,value\n1,5\n2,about 7\n")
-                .contains("line 3: `about 7` in column `value` is not a number")
-        );
-        assert_eq!(points("time,value\n1,5\n2,off\n3,n/a\n", &SeriesColumns::default()).unwrap().len(), 3);
-    }
-}
+mod tests;

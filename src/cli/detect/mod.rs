@@ -26,7 +26,7 @@ Exit status: 0 success, with or without alarms; 1 the file cannot be read.";
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
-    /// CSV file with a header; `-` reads stdin
+    /// CSV file or workbook; `-` reads stdin
     #[arg(required_unless_present = "online")]
     file: Option<PathBuf>,
     #[command(flatten)]

@@ -22,7 +22,13 @@ pub(super) fn detect(mut detector: Detector) -> Result<()> {
         let reading =
             line.split_once(',').and_then(|(time, value)| Some((parse_micros(time.trim())?, value.trim())));
         let score = match reading {
-            Some((at, value)) => detector.observe(at, parse_number(value)).score,
+            Some((at, value)) => {
+                let number = parse_number(value);
+                if number.is_nan() && !value.is_empty() {
+                    writeln!(err(), "`{value}` is not a number, and is treated as missing")?;
+                }
+                detector.observe(at, number).score
+            }
             None => {
                 writeln!(err(), "`{line}` is not TIME,VALUE")?;
                 0.0
