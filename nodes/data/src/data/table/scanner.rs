@@ -348,7 +348,7 @@ fn row_too_long_error(path: &Path, line: u64) -> Error {
     Error::new(ErrorKind::Limit, "csv.row_size", format!("the row is longer than {MAX_RECORD_BYTES} bytes"))
         .with_retry(Retry::Never)
         .at(format!("{} line {line}", path.display()))
-        .with_hint("check for an unclosed quote")
+        .with_fixed_limit("check for an unclosed quote")
 }
 
 #[cfg(test)]
