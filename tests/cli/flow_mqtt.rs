@@ -71,3 +71,45 @@ fn lost_connection_is_logged_with_a_hint_about_a_shared_client_id() {
     let output = subscribe(&broker(&[&[], &["7"]]), false, &["-v"]);
     assert!(output.err.contains("another client has the same `client_id`"), "{output:?}");
 }
+
+mod needs_amqtt {
+    use std::{net::TcpStream, path::Path, process::Command};
+
+    use kailash_core::testing::reserve_address;
+    use kailash_test_support::{process::ChildProcess, wait::block_until};
+
+    use super::*;
+
+    #[test]
+    fn broker_of_3_1_1_is_detected_and_delivers_every_message() {
+        let address = reserve_address();
+        let settings = json!({
+            "listeners": {"default": {"type": "tcp", "bind": address.to_string()}},
+            "plugins": {"amqtt.plugins.authentication.AnonymousAuthPlugin": {"allow_anonymous": true}},
+        });
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), settings.to_string()).unwrap();
+        let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../amqtt/bin/amqtt");
+        assert!(program.exists(), "amqtt is needed: run `tests/slow tools`");
+        let _broker = ChildProcess::start(Command::new(program).arg("-c").arg(file.path()));
+        block_until("amqtt listens", || TcpStream::connect(address).is_ok());
+        let run = |kind: &str, mut config: Value| {
+            config["broker"] = format!("tcp://{address}").into();
+            let document = json!({"format": "1.0", "nodes": {"node": {"type": kind, "config": config}}});
+            let output =
+                Folder::with("run.json", document.to_string()).kailash(&["run", "run.json", "--json"]);
+            assert_eq!(output.code, 0, "{output:?}");
+            output.json()["results"]["node"].take()
+        };
+        let messages: Vec<Value> =
+            (0..60).map(|n| json!({"topic": format!("t/{n}"), "payload": n, "qos": n % 3})).collect();
+        run("MQTTPublish", json!({"messages": messages, "retain": true, "timeout_s": 30}));
+        let received =
+            run("MQTTSubscribe", json!({"topics": "t/#", "qos": 2, "format": "auto", "max_messages": 60}));
+        let messages = received["messages"].as_array().unwrap();
+        let mut numbers: Vec<u64> =
+            messages.iter().filter_map(|message| message["payload"].as_u64()).collect();
+        numbers.sort_unstable();
+        assert_eq!(numbers, Vec::from_iter(0..60_u64));
+    }
+}

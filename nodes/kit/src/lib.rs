@@ -7,6 +7,8 @@
 
 pub mod atomic;
 pub mod blocking;
+#[cfg(feature = "tls")]
+pub mod client_certificate;
 pub mod compare;
 pub mod field;
 pub mod files;

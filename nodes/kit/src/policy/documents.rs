@@ -59,8 +59,11 @@ fn fields(type_name: &str) -> &'static [(&'static str, FieldKind)] {
             ("base_url", Url),
             ("endpoint", Url),
             ("ca_file", Read),
+            ("cert_file", Read),
+            ("key_file", Read),
             ("auth.bearer", Secret),
             ("auth.basic.password", Secret),
+            ("auth.digest.password", Secret),
             ("auth.api_key.value", Secret),
             ("auth.oauth2.client_secret", Secret),
             ("auth.oauth2.token_url", Url),
@@ -76,7 +79,13 @@ fn fields(type_name: &str) -> &'static [(&'static str, FieldKind)] {
         "SQLDatabase" | "SQLBulkUpsert" | "AsyncSQLDatabase" | "EdgeModel" => {
             &[("connection_string", Database)]
         }
-        "MQTTPublish" | "MQTTSubscribe" => &[("broker", Url), ("password", Secret), ("ca_file", ProcessFile)],
+        "MQTTPublish" | "MQTTSubscribe" => &[
+            ("broker", Url),
+            ("password", Secret),
+            ("ca_file", ProcessFile),
+            ("cert_file", ProcessFile),
+            ("key_file", ProcessFile),
+        ],
         "KafkaConsumer" | "StreamPublisher" => &[("brokers", Endpoints(9092)), ("password", Secret)],
         "Gateway" | "HTTPRequests" => &[("listen", Listen), ("token", Secret)],
         _ => &[],
@@ -166,8 +175,8 @@ impl DocumentGuard {
             FieldKind::ProcessFile => policy.check_read(Path::new(text)),
             FieldKind::Url => Url::parse(text.trim()).map_or(Ok(()), |url| {
                 let default_port = match url.scheme() {
-                    "mqtt" => 1883,
-                    "mqtts" => 8883,
+                    "mqtt" | "tcp" => 1883,
+                    "mqtts" | "ssl" | "tls" => 8883,
                     "redis" => 6379,
                     _ => return policy.check_url(&url),
                 };

@@ -23,8 +23,8 @@ impl BrokerAddress {
                 .with_hint("use mqtt://host:port, or mqtts://host:port for TLS")
         };
         let (tls, rest) = match text.trim().split_once("://") {
-            Some(("mqtt", rest)) => (false, rest),
-            Some(("mqtts", rest)) => (true, rest),
+            Some(("mqtt" | "tcp", rest)) => (false, rest),
+            Some(("mqtts" | "ssl" | "tls", rest)) => (true, rest),
             Some(_) => return Err(invalid("the scheme of the broker address must be mqtt:// or mqtts://")),
             None => return Err(invalid("the broker address must start with mqtt:// or mqtts://")),
         };
@@ -70,6 +70,8 @@ mod tests {
             ("mqtts://broker.local/", "mqtts://broker.local:8883"),
             ("mqtt://127.0.0.1:1884", "mqtt://127.0.0.1:1884"),
             ("mqtt://[::1]:1884", "mqtt://[::1]:1884"),
+            ("tcp://b", "mqtt://b:1883"),
+            ("ssl://b", "mqtts://b:8883"),
             ("mqtt://[::1]", "mqtt://[::1]:1883"),
         ] {
             assert_eq!(BrokerAddress::parse(text).unwrap().to_string(), printed);

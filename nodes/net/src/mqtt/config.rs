@@ -4,11 +4,12 @@ use std::path::PathBuf;
 
 use kailash_core::{Result, Services, node::Setup, validate::Issue};
 use kailash_nodes_kit::{
+    client_certificate::CertificateFiles,
     policy::{NodePolicy, is_loopback},
     secret::SecretRef,
 };
 
-use super::{address::BrokerAddress, message, settings::MqttSettings};
+use super::{address::BrokerAddress, message, settings::MqttSettings, version::ProtocolVersion};
 
 /// The broker settings that both MQTT node types share.
 pub(super) struct MqttCommonConfig<'c> {
@@ -18,6 +19,9 @@ pub(super) struct MqttCommonConfig<'c> {
     pub(super) password: &'c Option<SecretRef>,
     pub(super) keep_alive_s: u16,
     pub(super) ca_file: &'c Option<PathBuf>,
+    pub(super) cert_file: &'c Option<PathBuf>,
+    pub(super) key_file: &'c Option<PathBuf>,
+    pub(super) version: ProtocolVersion,
     pub(super) qos: u8,
 }
 
@@ -42,10 +46,14 @@ impl MqttCommonConfig<'_> {
                 Issue::error("mqtt.client_id", "`client_id` must have 1 to 65535 bytes and no NUL character");
             setup.issues.push(issue.at("config.client_id").hint("omit it to get a unique id"));
         }
-        if self.ca_file.is_some() && !self.broker.trim().starts_with("mqtts://") {
-            let issue = Issue::error("mqtt.tls", "`ca_file` requires an mqtts:// broker");
-            setup.issues.push(issue.at("config.ca_file"));
+        let has_tls = BrokerAddress::parse(self.broker).is_ok_and(|address| address.tls);
+        for (key, file) in [("ca_file", self.ca_file), ("cert_file", self.cert_file)] {
+            if file.is_some() && !has_tls {
+                let issue = Issue::error("mqtt.tls", format!("`{key}` requires an mqtts:// broker"));
+                setup.issues.push(issue.at(format!("config.{key}")));
+            }
         }
+        CertificateFiles::validate(setup);
     }
 
     /// Returns the connection settings.
@@ -57,6 +65,8 @@ impl MqttCommonConfig<'_> {
             password: self.password.clone(),
             keep_alive: self.keep_alive_s,
             ca_file: self.ca_file.clone(),
+            certificate: CertificateFiles::new(self.cert_file.clone(), self.key_file.clone()),
+            version: self.version,
             policy: NodePolicy::of(services),
         })
     }

@@ -49,6 +49,7 @@ pub(super) struct BrokerCapabilities {
     pub(super) max_packet_bytes: Option<u32>,
     pub(super) max_qos: u8,
     pub(super) retain: bool,
+    pub(super) is_v311: bool,
 }
 
 /// How the broker stores the session.
@@ -77,7 +78,9 @@ impl MqttConnection {
         session: SessionOptions,
         subscription: Option<Arc<SubscriptionInbox>>,
     ) -> Self {
-        let ConnectOptions { mut options, broker, socket } = connect;
+        let ConnectOptions { mut options, transport, version } = connect;
+        let broker = transport.address.to_string();
+        let socket = Arc::clone(&transport.socket);
         // A subscriber publishes nothing.
         options.set_outgoing_inflight_upper_limit(if subscription.is_some() { 1 } else { MAX_IN_FLIGHT });
         options.set_max_request_batch(PACKET_BATCH).set_read_batch_size(PACKET_BATCH);
@@ -92,7 +95,7 @@ impl MqttConnection {
         let (sender, status) = watch::channel(ConnectionStatus::Connecting(None));
         let (stop, stopped) = oneshot::channel();
         let connection_task =
-            ConnectionTask::new((client.clone(), events), sender, subscription, session, &broker, &socket);
+            ConnectionTask::new((client.clone(), events), sender, subscription, session, transport, version);
         let task = tokio::spawn(connection_task.run(stopped));
         Self { client, broker, socket, status, stop: Some(stop), task: Some(task) }
     }

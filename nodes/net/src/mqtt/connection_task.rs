@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt;
 use kailash_core::{Error, Result, Retry, exec::RetryPolicy};
 use rumqttc::{
     AsyncClient, ConnAck, ConnectionError, DisconnectProperties, DisconnectReasonCode, Event, EventLoop,
@@ -22,7 +23,8 @@ use super::{
     error,
     inbox::SubscriptionInbox,
     linger::LingerPolicy,
-    socket::SocketControl,
+    transport::BrokerTransport,
+    version::{self, ProtocolVersion},
 };
 
 /// How many packets rumqttc reads or writes at a time. At every acknowledgement it scans the packets that wait for the
@@ -41,7 +43,13 @@ pub(super) struct ConnectionTask {
     subscription: Option<Arc<SubscriptionInbox>>,
     persistent: bool,
     broker: String,
-    socket: Arc<SocketControl>,
+    transport: BrokerTransport,
+    /// Whether the current connection or attempt uses MQTT 3.1.1.
+    is_v311: bool,
+    /// Whether the version may still change. The first connection settles it, so no outage causes a downgrade.
+    is_negotiating: bool,
+    /// Whether the broker has granted the subscription in its current session.
+    is_subscribed: bool,
     /// Consecutive connection attempts without a stable connection.
     attempts: u32,
     /// When the current connection was established.
@@ -53,21 +61,26 @@ pub(super) struct ConnectionTask {
 
 impl ConnectionTask {
     pub(super) fn new(
-        (client, events): (AsyncClient, EventLoop),
+        (client, mut events): (AsyncClient, EventLoop),
         status: watch::Sender<ConnectionStatus>,
         subscription: Option<Arc<SubscriptionInbox>>,
         session: SessionOptions,
-        broker: &str,
-        socket: &Arc<SocketControl>,
+        transport: BrokerTransport,
+        version: ProtocolVersion,
     ) -> Self {
+        let is_v311 = version == ProtocolVersion::V311;
+        transport.install(&mut events.options, is_v311);
         Self {
             events,
             client,
             status,
             subscription,
             persistent: session.persistent,
-            broker: broker.to_owned(),
-            socket: Arc::clone(socket),
+            broker: transport.address.to_string(),
+            transport,
+            is_v311,
+            is_negotiating: version == ProtocolVersion::Auto,
+            is_subscribed: false,
             attempts: 0,
             connected_at: None,
             pending_capabilities: None,
@@ -78,13 +91,13 @@ impl ConnectionTask {
     /// Maintains the connection until it fails permanently or is `stopped`.
     pub(super) async fn run(mut self, mut stopped: oneshot::Receiver<()>) {
         loop {
-            self.socket.set_awaits_replies(self.events.state.inflight() > 0);
+            self.transport.socket.set_awaits_replies(self.events.state.inflight() > 0);
             if self.subscription.as_ref().is_some_and(|subscription| subscription.is_backlogged()) {
                 // Otherwise a flood of QoS 0 messages starves the node that drains the queue on this thread.
                 tokio::task::yield_now().await;
             }
             let event = tokio::select! {
-                event = self.events.poll() => event,
+                event = self.next_event() => event,
                 _ = &mut stopped => return self.disconnect().await,
             };
             let outcome = match event {
@@ -103,6 +116,28 @@ impl ConnectionTask {
                 }
             }
         }
+    }
+
+    /// Polls the event loop. Until the version is settled, each attempt tries MQTT 5 and then 3.1.1.
+    async fn next_event(&mut self) -> Result<Event, ConnectionError> {
+        if self.is_negotiating {
+            self.use_v311(false);
+            tokio::select! {
+                event = self.events.poll() => {
+                    if !event.as_ref().is_err_and(version::may_be_refusal) {
+                        return event;
+                    }
+                }
+                Ok(true) = version::is_silent_refusal(&self.transport).boxed() => {}
+            }
+            self.use_v311(true);
+        }
+        self.events.poll().await
+    }
+
+    fn use_v311(&mut self, is_v311: bool) {
+        self.is_v311 = is_v311;
+        self.transport.install(&mut self.events.options, is_v311);
     }
 
     fn set_status(&self, status: ConnectionStatus) {
@@ -131,7 +166,7 @@ impl ConnectionTask {
             && self.linger.after_read(messages, Instant::now().into_std())
             && (messages as usize) < PACKET_BATCH
         {
-            self.socket.linger(subscription.linger_ms);
+            self.transport.socket.linger(subscription.linger_ms);
         }
         Ok(())
     }
@@ -140,10 +175,12 @@ impl ConnectionTask {
         match (event, &self.subscription) {
             (Event::Incoming(Packet::ConnAck(ack)), subscription) => {
                 self.connected_at = Some(Instant::now());
-                // From now on the broker resumes the session after a connection is lost.
-                self.events.options.set_clean_start(false);
+                self.is_negotiating = false;
+                // From now on the broker resumes the session after a connection is lost. A session of 3.1.1 has no
+                // expiry, so each crash would leave one that collects messages for ever.
+                self.events.options.set_clean_start(self.is_v311 && !self.persistent);
                 self.events.options.clear_session_store();
-                let capabilities = broker_capabilities(&ack);
+                let capabilities = broker_capabilities(&ack, self.is_v311);
                 let broker = &self.broker;
                 let session_present = ack.session_present;
                 if self.attempts > 0 {
@@ -158,12 +195,20 @@ impl ConnectionTask {
                         target: "kailash_nodes::mqtt::connection_task",
                         broker,
                         session_present,
+                        version = if self.is_v311 { "3.1.1" } else { "5" },
                         "connected to an MQTT broker"
                     );
                 }
-                match subscription {
+                if let Some(subscription) = subscription {
+                    subscription.on_connected(session_present);
+                    if self.is_subscribed && !session_present {
+                        subscription.warn_of_lost_session(broker);
+                    }
+                }
+                self.is_subscribed &= session_present;
+                // In 3.1.1 each SUBSCRIBE repeats the retained messages.
+                match subscription.as_ref().filter(|_| !(self.is_v311 && self.is_subscribed)) {
                     Some(subscription) => {
-                        subscription.on_connected(ack.session_present);
                         let request = self.client.try_subscribe_many(subscription.filters());
                         request.map_err(|error| Error::internal(format!("cannot subscribe: {error}")))?;
                         self.pending_capabilities = Some(capabilities);
@@ -176,6 +221,7 @@ impl ConnectionTask {
                 subscription
                     .check_suback(&ack.return_codes)
                     .map_err(|error| error.at(self.broker.clone()))?;
+                self.is_subscribed = true;
                 if let Some(capabilities) = self.pending_capabilities.take() {
                     self.set_status(ConnectionStatus::Ready(capabilities));
                 }
@@ -184,7 +230,9 @@ impl ConnectionTask {
             (Event::Incoming(Packet::Publish(message)), Some(subscription)) => {
                 subscription.push(message);
                 // The backlog of a session may precede the SUBACK, which is not read until the queue drains.
-                if let Some(capabilities) = self.pending_capabilities.take_if(|_| self.socket.is_paused()) {
+                if let Some(capabilities) =
+                    self.pending_capabilities.take_if(|_| self.transport.socket.is_paused())
+                {
                     self.set_status(ConnectionStatus::Ready(capabilities));
                 }
                 Ok(())
@@ -195,11 +243,14 @@ impl ConnectionTask {
 
     /// Returns the delay before reconnecting, or the error if it is permanent.
     fn handle_disconnect(&mut self, error: &ConnectionError) -> Result<Duration> {
+        let may_be_refusal = !self.is_v311 && version::may_be_refusal(error);
         let mut error = error::from_connection(error, &self.broker);
         let uptime = self.connected_at.take().map(|connected_at| connected_at.elapsed());
         if uptime.is_some() && error.hint().is_none() {
             // Some brokers give no reason for a takeover.
             error = error.with_hint("if this repeats, check whether another client has the same `client_id`");
+        } else if uptime.is_none() && may_be_refusal {
+            error = error.with_hint("if the broker lacks MQTT 5, set `protocol_version` to 3.1.1");
         }
         if uptime.is_some_and(|uptime| uptime >= MIN_STABLE_UPTIME) {
             self.attempts = 0;
@@ -223,7 +274,7 @@ impl ConnectionTask {
             );
         }
         self.pending_capabilities = None;
-        self.socket.resume();
+        self.transport.socket.resume();
         self.set_status(ConnectionStatus::Connecting(Some(error)));
         Ok(wait)
     }
@@ -236,7 +287,7 @@ impl ConnectionTask {
     }
 
     async fn disconnect(self) {
-        let _write_through = self.socket.write_through();
+        let _write_through = self.transport.socket.write_through();
         // A session that is not persistent expires immediately.
         let session_expiry_interval = (!self.persistent).then_some(0);
         let properties = DisconnectProperties {
@@ -256,10 +307,10 @@ impl ConnectionTask {
             return;
         }
         if self.connected_at.is_some() {
-            self.socket.begin_closing();
+            self.transport.socket.begin_closing();
         }
         let mut events = self.events;
-        let socket = self.socket;
+        let socket = self.transport.socket;
         let closed = async move {
             while let Ok(event) = events.poll().await {
                 if event == Event::Outgoing(Outgoing::Disconnect) {
@@ -279,11 +330,12 @@ impl ConnectionTask {
     }
 }
 
-fn broker_capabilities(ack: &ConnAck) -> BrokerCapabilities {
+fn broker_capabilities(ack: &ConnAck, is_v311: bool) -> BrokerCapabilities {
     let properties = ack.properties.as_ref();
     BrokerCapabilities {
         max_packet_bytes: properties.and_then(|p| p.max_packet_size),
         max_qos: properties.and_then(|p| p.max_qos).unwrap_or(2),
         retain: properties.and_then(|p| p.retain_available) != Some(0),
+        is_v311,
     }
 }

@@ -165,6 +165,9 @@ fn check_capabilities(message: &MqttMessage, capabilities: BrokerCapabilities) -
         _ if message.retain && !capabilities.retain => {
             Error::invalid("mqtt.retain", "the broker does not support retained messages")
         }
+        _ if message.correlation.is_some() && capabilities.is_v311 => {
+            Error::invalid("mqtt.reply", "a response with correlation data needs MQTT 5, not 3.1.1")
+        }
         _ if message.qos as u8 > capabilities.max_qos => {
             let text = format!("the broker does not support QoS above {}", capabilities.max_qos);
             Error::invalid("mqtt.qos", text)

@@ -1,15 +1,20 @@
 //! Converts MQTT failures and reason codes to Kailash errors with retry advice.
 
-use std::error::Error as StdError;
-
 use kailash_core::{Error, ErrorKind, Retry};
+use kailash_nodes_kit::client_certificate::refusal_hint;
 use rumqttc::{
     ConnectReturnCode, ConnectionError, DisconnectReasonCode, PubAckReason, PubCompReason, PubRecReason,
-    PublishNoticeError, StateError, SubscribeReasonCode,
+    PublishNoticeError, StateError, SubscribeReasonCode, mqttbytes, tokio_rustls::rustls,
 };
 
 /// Converts the error that ended a connection to `broker`. The retry advice shows whether reconnecting can help.
 pub(super) fn from_connection(error: &ConnectionError, broker: &str) -> Error {
+    if let Some(cause) = tls_cause(error) {
+        let message = format!("TLS connection failed: {cause}");
+        let hint = refusal_hint(&message)
+            .unwrap_or("check that the broker's certificate is valid and its CA is trusted; see `ca_file`");
+        return unavailable("mqtt.tls", message).with_retry(Retry::Never).with_hint(hint).at(broker);
+    }
     let translated = match error {
         ConnectionError::ConnectionRefused(code)
         | ConnectionError::MqttState(StateError::ConnFail { reason: code }) => from_connack(*code),
@@ -23,25 +28,36 @@ pub(super) fn from_connection(error: &ConnectionError, broker: &str) -> Error {
             StateError::ConnectionAborted | StateError::AwaitPingResp | StateError::CollisionTimeout,
         )
         | ConnectionError::Timeout(_) => unavailable("mqtt.connect", format!("connection failed: {error}")),
-        ConnectionError::Tls(error) => {
-            unavailable("mqtt.tls", format!("TLS connection failed: {}", innermost(error)))
-                .with_retry(Retry::Never)
-                .with_hint(
-                    "check that the broker's certificate is valid and its CA is trusted; see `ca_file`",
-                )
-        }
         other => unavailable("mqtt.protocol", format!("protocol error from the broker: {other}"))
-            .with_hint("check that the broker supports MQTT 5"),
+            .with_hint("check that the broker supports MQTT 5 or 3.1.1"),
     };
     translated.at(broker)
 }
 
-fn innermost(error: &(dyn StdError + 'static)) -> String {
-    let mut innermost = error;
-    while let Some(source) = innermost.source() {
-        innermost = source;
+/// Returns the cause if the TLS handshake failed. In TLS 1.3, the first read reports a refused client certificate.
+pub(super) fn tls_cause(error: &ConnectionError) -> Option<&rustls::Error> {
+    use rustls::AlertDescription as Alert;
+    match error {
+        ConnectionError::Io(error) => error.get_ref()?.downcast_ref(),
+        ConnectionError::MqttState(StateError::Deserialization(mqttbytes::Error::Io(error))) => {
+            error.get_ref()?.downcast_ref::<rustls::Error>().filter(|cause| {
+                matches!(
+                    cause,
+                    rustls::Error::AlertReceived(
+                        Alert::CertificateRequired
+                            | Alert::BadCertificate
+                            | Alert::UnknownCA
+                            | Alert::CertificateExpired
+                            | Alert::CertificateRevoked
+                            | Alert::CertificateUnknown
+                            | Alert::UnsupportedCertificate
+                            | Alert::DecryptError
+                    )
+                )
+            })
+        }
+        _ => None,
     }
-    innermost.to_string()
 }
 
 fn unavailable(code: &'static str, message: impl Into<String>) -> Error {
@@ -72,7 +88,7 @@ fn from_connack(code: ConnectReturnCode) -> Error {
         ConnectReturnCode::RefusedProtocolVersion | ConnectReturnCode::UnsupportedProtocolVersion => {
             unavailable("mqtt.protocol", message)
                 .with_retry(Retry::Never)
-                .with_hint("the broker must support MQTT 5")
+                .with_hint("the broker must support MQTT 5 or 3.1.1; see `protocol_version`")
         }
         ConnectReturnCode::ServerMoved => server_moved(message),
         _ => unavailable("mqtt.connect", message),

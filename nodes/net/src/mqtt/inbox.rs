@@ -9,7 +9,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use kailash_core::{Result, exec::Timestamp, locks::MutexExt, node::Context};
+use kailash_core::{Error, ErrorKind, Result, exec::Timestamp, locks::MutexExt, node::Context};
 use rumqttc::{Publish, QoS, RetainForwardRule, SubscribeFilter, SubscribeReasonCode};
 use tokio::sync::Notify;
 
@@ -98,6 +98,17 @@ impl SubscriptionInbox {
         if !session_present || state.connection == 1 {
             state.session_start = state.connection;
         }
+    }
+
+    /// Reports that the broker kept no messages while the client was away.
+    pub(super) fn warn_of_lost_session(&self, broker: &str) {
+        self.cx.warn("mqtt.session_lost", 1, || {
+            let message =
+                "the broker kept no session, so messages from the time without a connection are missing";
+            Error::new(ErrorKind::Unavailable, "mqtt.session_lost", message)
+                .at(broker)
+                .with_hint("set `persistent` and `client_id`, and let the broker store its sessions")
+        });
     }
 
     /// Queues a received message.

@@ -1,4 +1,4 @@
-//! MQTT 5 nodes: `MQTTPublish` and `MQTTSubscribe`.
+//! MQTT nodes: `MQTTPublish` and `MQTTSubscribe`.
 
 mod address;
 mod clients;
@@ -21,6 +21,9 @@ mod subscribe;
 #[cfg(test)]
 mod tests;
 mod topic;
+mod transport;
+mod v311;
+mod version;
 
 pub use crate::messaging::MessageFormat;
 pub use clients::MqttClients;

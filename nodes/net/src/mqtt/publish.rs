@@ -27,10 +27,11 @@ use super::{
     payload, reply,
     settings::MqttSettings,
     topic,
+    version::ProtocolVersion,
 };
 use crate::messaging::{MessagePublisher, PublishStage, RejectedMessage, messages_from_inputs};
 
-/// Publishes messages to an MQTT broker (MQTT 5).
+/// Publishes messages to an MQTT broker (MQTT 5 or 3.1.1).
 ///
 /// Nodes with equal settings share a connection, which closes 10 seconds after its last use. After a lost connection
 /// the node reconnects and resends QoS 1 messages, so they may arrive twice. A QoS 2 message arrives once, or the node
@@ -75,6 +76,15 @@ pub struct MqttPublish {
     /// A PEM file with the CA certificates that verify the broker. Default: the certificates that this machine trusts.
     #[serde(default)]
     ca_file: Option<PathBuf>,
+    /// A PEM file with the client certificate and its chain, for a broker that requires one.
+    #[serde(default)]
+    cert_file: Option<PathBuf>,
+    /// A PEM file with the private key of the client certificate. Default: `cert_file`.
+    #[serde(default)]
+    key_file: Option<PathBuf>,
+    /// The version of MQTT: `5`, `3.1.1`, or by default `auto`, which uses 3.1.1 if the broker lacks 5.
+    #[serde(default)]
+    protocol_version: ProtocolVersion,
 }
 
 fn default_qos() -> u8 {
@@ -106,6 +116,9 @@ impl MqttPublish {
             password: &self.password,
             keep_alive_s: self.keep_alive_s,
             ca_file: &self.ca_file,
+            cert_file: &self.cert_file,
+            key_file: &self.key_file,
+            version: self.protocol_version,
             qos: self.qos,
         }
     }

@@ -33,9 +33,9 @@ pub(super) fn response(defaults: &MqttMessageDefaults, item: &Item) -> Result<Mq
     let Some(Value::Str(topic)) = reply.and_then(|reply| reply.get("topic")) else {
         let error =
             Error::invalid("mqtt.reply", "the item does not come from a request with a response topic");
-        return Err(
-            error.with_hint("connect items that each derive from a single message of `MQTTSubscribe`")
-        );
+        return Err(error.with_hint(
+            "connect items that each derive from a single message of `MQTTSubscribe`, over MQTT 5",
+        ));
     };
     let correlation = reply.and_then(|reply| reply.get("correlation")).and_then(Value::as_bytes).cloned();
     let defaults = MqttMessageDefaults { topic: Some(topic.clone()), ..defaults.clone() };

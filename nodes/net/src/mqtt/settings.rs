@@ -1,19 +1,17 @@
 //! MQTT connection settings, and their conversion to rumqttc options.
 
-use std::{io, path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use kailash_core::{Error, ErrorKind, Result, RunId, node::Context};
 use kailash_nodes_kit::{
+    client_certificate::CertificateFiles,
     policy::NodePolicy,
     secret::SecretRef,
     tls::{TrustedRoots, client_config},
 };
-use rumqttc::{AckMode, Broker, MqttOptions, TlsConfiguration, Transport, default_socket_connect};
+use rumqttc::{AckMode, Broker, MqttOptions, tokio_rustls::TlsConnector};
 
-use super::{
-    address::BrokerAddress,
-    socket::{CoalescingSocket, SocketControl},
-};
+use super::{address::BrokerAddress, transport::BrokerTransport, version::ProtocolVersion};
 
 /// How long a broker stores the session of a disconnected client by default.
 pub(super) const SESSION_EXPIRY: Duration = Duration::from_secs(60);
@@ -30,14 +28,16 @@ pub(super) struct MqttSettings {
     pub(super) keep_alive: u16,
     /// The CA certificates that verify the broker; `None` uses those that the machine trusts.
     pub(super) ca_file: Option<PathBuf>,
+    pub(super) certificate: Option<CertificateFiles>,
+    pub(super) version: ProtocolVersion,
     pub(super) policy: NodePolicy,
 }
 
 /// The options of a new connection: [`MqttSettings`] with the secrets resolved.
 pub(super) struct ConnectOptions {
     pub(super) options: MqttOptions,
-    pub(super) broker: String,
-    pub(super) socket: Arc<SocketControl>,
+    pub(super) transport: BrokerTransport,
+    pub(super) version: ProtocolVersion,
 }
 
 impl MqttSettings {
@@ -46,7 +46,6 @@ impl MqttSettings {
     /// # Errors
     /// Kind `Missing`, code `mqtt.secret`; a file that cannot be read; kind `Invalid`, code `mqtt.tls`.
     pub(super) async fn connect_options(&self, cx: &Context) -> Result<ConnectOptions> {
-        let broker = self.address.to_string();
         let id = self.client_id.clone().unwrap_or_else(unique_id);
         let mut options = MqttOptions::new(id, Broker::tcp(self.address.host.clone(), self.address.port));
         options.set_keep_alive(self.keep_alive);
@@ -55,7 +54,6 @@ impl MqttSettings {
         if self.policy.settings().is_some() {
             self.check_policy().await?;
         }
-        let socket = self.set_connector(&mut options);
         match (&self.username, &self.password) {
             (Some(name), Some(password)) => {
                 options.set_credentials(name.clone(), password.read("mqtt.secret", cx).await?);
@@ -64,13 +62,20 @@ impl MqttSettings {
             (None, Some(password)) => drop(options.set_password(password.read("mqtt.secret", cx).await?)),
             (None, None) => {}
         }
-        if self.address.tls {
-            let ca_file = self.ca_file.clone();
-            let location = broker.clone();
-            let tls = cx.blocking(move || tls_config(ca_file, &location)).await?;
-            options.set_transport(Transport::tls_with_config(tls));
-        }
-        Ok(ConnectOptions { options, broker, socket })
+        let tls = if self.address.tls {
+            let settings = self.clone();
+            Some(cx.blocking(move || settings.tls_connector()).await?)
+        } else {
+            None
+        };
+        let transport = BrokerTransport {
+            address: self.address.clone(),
+            policy: self.policy.clone(),
+            tls,
+            socket: Arc::default(),
+            max_message_bytes: None,
+        };
+        Ok(ConnectOptions { options, transport, version: self.version })
     }
 
     /// Checks the secret, the CA file and the broker address against the node policy.
@@ -88,39 +93,25 @@ impl MqttSettings {
         Ok(())
     }
 
-    /// Makes every connection attempt use a [`CoalescingSocket`] and an address that the policy allows.
-    fn set_connector(&self, options: &mut MqttOptions) -> Arc<SocketControl> {
-        let control = Arc::<SocketControl>::default();
-        let policy = self.policy.clone();
-        let shared = Arc::clone(&control);
-        options.set_socket_connector(move |endpoint, network| {
-            let policy = policy.clone();
-            let control = Arc::clone(&shared);
-            async move {
-                let stream = if policy.settings().is_some() {
-                    policy.connect(&endpoint, 0).await.map_err(io::Error::other)??
-                } else {
-                    default_socket_connect(endpoint, network).await?
-                };
-                CoalescingSocket::new(stream, control)
-            }
-        });
-        control
+    /// Reads the certificates. Blocks.
+    fn tls_connector(&self) -> Result<TlsConnector> {
+        let pem =
+            self.ca_file.as_deref().map(|file| std::fs::read(file).map_err(|error| Error::io(file, error)));
+        let pem = pem.transpose()?;
+        let trust = pem.as_deref().map_or(TrustedRoots::Platform, TrustedRoots::Only);
+        let mut config =
+            client_config(&trust, &[], "mqtt.tls").map_err(|error| error.at(self.address.to_string()))?;
+        if let Some(files) = &self.certificate {
+            files.read(&self.policy)?.add_to(&mut config)?;
+        }
+        Ok(Arc::new(config).into())
     }
 }
 
 /// Generates a unique client id that is short enough for every broker.
-fn unique_id() -> String {
+pub(super) fn unique_id() -> String {
     let id = RunId::generate().to_string().replace('-', "");
     format!("kailash-{}", &id[id.len() - 15..])
-}
-
-/// Builds the TLS configuration. Blocks.
-fn tls_config(ca_file: Option<PathBuf>, broker: &str) -> Result<TlsConfiguration> {
-    let pem =
-        ca_file.map(|file| std::fs::read(&file).map_err(|error| Error::io(&file, error))).transpose()?;
-    let trust = pem.as_deref().map_or(TrustedRoots::Platform, TrustedRoots::Only);
-    client_config(&trust, &[], "mqtt.tls").map(Into::into).map_err(|error| error.at(broker))
 }
 
 #[cfg(test)]

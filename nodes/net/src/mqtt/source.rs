@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use kailash_core::{
-    Error, Map, Result, Value,
+    Error, ErrorKind, Map, Result, Value,
     node::{Backpressure, Context, Emit, Item, Outputs, Progress, Source},
 };
 use rumqttc::QoS;
@@ -17,11 +17,12 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{
     MessageFormat,
-    connection::{MqttConnection, SessionOptions},
+    connection::{BrokerCapabilities, MqttConnection, SessionOptions},
     inbox::{InboundMessage, RECEIVE_MAXIMUM, SubscriptionInbox},
     payload::ERROR_CODE,
     reply,
     settings::MqttSettings,
+    v311,
 };
 use crate::messaging::{log_skipped, text_or_bytes};
 
@@ -95,16 +96,19 @@ impl MqttSource {
         let end = Instant::now() + self.request.timeout;
         let max_messages = self.request.max_messages.unwrap_or_default();
         self.receive_maximum = u16::try_from(max_messages).unwrap_or(u16::MAX).max(RECEIVE_MAXIMUM);
-        self.open(end, cx).await?;
+        let broker = self.open(end, cx).await?;
+        // A broker of 3.1.1 stops at a limit of its own, and redelivers only in a persistent session.
+        let max_held =
+            if broker.is_v311 && !self.request.session.persistent { 1 } else { self.receive_maximum };
         let mut messages = Vec::<Value>::new();
         let mut held = Vec::<PendingMessage>::new();
         while !self.is_finished() && Instant::now() < end {
             cx.check()?;
-            if held.len() >= usize::from(self.receive_maximum) {
+            if held.len() >= usize::from(max_held) {
                 self.acknowledge(&held);
                 messages.extend(held.drain(..).filter_map(|pending| pending.message));
             }
-            let mut batch = self.batch(end, MAX_BATCH_MESSAGES).await?;
+            let mut batch = self.batch(end, MAX_BATCH_MESSAGES, cx).await?;
             if let Some((_, error)) = batch.iter_mut().find_map(|pending| pending.invalid.take()) {
                 return Err(error);
             }
@@ -118,21 +122,21 @@ impl MqttSource {
         Ok(outputs)
     }
 
-    async fn open(&mut self, deadline: Instant, cx: &Context) -> Result<()> {
+    async fn open(&mut self, deadline: Instant, cx: &Context) -> Result<BrokerCapabilities> {
         let mut connect = self.request.settings.connect_options(cx).await?;
         connect.options.set_receive_maximum(Some(self.receive_maximum));
-        connect.options.set_max_packet_size(Some(self.request.max_message_bytes));
+        connect.transport.max_message_bytes = Some(self.request.max_message_bytes);
         let filters = self.filters.clone();
         let qos = self.request.qos;
-        let socket = Arc::clone(&connect.socket);
+        let socket = Arc::clone(&connect.transport.socket);
         let mut inbox = SubscriptionInbox::new(filters, qos, self.receive_maximum, socket, cx.clone());
         inbox.linger_ms = self.request.linger_ms;
         let inbox = Arc::new(inbox);
         let connection = MqttConnection::open(connect, self.request.session, Some(Arc::clone(&inbox)));
-        connection.ready(deadline).await?;
+        let capabilities = connection.ready(deadline).await?;
         let end = self.request.duration.map(|duration| Instant::now() + duration);
         self.subscription = Some(ActiveSubscription { connection, inbox, end });
-        Ok(())
+        Ok(capabilities)
     }
 
     /// Returns whether the message limit or the time limit is reached.
@@ -143,7 +147,7 @@ impl MqttSource {
     }
 
     /// Returns up to `limit` messages, or none if none arrives before `deadline`.
-    async fn batch(&mut self, deadline: Instant, limit: usize) -> Result<Vec<PendingMessage>> {
+    async fn batch(&mut self, deadline: Instant, limit: usize, cx: &Context) -> Result<Vec<PendingMessage>> {
         let Some(subscription) = &self.subscription else {
             return Err(Error::internal("a subscription was used before it was opened"));
         };
@@ -167,6 +171,10 @@ impl MqttSource {
             let mut message = None;
             let mut invalid = None;
             match self.request.format.decode(inbound.message.payload.clone(), ERROR_CODE) {
+                _ if v311::is_oversized(&inbound.message) => {
+                    self.skipped += 1;
+                    cx.warn("mqtt.too_large", 1, || oversized(&inbound, self.request.max_message_bytes));
+                }
                 Ok(payload) => {
                     self.count += 1;
                     message = Some(describe(&inbound, payload));
@@ -240,6 +248,16 @@ impl MqttSource {
     }
 }
 
+fn oversized(inbound: &InboundMessage, max_bytes: u32) -> Error {
+    Error::new(
+        ErrorKind::Limit,
+        "mqtt.too_large",
+        format!("skipped a message of more than {max_bytes} bytes"),
+    )
+    .at(String::from_utf8_lossy(&inbound.message.topic).into_owned())
+    .with_hint("raise `max_message_bytes`")
+}
+
 /// Converts a message to the map that the node emits.
 fn describe(inbound: &InboundMessage, payload: Value) -> Value {
     let mut map = Map::with_capacity(5);
@@ -261,7 +279,7 @@ impl Source for MqttSource {
             return Ok(Progress::End);
         }
         let mut batch =
-            self.batch(Instant::now() + POLL_INTERVAL, MAX_BATCH_MESSAGES.min(out.room())).await?;
+            self.batch(Instant::now() + POLL_INTERVAL, MAX_BATCH_MESSAGES.min(out.room()), cx).await?;
         // A flow reports it and continues. It must be acknowledged then, or it is redelivered and blocks later
         // messages.
         for (message, error) in batch.iter_mut().filter_map(|pending| pending.invalid.take()) {

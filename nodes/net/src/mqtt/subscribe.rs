@@ -24,12 +24,13 @@ use super::{
     settings::SESSION_EXPIRY,
     source::{MqttSource, SubscriberSettings},
     topic,
+    version::ProtocolVersion,
 };
 
 /// The default of `max_messages` when the node collects a list.
 const DEFAULT_MAX_MESSAGES: u64 = 1000;
 
-/// Receives messages from an MQTT broker (MQTT 5).
+/// Receives messages from an MQTT broker (MQTT 5 or 3.1.1).
 ///
 /// The node acknowledges QoS 1 and 2 messages only after it has emitted them. With a persistent session, messages lost
 /// in a crash are therefore redelivered. After a lost connection some may arrive twice.
@@ -81,14 +82,14 @@ pub struct MqttSubscribe {
     /// Requires `client_id`.
     #[serde(default)]
     persistent: bool,
-    /// Seconds for which the broker stores a persistent session.
+    /// Seconds for which the broker stores a persistent session. With MQTT 3.1.1 the broker decides.
     #[serde(default = "default_session_expiry_s")]
     session_expiry_s: u32,
     /// Seconds without traffic after which the client pings the broker. 0 disables pings.
     #[serde(default = "default_keep_alive_s")]
     keep_alive_s: u16,
-    /// The maximum size of a message in bytes, including its topic and protocol overhead. The broker does not deliver
-    /// larger ones.
+    /// The maximum size of a message in bytes, including its topic and protocol overhead. A broker of MQTT 5 does not
+    /// deliver larger ones. With 3.1.1 the node skips them, with a warning.
     #[serde(default = "default_max_message_bytes")]
     max_message_bytes: u32,
     /// Milliseconds to wait between reads while more than 2,000 messages a second arrive, so that they are processed in
@@ -98,6 +99,15 @@ pub struct MqttSubscribe {
     /// A PEM file with the CA certificates that verify the broker. Default: the certificates that this machine trusts.
     #[serde(default)]
     ca_file: Option<PathBuf>,
+    /// A PEM file with the client certificate and its chain, for a broker that requires one.
+    #[serde(default)]
+    cert_file: Option<PathBuf>,
+    /// A PEM file with the private key of the client certificate. Default: `cert_file`.
+    #[serde(default)]
+    key_file: Option<PathBuf>,
+    /// The version of MQTT: `5`, `3.1.1`, or by default `auto`, which uses 3.1.1 if the broker lacks 5.
+    #[serde(default)]
+    protocol_version: ProtocolVersion,
 }
 
 fn default_qos() -> u8 {
@@ -135,6 +145,9 @@ impl MqttSubscribe {
             password: &self.password,
             keep_alive_s: self.keep_alive_s,
             ca_file: &self.ca_file,
+            cert_file: &self.cert_file,
+            key_file: &self.key_file,
+            version: self.protocol_version,
             qos: self.qos,
         }
     }

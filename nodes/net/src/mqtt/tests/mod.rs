@@ -8,6 +8,7 @@ mod publish;
 mod reply;
 mod security;
 mod subscribe;
+mod versions;
 
 use broker::TestBroker;
 use kailash_core::{

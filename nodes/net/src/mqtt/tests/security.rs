@@ -148,6 +148,30 @@ mod needs_mosquitto {
     }
 
     #[tokio::test]
+    async fn client_certificate_is_presented_in_both_versions() {
+        let broker = TestBroker::start_with(|folder| {
+            certificate(folder, "client");
+            format!("{}require_certificate true\ncafile {}/client.pem\n", with_tls(folder), folder.display())
+        });
+        let broker = broker.await;
+        let file = |name: &str| broker.folder.path().join(name).display().to_string();
+        for (version, cert_file, key_file, code) in [
+            ("5", Some("client.pem"), Some("client.key"), None),
+            ("3.1.1", Some("client.pem"), Some("client.key"), None),
+            ("auto", None, None, Some("mqtt.tls")),
+            ("auto", Some("client.pem"), None, Some("tls.files")),
+            ("auto", Some("client.pem"), Some("server.key"), Some("tls.files")),
+        ] {
+            let config = value!({
+                "broker": (format!("mqtts://localhost:{}", broker.port)), "ca_file": (file("ca.pem")),
+                "cert_file": (cert_file.map(file)), "key_file": (key_file.map(file)), "protocol_version": version,
+            });
+            let error = publish(&broker, config, value!({"topic": "t", "payload": 1})).await.err();
+            assert_eq!(error.as_ref().map(|error| error.code()), code, "{error:?}");
+        }
+    }
+
+    #[tokio::test]
     async fn ca_file_without_a_certificate_is_rejected() {
         let broker = TestBroker::start().await;
         let file = broker.folder.path().join("empty.pem");
