@@ -2,6 +2,7 @@
 //!
 //! Each protocol is a feature. Its clients are services, so nodes and runs share their connections.
 
+pub mod charset;
 #[cfg(feature = "gateway")]
 pub mod gateway;
 #[cfg(feature = "http")]

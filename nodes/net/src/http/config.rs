@@ -11,9 +11,10 @@ use kailash_nodes_kit::{
 use reqwest::Url;
 
 use super::{
-    Auth, HttpClient, OAuthTokens, charset, executor::RequestExecutor, input_auth::InputAuth,
-    parts::parse_url, send::RequestSender,
+    Auth, HttpClient, OAuthTokens, executor::RequestExecutor, input_auth::InputAuth, parts::parse_url,
+    send::RequestSender,
 };
+use crate::charset;
 
 /// Defines a config struct with the shared request fields, followed by the node's own fields. This is a macro because
 /// `serde(flatten)` loses the name of an invalid field.

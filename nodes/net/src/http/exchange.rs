@@ -5,12 +5,13 @@ use std::time::Duration;
 use kailash_core::{Map, Result, Text, Value, node::Context, secrets::mask_urls};
 
 use super::{
-    HttpClient, charset,
+    HttpClient,
     config::max_response_bytes,
     parts::{add_params, encode_json, header_map, parse_method, parse_url},
     prepared_request::PreparedRequest,
     send::RequestSender,
 };
+use crate::charset;
 
 /// A request with an optional JSON body.
 pub struct ExchangeRequest {
@@ -80,10 +81,10 @@ pub async fn exchange(
     let response =
         sender.send(&client.get(cx).await?, prepared.with_idempotency_key(false, cx), None, cx).await?;
     let headers = response.headers();
-    let body = Value::from_external_json(&response.body).unwrap_or_else(|_| {
+    let body = Value::detect_json(&response.body).unwrap_or_else(|| {
         let media_type = headers.get("content-type").and_then(Value::as_str).unwrap_or_default();
         let text = charset::decode(&response.body, media_type, None);
-        text.unwrap_or_else(|_| String::from_utf8_lossy(&response.body)).into_owned().into()
+        charset::trim_zeros(&text.unwrap_or_else(|_| String::from_utf8_lossy(&response.body))).into()
     });
     let url = response.url.to_string();
     Ok(ExchangeResponse {

@@ -1,7 +1,6 @@
 //! Client nodes for HTTP, REST, GraphQL and WebSocket.
 
 mod auth;
-mod charset;
 mod client;
 mod config;
 mod credentials;

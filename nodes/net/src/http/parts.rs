@@ -106,9 +106,14 @@ pub(super) fn encode_json(data: &Value) -> Result<(&'static str, Bytes)> {
 
 /// Returns whether `media_type` is JSON (RFC 6839, 3.1), including the names used before its registration.
 pub(crate) fn is_json(media_type: &str) -> bool {
-    let essence = media_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+    let essence = essence(media_type);
     ["application/json", "text/json", "application/x-json"].contains(&essence.as_str())
         || essence.ends_with("+json")
+}
+
+/// Returns `media_type` in lower case, without its parameters.
+pub(crate) fn essence(media_type: &str) -> String {
+    media_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
 }
 
 /// Percent-encodes everything except letters, digits and `-._~` (RFC 3986, 2.1 and 2.3).

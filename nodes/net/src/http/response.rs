@@ -1,6 +1,6 @@
 //! Reads a response and converts it to the outputs of a node.
 
-use std::{borrow::Cow, time::Duration};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use encoding_rs::Encoding;
@@ -10,21 +10,22 @@ use reqwest::{
     header::{CONTENT_TYPE, HeaderMap, SET_COOKIE},
 };
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize, de::IgnoredAny};
+use serde::{Deserialize, Serialize};
 
 use super::{
-    charset,
     error::{self, from_reqwest, redacted_url},
-    parts::is_json,
+    parts::{essence, is_json},
     throttling,
 };
+use crate::charset;
 
 /// The format in which a response body is decoded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ResponseFormat {
     /// By media type: JSON, else text, else bytes. Invalid JSON is returned as text, but truncated JSON is an error.
-    /// Text that is invalid in its character set is returned as bytes.
+    /// Text that is invalid in its character set is returned as bytes. A JSON map or list is also parsed if it is
+    /// labelled as HTML or not at all.
     #[default]
     Auto,
     /// A value parsed from JSON.
@@ -109,7 +110,7 @@ impl BufferedResponse {
         content.decode(format).map_err(|error| error.at(redacted_url(&self.url)))
     }
 
-    fn media_type(&self) -> Option<String> {
+    pub(super) fn media_type(&self) -> Option<String> {
         let media_type = self.headers.get(CONTENT_TYPE);
         media_type.map(|media_type| String::from_utf8_lossy(media_type.as_bytes()).into_owned())
     }
@@ -180,11 +181,16 @@ impl ResponseBody<'_> {
             }
             match self.json() {
                 Ok(value) => return Ok(value),
-                Err(error) if self.is_success && self.is_truncated() => return Err(not_json(error)),
+                Err(error) if self.is_success && is_truncated(&error) => return Err(not_json(error)),
                 Err(_) => {}
             }
         }
-        let essence = self.media_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+        let essence = essence(self.media_type);
+        if may_hide_json(self.media_type)
+            && let Ok(value @ (Value::Map(_) | Value::List(_))) = self.json()
+        {
+            return Ok(value);
+        }
         let is_text = essence.is_empty()
             || essence.starts_with("text/")
             || ["json", "xml", "javascript", "yaml", "x-www-form-urlencoded"]
@@ -212,14 +218,20 @@ impl ResponseBody<'_> {
     }
 
     fn text(&self) -> Result<String, &'static str> {
-        charset::decode(self.body, self.media_type, self.encoding).map(Cow::into_owned)
+        charset::decode(self.body, self.media_type, self.encoding)
+            .map(|text| charset::trim_zeros(&text).to_owned())
     }
+}
 
-    /// Returns whether the body is an incomplete JSON text. Without a `Content-Length`, this is the only sign of
-    /// truncation.
-    fn is_truncated(&self) -> bool {
-        serde_json::from_slice::<IgnoredAny>(self.body).is_err_and(|error| error.is_eof())
-    }
+/// Small servers label everything as HTML, or not at all.
+pub(super) fn may_hide_json(media_type: &str) -> bool {
+    matches!(essence(media_type).as_str(), "" | "text/html")
+}
+
+/// Returns whether `error` is that of an incomplete JSON text. Without a `Content-Length`, this is the only sign of
+/// truncation.
+fn is_truncated(error: &Error) -> bool {
+    error.message().starts_with("EOF")
 }
 
 fn not_json(error: Error) -> Error {
@@ -243,6 +255,8 @@ mod tests {
         assert_eq!(auto(b"{\"a\": 1}", "application/json; charset=utf-8"), value!({"a": 1}));
         assert_eq!(auto(b"{\"a\": 1}", "application/problem+json"), value!({"a": 1}));
         assert_eq!(auto(b"{\"a\": 1}", "text/json"), value!({"a": 1}));
+        assert_eq!(auto(b"{\"a\": nan}\0", "text/html"), value!({"a": null}));
+        assert_eq!(auto(b"007\0", "text/html"), value!("007"));
         assert_eq!(auto(b"", "application/json"), value!(null));
         assert_eq!(auto(b"{broken", "application/json"), value!("{broken"));
         assert_eq!(auto(b"caf\xe9", "text/plain; charset=ISO-8859-1"), value!("café"));

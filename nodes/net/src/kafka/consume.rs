@@ -15,12 +15,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Brokers, MessageFormat,
+    Brokers,
     config::{KafkaCommonConfig, seconds},
     consumer_settings::{ConsumerSettings, MAX_POLL_INTERVAL},
     source::KafkaSource,
     topic,
 };
+use crate::messaging::{PayloadEncoding, PayloadFormat};
 
 /// The minimum and maximum session timeout that librdkafka accepts.
 const SESSION_TIMEOUT_RANGE: (Duration, Duration) = (Duration::from_millis(1), Duration::from_secs(3600));
@@ -60,7 +61,11 @@ pub struct KafkaConsumer {
     start_from: StartFrom,
     /// How message values are decoded. Keys and headers become text if they are valid UTF-8, otherwise bytes.
     #[serde(default)]
-    format: MessageFormat,
+    format: PayloadFormat,
+    /// The character set of messages that are not UTF-8, such as `latin-1`.
+    #[serde(default)]
+    #[schemars(with = "Option<String>")]
+    encoding: Option<PayloadEncoding>,
     /// Whether a message that does not match `format`, or is too large, is only logged and counted in `skipped`.
     /// Otherwise it fails a run. A flow applies `flow.on_error`, which by default counts the message as failed and
     /// continues.
@@ -175,6 +180,7 @@ impl NodeType for KafkaConsumer {
             group_id: self.group_id.clone(),
             from_earliest: self.start_from == StartFrom::Earliest,
             format: self.format,
+            encoding: self.encoding,
             skip_invalid: self.skip_invalid,
             max_messages: self.max_messages,
             duration: self.duration_s.map(seconds).transpose()?,

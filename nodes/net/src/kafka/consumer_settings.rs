@@ -10,10 +10,10 @@ use rdkafka::{
 };
 
 use super::{
-    MessageFormat,
     format::{ERROR_CODE, text_or_bytes},
     settings::KafkaSettings,
 };
+use crate::messaging::{PayloadEncoding, PayloadFormat};
 
 /// The maximum interval between heartbeats.
 const MAX_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
@@ -30,7 +30,8 @@ pub(super) struct ConsumerSettings {
     pub(super) settings: KafkaSettings,
     pub(super) group_id: String,
     pub(super) from_earliest: bool,
-    pub(super) format: MessageFormat,
+    pub(super) format: PayloadFormat,
+    pub(super) encoding: Option<PayloadEncoding>,
     pub(super) skip_invalid: bool,
     pub(super) max_messages: Option<u64>,
     pub(super) duration: Option<Duration>,
@@ -106,7 +107,9 @@ impl ConsumerSettings {
             }
             Some(payload) => {
                 let content = Bytes::copy_from_slice(payload);
-                self.format.decode(content, ERROR_CODE).map_err(|error| error.at(location()))?
+                self.format
+                    .decode(content, self.encoding, ERROR_CODE)
+                    .map_err(|error| error.at(location()))?
             }
         };
         let headers: Map = message

@@ -16,7 +16,6 @@ use rumqttc::QoS;
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    MessageFormat,
     connection::{BrokerCapabilities, MqttConnection, SessionOptions},
     inbox::{InboundMessage, RECEIVE_MAXIMUM, SubscriptionInbox},
     payload::ERROR_CODE,
@@ -24,7 +23,7 @@ use super::{
     settings::MqttSettings,
     v311,
 };
-use crate::messaging::{log_skipped, text_or_bytes};
+use crate::messaging::{PayloadEncoding, PayloadFormat, log_skipped, text_or_bytes};
 
 /// The maximum number of messages in a batch.
 const MAX_BATCH_MESSAGES: usize = 256;
@@ -38,7 +37,8 @@ pub(super) struct SubscriberSettings {
     pub(super) settings: MqttSettings,
     pub(super) qos: QoS,
     pub(super) session: SessionOptions,
-    pub(super) format: MessageFormat,
+    pub(super) format: PayloadFormat,
+    pub(super) encoding: Option<PayloadEncoding>,
     pub(super) skip_invalid: bool,
     pub(super) max_messages: Option<u64>,
     pub(super) duration: Option<Duration>,
@@ -170,7 +170,11 @@ impl MqttSource {
         for mut inbound in received {
             let mut message = None;
             let mut invalid = None;
-            match self.request.format.decode(inbound.message.payload.clone(), ERROR_CODE) {
+            match self.request.format.decode(
+                inbound.message.payload.clone(),
+                self.request.encoding,
+                ERROR_CODE,
+            ) {
                 _ if v311::is_oversized(&inbound.message) => {
                     self.skipped += 1;
                     cx.warn("mqtt.too_large", 1, || oversized(&inbound, self.request.max_message_bytes));

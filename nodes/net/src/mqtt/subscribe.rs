@@ -17,7 +17,6 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{
-    MessageFormat,
     config::MqttCommonConfig,
     connection::SessionOptions,
     message::parse_qos,
@@ -26,6 +25,7 @@ use super::{
     topic,
     version::ProtocolVersion,
 };
+use crate::messaging::{PayloadEncoding, PayloadFormat};
 
 /// The default of `max_messages` when the node collects a list.
 const DEFAULT_MAX_MESSAGES: u64 = 1000;
@@ -63,7 +63,11 @@ pub struct MqttSubscribe {
     qos: u8,
     /// How payloads are decoded.
     #[serde(default)]
-    format: MessageFormat,
+    format: PayloadFormat,
+    /// The character set of messages that are not UTF-8, such as `latin-1`.
+    #[serde(default)]
+    #[schemars(with = "Option<String>")]
+    encoding: Option<PayloadEncoding>,
     /// Whether a message that does not match `format` is only logged and counted in `skipped`. Otherwise it fails a
     /// run. A flow applies `flow.on_error`, which by default counts the message as failed and continues.
     #[serde(default)]
@@ -230,6 +234,7 @@ impl NodeType for MqttSubscribe {
                 persistent: self.persistent,
             },
             format: self.format,
+            encoding: self.encoding,
             skip_invalid: self.skip_invalid,
             max_messages: self.max_messages,
             duration: self.duration_s.map(seconds).transpose()?,

@@ -20,9 +20,10 @@ use rdkafka::{
 };
 
 use super::{
-    Brokers, KafkaConsumer, KafkaProducers, MessageFormat, StreamPublisher,
-    consumer_settings::ConsumerSettings, settings::KafkaSettings,
+    Brokers, KafkaConsumer, KafkaProducers, StreamPublisher, consumer_settings::ConsumerSettings,
+    settings::KafkaSettings,
 };
+use crate::messaging::PayloadFormat;
 
 /// How long the mock may take to respond.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -37,7 +38,8 @@ pub(super) fn consumer_settings(brokers: String) -> ConsumerSettings {
         settings: KafkaSettings { brokers, username: None, password: None, policy },
         group_id: "g".into(),
         from_earliest: true,
-        format: MessageFormat::Json,
+        format: PayloadFormat::Json,
+        encoding: None,
         skip_invalid: false,
         max_messages: None,
         duration: None,

@@ -1,4 +1,4 @@
-//! Detects the character set of a response and decodes its text (WHATWG Encoding).
+//! Detects the character set of a body and decodes its text (WHATWG Encoding).
 //!
 //! The order of precedence is: byte order mark, `Content-Type` header, declaration in an HTML or XML document. The
 //! default is UTF-8.
@@ -11,16 +11,16 @@ use encoding_rs::{Encoding, UTF_8};
 const PRESCAN_BYTES: usize = 1024;
 
 /// Looks up a character set by `label`. Also accepts the spellings of programming languages, such as `latin-1`.
-pub(super) fn by_label(label: &str) -> Option<&'static Encoding> {
+pub fn by_label(label: &str) -> Option<&'static Encoding> {
     let joined = || label.replace(['-', '_'], "");
     Encoding::for_label(label.as_bytes()).or_else(|| Encoding::for_label(joined().as_bytes()))
 }
 
-/// Decodes `body`, a response of the type `media_type`.
+/// Decodes `body`, which has the type `media_type`.
 ///
 /// # Errors
 /// Returns the name of the character set if `body` is not valid in it.
-pub(super) fn decode<'b>(
+pub fn decode<'b>(
     body: &'b [u8],
     media_type: &str,
     configured: Option<&'static Encoding>,
@@ -37,6 +37,18 @@ pub(super) fn decode<'b>(
         ),
     };
     encoding.decode_without_bom_handling_and_without_replacement(body).ok_or(encoding.name())
+}
+
+/// Returns `text` without the zero bytes that close a string in C, or `None` if it is binary data.
+pub fn printable(text: &str) -> Option<&str> {
+    let trimmed = text.trim_end_matches('\0');
+    let is_binary = |byte: u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
+    (!text.starts_with('\0') && !trimmed.bytes().any(is_binary)).then_some(trimmed)
+}
+
+/// Removes closing zero bytes, unless they are part of binary data.
+pub fn trim_zeros(text: &str) -> &str {
+    if text.ends_with('\0') { printable(text).unwrap_or(text) } else { text }
 }
 
 /// Returns the character set from the `charset` parameter of a media type.
