@@ -39,6 +39,13 @@ pub fn decode<'b>(
     encoding.decode_without_bom_handling_and_without_replacement(body).ok_or(encoding.name())
 }
 
+/// Decodes `body` as UTF-8, or else in the character set that `media_type` names.
+pub fn utf8_or_declared<'b>(body: &'b [u8], media_type: &str) -> Option<Cow<'b, str>> {
+    let declared =
+        || from_content_type(media_type)?.decode_without_bom_handling_and_without_replacement(body);
+    std::str::from_utf8(body).ok().map(Cow::from).or_else(declared)
+}
+
 /// Returns `text` without the zero bytes that close a string in C, or `None` if it is binary data.
 pub fn printable(text: &str) -> Option<&str> {
     let trimmed = text.trim_end_matches('\0');
@@ -52,7 +59,7 @@ pub fn trim_zeros(text: &str) -> &str {
 }
 
 /// Returns the character set from the `charset` parameter of a media type.
-fn from_content_type(media_type: &str) -> Option<&'static Encoding> {
+pub fn from_content_type(media_type: &str) -> Option<&'static Encoding> {
     let label = media_type.split(';').skip(1).find_map(|part| {
         let (name, value) = part.split_once('=')?;
         name.trim().eq_ignore_ascii_case("charset").then(|| value.trim().trim_matches(['"', '\'']))

@@ -2,6 +2,7 @@
 
 mod auth;
 mod client;
+pub(crate) mod compression;
 mod config;
 mod credentials;
 pub mod error;

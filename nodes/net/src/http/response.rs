@@ -60,27 +60,24 @@ pub(super) struct BufferedResponse {
 /// Kind `Limit`, code `http.too_large`; connection errors.
 pub async fn read_body(mut response: Response, max_bytes: usize, idempotent: bool) -> Result<Bytes> {
     let url = response.url().clone();
-    let too_large = || {
-        Error::new(
-            ErrorKind::Limit,
-            "http.too_large",
-            format!("the response is longer than {max_bytes} bytes"),
-        )
-        .with_retry(Retry::Never)
-        .with_hint("raise `max_response_bytes`")
-        .at(redacted_url(&url))
-    };
     if response.content_length().is_some_and(|length| length > max_bytes as u64) {
-        return Err(too_large());
+        return Err(too_large(&url, max_bytes));
     }
     let mut body = BytesMut::new();
     while let Some(chunk) = response.chunk().await.map_err(|error| from_reqwest(error, &url, idempotent))? {
         if body.len() + chunk.len() > max_bytes {
-            return Err(too_large());
+            return Err(too_large(&url, max_bytes));
         }
         body.extend_from_slice(&chunk);
     }
     Ok(body.freeze())
+}
+
+pub(super) fn too_large(url: &Url, max_bytes: usize) -> Error {
+    Error::new(ErrorKind::Limit, "http.too_large", format!("the response is longer than {max_bytes} bytes"))
+        .with_retry(Retry::Never)
+        .with_hint("raise `max_response_bytes`")
+        .at(redacted_url(url))
 }
 
 impl BufferedResponse {

@@ -16,6 +16,7 @@ use reqwest::{
 };
 
 use super::{
+    compression::decompress,
     credentials::{check_redirect, mask_repeated_secrets, strip_secret_headers},
     error::{after_redirect, from_reqwest, redacted_url, timeout},
     executor::AuthHeader,
@@ -23,7 +24,7 @@ use super::{
     policy_client::PolicyClient,
     prepared_request::PreparedRequest,
     rate::{RATE_LIMITED, RateLimitGate},
-    response::{BufferedResponse, read_body},
+    response::{BufferedResponse, read_body, too_large},
     throttling,
 };
 
@@ -182,9 +183,12 @@ impl RequestSender {
         if let Some(next) = self.follow_redirects.then(|| next_url(&response)).flatten() {
             return next.map(|next| HopOutcome::Redirect(status, next));
         }
-        let headers = response.headers().clone();
+        let mut headers = response.headers().clone();
         let url = response.url().clone();
         let body = read_body(response, self.max_response_bytes, request.idempotent).await?;
+        let body = decompress(body, &mut headers, self.max_response_bytes)
+            .map_err(|error| error.at(redacted_url(&url)))?
+            .ok_or_else(|| too_large(&url, self.max_response_bytes))?;
         let elapsed = Duration::ZERO;
         let waited = Duration::ZERO;
         let encoding = self.encoding;

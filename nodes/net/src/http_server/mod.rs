@@ -8,6 +8,7 @@
 //! The metadata of an item holds its reply URL, so each node can run in a separate process.
 
 mod content;
+mod form;
 mod listener;
 mod pending;
 mod reply;

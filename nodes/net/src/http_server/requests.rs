@@ -38,7 +38,7 @@ pub struct HttpRequests {
     /// The maximum number of pending requests. Further requests get status 503. Each holds a connection, which counts
     /// as an open file.
     pub(super) max_waiting: u16,
-    /// The maximum size of a request body in bytes. Larger bodies get status 413.
+    /// The maximum size of a request body in bytes, also after decompression. Larger bodies get status 413.
     pub(super) max_bytes: usize,
 }
 
@@ -62,8 +62,8 @@ impl NodeType for HttpRequests {
             .outputs([Output::new(
                 "requests",
                 Kind::List,
-                "Maps of method, path, query (a map) and body: parsed JSON for a JSON media type, else text, else \
-                 bytes; null if it is empty.",
+                "Maps of method, path, query (a map) and body: parsed JSON for a JSON media type, a map for a \
+                 form, else text, else bytes; null if it is empty.",
             )
             .streaming()])
             .effect(Effect::Idempotent)
