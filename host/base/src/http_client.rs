@@ -10,13 +10,15 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns a client builder with the same trust roots as nodes: those in `ca_file`, or else the machine's. With
-/// `http1_only`, connections can be upgraded. Reads files.
+/// `http1_only`, connections can be upgraded. The client follows no redirects. Reads files.
 ///
 /// # Errors
 /// A `ca_file` that cannot be read or has no certificate.
 #[doc(hidden)]
 pub fn client_builder(ca_file: Option<&Path>, http1_only: bool) -> Result<ClientBuilder> {
     let builder = if http1_only { Client::builder().http1_only() } else { Client::builder() };
+    // A redirect could pass secrets to another server, or turn a POST into a GET that succeeds.
+    let builder = builder.redirect(redirect::Policy::none());
     #[cfg(any(feature = "http", feature = "mqtt"))]
     {
         let protocols: &[&str] = if http1_only { &["http/1.1"] } else { &["h2", "http/1.1"] };
@@ -30,15 +32,13 @@ pub fn client_builder(ca_file: Option<&Path>, http1_only: bool) -> Result<Client
     }
 }
 
-/// Builds a client that posts to `url`. It follows no redirects, so that secrets reach only the configured server.
+/// Builds a client that posts to `url`.
 ///
 /// # Errors
 /// As [`client_builder`]; kind `Internal` if the client cannot be built.
 pub fn client(url: &Url, ca_file: Option<&Path>) -> Result<Client> {
-    let mut client = client_builder(ca_file, false)?
-        .connect_timeout(CONNECT_TIMEOUT)
-        .timeout(RESPONSE_TIMEOUT)
-        .redirect(redirect::Policy::none());
+    let mut client =
+        client_builder(ca_file, false)?.connect_timeout(CONNECT_TIMEOUT).timeout(RESPONSE_TIMEOUT);
     if is_loopback(url) {
         client = client.no_proxy();
     }

@@ -9,7 +9,6 @@ use kailash_nodes::SecretRef;
 use reqwest::{
     Client as Http, Method, RequestBuilder, Response, Url,
     header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue},
-    redirect::Policy,
 };
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -67,10 +66,7 @@ impl HostClient {
             // A closed stderr must not prevent the request.
             drop(warn(&format!("the API key is sent to {base} without TLS; use an https:// URL")));
         }
-        let mut http = client_builder(None, false)?
-            .connect_timeout(CONNECT_TIMEOUT)
-            .read_timeout(timeout)
-            .redirect(Policy::none());
+        let mut http = client_builder(None, false)?.connect_timeout(CONNECT_TIMEOUT).read_timeout(timeout);
         if is_loopback(&base) {
             // Never send a loopback request through a proxy.
             http = http.no_proxy();

@@ -18,7 +18,6 @@ use kailash_runtime::{FlowControl, LinkTransport, PeerConnector};
 use reqwest::{
     Client, Url,
     header::{CONNECTION, HeaderValue, UPGRADE},
-    redirect::Policy,
 };
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
@@ -154,8 +153,6 @@ impl HostPeers {
         // Hosts connect directly, because a proxy would have to support the protocol.
         let client =
             client_builder(None, true)?.connect_timeout(CONNECT_TIMEOUT).no_proxy().tcp_nodelay(true);
-        // The secret must reach only the named host.
-        let client = client.redirect(Policy::none());
         let client = client
             .build()
             .map_err(|error| Error::internal(format!("cannot build the HTTP client: {error}")))?;

@@ -33,7 +33,7 @@ macro_rules! request_config {
             /// The character set of responses, such as `windows-1252`, for services that declare none or a wrong one.
             #[serde(default)]
             response_encoding: Option<String>,
-            /// Whether to follow redirects, up to 10.
+            /// Whether to follow redirects, up to 10. A POST to a moved address is sent again as a POST.
             #[serde(default = "crate::http::config::default_true")]
             follow_redirects: bool,
             /// The authentication of the request: `{"bearer": SECRET}`, `{"basic": {"username": NAME, "password":

@@ -10,20 +10,18 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use kailash_core::{Error, ErrorKind, Result, Retry, exec::RetryDelays, node::Context, secrets};
-use reqwest::{
-    Method, Response, StatusCode, Url,
-    header::{CONTENT_LENGTH, CONTENT_TYPE, LOCATION},
-};
+use reqwest::{Response, StatusCode, Url};
 
 use super::{
     compression::decompress,
-    credentials::{check_redirect, mask_repeated_secrets, strip_secret_headers},
+    credentials::mask_repeated_secrets,
     error::{after_redirect, from_reqwest, redacted_url, timeout},
     executor::AuthHeader,
     origin::AllowedOrigins,
     policy_client::PolicyClient,
     prepared_request::PreparedRequest,
     rate::{RATE_LIMITED, RateLimitGate},
+    redirect::{apply_redirect, next_url},
     response::{BufferedResponse, read_body, too_large},
     throttling,
 };
@@ -115,7 +113,9 @@ impl RequestSender {
         let mut redirected = false;
         match self.send_and_follow(client, request, secret, waited, &mut redirected, cx).await {
             Ok(response) => Ok(BufferedResponse { redirected, has_secret_url, ..response }),
-            Err(error) if redirected && !idempotent => Err(after_redirect(error)),
+            Err(error) if redirected && !idempotent && error.code() != "http.redirect" => {
+                Err(after_redirect(error))
+            }
             Err(error) => Err(error),
         }
     }
@@ -151,7 +151,7 @@ impl RequestSender {
             match hop {
                 HopOutcome::Redirect(status, next) => {
                     *redirected = true;
-                    apply_redirect(&mut request, &mut secret, status, &first, next)?;
+                    apply_redirect(&mut request, &mut secret, status, &first, next, cx)?;
                 }
                 HopOutcome::Final(mut response) => {
                     mask_repeated_secrets(&mut response, &request, secret.as_ref());
@@ -227,51 +227,6 @@ pub(super) async fn send_once(
         builder = builder.body(body.clone());
     }
     builder.send().boxed().await.map_err(|error| from_reqwest(error, &request.url, request.idempotent))
-}
-
-/// Returns the target of a redirect.
-pub fn next_url(response: &Response) -> Option<Result<Url>> {
-    if !matches!(response.status().as_u16(), 301 | 302 | 303 | 307 | 308) {
-        return None;
-    }
-    let location = response.headers().get(LOCATION)?;
-    let next = location.to_str().ok().and_then(|location| response.url().join(location).ok());
-    let next = next.filter(|url| matches!(url.scheme(), "http" | "https"));
-    Some(next.ok_or_else(|| {
-        Error::new(ErrorKind::Invalid, "http.redirect", "the redirect target is not an http or https URL")
-            .at(redacted_url(response.url()))
-    }))
-}
-
-/// Redirects `request` to `next` (RFC 9110, 15.4). Removes the credentials if the origin changes.
-///
-/// # Errors
-/// As [`check_redirect`].
-fn apply_redirect(
-    request: &mut PreparedRequest,
-    secret: &mut Option<AuthHeader>,
-    status: StatusCode,
-    first: &Url,
-    next: Url,
-) -> Result<()> {
-    let becomes_get = match status.as_u16() {
-        303 => request.method != Method::HEAD,
-        301 | 302 => request.method == Method::POST,
-        _ => false,
-    };
-    if becomes_get {
-        request.method = Method::GET;
-        request.body = None;
-        request.headers.remove(CONTENT_TYPE);
-        request.headers.remove(CONTENT_LENGTH);
-    }
-    if next.origin() != request.url.origin() {
-        check_redirect(request, first, &next)?;
-        *secret = None;
-        strip_secret_headers(&mut request.headers);
-    }
-    request.url = next;
-    Ok(())
 }
 
 /// Returns whether a retry may succeed and is safe.
