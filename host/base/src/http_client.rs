@@ -19,6 +19,11 @@ pub fn client_builder(ca_file: Option<&Path>, http1_only: bool) -> Result<Client
     let builder = if http1_only { Client::builder().http1_only() } else { Client::builder() };
     // A redirect could pass secrets to another server, or turn a POST into a GET that succeeds.
     let builder = builder.redirect(redirect::Policy::none());
+    // An unreadable response would cause a delivered request to be sent again.
+    let builder = builder
+        .http1_allow_spaces_after_header_name_in_responses(true)
+        .http1_allow_obsolete_multiline_headers_in_responses(true)
+        .http1_ignore_invalid_headers_in_responses(true);
     #[cfg(any(feature = "http", feature = "mqtt"))]
     {
         let protocols: &[&str] = if http1_only { &["http/1.1"] } else { &["h2", "http/1.1"] };

@@ -16,7 +16,12 @@ use kailash_core::{
     },
 };
 use kailash_nodes_kit::seconds::{check_seconds, seconds};
-use kailash_nodes_net::http::{HttpClient, error, parts::parse_url};
+use kailash_nodes_net::http::{
+    HttpClient,
+    digest::{self, PasswordUse},
+    error,
+    parts::parse_url,
+};
 use reqwest::{Response, Url, header::CONTENT_TYPE};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -102,7 +107,7 @@ struct CameraSource {
 impl CameraClient {
     async fn connect(&self, cx: &Context) -> Result<CameraConnection> {
         let request = self.client.get(cx).await?.request(reqwest::Method::GET, &self.url)?;
-        let result = timeout(self.idle_timeout, request.send()).await;
+        let result = timeout(self.idle_timeout, digest::send(request, PasswordUse::BasicFirst)).await;
         let result = result.map_err(|_| error::timeout(&self.url, Some(self.idle_timeout), true))?;
         let response = result.map_err(|error| error::from_reqwest(error, &self.url, true))?;
         if !response.status().is_success() {

@@ -12,11 +12,19 @@ use super::{ClientCredentials, executor::AuthHeader};
 /// The authentication scheme of a request.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum Auth {
+#[schemars(rename = "Auth")]
+pub(super) enum AuthConfig {
     /// A bearer token (RFC 6750).
     Bearer(SecretRef),
-    /// A user name and a password (RFC 7617).
+    /// A user name and a password (RFC 7617). They also answer a server that asks for digest authentication.
     Basic {
+        /// The user name.
+        username: String,
+        /// The password, as `env:NAME` or `file:PATH`.
+        password: SecretRef,
+    },
+    /// Digest authentication (RFC 7616), which never sends the password.
+    Digest {
         /// The user name.
         username: String,
         /// The password, as `env:NAME` or `file:PATH`.
@@ -35,17 +43,17 @@ pub enum Auth {
     OAuth2(ClientCredentials),
 }
 
-fn api_key_header() -> String {
+pub(super) fn api_key_header() -> String {
     "X-API-Key".into()
 }
 
-impl Auth {
+impl AuthConfig {
     /// Validates the header name or the token URL.
     pub(super) fn validate(&self) -> Result<()> {
         match self {
             Self::ApiKey { header, .. } => header_name(header).map(drop),
             Self::OAuth2(grant) => grant.validate(),
-            Self::Bearer(_) | Self::Basic { .. } => Ok(()),
+            Self::Bearer(_) | Self::Basic { .. } | Self::Digest { .. } => Ok(()),
         }
     }
 
@@ -54,6 +62,7 @@ impl Auth {
         match self {
             Self::Bearer(secret)
             | Self::Basic { password: secret, .. }
+            | Self::Digest { password: secret, .. }
             | Self::ApiKey { value: secret, .. } => secret,
             Self::OAuth2(grant) => &grant.client_secret,
         }
@@ -65,7 +74,8 @@ impl Auth {
             Self::Bearer(token) => {
                 (AUTHORIZATION, format!("Bearer {}", token.read("http.secret", cx).await?))
             }
-            Self::Basic { username, password } => {
+            // `digest::send` takes the credentials from this header, and can withhold it.
+            Self::Basic { username, password } | Self::Digest { username, password } => {
                 let pair = format!("{username}:{}", password.read("http.secret", cx).await?);
                 (AUTHORIZATION, format!("Basic {}", BASE64.encode(pair)))
             }
@@ -99,15 +109,18 @@ mod tests {
 
     #[test]
     fn literal_secret_is_rejected_and_not_shown() {
-        let error = from_value::<Auth>(&value!({"bearer": "hunter2"})).unwrap_err();
+        let error = from_value::<AuthConfig>(&value!({"bearer": "hunter2"})).unwrap_err();
         assert!(error.message().contains("env:NAME") && !error.to_string().contains("hunter2"), "{error}");
     }
 
     #[test]
     fn secret_references_are_parsed() {
-        let auth: Auth = from_value(&value!({"api_key": {"value": "file:/run/secrets/key"}})).unwrap();
-        assert!(matches!(auth, Auth::ApiKey { header, value: SecretRef::File(_) } if header == "X-API-Key"));
-        let auth: Auth = from_value(&value!({"basic": {"username": "u", "password": "env:P"}})).unwrap();
-        assert!(matches!(auth, Auth::Basic { password: SecretRef::Env(name), .. } if name == "P"));
+        let auth: AuthConfig = from_value(&value!({"api_key": {"value": "file:/run/secrets/key"}})).unwrap();
+        assert!(
+            matches!(auth, AuthConfig::ApiKey { header, value: SecretRef::File(_) } if header == "X-API-Key")
+        );
+        let auth: AuthConfig =
+            from_value(&value!({"basic": {"username": "u", "password": "env:P"}})).unwrap();
+        assert!(matches!(auth, AuthConfig::Basic { password: SecretRef::Env(name), .. } if name == "P"));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{
     collections::HashMap,
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::{Arc, Mutex, OnceLock},
 };
 
@@ -10,6 +10,7 @@ use blake3::Hash;
 use kailash_core::{Error, Result, Services, locks::MutexExt, node::Context};
 use kailash_nodes_kit::{
     blocking::blocking,
+    client_certificate::{CertificateFiles, ClientCertificate},
     policy::{NodePolicy, is_loopback},
     tls::{TrustedRoots, optional_config},
 };
@@ -22,17 +23,38 @@ use super::policy_client::{self, apply_policy};
 #[derive(Clone, Debug, Default)]
 pub struct HttpClient {
     clients: Arc<ClientCache>,
-    /// A file with the certificates to trust instead of those of the platform.
-    ca_file: Option<Arc<Path>>,
+    tls_files: Option<Arc<TlsFiles>>,
     policy: NodePolicy,
+}
+
+/// The TLS settings of a node that needs connections of its own.
+#[derive(Debug)]
+struct TlsFiles {
+    /// A file with the certificates to trust instead of those of the platform.
+    ca_file: Option<PathBuf>,
+    certificate: Option<CertificateFiles>,
+}
+
+/// The content of [`TlsFiles`].
+#[derive(Default)]
+struct TlsMaterial {
+    roots: Option<Vec<u8>>,
+    certificate: Option<ClientCertificate>,
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct ClientKey {
+    roots: Option<Hash>,
+    certificate: Option<Hash>,
+    upgrades: bool,
 }
 
 #[derive(Debug, Default)]
 struct ClientCache {
     /// The client for ordinary requests.
     general: OnceLock<Client>,
-    /// The clients for nodes with a `ca_file`, keyed by the hash of the file and by whether the client is for upgrades.
-    by_ca_file: Mutex<HashMap<(Hash, bool), Client>>,
+    /// The clients for nodes with [`TlsFiles`].
+    by_tls_files: Mutex<HashMap<ClientKey, Client>>,
     /// The client for protocol upgrades, which require HTTP/1.1.
     upgrading: OnceLock<Client>,
     /// The client for servers on this machine, if no policy applies.
@@ -42,8 +64,8 @@ struct ClientCache {
     loopback: OnceLock<Client>,
 }
 
-/// The maximum number of cached clients for CA files.
-const MAX_CA_FILE_CLIENTS: usize = 64;
+/// The maximum number of cached clients for [`TlsFiles`].
+const MAX_TLS_CLIENTS: usize = 64;
 
 /// How long an idle connection to a local listener stays in the pool. The gateway closes it after 10 s, which could
 /// race with a request.
@@ -63,22 +85,27 @@ impl HttpClient {
         Self { policy, ..Self::default() }
     }
 
-    /// Returns a handle that trusts only the server or CA certificates in `ca_file`.
-    pub(super) fn with_ca_file(self, ca_file: Option<PathBuf>) -> Self {
-        Self { ca_file: ca_file.map(Into::into), ..self }
+    /// Returns a handle that trusts only the server or CA certificates in `ca_file`, and presents `certificate`.
+    pub(super) fn with_tls_files(
+        self,
+        ca_file: Option<PathBuf>,
+        certificate: Option<CertificateFiles>,
+    ) -> Self {
+        let has_files = ca_file.is_some() || certificate.is_some();
+        Self { tls_files: has_files.then(|| Arc::new(TlsFiles { ca_file, certificate })), ..self }
     }
 
     /// Returns the client for ordinary requests. Builds it on first use.
     #[doc(hidden)]
     pub async fn get(&self, cx: &Context) -> Result<policy_client::PolicyClient> {
-        match &self.ca_file {
+        match &self.tls_files {
             None => {
                 self.get_or_build(
                     &self.clients.general,
                     |policy| {
                         build_client(
                             apply_policy(Client::builder(), policy)?,
-                            &TrustedRoots::Platform,
+                            TlsMaterial::default(),
                             ALPN_PROTOCOLS,
                         )
                     },
@@ -86,7 +113,7 @@ impl HttpClient {
                 )
                 .await
             }
-            Some(file) => self.for_ca_file(file, false, cx).await,
+            Some(files) => self.for_tls_files(files, false, cx).await,
         }
     }
 
@@ -114,7 +141,7 @@ impl HttpClient {
             None => {
                 let policy = self.policy.clone();
                 let built = blocking(move || {
-                    build_client(route(Client::builder(), &policy)?, &TrustedRoots::Platform, ALPN_PROTOCOLS)
+                    build_client(route(Client::builder(), &policy)?, TlsMaterial::default(), ALPN_PROTOCOLS)
                 });
                 let built = built.await?;
                 cell.get_or_init(|| built)
@@ -125,30 +152,33 @@ impl HttpClient {
 
     /// Returns the client for protocol upgrades. Builds it on first use.
     pub(super) async fn upgrading(&self, cx: &Context) -> Result<policy_client::PolicyClient> {
-        if let Some(file) = &self.ca_file {
-            return self.for_ca_file(file, true, cx).await;
+        if let Some(files) = &self.tls_files {
+            return self.for_tls_files(files, true, cx).await;
         }
         let build = |policy: &NodePolicy| {
             build_client(
                 apply_policy(Client::builder().http1_only(), policy)?,
-                &TrustedRoots::Platform,
+                TlsMaterial::default(),
                 &ALPN_PROTOCOLS[1..],
             )
         };
         self.get_or_build(&self.clients.upgrading, build, cx).await
     }
 
-    async fn for_ca_file(
+    async fn for_tls_files(
         &self,
-        file: &Arc<Path>,
+        files: &Arc<TlsFiles>,
         upgrades: bool,
         cx: &Context,
     ) -> Result<policy_client::PolicyClient> {
         let clients = Arc::clone(&self.clients);
-        let file = Arc::clone(file);
+        let files = Arc::clone(files);
         let policy = self.policy.clone();
         cx.blocking(move || {
-            Ok(policy_client::PolicyClient { inner: clients.for_ca_file(&file, upgrades, &policy)?, policy })
+            Ok(policy_client::PolicyClient {
+                inner: clients.for_tls_files(&files, upgrades, &policy)?,
+                policy,
+            })
         })
         .await
     }
@@ -178,7 +208,7 @@ impl HttpClient {
             build_client(
                 policy_client::without_proxy(Client::builder(), policy)
                     .pool_idle_timeout(LOOPBACK_IDLE_TIMEOUT),
-                &TrustedRoots::Platform,
+                TlsMaterial::default(),
                 ALPN_PROTOCOLS,
             )
         };
@@ -187,13 +217,20 @@ impl HttpClient {
 }
 
 impl ClientCache {
-    /// Returns the client that trusts the certificates in `file`. Reads the file on every call, because certificates
-    /// are renewed. Blocks.
-    fn for_ca_file(&self, file: &Path, upgrades: bool, policy: &NodePolicy) -> Result<Client> {
-        policy.check_read(file)?;
-        let pem = std::fs::read(file).map_err(|error| Error::io(file, error))?;
-        let key = (blake3::hash(&pem), upgrades);
-        let mut clients = self.by_ca_file.locked();
+    /// Returns the client for `files`. Reads them on every call, because certificates are renewed. Blocks.
+    fn for_tls_files(&self, files: &TlsFiles, upgrades: bool, policy: &NodePolicy) -> Result<Client> {
+        let roots = files.ca_file.as_deref().map(|file| {
+            policy.check_read(file)?;
+            std::fs::read(file).map_err(|error| Error::io(file, error))
+        });
+        let roots = roots.transpose()?;
+        let certificate = files.certificate.as_ref().map(|files| files.read(policy)).transpose()?;
+        let key = ClientKey {
+            roots: roots.as_deref().map(blake3::hash),
+            certificate: certificate.as_ref().map(ClientCertificate::fingerprint),
+            upgrades,
+        };
+        let mut clients = self.by_tls_files.locked();
         if let Some(client) = clients.get(&key) {
             return Ok(client.clone());
         }
@@ -202,9 +239,13 @@ impl ClientCache {
         } else {
             (Client::builder(), ALPN_PROTOCOLS)
         };
-        let client = build_client(apply_policy(builder, policy)?, &TrustedRoots::Only(&pem), protocols);
-        let client = client.map_err(|error| error.at(file.display().to_string()))?;
-        if clients.len() >= MAX_CA_FILE_CLIENTS {
+        let client =
+            build_client(apply_policy(builder, policy)?, TlsMaterial { roots, certificate }, protocols);
+        let client = client.map_err(|error| match &files.ca_file {
+            Some(file) if error.place().is_none() => error.at(file.display().to_string()),
+            _ => error,
+        })?;
+        if clients.len() >= MAX_TLS_CLIENTS {
             clients.clear();
         }
         clients.insert(key, client.clone());
@@ -215,10 +256,19 @@ impl ClientCache {
 /// The ALPN names of the HTTP versions, in order of preference.
 const ALPN_PROTOCOLS: &[&str] = &["h2", "http/1.1"];
 
-fn build_client(builder: ClientBuilder, trust: &TrustedRoots<'_>, protocols: &[&str]) -> Result<Client> {
+fn build_client(builder: ClientBuilder, tls: TlsMaterial, protocols: &[&str]) -> Result<Client> {
+    let trust = tls.roots.as_deref().map_or(TrustedRoots::Platform, TrustedRoots::Only);
+    let mut config = optional_config(&trust, protocols, "http.ca_file")?;
+    if let Some(certificate) = tls.certificate {
+        certificate.add_to(&mut config)?;
+    }
     // `send` follows redirects itself, because it must remove the secrets from a request.
     let builder = builder
-        .tls_backend_preconfigured(optional_config(trust, protocols, "http.ca_file")?)
+        .tls_backend_preconfigured(config)
+        // Devices write headers that curl and browsers tolerate.
+        .http1_allow_spaces_after_header_name_in_responses(true)
+        .http1_allow_obsolete_multiline_headers_in_responses(true)
+        .http1_ignore_invalid_headers_in_responses(true)
         .redirect(reqwest::redirect::Policy::none())
         .user_agent(concat!("kailash/", env!("CARGO_PKG_VERSION")));
     builder.build().map_err(|error| Error::internal("cannot build the HTTP client").with_source(error))

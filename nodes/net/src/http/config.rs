@@ -4,6 +4,7 @@ use std::{path::Path, time::Duration};
 
 use kailash_core::{Result, Services, Value, node::Setup, secrets, validate::Issue};
 use kailash_nodes_kit::{
+    client_certificate::CertificateFiles,
     files::WorkDir,
     policy::{NodePolicy, is_loopback},
     seconds,
@@ -11,7 +12,7 @@ use kailash_nodes_kit::{
 use reqwest::Url;
 
 use super::{
-    Auth, HttpClient, OAuthTokens, executor::RequestExecutor, input_auth::InputAuth, parts::parse_url,
+    AuthConfig, HttpClient, OAuthTokens, executor::RequestExecutor, input_auth::InputAuth, parts::parse_url,
     send::RequestSender,
 };
 use crate::charset;
@@ -39,9 +40,10 @@ macro_rules! request_config {
             /// The authentication of the request: `{"bearer": SECRET}`, `{"basic": {"username": NAME, "password":
             /// SECRET}}`, `{"api_key": {"header": NAME, "value": SECRET}}` or `{"oauth2": {"token_url": URL,
             /// "client_id": ID, "client_secret": SECRET}}`. A secret is `env:NAME` or `file:PATH`. It is sent only to
-            /// the origin of the URL in the config; a request to another origin fails.
+            /// the origin of the URL in the config; a request to another origin fails. `digest` takes the same fields
+            /// as `basic`.
             #[serde(default)]
-            auth: Option<crate::http::Auth>,
+            auth: Option<crate::http::AuthConfig>,
             /// The number of retries after a failure to connect. Idempotent requests are also retried after a timeout
             /// and after status 429 or 5xx. A `Retry-After` of up to 60 seconds is honoured.
             #[serde(default)]
@@ -58,6 +60,12 @@ macro_rules! request_config {
             /// file that `SSL_CERT_FILE` names.
             #[serde(default)]
             ca_file: Option<std::path::PathBuf>,
+            /// A PEM file with the client certificate and its chain, for a server that requires one.
+            #[serde(default)]
+            cert_file: Option<std::path::PathBuf>,
+            /// A PEM file with the private key of the client certificate. Defaults to `cert_file`.
+            #[serde(default)]
+            key_file: Option<std::path::PathBuf>,
             /// Must be true: certificates are always verified.
             #[serde(default = "crate::http::config::default_true")]
             verify_ssl: bool,
@@ -100,6 +108,8 @@ macro_rules! request_config {
                     retry_count: self.retry_count,
                     retry_backoff_s: self.retry_backoff_s,
                     ca_file: self.ca_file.as_deref(),
+                    cert_file: self.cert_file.as_deref(),
+                    key_file: self.key_file.as_deref(),
                     verify_ssl: self.verify_ssl,
                     auth_type: self.auth_type.as_deref(),
                     api_key_header: self.api_key_header.as_deref(),
@@ -136,11 +146,13 @@ pub(super) struct SendOptions<'c> {
     pub(super) max_response_bytes: usize,
     pub(super) response_encoding: Option<&'c str>,
     pub(super) follow_redirects: bool,
-    pub(super) auth: Option<&'c Auth>,
+    pub(super) auth: Option<&'c AuthConfig>,
     pub(super) bound_url: Option<&'c Url>,
     pub(super) retry_count: u32,
     pub(super) retry_backoff_s: f64,
     pub(super) ca_file: Option<&'c Path>,
+    pub(super) cert_file: Option<&'c Path>,
+    pub(super) key_file: Option<&'c Path>,
     pub(super) verify_ssl: bool,
     pub(super) auth_type: Option<&'c str>,
     pub(super) api_key_header: Option<&'c str>,
@@ -196,9 +208,10 @@ impl SendOptions<'_> {
         }
         let client = HttpClient::from_services(services);
         let folder = services.get::<WorkDir>().cloned().unwrap_or_default();
-        let ca_file = self.ca_file.map(|file| folder.0.join(file));
+        let resolve = |file: Option<&Path>| file.map(|file| folder.0.join(file));
+        let certificate = CertificateFiles::new(resolve(self.cert_file), resolve(self.key_file));
         Ok(RequestExecutor {
-            client: client.with_ca_file(ca_file),
+            client: client.with_tls_files(resolve(self.ca_file), certificate),
             tokens: services.get::<OAuthTokens>().cloned().unwrap_or_default(),
             auth: self.auth.cloned(),
             bound_url: self.bound_url.cloned(),
@@ -217,9 +230,10 @@ impl SendOptions<'_> {
     }
 }
 
-/// Reports an invalid `auth` as an issue.
-pub(super) fn check_auth(setup: &mut Setup<'_>, auth: Option<&Auth>) {
-    if let Some(Err(error)) = auth.map(Auth::validate) {
+/// Reports an invalid `auth` or client certificate as an issue.
+pub(super) fn check_auth(setup: &mut Setup<'_>, auth: Option<&AuthConfig>) {
+    CertificateFiles::validate(setup);
+    if let Some(Err(error)) = auth.map(AuthConfig::validate) {
         setup.issues.push(Issue::from_error(&error.at("auth")).in_config());
     }
 }
@@ -255,7 +269,7 @@ pub(super) fn check_url(setup: &mut Setup<'_>) {
 /// if a secret would leave this machine without TLS.
 pub(super) fn bind_auth(
     setup: &mut Setup<'_>,
-    auth: Option<&Auth>,
+    auth: Option<&AuthConfig>,
     field: &str,
     parse: fn(&str) -> Result<Url>,
 ) -> Option<Url> {
@@ -268,10 +282,10 @@ pub(super) fn bind_auth(
     }
     let bound_url = configured.and_then(|text| parse(text).ok());
     let token_url = match auth {
-        Some(Auth::OAuth2(grant)) => parse_url(&grant.token_url).ok(),
+        Some(AuthConfig::OAuth2(grant)) => parse_url(&grant.token_url).ok(),
         _ => None,
     };
-    let sends_secret = auth.is_some()
+    let sends_secret = auth.is_some_and(|auth| !matches!(auth, AuthConfig::Digest { .. }))
         || setup
             .config
             .get("auth_type")

@@ -3,6 +3,7 @@
 use std::{error::Error as StdError, time::Duration};
 
 use kailash_core::{Error, ErrorKind, Retry};
+use kailash_nodes_kit::client_certificate::refusal_hint;
 use reqwest::{StatusCode, Url, header::HeaderMap};
 
 /// Formats `url` without the parts that may contain secrets.
@@ -23,10 +24,10 @@ pub fn from_reqwest(error: reqwest::Error, url: &Url, idempotent: bool) -> Error
     } else if is_tls(&cause) {
         Error::new(ErrorKind::Unavailable, "http.tls", format!("TLS connection failed: {cause}"))
             .with_retry(Retry::Never)
-            .with_hint(
+            .with_hint(refusal_hint(&cause).unwrap_or(
                 "check that the certificate is valid for this name; a self-signed one is trusted if `ca_file` \
                  or the variable SSL_CERT_FILE names it",
-            )
+            ))
     } else if error.is_connect() {
         Error::new(ErrorKind::Unavailable, "http.connect", format!("cannot connect: {cause}"))
     } else if error.is_builder() || error.is_request() && cause.contains("invalid URL") {
@@ -104,7 +105,12 @@ pub fn status(
     let certain = idempotent || not_executed || !is_transient;
     let retry =
         if is_transient && certain { Retry::After(retry_after.unwrap_or_default()) } else { Retry::Never };
-    let error = Error::new(kind, "http.status", format!("the server returned {status}"));
+    let mut error = Error::new(kind, "http.status", format!("the server returned {status}"));
+    if let Some(challenge) = super::digest::challenges(headers).next().filter(|_| effective == 401) {
+        let scheme = challenge.scheme;
+        error = error
+            .with_hint(format!("check the credentials; the server asks for {scheme:.20} authentication"));
+    }
     with_in_doubt_hint(error.with_retry(retry).at(redacted_url(url)), certain)
 }
 
@@ -123,7 +129,7 @@ fn is_tls(cause: &str) -> bool {
     if cause.contains("close_notify") {
         return false;
     }
-    ["certificate", "tls", "handshake", "invalidcontenttype", "corrupt message"]
+    ["certificate", "tls", "handshake", "invalidcontenttype", "corrupt message", "unknownca"]
         .iter()
         .any(|keyword| cause.contains(keyword))
 }

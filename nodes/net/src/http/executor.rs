@@ -7,9 +7,9 @@ use reqwest::{
 };
 
 use super::{
-    Auth, HttpClient, OAuthTokens, credentials::strip_secret_headers, error::redacted_url,
-    policy_client::PolicyClient, prepared_request::PreparedRequest, response::BufferedResponse,
-    send::RequestSender,
+    AuthConfig, HttpClient, OAuthTokens, credentials::strip_secret_headers, digest::PasswordUse,
+    error::redacted_url, policy_client::PolicyClient, prepared_request::PreparedRequest,
+    response::BufferedResponse, send::RequestSender,
 };
 
 /// An authentication header, whose value is secret.
@@ -20,7 +20,7 @@ pub(super) type AuthHeader = (HeaderName, HeaderValue);
 pub(super) struct RequestExecutor {
     pub(super) client: HttpClient,
     pub(super) tokens: OAuthTokens,
-    pub(super) auth: Option<Auth>,
+    pub(super) auth: Option<AuthConfig>,
     /// The URL in the config. The secret of `auth` is sent only to its origin.
     pub(super) bound_url: Option<Url>,
     /// Whether requests are logged.
@@ -78,6 +78,7 @@ impl RequestExecutor {
             strip_secret_headers(&mut request.headers);
             return self.sender.send(&client, request, None, cx).await;
         }
+        request.password_use = self.password_use();
         let secret = match request.secret.take() {
             Some(secret) => Some(secret),
             None => self.auth_header(&client, &request.url, cx).await?,
@@ -97,9 +98,18 @@ impl RequestExecutor {
         self.sender.send(&client, request, secret, cx).await
     }
 
+    pub(super) fn password_use(&self) -> PasswordUse {
+        match self.auth {
+            Some(AuthConfig::Digest { .. }) => PasswordUse::DigestOnly,
+            _ => PasswordUse::BasicFirst,
+        }
+    }
+
     /// Evicts the token `rejected` from the cache. Returns false if no new token can be fetched.
     pub(super) async fn invalidate_token(&self, rejected: Option<&AuthHeader>) -> bool {
-        let (Some(Auth::OAuth2(grant)), Some((_, token))) = (&self.auth, rejected) else { return false };
+        let (Some(AuthConfig::OAuth2(grant)), Some((_, token))) = (&self.auth, rejected) else {
+            return false;
+        };
         self.tokens.invalidate(grant, token).await;
         true
     }
@@ -121,7 +131,9 @@ impl RequestExecutor {
         }
         match &self.auth {
             None => Ok(None),
-            Some(Auth::OAuth2(grant)) => self.tokens.header(grant, client, &self.sender, cx).await.map(Some),
+            Some(AuthConfig::OAuth2(grant)) => {
+                self.tokens.header(grant, client, &self.sender, cx).await.map(Some)
+            }
             Some(auth) => auth.header(cx).await,
         }
     }

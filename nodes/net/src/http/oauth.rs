@@ -26,6 +26,7 @@ use tokio::{sync::Mutex as AsyncMutex, time::Instant};
 
 use super::{
     auth::sensitive_value,
+    digest::PasswordUse,
     error::{redacted_url, timeout},
     executor::AuthHeader,
     parts::parse_url,
@@ -196,6 +197,7 @@ async fn fetch_token(
         known_secrets: Vec::new(),
         idempotent: true,
         secret: None,
+        password_use: PasswordUse::BasicFirst,
     };
     let sender = RequestSender {
         max_response_bytes: MAX_RESPONSE_BYTES,

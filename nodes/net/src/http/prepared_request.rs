@@ -11,6 +11,7 @@ use reqwest::{
 };
 
 use super::{
+    digest::PasswordUse,
     executor::AuthHeader,
     form::encode_form,
     parts::{add_params, encode_body, encode_json, header_map, parse_method, parse_url},
@@ -32,6 +33,7 @@ pub(super) struct PreparedRequest {
     pub(super) idempotent: bool,
     /// An authentication header that overrides the one from the config.
     pub(super) secret: Option<AuthHeader>,
+    pub(super) password_use: PasswordUse,
 }
 
 impl PreparedRequest {
@@ -83,7 +85,16 @@ impl PreparedRequest {
         });
         // HTTP defines which methods may be repeated (RFC 9110, 9.2.2).
         let idempotent = method.is_idempotent();
-        Self { method, url, headers, body, known_secrets: Vec::new(), idempotent, secret: None }
+        Self {
+            method,
+            url,
+            headers,
+            body,
+            known_secrets: Vec::new(),
+            idempotent,
+            secret: None,
+            password_use: PasswordUse::BasicFirst,
+        }
     }
 
     /// Returns whether `text` contains one of the known secrets.

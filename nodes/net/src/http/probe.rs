@@ -5,6 +5,7 @@ use reqwest::{Method, Url};
 
 use super::{
     HttpClient,
+    digest::{self, PasswordUse},
     error::from_reqwest,
     parts::{header_map, parse_method, parse_url},
 };
@@ -18,7 +19,8 @@ pub async fn probe(client: &HttpClient, url: &str, cx: &Context) -> Result<u16> 
     let url = url.ok_or_else(|| {
         Error::invalid("http.url", "not an http or https URL").with_hint("write it as https://host/path")
     })?;
-    let response = client.get(cx).await?.request(Method::GET, &url)?.send().await;
+    let request = client.get(cx).await?.request(Method::GET, &url)?;
+    let response = digest::send(request, PasswordUse::BasicFirst).await;
     response.map(|response| response.status().as_u16()).map_err(|error| from_reqwest(error, &url, true))
 }
 
@@ -36,7 +38,9 @@ pub async fn fetch_status(
     let target = parse_url(target)?;
     let request =
         client.get(cx).await?.request(parse_method(method_name)?, &target)?.headers(header_map(headers)?);
-    let response = request.send().await.map_err(|error| from_reqwest(error, &target, true))?;
+    let response = digest::send(request, PasswordUse::BasicFirst)
+        .await
+        .map_err(|error| from_reqwest(error, &target, true))?;
     let time = response.headers().get("x-response-time").and_then(|time| time.to_str().ok());
     Ok((response.status().as_u16(), time.map(str::to_owned)))
 }

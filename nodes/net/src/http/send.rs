@@ -15,6 +15,7 @@ use reqwest::{Response, StatusCode, Url};
 use super::{
     compression::decompress,
     credentials::mask_repeated_secrets,
+    digest,
     error::{after_redirect, from_reqwest, redacted_url, timeout},
     executor::AuthHeader,
     origin::AllowedOrigins,
@@ -226,7 +227,10 @@ pub(super) async fn send_once(
     if let Some(body) = &request.body {
         builder = builder.body(body.clone());
     }
-    builder.send().boxed().await.map_err(|error| from_reqwest(error, &request.url, request.idempotent))
+    digest::send(builder, request.password_use)
+        .boxed()
+        .await
+        .map_err(|error| from_reqwest(error, &request.url, request.idempotent))
 }
 
 /// Returns whether a retry may succeed and is safe.

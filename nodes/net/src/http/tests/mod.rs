@@ -1,5 +1,6 @@
 //! Tests of the HTTP client nodes against local servers.
 
+mod devices;
 mod faults;
 mod graphql;
 pub(in crate::http) mod mock_server;

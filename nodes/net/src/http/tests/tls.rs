@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc};
 
 use kailash_core::{Error, Map, Result, Services, testing::NodeTest, value};
-use kailash_test_support::certificates::certificate;
+use kailash_test_support::certificates::{certificate, openssl};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -11,9 +11,10 @@ use tokio::{
 use tokio_rustls::{
     TlsAcceptor,
     rustls::{
-        ServerConfig,
+        RootCertStore, ServerConfig,
         crypto::aws_lc_rs,
         pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+        server::WebPkiClientVerifier,
     },
 };
 
@@ -21,13 +22,25 @@ use super::raw_server::serve;
 use crate::http::HttpRequest;
 
 /// Starts a TLS server that returns `response` for every request and closes the connection. Returns its port.
+/// If `folder` has a `client.pem`, the server requires that certificate.
 async fn start_device(folder: &Path, name: &str, response: &'static str) -> u16 {
     let file = |extension| folder.join(format!("{name}.{extension}"));
     let chain =
         CertificateDer::pem_file_iter(file("pem")).unwrap().map(std::result::Result::unwrap).collect();
     let key = PrivateKeyDer::from_pem_file(file("key")).unwrap();
-    let config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()));
-    let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let provider = Arc::new(aws_lc_rs::default_provider());
+    let verifier = match CertificateDer::from_pem_file(folder.join("client.pem")) {
+        Ok(client) => {
+            let mut roots = RootCertStore::empty();
+            roots.add(client).unwrap();
+            WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
+                .build()
+                .unwrap()
+        }
+        Err(_) => WebPkiClientVerifier::no_client_auth(),
+    };
+    let config = ServerConfig::builder_with_provider(provider);
+    let config = config.with_safe_default_protocol_versions().unwrap().with_client_cert_verifier(verifier);
     let acceptor = TlsAcceptor::from(Arc::new(config.with_single_cert(chain, key).unwrap()));
     let address = serve(move |stream: TcpStream| {
         let acceptor = acceptor.clone();
@@ -68,6 +81,27 @@ async fn ca_file_without_certificates_is_reported() {
 
 mod needs_openssl {
     use super::*;
+
+    #[tokio::test]
+    async fn client_certificate_is_presented_only_by_the_node_that_names_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = |name: &str| folder.path().join(name).display().to_string();
+        certificate(folder.path(), "device");
+        std::fs::write(file("empty.cnf"), "[req]\ndistinguished_name=req\n").unwrap();
+        openssl(
+            folder.path(),
+            "req -x509 -config empty.cnf -newkey ed25519 -nodes -keyout client.pem -out client.pem -subj /CN=client \
+             -addext basicConstraints=CA:FALSE",
+        );
+        let url = format!("https://127.0.0.1:{}", start_device(folder.path(), "device", JSON_RESPONSE).await);
+        let services = Services::builder().with(crate::http::HttpClient::default()).unwrap().build();
+        for cert_file in [Some("client.pem"), None] {
+            let config = value!({"ca_file": (file("device.pem")), "cert_file": (cert_file.map(file))});
+            let node = NodeTest::new::<HttpRequest>(config, &services).unwrap();
+            let result = node.run(value!({"url": (url.as_str())})).await;
+            assert_eq!(result.is_ok(), cert_file.is_some(), "{result:?}");
+        }
+    }
 
     #[tokio::test]
     async fn self_signed_certificate_is_trusted_only_with_ca_file() {

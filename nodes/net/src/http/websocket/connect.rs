@@ -132,7 +132,8 @@ impl WebSocketConnector {
         let mut renewed = false;
         loop {
             let key = generate_key();
-            let request = self.handshake_request(inputs, &key)?;
+            let mut request = self.handshake_request(inputs, &key)?;
+            request.password_use = self.executor.password_use();
             let secret = self.executor.auth_header(&client, &inputs.url, cx).await?;
             let response = send::send_once(&client, &request, secret.as_ref()).await?;
             let status = response.status();

@@ -19,7 +19,7 @@ use super::{
     source::{OnFull, WebSocketSource},
 };
 use crate::http::{
-    Auth,
+    AuthConfig,
     config::{SendOptions, bind_auth, check_auth, check_seconds, duration},
 };
 
@@ -40,15 +40,21 @@ pub struct WebSocket {
     /// The authentication of the handshake: `{"bearer": SECRET}`, `{"basic": {"username": NAME, "password": SECRET}}`,
     /// `{"api_key": {"header": NAME, "value": SECRET}}` or `{"oauth2": {"token_url": URL, "client_id": ID,
     /// "client_secret": SECRET}}`. A secret is `env:NAME` or `file:PATH`. It is sent only to the origin of the `url` in
-    /// the config; a connection to another origin fails.
+    /// the config; a connection to another origin fails. `digest` takes the same fields as `basic`.
     #[serde(default)]
-    auth: Option<Auth>,
+    auth: Option<AuthConfig>,
     /// The URL in the config, to which the secret of `auth` is bound.
     #[serde(skip)]
     bound_url: Option<reqwest::Url>,
     /// A PEM file with the certificate of the server or of its CA. No other server is then trusted.
     #[serde(default)]
     ca_file: Option<std::path::PathBuf>,
+    /// A PEM file with the client certificate and its chain, for a server that requires one.
+    #[serde(default)]
+    cert_file: Option<std::path::PathBuf>,
+    /// A PEM file with the private key of the client certificate. Defaults to `cert_file`.
+    #[serde(default)]
+    key_file: Option<std::path::PathBuf>,
     /// The subprotocols to offer, in order of preference.
     #[serde(default)]
     subprotocols: Vec<String>,
@@ -229,6 +235,8 @@ impl WebSocket {
             follow_redirects: false,
             response_encoding: None,
             ca_file: self.ca_file.as_deref(),
+            cert_file: self.cert_file.as_deref(),
+            key_file: self.key_file.as_deref(),
             auth: self.auth.as_ref(),
             bound_url: self.bound_url.as_ref(),
             retry_count: 0,

@@ -1,0 +1,73 @@
+//! Tests of `HTTPRequest` against servers that have moved, ask for a digest or write sloppy headers.
+
+use kailash_core::{Map, Result, Services, Value, testing::NodeTest, value};
+use tokio::io::AsyncWriteExt;
+use wiremock::{
+    Mock, MockServer, ResponseTemplate,
+    matchers::{any, body_string, header_regex, method, path},
+};
+
+use super::raw_server::{read_head, serve};
+use crate::http::HttpRequest;
+
+async fn run(config: Value) -> Result<Map> {
+    NodeTest::new::<HttpRequest>(config, &Services::default())?.run(value!({})).await
+}
+
+#[tokio::test]
+async fn redirected_post_arrives_or_fails() {
+    for (status, target, code) in [
+        (301_u16, "/new", None),
+        (302, "/v2/readings", None),
+        (302, "/readings/", None),
+        (303, "/v2/readings", Some("http.redirect")),
+        (302, "/login", Some("http.redirect")),
+        (302, "/readings?saved=1", Some("http.redirect")),
+    ] {
+        let server = MockServer::start().await;
+        let redirect = ResponseTemplate::new(status).insert_header("location", target);
+        Mock::given(path("/readings")).respond_with(redirect).expect(1).mount(&server).await;
+        let store =
+            Mock::given(method("POST")).and(body_string("21")).respond_with(ResponseTemplate::new(201));
+        store.expect(u64::from(code.is_none())).mount(&server).await;
+        let url = format!("{}/readings", server.uri());
+        let error = run(value!({"url": url, "method": "POST", "body": "21"})).await.err();
+        assert_eq!(error.as_ref().map(|error| error.code()), code, "{status} {target}");
+    }
+}
+
+#[tokio::test]
+async fn digest_challenge_is_answered() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), "se:cret").unwrap();
+    let login = value!({"username": "admin", "password": (format!("file:{}", file.path().display()))});
+    for (auth, sends_password) in
+        [(value!({"basic": (login.clone())}), true), (value!({"digest": login}), false)]
+    {
+        let server = MockServer::start().await;
+        // Without `qop`, the digest has no random part.
+        let correct = Mock::given(header_regex("authorization", "e0d03bb4b17cbbdce90dc5d3e361e48f"))
+            .and(body_string("on"));
+        correct.respond_with(ResponseTemplate::new(200)).mount(&server).await;
+        let challenge =
+            ResponseTemplate::new(401).insert_header("www-authenticate", r#"Digest realm="plug", nonce="n""#);
+        Mock::given(any()).respond_with(challenge).mount(&server).await;
+        let url = format!("{}/rpc?id=0", server.uri());
+        let outputs = run(value!({"url": url, "method": "POST", "body": "on", "auth": auth})).await.unwrap();
+        assert_eq!(outputs.get("status_code"), Some(&value!(200)));
+        let requests = server.received_requests().await.unwrap();
+        assert_eq!(requests[0].headers.contains_key("authorization"), sends_password);
+    }
+}
+
+#[tokio::test]
+async fn sloppy_headers_are_tolerated() {
+    let address = serve(|mut stream| async move {
+        read_head(&mut stream).await;
+        let response = b"HTTP/1.1 200 OK\r\nServer: a\r\n b\r\nno colon\r\nContent-Length : 2\r\n\r\nok";
+        stream.write_all(response).await.unwrap();
+    });
+    let url = format!("http://{}", address.await);
+    let outputs = run(value!({"url": url})).await.unwrap();
+    assert_eq!(outputs.get("response").and_then(|response| response.get("content")), Some(&value!("ok")));
+}
