@@ -67,6 +67,12 @@ pub(super) struct TableOptions {
     /// Number of lines to skip before the table
     #[arg(long, value_name = "LINES")]
     skip_lines: Option<u64>,
+    /// Skip damaged rows with a warning
+    #[arg(long)]
+    skip_invalid: bool,
+    /// Skip a last row without a line break, which is still being written
+    #[arg(long)]
+    skip_incomplete: bool,
 }
 
 /// The options that select the time and value columns.
@@ -200,6 +206,8 @@ pub(super) fn open(path: &Path, options: &TableOptions) -> Result<Table> {
     settings.timezone = options.timezone.clone();
     settings.repeated_hour = options.repeated_hour;
     settings.skip_lines = options.skip_lines;
+    settings.skip_invalid = options.skip_invalid;
+    settings.skip_incomplete = options.skip_incomplete;
     settings.headers = options.header_rows != Some(0);
     settings.header_rows = options.header_rows.and_then(NonZeroUsize::new);
     let table = match path.to_str() {
@@ -238,14 +246,25 @@ fn for_each_row(
         for row in 0..batch.len() {
             match batch.time(row, time) {
                 Err(_) | Ok(None) if (0..=time).any(|column| is_total_label(batch.text(row, column))) => {
-                    totals.push(batch.line(row))
+                    totals.push(batch.line(row));
                 }
-                at => at.and_then(|at| on_row(&batch, row, at)).map_err(with_path)?,
+                at => at
+                    .and_then(|at| on_row(&batch, row, at))
+                    .or_else(|error| table.reject(&batch, row, error))
+                    .map_err(with_path)?,
             }
         }
     }
     if let Some(line) = totals.first() {
         warn(&format!("{} rows of totals are left out, the first on line {line}", totals.len()))?;
+    }
+    warn_of_skipped_rows(table)
+}
+
+pub(super) fn warn_of_skipped_rows(table: &mut Table) -> Result<()> {
+    let skipped = table.take_skipped();
+    if let Some(first) = skipped.first() {
+        warn(&format!("{} rows are skipped, the first at {first}", skipped.len()))?;
     }
     Ok(())
 }

@@ -126,7 +126,7 @@ fn read<const N: usize, const T: usize>(
                 .with_context(|| format!("`{}`: line {}", path.display(), batch.line(row)))?;
         }
     }
-    Ok(())
+    series::warn_of_skipped_rows(&mut table)
 }
 
 #[cfg(test)]

@@ -63,9 +63,13 @@ pub(super) struct SkipPolicy {
 }
 
 impl SkipPolicy {
+    pub(super) fn allows(self, part: LinePart) -> bool {
+        self.invalid || (self.incomplete && part == LinePart::Incomplete)
+    }
+
     /// Skips `line`, or fails with its error.
     pub(super) fn apply(self, line: &InvalidLine, cx: &Context) -> Result<()> {
-        if self.invalid || (self.incomplete && line.part == LinePart::Incomplete) {
+        if self.allows(line.part) {
             line.warn(cx);
             return Ok(());
         }

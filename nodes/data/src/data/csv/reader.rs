@@ -178,7 +178,7 @@ impl NodeType for CsvReader {
                 TableRowReader::open(
                     &file.path,
                     TableSettings {
-                        needs_line_break: skip.incomplete && !file.is_rotated,
+                        skip_incomplete: skip.incomplete && !file.is_rotated,
                         ..settings.clone()
                     },
                     &cx,
@@ -207,7 +207,7 @@ impl CsvReader {
             is_plain: self.plain,
             // The node decides on each invalid row once it has passed on the rows above.
             skip_invalid: true,
-            needs_line_break: self.skip_incomplete,
+            skip_incomplete: self.skip_incomplete,
             accepts_empty: true,
             max_bytes: self.max_bytes.unwrap_or(DEFAULT_MAX_DECOMPRESSED_BYTES),
             ..TableSettings::default()

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::Path};
 use kailash_core::{Error, Result};
 
 use super::{cells::CellBuffer, column::Column, settings::TableSettings};
-use crate::data::invalid_line::{InvalidLine, LinePart};
+use crate::data::invalid_line::{InvalidLine, LinePart, SkipPolicy};
 
 /// Bounds the memory for a file that is hardly a table.
 const MAX_HELD_ROWS: usize = 100_000;
@@ -13,8 +13,8 @@ const MAX_HELD_ROWS: usize = 100_000;
 /// The invalid rows that were found and not yet taken.
 #[derive(Default)]
 pub(in crate::data) struct InvalidRows {
-    /// Whether reading continues after an invalid row.
-    pub(super) is_lenient: bool,
+    /// The rows after which reading continues.
+    pub(super) skip: SkipPolicy,
     /// The line of the last row, once that is known to lack its line break.
     pub(super) incomplete_line: Option<u64>,
     rows: BTreeMap<(u64, LinePart), InvalidLine>,
@@ -36,7 +36,7 @@ impl InvalidRows {
         path: &Path,
     ) -> Result<()> {
         let row = InvalidLine::new(part, text, error.at(format!("{} line {line}", path.display())));
-        if !self.is_lenient {
+        if !self.skip.allows(part) {
             return Err(row.error);
         }
         if self.rows.len() >= MAX_HELD_ROWS {

@@ -178,8 +178,14 @@ impl Table {
         &mut self.rows.scanner.invalid
     }
 
-    /// Adds `row` of `batch` to the invalid rows.
-    pub(in crate::data) fn reject(&mut self, batch: &Batch, row: usize, error: Error) -> Result<()> {
+    /// Counts `row` of `batch` as skipped because of `error`.
+    ///
+    /// # Errors
+    /// `error`, unless [`TableSettings::skip_invalid`] is set.
+    pub fn reject(&mut self, batch: &Batch, row: usize, error: Error) -> Result<()> {
+        if !self.settings.skip_invalid {
+            return Err(error);
+        }
         let text = batch.text.as_bytes().get(batch.cells.row_range(row)).unwrap_or_default();
         self.rows.scanner.invalid.add(batch.line(row), text, error, &self.path)
     }

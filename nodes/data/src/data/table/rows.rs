@@ -57,8 +57,8 @@ impl BodyReader {
         };
         let mut format = TableFormat { delimiter: b',', declared, ..TableFormat::default() };
         let (mut scanner, is_fenced) = open_scanner(input, settings, &mut format)?;
-        scanner.invalid.is_lenient = settings.skip_invalid;
-        scanner.needs_line_break = settings.needs_line_break && !settings.is_sheet;
+        scanner.invalid.skip.invalid = settings.skip_invalid;
+        scanner.invalid.skip.incomplete = settings.skip_incomplete && !settings.is_sheet;
         let is_sheet = settings.is_sheet;
         let last_row = (!is_fenced && !is_sheet && !settings.is_plain).then(LastRowCheck::default);
         let mut rows = Self {

@@ -43,8 +43,6 @@ pub(super) struct RowScanner {
     line: u64,
     bytes: u64,
     has_odd_quotes: bool,
-    /// Whether a last row without a line break is invalid.
-    pub(super) needs_line_break: bool,
     /// Why the source has ended early, until that is reported.
     cut: Option<Error>,
     pub(super) invalid: InvalidRows,
@@ -79,7 +77,6 @@ impl RowScanner {
             line,
             bytes: 0,
             has_odd_quotes: false,
-            needs_line_break: false,
             cut: None,
             invalid: InvalidRows::default(),
         }
@@ -185,7 +182,8 @@ impl RowScanner {
         }
         if !matches!(text.last(), Some(b'\n' | b'\r')) {
             self.invalid.incomplete_line = Some(line);
-            error = self.cut.take().or(error).or_else(|| self.needs_line_break.then(no_line_break_error));
+            error =
+                self.cut.take().or(error).or_else(|| self.invalid.skip.incomplete.then(no_line_break_error));
         }
         if let Some(error) = error {
             self.invalid.add(line, text, error, path)?;

@@ -88,8 +88,8 @@ pub struct TableSettings {
     /// Whether reading continues after a damaged row. [`Table::take_skipped`](super::Table::take_skipped) returns its
     /// error.
     pub skip_invalid: bool,
-    /// Whether a last row without a line break counts as damaged, even if it looks complete.
-    pub needs_line_break: bool,
+    /// Whether a last row without a line break is skipped in the same way, even if it looks complete.
+    pub skip_incomplete: bool,
     /// Whether the text was converted from a workbook sheet.
     pub(crate) is_sheet: bool,
     /// The index and the last line of each column of that sheet.
@@ -118,7 +118,7 @@ impl Default for TableSettings {
             is_stream: false,
             max_bytes: u64::MAX,
             skip_invalid: false,
-            needs_line_break: false,
+            skip_incomplete: false,
             is_sheet: false,
             last_lines: Vec::new(),
             accepts_empty: false,
