@@ -61,9 +61,10 @@ fn with_in_doubt_hint(error: Error, idempotent: bool) -> Error {
     if idempotent {
         return error;
     }
-    error.with_hint(
-        "the server may have executed the request; set `idempotent` if it deduplicates repeated requests",
-    )
+    let doubt =
+        "the server may have executed the request; set `idempotent` if it deduplicates repeated requests";
+    let hint = error.hint().map_or_else(|| doubt.to_owned(), |hint| format!("{doubt}; {hint}"));
+    error.with_hint(hint)
 }
 
 /// Wraps an error that occurred after a non-idempotent request was redirected.
