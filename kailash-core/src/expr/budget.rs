@@ -51,7 +51,7 @@ impl BudgetLimit {
         };
         let code = format!("{}.{code}", if self == Self::Depth { "value" } else { language });
         let error = Error::new(ErrorKind::Limit, code, message).with_retry(Retry::Never);
-        error.with_hint(
+        error.with_fixed_limit(
             "check for a value that grows in a loop; process large lists with Map, Filter or Aggregate",
         )
     }
@@ -191,6 +191,7 @@ pub(super) fn evaluate<T>(
     // Cycle conditions run in the scheduler, where no node would catch a panic.
     let result = catch_unwind(AssertUnwindSafe(run));
     INPUTS.set(None);
+    super::library::time::forget_zones();
     TEXTS.with_borrow_mut(|texts| *texts = LargeTexts { tracked: Vec::new(), bytes: 0, sweep_at: 0 });
     let exceeded = BUDGET.with(|budget| {
         budget.active.set(false);

@@ -1,5 +1,7 @@
 //! Bounded versions of the filters whose output can be much larger than their input.
 
+use std::borrow::Cow;
+
 use minijinja::{
     Environment, Error, ErrorKind,
     value::{Kwargs, Value},
@@ -7,6 +9,7 @@ use minijinja::{
 
 use super::{
     guard::{self, check_text_len, to_bounded_string},
+    library::{Arguments, bind_optional},
     operators,
 };
 
@@ -24,10 +27,14 @@ pub fn confine(environment: &mut Environment<'_>) {
 /// The maximum number of elements in a range.
 pub(super) const MAX_RANGE_LEN: usize = 10_000;
 
-pub(super) fn range(lower: i64, upper: Option<i64>, step: Option<usize>) -> Result<Vec<Value>, Error> {
-    let (lower, upper) = upper.map_or((0, lower), |upper| (lower, upper));
-    let numbers: Vec<Value> =
-        (lower..upper).step_by(step.unwrap_or(1).max(1)).take(MAX_RANGE_LEN + 1).map(Value::from).collect();
+pub(super) fn range(start: i64, end: Option<i64>, step: Option<i64>) -> Result<Vec<Value>, Error> {
+    let (start, end) = end.map_or((0, start), |end| (start, end));
+    let step = step.filter(|step| *step != 0).unwrap_or(1);
+    let numbers: Vec<Value> = std::iter::successors(Some(start), |n| n.checked_add(step))
+        .take_while(|n| if step > 0 { *n < end } else { *n > end })
+        .take(MAX_RANGE_LEN + 1)
+        .map(Value::from)
+        .collect();
     if numbers.len() > MAX_RANGE_LEN {
         let message = format!("a range has {MAX_RANGE_LEN} numbers at most");
         return Err(Error::new(ErrorKind::InvalidOperation, message));
@@ -55,10 +62,17 @@ pub(super) fn count_operators(source: &str) -> usize {
     count + words.filter(|word| ["not", "and", "or", "in", "is", "if"].contains(word)).count()
 }
 
-pub(super) fn replace(text: &str, from: &str, to: &str) -> Result<String, Error> {
+#[expect(clippy::needless_pass_by_value, reason = "the engine passes converted text by value")]
+pub(super) fn replace(
+    text: Cow<'_, str>,
+    from: &str,
+    to: Cow<'_, str>,
+    limit: Option<usize>,
+) -> Result<String, Error> {
     let count = if from.is_empty() { text.chars().count() + 1 } else { text.matches(from).count() };
+    let count = count.min(limit.unwrap_or(count));
     check_text_len(text.len().saturating_add(count.saturating_mul(to.len())))?;
-    Ok(text.replace(from, to))
+    Ok(text.replacen(from, &to, count))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "the engine passes options by value")]
@@ -84,13 +98,11 @@ pub(super) fn join(items: &Value, joiner: Option<&str>, options: Kwargs) -> Resu
     Ok(joined)
 }
 
-pub(super) fn indent(
-    text: &str,
-    width: Option<usize>,
-    first_line: Option<bool>,
-    blank_lines: Option<bool>,
-) -> Result<String, Error> {
-    let width = width.unwrap_or(4);
+pub(super) fn indent(text: &str, arguments: Arguments) -> Result<String, Error> {
+    let options = bind_optional(&["width", "first", "blank"], arguments)?;
+    let width = options.get::<Option<usize>>("width")?.unwrap_or(4);
+    let first_line: Option<bool> = options.get("first")?;
+    let blank_lines: Option<bool> = options.get("blank")?;
     check_text_len(text.lines().count().max(1).saturating_mul(width).saturating_add(text.len()))?;
     let margin = " ".repeat(width);
     let mut indented = String::new();

@@ -8,11 +8,14 @@ mod absent;
 mod budget;
 #[cfg(test)]
 mod budget_tests;
+mod catalog;
+mod clock;
 mod columnar;
 mod convert;
 #[cfg(test)]
 mod fuzz_tests;
 mod guard;
+mod library;
 mod limits;
 mod misses;
 mod nesting;
@@ -43,6 +46,8 @@ use minijinja::{Environment, Expression, UndefinedBehavior, machinery::parse_exp
 pub use self::{
     absent::{AbsentName, Names, absent_name},
     budget::MemoryCeiling,
+    catalog::UNKNOWN_NAME,
+    clock::EvaluationTime,
     columnar::ColumnExpr,
     convert::{from_jinja, to_jinja},
     limits::confine,
@@ -56,7 +61,7 @@ use self::{
     undefined::{FailedEvaluation, Symptom},
 };
 pub(crate) use self::{undefined::available_names, url::has_unescaped_value};
-use crate::{Error, ErrorKind, MAX_DEPTH, Map, Result, Text, Value};
+use crate::{Error, ErrorKind, MAX_DEPTH, Map, Result, Text, Value, validate::Issue};
 
 #[doc(hidden)]
 pub use crate::deprecated::expr::*;
@@ -77,6 +82,8 @@ pub const MAX_TEXT: usize = 16 << 20;
 
 /// The maximum length of an expression, in bytes.
 pub const MAX_SOURCE: usize = 4096;
+
+const SPLIT_REMEDY: &str = "split the work over several nodes, and pass large constants as inputs";
 
 static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     let mut environment = Environment::empty();
@@ -99,7 +106,9 @@ pub fn check_operators(source: &str, max: usize) -> Result<()> {
         return Ok(());
     }
     let message = format!("there are {count} operators, {max} are allowed");
-    Err(Error::new(ErrorKind::Limit, "expression.operators", message).with_retry(crate::Retry::Never))
+    Err(Error::new(ErrorKind::Limit, "expression.operators", message)
+        .with_retry(crate::Retry::Never)
+        .with_fixed_limit(SPLIT_REMEDY))
 }
 
 /// A compiled expression.
@@ -108,7 +117,7 @@ pub struct Expr {
     /// The path segments if the expression is a plain lookup, such as `item.price`.
     path: Option<Box<[Text]>>,
     program: LazyProgram<Expression<'static, 'static>>,
-    variables: Box<[Variable]>,
+    names: variables::NameUsage,
 }
 
 impl Expr {
@@ -120,21 +129,24 @@ impl Expr {
     pub fn compile(source: &str) -> Result<Self> {
         if source.len() > MAX_SOURCE {
             let message = format!("the expression has {} bytes, {MAX_SOURCE} are allowed", source.len());
-            return Err(
-                Error::new(ErrorKind::Limit, "expression.length", message).with_retry(crate::Retry::Never)
-            );
+            return Err(Error::new(ErrorKind::Limit, "expression.length", message)
+                .with_retry(crate::Retry::Never)
+                .with_fixed_limit(SPLIT_REMEDY));
         }
         check_operators(source, MAX_OPERATORS)?;
         nesting::check(source, true)?;
         let syntax_error = |error: minijinja::Error| {
             let detail = error.detail().unwrap_or("not an expression");
-            Error::invalid("expression.syntax", format!("`{source}`: {detail}"))
+            catalog::with_syntax_hint(
+                Error::invalid("expression.syntax", format!("`{source}`: {detail}")),
+                source,
+            )
         };
         let parsed = parse_expr(source).map_err(syntax_error)?;
         let compile = |source| ENVIRONMENT.compile_expression_owned(source);
         let program = LazyProgram::new(rewrite::expression(&parsed), compile).map_err(syntax_error)?;
-        let variables = variables::of_expression(&parsed);
-        Ok(Self { source: source.into(), path: path::parse(source), program, variables })
+        let names = variables::of_expression(&parsed);
+        Ok(Self { source: source.into(), path: path::parse(source), program, names })
     }
 
     /// The source text.
@@ -154,7 +166,13 @@ impl Expr {
     /// ```
     #[must_use]
     pub fn variables(&self) -> &[Variable] {
-        &self.variables
+        &self.names.variables
+    }
+
+    /// Returns a warning for each unknown filter, function, method or test, at `place`. Such a name fails only the
+    /// evaluations that reach it.
+    pub fn warnings(&self, place: &str) -> impl Iterator<Item = Issue> {
+        self.names.warnings.iter().map(move |warning| warning.clone().at(place))
     }
 
     /// Evaluates the expression with `variables` in scope.
@@ -186,7 +204,7 @@ impl Expr {
             Some(symptom) if error.kind() == ErrorKind::Invalid => {
                 self.explain(&FailedEvaluation { source: &self.source, bindings, symptom }).unwrap_or(error)
             }
-            _ => error,
+            _ => catalog::with_suggestion(error, &self.names.warnings),
         })
     }
 
@@ -233,7 +251,9 @@ impl Expr {
     fn check_depth(&self, value: Value) -> Result<Value> {
         if value.is_deeper(MAX_DEPTH) {
             let message = format!("`{}` is nested more than {MAX_DEPTH} levels deep", self.source);
-            return Err(Error::new(ErrorKind::Limit, "value.depth", message).with_retry(crate::Retry::Never));
+            return Err(Error::new(ErrorKind::Limit, "value.depth", message)
+                .with_retry(crate::Retry::Never)
+                .with_fixed_limit("check for a value that grows in a cycle"));
         }
         Ok(value)
     }
@@ -249,7 +269,9 @@ impl Expr {
     fn convert_error(&self, error: &minijinja::Error) -> Error {
         if error.kind() == minijinja::ErrorKind::OutOfFuel {
             let message = format!("`{}` takes more than {FUEL} steps", self.source);
-            return Error::new(ErrorKind::Limit, "expression.fuel", message).with_retry(crate::Retry::Never);
+            return Error::new(ErrorKind::Limit, "expression.fuel", message)
+                .with_retry(crate::Retry::Never)
+                .with_fixed_limit(SPLIT_REMEDY);
         }
         if matches!(Symptom::of(error), Some(Symptom::Undefined)) {
             return Error::invalid("expression.eval", format!("`{}` has no value", self.source)).with_hint(

@@ -104,5 +104,7 @@ pub(super) fn check(source: &str, is_expression: bool) -> Result<()> {
 
 fn nesting_error(subject: &str, max: usize) -> Result<()> {
     let message = format!("there are more than {max} {subject}");
-    Err(Error::new(ErrorKind::Limit, "expression.nesting", message).with_retry(Retry::Never))
+    Err(Error::new(ErrorKind::Limit, "expression.nesting", message)
+        .with_retry(Retry::Never)
+        .with_fixed_limit(super::SPLIT_REMEDY))
 }

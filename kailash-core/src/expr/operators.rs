@@ -13,6 +13,7 @@ use super::{
     budget,
     convert::from_jinja,
     guard::{self, check_text_len},
+    library::durations,
     misses,
 };
 use crate::value::{
@@ -28,7 +29,8 @@ pub(super) fn install(environment: &mut Environment<'_>) {
     environment.add_filter("_add", add);
     environment.add_filter("_joined", join_texts);
     environment.add_filter("_times", times);
-    environment.add_filter("_plus", |a: Value, b: Value| plus(&coerce_number(a)?, &coerce_number(b)?));
+    environment.add_filter("_plus", add_coerced);
+    environment.add_filter("_minus", subtract);
     environment.add_filter("_product", |a: Value, b: Value| product(&coerce_number(a)?, &coerce_number(b)?));
     environment.add_filter("_repeat", product);
     environment.add_filter("_chain", chain);
@@ -39,6 +41,7 @@ pub(super) fn install(environment: &mut Environment<'_>) {
             environment.add_test(*name, test);
         }
     }
+    environment.add_test("contains", |haystack: &Value, needle: &Value| contains(needle, haystack));
     environment.add_test("odd", |value: &Value| remainder(value, 2) == Some(1));
     environment.add_test("even", |value: &Value| remainder(value, 2) == Some(0));
 }
@@ -100,7 +103,7 @@ fn to_value(number: Number) -> Value {
 }
 
 /// Whether `a == b`. Values other than text and numbers use the engine's equality.
-fn equal(a: &Value, b: &Value) -> bool {
+pub(super) fn equal(a: &Value, b: &Value) -> bool {
     match (a.kind(), b.kind()) {
         (ValueKind::String, ValueKind::String) => {
             a.as_str().zip(b.as_str()).is_some_and(|(a, b)| text_equal(a, b))
@@ -177,7 +180,7 @@ fn contains(needle: &Value, haystack: &Value) -> Result<bool, Error> {
 }
 
 /// Converts a text operand to a number. Other values pass through to the operator.
-fn coerce_number(value: Value) -> Result<Value, Error> {
+pub(super) fn coerce_number(value: Value) -> Result<Value, Error> {
     match value.kind() {
         ValueKind::String => number(&value).map(to_value).ok_or_else(|| not_a_number(&value)),
         _ => Ok(value),
@@ -198,8 +201,25 @@ fn add(a: Value, b: Value) -> Result<Value, Error> {
             }
             concat(left, right)
         }
-        _ => plus(&coerce_number(a)?, &coerce_number(b)?),
+        _ => add_coerced(a, b),
     }
+}
+
+/// `a + b` where text is a time or a number.
+fn add_coerced(a: Value, b: Value) -> Result<Value, Error> {
+    durations::sum(&a, &b).unwrap_or_else(|| plus(&coerce_number(a)?, &coerce_number(b)?))
+}
+
+/// `a - b` where text is a time or a number. The engine handles booleans and produces the error messages.
+fn subtract(a: Value, b: Value) -> Result<Value, Error> {
+    let difference = match (number(&a), number(&b)) {
+        (Some(Number::Int(x)), Some(Number::Int(y))) => {
+            x.checked_sub(y).map(|n| Ok(to_value(Number::Int(n))))
+        }
+        (Some(x), Some(y)) => Some(Ok(Value::from(as_float(x) - as_float(y)))),
+        _ => durations::difference(&a, &b),
+    };
+    difference.unwrap_or_else(|| eval_with_engine(&MINUS, &coerce_number(a)?, &coerce_number(b)?))
 }
 
 /// `a + b + c` where an operand is literal text. Strings are concatenated, even if they are numeric.
@@ -235,7 +255,8 @@ fn plus(a: &Value, b: &Value) -> Result<Value, Error> {
             let sum = a.checked_add(b).ok_or_else(|| invalid_operation(format!("{a} + {b} is too large")))?;
             Ok(to_value(Number::Int(sum)))
         }
-        _ => Ok(Value::from(f64::try_from(a.clone())? + f64::try_from(b.clone())?)),
+        (Some(x), Some(y)) => Ok(Value::from(as_float(x) + as_float(y))),
+        _ => eval_with_engine(&PLUS, a, b),
     }
 }
 
@@ -278,7 +299,7 @@ fn product(a: &Value, b: &Value) -> Result<Value, Error> {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a product with a double is a double")]
-fn as_float(number: Number) -> f64 {
+pub(super) fn as_float(number: Number) -> f64 {
     match number {
         Number::Int(n) => n as f64,
         Number::Float(x) => x,
@@ -290,6 +311,7 @@ type EngineOperator = LazyLock<Option<Expression<'static, 'static>>>;
 
 static PLAIN_ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(Environment::empty);
 static PLUS: EngineOperator = LazyLock::new(|| PLAIN_ENVIRONMENT.compile_expression("a + b").ok());
+static MINUS: EngineOperator = LazyLock::new(|| PLAIN_ENVIRONMENT.compile_expression("a - b").ok());
 static TIMES: EngineOperator = LazyLock::new(|| PLAIN_ENVIRONMENT.compile_expression("a * b").ok());
 
 fn eval_with_engine(operator: &EngineOperator, a: &Value, b: &Value) -> Result<Value, Error> {

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use minijinja::{
     Error, State, filters,
-    value::{Kwargs, Rest, Value},
+    value::{Kwargs, Value},
 };
 use serde::Serialize;
 use serde_json::ser::{CharEscape, Formatter, PrettyFormatter, Serializer};
@@ -150,36 +150,6 @@ pub(super) fn urlencode(value: &Value) -> Result<String, Error> {
     let text = filters::urlencode(value)?;
     check_text_len(text.len())?;
     Ok(text)
-}
-
-/// Substitutes `%s`, `%d`, `%.2f` and similar specifiers, as Python does.
-pub(super) fn format(
-    state: &mut State<'_, '_>,
-    text: &Value,
-    values: Rest<minijinja::value::ValueOrKwargs>,
-) -> Result<Value, Error> {
-    let pattern = text.as_str().unwrap_or_default();
-    let numbers = pattern.split(|c: char| !c.is_ascii_digit()).filter(|digits| !digits.is_empty());
-    // Any number in the pattern may be a width, which produces that many bytes.
-    let widths = numbers.map(|digits| digits.parse::<usize>().unwrap_or(usize::MAX));
-    check_text_len(widths.fold(0, usize::saturating_add))?;
-    if pattern.split('%').skip(1).filter_map(precision).any(|digits| digits > MAX_PRECISION) {
-        return Err(invalid_operation(format!("the precision of a format must be at most {MAX_PRECISION}")));
-    }
-    let formatted = filters::format(state, text, values)?;
-    check_text_len(formatted.as_str().map_or(0, str::len))?;
-    Ok(formatted)
-}
-
-/// The maximum precision of a format. Above it, the engine panics for integers.
-const MAX_PRECISION: usize = 65_535;
-
-/// Parses the precision from the specifier after a `%`, such as the 2 of `(price)08.2f`.
-fn precision(format: &str) -> Option<usize> {
-    let unnamed = if format.starts_with('(') { format.split_once(')')?.1 } else { format };
-    let is_flag = |c: char| c.is_ascii_digit() || "#-+ ".contains(c);
-    let digits = unnamed.trim_start_matches(is_flag).strip_prefix('.')?;
-    digits.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
 }
 
 /// Splits the items into lists of `count` items. The last list is padded with `filler`, if there is one.

@@ -10,6 +10,7 @@ use minijinja::{
 
 use super::{
     budget, guard,
+    library::{Arguments, bind_optional},
     operators::{invalid_operation, items, lookup_path, number},
 };
 use crate::value::{
@@ -147,8 +148,8 @@ fn flag(options: &Kwargs, name: &str) -> Result<bool, Error> {
     options.get::<Option<bool>>(name).map(Option::unwrap_or_default)
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "the engine passes options by value")]
-pub(super) fn sort(list: &Value, options: Kwargs) -> Result<Value, Error> {
+pub(super) fn sort(list: &Value, arguments: Arguments) -> Result<Value, Error> {
+    let options = bind_optional(&["reverse", "case_sensitive", "attribute"], arguments)?;
     let case_sensitive = flag(&options, "case_sensitive")?;
     let reverse = flag(&options, "reverse")?;
     let attribute = options.get::<Option<&str>>("attribute")?;
@@ -169,8 +170,8 @@ fn sorted(mut keyed: Vec<(Vec<FilterSortKey>, Value)>, reverse: bool) -> Vec<Val
     keyed.into_iter().map(|(_, item)| item).collect()
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "the engine passes options by value")]
-pub(super) fn dictsort(map: &Value, options: Kwargs) -> Result<Value, Error> {
+pub(super) fn dictsort(map: &Value, arguments: Arguments) -> Result<Value, Error> {
+    let options = bind_optional(&["case_sensitive", "by", "reverse"], arguments)?;
     if map.kind() != ValueKind::Map {
         return Err(invalid_operation(format!("dictsort needs a map, not {}", map.kind())));
     }

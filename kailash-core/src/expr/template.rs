@@ -9,7 +9,7 @@ use std::{
 use minijinja::{Environment, UndefinedBehavior};
 
 use super::{
-    Variable, budget, check_operators, confine,
+    SPLIT_REMEDY, Variable, budget, catalog, check_operators, confine,
     convert::Bindings,
     guard, nesting,
     program::LazyProgram,
@@ -17,7 +17,7 @@ use super::{
     undefined::{Diagnosis, FailedEvaluation, Symptom},
     variables,
 };
-use crate::{Error, ErrorKind, Map, Result, Retry};
+use crate::{Error, ErrorKind, Map, Result, Retry, validate::Issue};
 
 /// The maximum length of a template.
 const MAX_TEMPLATE_BYTES: usize = 1 << 20;
@@ -25,6 +25,8 @@ const MAX_TEMPLATE_BYTES: usize = 1 << 20;
 const MAX_OPERATORS: usize = 3000;
 /// The maximum number of instructions in one rendering.
 const FUEL: u64 = 1_000_000;
+/// The engine's recursion limit for a template with macros, whose calls use the native stack. A call counts six.
+const MACRO_RECURSION_LIMIT: usize = 130;
 /// The name of the only template in its environment.
 const TEMPLATE_NAME: &str = "template";
 
@@ -40,7 +42,7 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
 /// A compiled template. It does not escape its output, and an undefined name is an error.
 pub struct Template {
     program: LazyProgram<Environment<'static>>,
-    variables: Box<[Variable]>,
+    names: variables::NameUsage,
 }
 
 impl Template {
@@ -53,7 +55,9 @@ impl Template {
         if source.len() > MAX_TEMPLATE_BYTES {
             let message =
                 format!("the template has {} bytes, {MAX_TEMPLATE_BYTES} are allowed", source.len());
-            return Err(Error::new(ErrorKind::Limit, "template.length", message).with_retry(Retry::Never));
+            return Err(Error::new(ErrorKind::Limit, "template.length", message)
+                .with_retry(Retry::Never)
+                .with_fixed_limit(SPLIT_REMEDY));
         }
         check_operators(&tag_contents(source), MAX_OPERATORS)?;
         nesting::check(source, false)?;
@@ -63,18 +67,24 @@ impl Template {
                 Some(line) => format!("line {line}: {detail}"),
                 None => detail.to_owned(),
             };
-            Error::invalid("template.syntax", message)
+            catalog::with_syntax_hint(Error::invalid("template.syntax", message), &tag_contents(source))
         };
         let parsed = rewrite::parse_template(source).map_err(syntax_error)?;
         let rewritten = rewrite::parsed_template(&parsed).map_err(syntax_error)?;
         let program = LazyProgram::new(rewritten, environment_with).map_err(syntax_error)?;
-        Ok(Self { program, variables: variables::of_template(&parsed) })
+        Ok(Self { program, names: variables::of_template(&parsed) })
     }
 
     /// The names that the template reads and does not assign before, sorted.
     #[must_use]
     pub fn variables(&self) -> &[Variable] {
-        &self.variables
+        &self.names.variables
+    }
+
+    /// Returns a warning for each unknown filter, function, method or test, at `place`. Such a name fails only the
+    /// evaluations that reach it.
+    pub fn warnings(&self, place: &str) -> impl Iterator<Item = Issue> {
+        self.names.warnings.iter().map(move |warning| warning.clone().at(place))
     }
 
     /// Renders the template with `variables` in scope.
@@ -90,7 +100,9 @@ impl Template {
         let mut symptom = None;
         let result = run_engine(&template, bindings, &mut symptom);
         result.map_err(|error| {
-            let Some(symptom) = symptom.filter(|_| error.kind() == ErrorKind::Invalid) else { return error };
+            let Some(symptom) = symptom.filter(|_| error.kind() == ErrorKind::Invalid) else {
+                return catalog::with_suggestion(error, &self.names.warnings);
+            };
             let diagnosis = FailedEvaluation { source: template.source(), bindings, symptom }.diagnose(
                 || drop(run_engine(&template, bindings, &mut None)),
                 || template.undeclared_variables(true),
@@ -132,6 +144,9 @@ impl fmt::Debug for Template {
 
 fn environment_with(template: String) -> Result<Environment<'static>, minijinja::Error> {
     let mut environment = ENVIRONMENT.clone();
+    if template.contains("{% endmacro %}") || template.contains("{% endcall %}") {
+        environment.set_recursion_limit(MACRO_RECURSION_LIMIT);
+    }
     environment.add_template_owned(TEMPLATE_NAME, template)?;
     Ok(environment)
 }
@@ -180,6 +195,7 @@ fn convert_error(error: &minijinja::Error) -> Error {
     let converted = if error.kind() == minijinja::ErrorKind::OutOfFuel {
         Error::new(ErrorKind::Limit, "template.fuel", format!("the template takes more than {FUEL} steps"))
             .with_retry(Retry::Never)
+            .with_fixed_limit(SPLIT_REMEDY)
     } else {
         let detail = error.detail().map_or_else(|| error.kind().to_string(), str::to_owned);
         let converted = Error::invalid("template.eval", detail);

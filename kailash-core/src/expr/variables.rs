@@ -1,4 +1,4 @@
-//! Finds the free variables in the syntax tree of an expression or template.
+//! Finds the free variables and the called names in the syntax tree of an expression or template.
 //!
 //! The engine passes an undefined value along until an operation rejects it: `x + 1` fails, but `[x]|length` and
 //! `x is none` do not. A variable is therefore required only if every evaluation hands it to such an operation. In case
@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 
 use minijinja::machinery::ast::{self, BinOpKind, Call, CallArg, Expr, IfCond, Stmt};
 
-use crate::Text;
+use super::catalog::{self, CallKind};
+use crate::{Text, validate::Issue};
 
 /// The engine's built-in global names.
 pub(super) const GLOBALS: [&str; 3] = ["dict", "namespace", "range"];
@@ -49,15 +50,21 @@ impl Variable {
     }
 }
 
-/// Returns the variables of an expression, sorted by name.
-pub(super) fn of_expression(root: &Expr<'_>) -> Box<[Variable]> {
+/// The names in a source.
+pub(super) struct NameUsage {
+    /// Sorted by name.
+    pub(super) variables: Box<[Variable]>,
+    pub(super) macros: Vec<String>,
+    pub(super) warnings: Box<[Issue]>,
+}
+
+pub(super) fn of_expression(root: &Expr<'_>) -> NameUsage {
     let mut collector = VariableCollector::default();
     collector.expr(root, Demand::Data);
     collector.finish()
 }
 
-/// Returns the variables of a template, sorted by name.
-pub(super) fn of_template(root: &Stmt<'_>) -> Box<[Variable]> {
+pub(super) fn of_template(root: &Stmt<'_>) -> NameUsage {
     let mut collector = VariableCollector::default();
     collector.statement(root);
     collector.finish()
@@ -84,13 +91,21 @@ struct VariableCollector<'s> {
     assigned: Vec<&'s str>,
     /// Whether some evaluations do not reach this point.
     is_conditional: bool,
+    calls: BTreeSet<(CallKind, String)>,
+    macros: Vec<String>,
 }
 
 impl<'s> VariableCollector<'s> {
-    fn finish(mut self) -> Box<[Variable]> {
+    fn finish(mut self) -> NameUsage {
         self.uses.sort_unstable_by_key(|(name, required)| (*name, !required));
         self.uses.dedup_by_key(|(name, _)| *name);
-        self.uses.into_iter().map(|(name, required)| Variable { name: name.into(), required }).collect()
+        let variables =
+            self.uses.into_iter().map(|(name, required)| Variable { name: name.into(), required }).collect();
+        // A macro may call one that is defined later.
+        for name in &self.macros {
+            self.calls.remove(&(CallKind::Function, name.clone()));
+        }
+        NameUsage { variables, macros: self.macros, warnings: catalog::warnings(&self.calls) }
     }
 
     fn conditionally(&mut self, visit: impl FnOnce(&mut Self)) {
@@ -132,10 +147,13 @@ impl<'s> VariableCollector<'s> {
                 self.branches([&choice.true_expr].into_iter().chain(&choice.false_expr));
             }
             Expr::Filter(filter) => {
+                self.calls.insert((CallKind::Filter, filter.name.to_owned()));
+                self.calls.extend(indirect_call(filter));
                 self.each(&filter.expr, filter_demand(filter.name));
                 self.arguments(&filter.args);
             }
             Expr::Test(test) => {
+                self.calls.insert((CallKind::Test, test.name.to_owned()));
                 self.expr(&test.expr, Demand::Nothing);
                 self.arguments(&test.args);
             }
@@ -176,6 +194,11 @@ impl<'s> VariableCollector<'s> {
     }
 
     fn call(&mut self, call: &Call<'s>) {
+        self.calls.extend(match &call.expr {
+            Expr::Var(var) if !self.locals.contains(var.id) => Some((CallKind::Function, var.id.to_owned())),
+            Expr::GetAttr(method) => Some((CallKind::Method, method.name.to_owned())),
+            _ => None,
+        });
         // No input is callable, so the name of a function is not a variable.
         if !matches!(call.expr, Expr::Var(_)) {
             self.expr(&call.expr, Demand::Nothing);
@@ -248,6 +271,7 @@ impl<'s> VariableCollector<'s> {
             Stmt::Do(call) => self.call(&call.call),
             Stmt::Macro(definition) => {
                 self.assign_name(definition.name);
+                self.macros.push(definition.name.to_owned());
                 self.macro_body(definition);
             }
             Stmt::CallBlock(block) => {
@@ -292,6 +316,18 @@ impl<'s> VariableCollector<'s> {
             self.assigned.push(name);
         }
     }
+}
+
+/// Returns the filter or test that `filter` names in an argument, as in `map('upper')`.
+fn indirect_call(filter: &ast::Filter<'_>) -> Option<(CallKind, String)> {
+    let (kind, position) = match filter.name {
+        "map" => (CallKind::Filter, 0),
+        "select" | "reject" => (CallKind::Test, 0),
+        "selectattr" | "rejectattr" => (CallKind::Test, 1),
+        _ => return None,
+    };
+    let CallArg::Pos(Expr::Const(name)) = filter.args.get(position)? else { return None };
+    Some((kind, name.value.as_str()?.to_owned()))
 }
 
 fn filter_demand(name: &str) -> Demand {

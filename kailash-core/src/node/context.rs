@@ -14,7 +14,7 @@ use futures_channel::oneshot;
 use crate::{
     Error, ErrorKind, Result, RunId, UnitId,
     event::EventKind,
-    exec::{Clock, Monotonic, Priority},
+    exec::{Clock, Monotonic, Priority, Timestamp},
     locks::MutexExt,
 };
 
@@ -35,6 +35,10 @@ pub trait RunScope: Send + Sync {
     fn is_cancelled(&self) -> bool;
     /// Returns the clock of the run.
     fn clock(&self) -> &dyn Clock;
+    /// See [`Context::logical_time`].
+    fn logical_time(&self) -> Timestamp {
+        self.clock().now()
+    }
     /// Returns the priority of the run.
     fn priority(&self) -> Priority {
         Priority::default()
@@ -244,6 +248,13 @@ impl Context {
     #[must_use]
     pub fn clock(&self) -> &dyn Clock {
         self.run.clock()
+    }
+
+    /// Returns the time for `now()` in expressions: the start of the run, also after it is resumed. In a flow it is the
+    /// current time.
+    #[must_use]
+    pub fn logical_time(&self) -> Timestamp {
+        self.run.logical_time()
     }
 
     /// Emits an event to the listeners of the run. It costs nothing if there are none.

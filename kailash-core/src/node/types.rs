@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use super::{Body, Effect, Ports, Scope, Spec};
 use crate::{
     Map, Registry, Result, Services, Text,
-    expr::Variable,
+    expr::{Expr, Variable},
     import::SdkNode,
     validate::{Issue, Nesting},
 };
@@ -50,8 +50,6 @@ pub trait NodeType: DeserializeOwned + JsonSchema + Send + Sync + 'static {
 
     /// Returns the inputs that the configured node reads by name, such as [`Expr::variables`]. They appear in the
     /// workflow's input schema, and a run that cannot succeed without one is rejected before it starts.
-    ///
-    /// [`Expr::variables`]: crate::expr::Expr::variables
     fn variables(&self) -> &[Variable] {
         &[]
     }
@@ -92,6 +90,18 @@ pub struct Setup<'a> {
     pub issues: Vec<Issue>,
     /// The nesting level of the workflow that contains the node.
     pub nesting: Nesting,
+}
+
+impl Setup<'_> {
+    /// Compiles `source`, the expression under the config key `key`, and reports its warnings.
+    ///
+    /// # Errors
+    /// As [`Expr::compile`], located at `key`.
+    pub fn expression(&mut self, key: &str, source: &str) -> Result<Expr> {
+        let expression = Expr::compile(source).map_err(|error| error.at(key))?;
+        self.issues.extend(expression.warnings(key).map(Issue::in_config));
+        Ok(expression)
+    }
 }
 
 /// The context of [`NodeType::build`].

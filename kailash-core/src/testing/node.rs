@@ -9,6 +9,7 @@ use crate::{
     Error, Map, Registry, Result, RunId, Services, Step, Text, UnitId, Value,
     event::EventKind,
     exec::{Clock, SystemClock},
+    expr::EvaluationTime,
     locks::MutexExt,
     node::{
         Body, BuildContext, Context, Emit, Inputs, Item, NodeType, Outcome, Outputs, Ports, Progress,
@@ -110,7 +111,10 @@ impl NodeTest {
         }
         let cx = self.context.clone();
         match &self.body.whole {
-            Some(Whole::Inline(body) | Whole::Compute(body)) => body.run(inputs, &cx),
+            Some(Whole::Inline(body) | Whole::Compute(body)) => {
+                let _now = EvaluationTime::set(cx.logical_time());
+                body.run(inputs, &cx)
+            }
             Some(Whole::Future(body)) => body.run(inputs, cx).await,
             _ => Err(Error::internal("this node has no whole-value form to run")),
         }

@@ -27,6 +27,7 @@ impl Validator<'_> {
             match self.resolve_edge(index, nodes, &named) {
                 Ok(Some(edge)) => {
                     self.warn_order_only(index, draft, nodes[edge.to].as_ref(), edge.input);
+                    self.warn_unknown_names(index, &edge);
                     edges.push(edge);
                 }
                 Ok(None) => {}
@@ -48,6 +49,14 @@ impl Validator<'_> {
                 format!("`{field}` of a cycle is ignored: it must be {expected}"),
             );
             self.issues.push(issue.at(format!("connections[{index}].{field}")));
+        }
+    }
+
+    /// Warns about unknown names in the conditions of the cycle that `edge` closes.
+    fn warn_unknown_names(&mut self, index: usize, edge: &Edge) {
+        let Some(cycle) = edge.cycle.map(|cycle| &self.cycles[cycle]) else { return };
+        for condition in [&cycle.convergence, &cycle.condition].into_iter().flatten() {
+            self.issues.extend(condition.warnings(&format!("connections[{index}]")));
         }
     }
 

@@ -42,10 +42,15 @@ impl DataWarnings {
         result
     }
 
+    /// Returns the example of each warning.
+    pub fn examples(&self) -> impl Iterator<Item = &Error> {
+        self.cases.iter().map(|(_, example)| example)
+    }
+
     /// Returns the example of the warning with `code`.
     #[must_use]
     pub fn find(&self, code: &str) -> Option<&Error> {
-        self.cases.iter().map(|(_, example)| example).find(|example| example.code() == code)
+        self.examples().find(|example| example.code() == code)
     }
 
     /// Moves the warnings to the runtime. `adapt` may locate or mask each example.

@@ -1,90 +1,112 @@
 //! The allowlist of filters, tests and functions, with the cost of each call.
 
+use jiff::RoundMode;
 use minijinja::{
     Environment, Error, State, Value, filters, functions, tests,
-    value::{Rest, ValueKind, ValueOrKwargs},
+    value::{Rest, ValueOrKwargs},
 };
+use minijinja_contrib::filters as contrib;
 
 use super::{
-    SCAN_BYTES_PER_STEP, byte_length,
-    collections::{ITEM_BYTES, ValueFootprint, admit, tracked_bytes},
-    scan, syntax, to_bounded_string,
+    collections::ValueFootprint,
+    cost::{
+        CallCost, call, charge_format, charge_join, charge_lines, charge_reverse, charge_round, charge_split,
+        charge_trim,
+    },
+    syntax,
 };
 use crate::expr::{
-    budget::{self, COPY_BYTES_PER_STEP, ScratchScope},
+    budget,
+    library::{Arguments, bind_optional, bytes, durations, formats, lists, numbers, patterns, text, time},
     limits, misses,
     operators::{self, invalid_operation},
     output, sorting, url,
 };
 
-/// The bytes of text that a filter converts in one step.
-const CONVERT_BYTES_PER_STEP: usize = 4;
 /// The maximum number of initial entries in a namespace. The engine copies the names whenever it needs the length.
 const MAX_NAMESPACE_ENTRIES: usize = 1000;
-
-/// The cost model of a call. The arguments are charged before the call, and the result after it.
-#[derive(Clone, Copy)]
-enum CallCost {
-    /// Reads its text arguments once, and returns a small value or a part of an argument.
-    Scan,
-    /// Converts its arguments to text, and produces about this many times their length.
-    Text(usize),
-    /// Visits the items of its first argument. This many further arguments name an attribute, test or filter.
-    Items(usize),
-    /// Visits the items of all its arguments.
-    AllItems,
-    /// Is charged by a dedicated function.
-    Custom(fn(&[Value]) -> Result<(), Error>),
-}
 
 macro_rules! table {
     ($($cost:expr => { $($($name:literal)|+ : $function:expr),* $(,)? })*) => {
         [$($((&[$($name),+][..], $cost, Value::from_function($function))),*),*]
     };
 }
+pub(super) use table;
 
 /// Registers the allowed filters, tests and functions in `environment`.
 pub(super) fn install(environment: &mut Environment<'_>) {
     for (names, cost, filter) in table! {
         CallCost::Scan => {
-            "length" | "count": filters::length, "int": filters::int, "float": filters::float,
-            "first": filters::first, "last": filters::last,
+            "length" | "len" | "count": filters::length, "int": numbers::int, "float": numbers::float,
+            "first": filters::first, "last": filters::last, "iif": lists::iif, "pluralize": numbers::pluralize,
+            "bool": text::bool, "ord": |c: char| u32::from(c), "chr": text::chr, "unpack": bytes::unpack,
+        }
+        CallCost::Scan => {
+            "is_number": numbers::is_number, "clamp": numbers::clamp, "log": numbers::log,
+            "floor": numbers::rounding(f64::floor), "ceil": numbers::rounding(f64::ceil),
+            "sqrt": numbers::unary(f64::sqrt), "exp": numbers::unary(f64::exp), "atan2": numbers::atan2,
+            "sin": numbers::unary(f64::sin), "cos": numbers::unary(f64::cos), "tan": numbers::unary(f64::tan),
+            "bitwise_and": numbers::bitwise(|a, b| a & b), "bitwise_or": numbers::bitwise(|a, b| a | b),
+            "bitwise_xor": numbers::bitwise(|a, b| a ^ b), "bit": numbers::bit,
+            "shift_left": numbers::shift_left, "shift_right": numbers::shift_right,
+        }
+        CallCost::Text(1) => {
+            "now" | "utcnow": time::now, "today_at": time::today_at, "as_datetime": time::as_datetime,
+            "as_timestamp" | "timestamp": time::as_timestamp, "astimezone": time::astimezone,
+            "strptime": time::strptime, "strftime" | "timestamp_custom": time::strftime,
+            "_replace_time": time::replace, "add_time": durations::add_time,
+            "floor_time": durations::rounding(RoundMode::Floor), "ceil_time": durations::rounding(RoundMode::Ceil),
+            "round_time": durations::rounding(RoundMode::HalfExpand), "timedelta": durations::timedelta,
+            "duration" | "as_timedelta": durations::duration, "format_duration": durations::format_duration,
+        }
+        CallCost::Text(4) => {
+            "regex_match": patterns::matches_start, "regex_search": patterns::matches_anywhere,
+            "regex_findall": patterns::findall, "regex_findall_index": patterns::findall_index,
+            "regex_replace": patterns::replace, "regex_split": patterns::split,
+            "base64_encode" | "b64encode": bytes::base64_encode, "base64_decode" | "b64decode": bytes::base64_decode,
+            "from_base64": bytes::from_base64, "from_hex": bytes::from_hex, "hex": bytes::hex, "bin": numbers::bin,
         }
         CallCost::Text(3) => {
             "lower": filters::lower, "upper": filters::upper, "title": filters::title,
-            "capitalize": filters::capitalize, "safe": filters::safe, "string": filters::string,
+            "capitalize": filters::capitalize, "safe": filters::safe, "string" | "str": filters::string,
             "urlencode": output::urlencode, "replace": limits::replace, "indent": limits::indent,
-            "urlpart": url::urlpart,
+            "urlpart": url::urlpart, "center": text::center, "wordcount": text::wordcount,
+            "striptags": contrib::striptags, "filesizeformat": numbers::filesizeformat,
+            "fromjson" | "from_json": text::fromjson,
         }
-        CallCost::Text(8) => { "escape" | "e": filters::escape }
+        CallCost::Text(8) => { "escape" | "e": filters::escape, "truncate": text::truncate }
+        CallCost::Text(64) => { "wordwrap": text::wordwrap }
         CallCost::Items(0) => {
-            "list": filters::list, "items": filters::items, "batch": output::batch, "slice": output::slice,
-            "sum": operators::sum, "sort": sorting::sort, "dictsort": sorting::dictsort,
+            "list": lists::list, "items": filters::items, "batch": output::batch, "slice": output::slice,
+            "sum": operators::sum, "sort" | "sorted": sorting::sort, "dictsort": sorting::dictsort,
             "unique": sorting::unique, "groupby": sorting::groupby, "min": sorting::min, "max": sorting::max,
+            "any": lists::any, "all": lists::all, "enumerate": lists::enumerate, "flatten": lists::flatten,
+            "average" | "mean": numbers::average, "median": numbers::median,
         }
         CallCost::Items(1) => { "select": filters::select, "reject": filters::reject, "map": filters::map }
         CallCost::Items(2) => { "selectattr": filters::selectattr, "rejectattr": filters::rejectattr }
-        CallCost::AllItems => { "chain": filters::chain, "zip": filters::zip }
+        CallCost::AllItems => { "chain": filters::chain, "zip": filters::zip, "combine": lists::combine }
         CallCost::Custom(charge_join) => { "join": limits::join }
-        CallCost::Custom(charge_reverse) => { "reverse": filters::reverse }
+        CallCost::Custom(charge_reverse) => { "reverse" | "reversed": filters::reverse }
         CallCost::Custom(charge_trim) => { "trim": filters::trim }
         CallCost::Custom(charge_split) => { "split": filters::split }
         CallCost::Custom(charge_lines) => { "lines": filters::lines }
-        CallCost::Custom(charge_format) => { "format": output::format }
+        CallCost::Custom(charge_format) => { "format": formats::printf }
         CallCost::Custom(charge_round) => { "round": filters::round }
         // This filter checks its own output length.
-        CallCost::Custom(|_| Ok(())) => { "tojson": output::tojson }
+        CallCost::Custom(|_| Ok(())) => { "tojson" | "to_json": output::tojson }
     } {
         for name in names {
             let filter = filter.clone();
             environment.add_filter(*name, move |state: &mut State<'_, '_>, args: Rest<ValueOrKwargs>| {
-                call(cost, &filter, state, &args.into_values())
+                call(cost, &filter, state, &by_position(name, args)?)
             });
         }
     }
     for (names, cost, test) in table! {
         CallCost::Scan => { "iterable": tests::is_iterable, "sameas": tests::is_sameas }
-        CallCost::Scan => { "filter": tests::is_filter, "test": tests::is_test }
+        CallCost::Scan => { "filter": tests::is_filter, "test": tests::is_test, "is_number": numbers::is_number }
+        CallCost::Text(1) => { "match": patterns::matches_start, "search": patterns::matches_anywhere }
         CallCost::Text(0) => {
             "startingwith": tests::is_startingwith, "endingwith": tests::is_endingwith,
             "lower": tests::is_lower, "upper": tests::is_upper,
@@ -95,7 +117,7 @@ pub(super) fn install(environment: &mut Environment<'_>) {
         });
     }
     for (names, cost, function) in table! {
-        CallCost::AllItems => { "dict": functions::dict, "namespace": namespace }
+        CallCost::AllItems => { "dict": lists::dict, "namespace": namespace }
         CallCost::Custom(|_| Ok(())) => { "range": limits::range }
     } {
         environment.add_function(names[0], move |state: &mut State<'_, '_>, args: Rest<ValueOrKwargs>| {
@@ -110,7 +132,6 @@ fn install_constant(environment: &mut Environment<'_>) {
     environment.add_filter("default", or_default);
     environment.add_filter("d", or_default);
     environment.add_filter("abs", filters::abs);
-    environment.add_filter("bool", filters::bool);
     environment.add_filter("attr", syntax::item);
     let kinds = [
         ("undefined", tests::is_undefined as fn(&Value) -> bool),
@@ -125,6 +146,7 @@ fn install_constant(environment: &mut Environment<'_>) {
         ("float", tests::is_float),
         ("string", tests::is_string),
         ("sequence", tests::is_sequence),
+        ("list", tests::is_sequence),
         ("mapping", tests::is_mapping),
         ("true", tests::is_true),
         ("false", tests::is_false),
@@ -145,143 +167,24 @@ fn install_constant(environment: &mut Environment<'_>) {
     });
 }
 
-fn or_default(state: &State<'_, '_>, value: &Value, args: Rest<Value>) -> Result<Value, Error> {
+/// Moves named arguments to their positions, for the filters whose implementation takes no names.
+fn by_position(filter: &str, args: Arguments) -> Result<Vec<Value>, Error> {
+    let has_names = args.last().is_some_and(|last| last.is_kwargs());
+    let parameters: &[&str] = match has_names.then_some(filter) {
+        Some("split") => &["value", "sep", "maxsplit"],
+        Some("replace") => &["value", "old", "new", "count"],
+        Some("batch") => &["value", "linecount", "fill_with"],
+        Some("slice") => &["value", "slices", "fill_with"],
+        Some("default") => &["default_value", "boolean"],
+        _ => return Ok(args.into_values()),
+    };
+    let options = bind_optional(parameters, args)?;
+    parameters.iter().map(|name| if options.has(name) { options.get(name) } else { Ok(().into()) }).collect()
+}
+
+fn or_default(state: &State<'_, '_>, value: &Value, args: Arguments) -> Result<Value, Error> {
     misses::dismiss(value);
-    filters::default(state, value, args)
-}
-
-fn call(cost: CallCost, function: &Value, state: &mut State<'_, '_>, args: &[Value]) -> Result<Value, Error> {
-    let frame = ScratchScope::enter();
-    if frame.is_too_deep() {
-        return Err(invalid_operation("filter calls are nested too deeply".to_owned()));
-    }
-    budget::spend(2 + args.len())?;
-    match cost {
-        CallCost::Scan => {
-            args.iter().try_for_each(scan)?;
-            return function.call(state, args);
-        }
-        CallCost::Text(growth) => charge_text(args, growth).map(drop),
-        CallCost::Items(names) => charge_items(args, names),
-        CallCost::AllItems => charge_all_items(args),
-        CallCost::Custom(charge) => charge(args),
-    }?;
-    let result = function.call(state, args)?;
-    let is_nested = frame.is_nested();
-    drop(frame);
-    let length = byte_length(&result);
-    budget::spend(length / SCAN_BYTES_PER_STEP)?;
-    if is_nested && length < budget::LARGE_TEXT_BYTES {
-        // The calling filter collects such results, and its list is charged only when it is complete.
-        budget::scratch(length)?;
-    }
-    admit(result)
-}
-
-/// Returns the length of `value` as text. A list or map is formatted once to measure it, which fails if it is too long.
-fn text_length(value: &Value) -> Result<usize, Error> {
-    if value.as_object().is_some() {
-        to_bounded_string(value).map(|text| text.len())
-    } else {
-        Ok(byte_length(value))
-    }
-}
-
-/// Charges converting `args`, and returns their length.
-fn charge_text(args: &[Value], growth: usize) -> Result<usize, Error> {
-    let length = args.iter().map(text_length).sum::<Result<usize, _>>()?;
-    budget::spend(length / CONVERT_BYTES_PER_STEP)?;
-    budget::scratch(length.saturating_mul(growth)).map(|()| length)
-}
-
-/// Charges visiting and collecting the items of `value`, with `steps` for each.
-fn charge_visit(value: &Value, steps: usize) -> Result<(), Error> {
-    let count = value.as_object().and_then(|object| object.enumerator_len()).unwrap_or(byte_length(value));
-    budget::spend(count.saturating_mul(steps).saturating_add(tracked_bytes(value) / COPY_BYTES_PER_STEP))?;
-    budget::scratch(count.saturating_mul(3 * ITEM_BYTES))
-}
-
-fn charge_items(args: &[Value], names: usize) -> Result<(), Error> {
-    let Some((list, others)) = args.split_first() else { return Ok(()) };
-    // These strings are looked up in each item, and the arguments are copied for each item.
-    let mut bytes_read = 0_usize;
-    for (index, argument) in others.iter().enumerate() {
-        bytes_read += if argument.is_kwargs() {
-            text_length(&argument.get_attr("attribute")?)?
-        } else if index < names {
-            text_length(argument)?
-        } else {
-            byte_length(argument)
-        };
-    }
-    charge_visit(list, 1 + others.len() / 2 + bytes_read / 16)
-}
-
-fn charge_all_items(args: &[Value]) -> Result<(), Error> {
-    // Each key of chained maps is looked up in all of them.
-    let maps = args.iter().filter(|argument| argument.kind() == ValueKind::Map).count();
-    args.iter().try_for_each(|argument| charge_visit(argument, 2 + maps))
-}
-
-/// The separator is charged with the result.
-fn charge_join(args: &[Value]) -> Result<(), Error> {
-    let options = args.iter().skip(1).filter(|argument| argument.is_kwargs());
-    charge_items(&args.iter().take(1).chain(options).cloned().collect::<Vec<_>>(), 0)
-}
-
-fn charge_reverse(args: &[Value]) -> Result<(), Error> {
-    if args.iter().any(|argument| argument.as_object().is_some()) {
-        charge_items(args, 0)
-    } else {
-        charge_text(args, 2).map(drop)
-    }
-}
-
-/// Each character at either end is compared with each character of the second argument.
-fn charge_trim(args: &[Value]) -> Result<(), Error> {
-    let length = charge_text(args, 3)?;
-    let chars_len = args.get(1).map_or(Ok(0), text_length)?;
-    budget::spend(length.saturating_mul(chars_len) / COPY_BYTES_PER_STEP)
-}
-
-fn charge_split(args: &[Value]) -> Result<(), Error> {
-    charge_text(args, 2)?;
-    let input = args.first().and_then(Value::as_str).unwrap_or_default();
-    let count = match args.get(1).and_then(Value::as_str) {
-        Some(separator) => input.matches(separator).count(),
-        None => input.split_whitespace().count(),
-    };
-    let max_splits = args.get(2).and_then(Value::as_usize).unwrap_or(usize::MAX);
-    charge_pieces(count.min(max_splits), args)
-}
-
-fn charge_lines(args: &[Value]) -> Result<(), Error> {
-    charge_text(args, 2)?;
-    charge_pieces(args.first().and_then(Value::as_str).unwrap_or_default().lines().count(), args)
-}
-
-fn charge_pieces(count: usize, args: &[Value]) -> Result<(), Error> {
-    // Bytes that are not valid text are converted first, so their pieces were not counted.
-    let raw = args.first().filter(|input| input.kind() == ValueKind::Bytes).map_or(0, byte_length);
-    budget::scratch(count.max(raw).saturating_mul(ITEM_BYTES))
-}
-
-/// A pattern can name one argument many times, as in `%(name)s`.
-fn charge_format(args: &[Value]) -> Result<(), Error> {
-    let length = charge_text(args, 3)?;
-    let pattern = args.first().and_then(Value::as_str).unwrap_or_default();
-    budget::spend(pattern.matches('%').count().saturating_mul(8))?;
-    let values = length.saturating_sub(pattern.len());
-    budget::ensure_capacity(pattern.matches("%(").count().saturating_mul(values))
-}
-
-/// The engine rounds by printing digits, more than a thousand for a negative or high precision.
-fn charge_round(args: &[Value]) -> Result<(), Error> {
-    let precision = match args.get(1) {
-        Some(options) if options.is_kwargs() => options.get_attr("precision")?.as_i64(),
-        other => other.and_then(Value::as_i64),
-    };
-    budget::spend(if (0..=20).contains(&precision.unwrap_or(0)) { 4 } else { 200 })
+    filters::default(state, value, Rest(by_position("default", args)?))
 }
 
 fn namespace(defaults: Option<ValueOrKwargs>) -> Result<Value, Error> {

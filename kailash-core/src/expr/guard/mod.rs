@@ -1,21 +1,28 @@
 //! The filters, tests and functions that the engine may call, each charged to the [budget](super::budget).
 //!
 //! Three rules bound an evaluation:
-//! 1. The environment starts empty, and `builtins` is the allowlist. A filter that a later engine version adds is not
-//!    available.
+//! 1. The environment starts empty, and `builtins` and `calls` are the allowlist. A filter that a later engine version
+//!    adds is not available.
 //! 2. [`rewrite`](super::rewrite) replaces each operator whose cost depends on its operands with a filter of `syntax`.
 //! 3. Each list or map that an evaluation creates passes through `collections`, which bounds its size and depth. None
 //!    is lazy.
 
 mod builtins;
+mod calls;
 mod collections;
+mod cost;
 mod syntax;
 
 use std::fmt::{self, Write};
 
 use minijinja::{Environment, Error, Value, value::ValueKind};
 
-pub(super) use self::collections::{admit, concatenated, list, repeated};
+#[cfg(test)]
+pub(super) use self::calls::method_names;
+pub(super) use self::{
+    collections::{admit, concatenated, list, repeated},
+    cost::charge_visit,
+};
 use super::{
     MAX_TEXT,
     budget::{self, BudgetLimit},
@@ -29,6 +36,7 @@ const SCAN_BYTES_PER_STEP: usize = 32;
 /// Adds the allowed filters, tests and functions to `environment`.
 pub(super) fn install(environment: &mut Environment<'_>) {
     builtins::install(environment);
+    calls::install(environment);
     syntax::install(environment);
 }
 

@@ -10,12 +10,18 @@ use super::{
     collections::{ITEM_BYTES, ValueFootprint, admit, list_like},
     scan, to_bounded_string, walk,
 };
-use crate::expr::{budget, operators::invalid_operation};
+use crate::expr::{
+    budget,
+    library::{formats, time},
+    operators::invalid_operation,
+};
 
 /// Registers the filters and the formatter in `environment`.
 pub(super) fn install(environment: &mut Environment<'_>) {
     environment.add_filter("_concat", concat);
     environment.add_filter("_item", item);
+    environment.add_filter("_field", time::field);
+    environment.add_filter("_percent", formats::percent);
     environment.add_filter("_slice", slice);
     environment.add_filter("_made", admit);
     environment.add_filter("_key", |key: Value| walk(&key).map(|()| key));

@@ -110,7 +110,7 @@ impl SourcePrinter {
 
     /// Writes a call. The method `loop.changed` stores its arguments and compares them with those of the next call.
     pub(super) fn invocation(&mut self, call: &Call<'_>) {
-        self.expr(&call.expr, precedence::PRIMARY);
+        self.plain_lookup(&call.expr);
         let method = match &call.expr {
             Expr::GetAttr(method) => method.name,
             _ => "",

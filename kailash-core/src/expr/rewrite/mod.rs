@@ -23,6 +23,7 @@ use minijinja::{
 use self::origin::{OperandOrigin, OriginCache};
 pub use self::template::template;
 pub(super) use self::template::{parse_template, parsed_template};
+use super::{catalog::CallKind, library::time, variables::GLOBALS};
 
 /// Returns the source of `parsed`, rewritten to follow the comparison rule for text and numbers.
 pub(super) fn expression(parsed: &Expr<'_>) -> String {
@@ -38,6 +39,8 @@ struct SourcePrinter {
     origins: OriginCache,
     /// The number of enclosing blocks that may capture their output in memory.
     captures: usize,
+    /// The macros of the template, which hide functions of the same name.
+    macros: Vec<String>,
     may_leave_loop: bool,
     /// The reason why the template is refused, although the engine parses it.
     unsupported: Option<&'static str>,
@@ -50,6 +53,7 @@ impl Default for SourcePrinter {
             line: 1,
             origins: OriginCache::default(),
             captures: 0,
+            macros: Vec::new(),
             may_leave_loop: false,
             unsupported: None,
         }
@@ -116,6 +120,12 @@ impl SourcePrinter {
                 (BinOpKind::Add, _) if !self.origins.is_number(expr) => {
                     self.binary_filter(&op.left, "_plus(", &op.right);
                 }
+                (BinOpKind::Sub, _) if !self.origins.is_number(expr) => {
+                    self.binary_filter(&op.left, "_minus(", &op.right);
+                }
+                (BinOpKind::Rem, OperandOrigin::MaybeLiteral) => {
+                    self.binary_filter(&op.left, "_percent(", &op.right);
+                }
                 (BinOpKind::Mul, OperandOrigin::Literal) => self.repeat(&op.left, &op.right),
                 (BinOpKind::Mul, _) if !self.origins.is_number(expr) => {
                     self.binary_filter(&op.left, "_product(", &op.right);
@@ -147,11 +157,12 @@ impl SourcePrinter {
                 self.push(test.name);
                 self.arguments(&test.args);
             }
-            Expr::GetAttr(attribute) => {
-                self.expr(&attribute.expr, precedence::PRIMARY);
-                self.push(".");
-                self.push(attribute.name);
+            Expr::GetAttr(attribute)
+                if time::FIELDS.contains(&attribute.name) && !self.origins.is_input(&attribute.expr) =>
+            {
+                self.filter_call("(", &attribute.expr, &format!("_field(\"{}\"))", attribute.name));
             }
+            Expr::GetAttr(_) => self.plain_lookup(expr),
             Expr::GetItem(item) if bounded::is_cheap_key(&item.subscript_expr) => {
                 self.expr(&item.expr, precedence::PRIMARY);
                 self.push("[");
@@ -159,9 +170,31 @@ impl SourcePrinter {
                 self.push("]");
             }
             Expr::GetItem(item) => self.binary_filter(&item.expr, "_item(", &item.subscript_expr),
-            Expr::Call(call) => self.invocation(call),
+            Expr::Call(call) => match &call.expr {
+                Expr::Var(function) if self.is_filter_function(function.id) => {
+                    self.advance_to_line(function.span().start_line);
+                    self.push(&format!("(\"{}\"|_call", function.id));
+                    self.arguments(&call.args);
+                    self.push(")");
+                }
+                _ => self.invocation(call),
+            },
             Expr::List(_) | Expr::Tuple(_) | Expr::Map(_) => self.literal(expr),
         }
+    }
+
+    /// Writes `expr`, and leaves its last attribute to the engine: it may be a method, or the target of an assignment.
+    fn plain_lookup(&mut self, expr: &Expr<'_>) {
+        let Expr::GetAttr(attribute) = expr else { return self.expr(expr, precedence::PRIMARY) };
+        self.expr(&attribute.expr, precedence::PRIMARY);
+        self.push(".");
+        self.push(attribute.name);
+    }
+
+    fn is_filter_function(&self, name: &str) -> bool {
+        CallKind::Function.names().contains(name)
+            && !GLOBALS.contains(&name)
+            && !self.macros.iter().any(|own| own == name)
     }
 
     fn list(&mut self, open: &str, items: &[Expr<'_>], close: &str) {
@@ -333,7 +366,7 @@ mod tests {
     fn operators_become_calls_where_data_may_be_text() {
         for (source, expected) in [
             ("price * 1.19 > limit", "price|_product(1.19) is _gt(limit)"),
-            ("a + b + 1", "a|_add(b)|_num() + 1"),
+            ("a + b + 1", "a|_add(b)|_plus(1)"),
             ("a + '!'", "a|_joined(\"!\", )"),
             ("a|string + b", "a|string()|_joined(b, )"),
             ("'-' * n", "\"-\"|_repeat(n|_num())"),
@@ -341,7 +374,7 @@ mod tests {
             ("'a' + (b + c)", "\"a\"|_joined(b|_add(c), )"),
             ("('0' if a else '') + b", "(\"0\" if a else \"\")|_joined(b, )"),
             ("a + ('0' + b if c else b)", "a|_joined(\"0\"|_joined(b, ) if c else b, )"),
-            ("(a if a else '-') * 2 + 1", "(a if a else \"-\")|_times(2)|_num() + 1"),
+            ("(a if a else '-') * 2 + 1", "(a if a else \"-\")|_times(2)|_plus(1)"),
             ("-x ** 2", "-(x|_num()) ** 2"),
             ("not a in b or c", "not a is _in(b) or c"),
             ("0 < x <= 10", "0 is _lt(x) and x is _le(10)"),

@@ -63,17 +63,26 @@ impl OriginCache {
                 name => ["abs", "count", "length", "round"].contains(&name),
             },
             Expr::BinOp(op) => match op.op {
-                BinOpKind::Add => self.is_number(&op.left) || self.is_number(&op.right),
-                BinOpKind::Mul => self.is_number(&op.left) && self.is_number(&op.right),
-                BinOpKind::Sub | BinOpKind::Div | BinOpKind::FloorDiv | BinOpKind::Rem | BinOpKind::Pow => {
-                    true
-                }
+                // A time plus or minus a number is a time.
+                BinOpKind::Add | BinOpKind::Mul => self.is_number(&op.left) && self.is_number(&op.right),
+                BinOpKind::Sub => self.is_number(&op.left),
+                BinOpKind::Rem => self.of(expr) == OperandOrigin::NonText,
+                BinOpKind::Div | BinOpKind::FloorDiv | BinOpKind::Pow => true,
                 _ => false,
             },
             _ => false,
         };
         self.numbers.insert(address, is_number);
         is_number
+    }
+
+    /// Whether `expr` is a path into the inputs, which neither an operation nor the template has produced.
+    pub(super) fn is_input(&self, expr: &Expr<'_>) -> bool {
+        match expr {
+            Expr::Var(var) => !self.names.contains_key(var.id),
+            Expr::GetAttr(attribute) => self.is_input(&attribute.expr),
+            _ => false,
+        }
     }
 
     /// Records that `name` has a new value.
@@ -108,10 +117,10 @@ impl OriginCache {
             Expr::Const(_) | Expr::List(_) | Expr::Map(_) | Expr::Tuple(_) => OperandOrigin::NonText,
             Expr::Test(_) | Expr::Compare(_) | Expr::UnaryOp(_) => OperandOrigin::NonText,
             Expr::Var(var) => self.names.get(var.id).copied().unwrap_or(OperandOrigin::Data),
-            Expr::Filter(filter) => match filter.name {
-                "string" => OperandOrigin::Literal,
-                "format" | "join" => OperandOrigin::MaybeLiteral,
-                "abs" | "count" | "float" | "int" | "length" | "round" => OperandOrigin::NonText,
+            Expr::Filter(filter) => of_result(filter.name),
+            Expr::Call(call) => match &call.expr {
+                Expr::Var(function) => of_result(function.id),
+                Expr::GetAttr(method) => of_result(method.name),
                 _ => OperandOrigin::Data,
             },
             Expr::IfExpr(choice) => {
@@ -124,6 +133,7 @@ impl OriginCache {
                 BinOpKind::ScAnd | BinOpKind::ScOr => OperandOrigin::Data,
                 BinOpKind::Concat => OperandOrigin::Literal,
                 BinOpKind::Add => sum(self.of(&op.left), self.of(&op.right)),
+                BinOpKind::Rem if self.of(&op.left) == OperandOrigin::Literal => OperandOrigin::MaybeLiteral,
                 BinOpKind::Mul => self.product(&op.left, &op.right),
                 _ => OperandOrigin::NonText,
             },
@@ -140,6 +150,16 @@ impl OriginCache {
         let is_ambiguous = factors.contains(&OperandOrigin::MaybeLiteral)
             || self.repeats_data && factors.contains(&OperandOrigin::Data);
         if is_ambiguous { OperandOrigin::Data } else { OperandOrigin::NonText }
+    }
+}
+
+/// Returns the origin of the result of the filter, function or method `name`.
+fn of_result(name: &str) -> OperandOrigin {
+    match name {
+        "string" | "str" => OperandOrigin::Literal,
+        "format" | "join" | "strftime" | "zfill" => OperandOrigin::MaybeLiteral,
+        "abs" | "count" | "float" | "int" | "length" | "round" => OperandOrigin::NonText,
+        _ => OperandOrigin::Data,
     }
 }
 

@@ -40,8 +40,9 @@ pub(super) fn of(expr: &Expr<'_>, origins: &mut OriginCache) -> u8 {
         Expr::BinOp(op) => match op.op {
             BinOpKind::ScOr => OR,
             BinOpKind::ScAnd => AND,
-            BinOpKind::Sub => SUM,
-            BinOpKind::Div | BinOpKind::FloorDiv | BinOpKind::Rem => PRODUCT,
+            BinOpKind::Sub if origins.is_number(expr) => SUM,
+            BinOpKind::Div | BinOpKind::FloorDiv => PRODUCT,
+            BinOpKind::Rem if origins.is_number(expr) => PRODUCT,
             BinOpKind::Pow => POWER,
             // The operator becomes a filter call for text, and where its meaning depends on the values.
             BinOpKind::Add if origins.of(expr) == OperandOrigin::NonText && origins.is_number(expr) => SUM,

@@ -10,6 +10,7 @@ use super::{
     origin::{OperandOrigin, OriginCache, merge_branches},
     precedence,
 };
+use crate::expr::variables;
 
 /// Rewrites the template `source` to follow the comparison rule for text and numbers. Line numbers are preserved.
 ///
@@ -25,7 +26,9 @@ pub(in crate::expr) fn parse_template(source: &str) -> Result<Stmt<'_>, minijinj
 
 /// As [`template`], for a template that is already parsed.
 pub(in crate::expr) fn parsed_template(parsed: &Stmt<'_>) -> Result<String, minijinja::Error> {
-    let mut printer = SourcePrinter { origins: OriginCache::for_template(), ..SourcePrinter::default() };
+    let macros = variables::of_template(parsed).macros;
+    let mut printer =
+        SourcePrinter { macros, origins: OriginCache::for_template(), ..SourcePrinter::default() };
     printer.statement(parsed);
     if let Some(message) = printer.unsupported {
         return Err(minijinja::Error::new(minijinja::ErrorKind::SyntaxError, message));
@@ -259,7 +262,7 @@ impl SourcePrinter {
                 if let Expr::Var(name) = other {
                     self.origins.assign(name.id, OperandOrigin::Data);
                 }
-                self.expr(other, precedence::IF);
+                self.plain_lookup(other);
             }
         }
     }
