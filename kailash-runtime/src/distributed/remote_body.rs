@@ -154,6 +154,7 @@ impl RunAsync for RemoteBody {
                 extra: inputs.extra().map(|(name, value)| (name.clone(), value.clone())).collect(),
                 inputs: (0..inputs.len()).map(|index| inputs.take(index).map(Payload::Inline)).collect(),
                 trace: span.map(|span| span.to_string()),
+                logical_time: Some(cx.logical_time()),
                 format: current_format(),
             };
             let priority = options.priority.unwrap_or_else(|| cx.priority());

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kailash_core::{
     Error, ErrorKind, FormatVersion, Map, Result, RunId, Text, Value, Workflow,
     event::EventKind,
-    exec::BlobStore,
+    exec::{BlobStore, Timestamp},
     node::{Inputs, Outcome, Outputs},
 };
 use serde::{Deserialize, Serialize};
@@ -64,6 +64,9 @@ pub(super) struct TaskMessage {
     /// The `traceparent` of the node's span, if it is traced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) trace: Option<String>,
+    /// The start of the run. A driver of an earlier release omits it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) logical_time: Option<Timestamp>,
     /// The format version of the task, which the reply uses too.
     #[serde(skip, default = "current_format")]
     pub(super) format: FormatVersion,
@@ -320,6 +323,7 @@ mod tests {
             inputs: vec![None, Some(Payload::Inline(input))],
             extra: vec![("x".into(), value!(1))],
             trace: None,
+            logical_time: None,
             format: current_format(),
         }
     }

@@ -12,7 +12,7 @@ use kailash_core::{
 use super::thread_placement::CallCost;
 use crate::{
     plan::FlowMember,
-    run::{cannot_suspend_error, catch_panic, timeout_error},
+    run::{call_body, cannot_suspend_error, catch_panic, timeout_error},
     schedule::too_many_outputs_error,
 };
 
@@ -51,7 +51,7 @@ impl AdaptedBody<'_> {
         let outcome = match self.body {
             Whole::Inline(body) | Whole::Compute(body) => {
                 let timed = self.cost.as_ref().map(|cost| (cost, Instant::now()));
-                let outcome = catch_panic(|| body.run(inputs, cx));
+                let outcome = call_body(&**body, inputs, cx);
                 if let Some((cost, started)) = timed {
                     cost.record(started.elapsed()).await;
                 }

@@ -22,12 +22,14 @@ pub(crate) fn replay_results(
     max_value_bytes: u64,
 ) -> Result<Results, Issues> {
     let run = journaled.run();
+    let started_at = journaled.began();
     let completed = journaled.end().is_some_and(|end| end.status == RunStatus::Completed);
     let (params, mut units, _) = journaled.into_parts();
     let bound = plan.bind_recorded(&params)?;
     let lineage: Arc<FrameLineage> = Arc::default();
     let mut schedule =
         Schedule::new(Arc::clone(&plan), bound, Arc::clone(&lineage), policy, Vec::new(), false);
+    schedule.logical_time = Some(started_at);
     // Values from a journal share nothing, so those of a completed run may exceed the limit that it met.
     schedule.limit_values(if completed { u64::MAX } else { max_value_bytes });
     let mut failed = Vec::new();

@@ -123,7 +123,7 @@ async fn run_attempt(
                 Some(permit) => run.engine.timeout_pool.run(permit, Arc::clone(body), inputs, cx).await,
                 None => {
                     let _ceiling = kailash_core::expr::MemoryCeiling::set(cx.max_value_bytes());
-                    body_guard::catch_panic(|| body.run(inputs, &cx))
+                    body_guard::call_body(&**body, inputs, &cx)
                 }
             },
             UnitWork::Future(future) | UnitWork::Remote(future) => {

@@ -9,7 +9,8 @@ use std::{
 
 use kailash_core::{
     Error, Result,
-    node::{BoxFuture, Outcome, UnitKey},
+    expr::EvaluationTime,
+    node::{BoxFuture, Context, Inputs, Outcome, Run, UnitKey},
 };
 
 use crate::plan::UnitPlan;
@@ -17,6 +18,12 @@ use crate::plan::UnitPlan;
 /// Calls `body` and converts a panic into an error.
 pub(crate) fn catch_panic<T>(body: impl FnOnce() -> Result<T>) -> Result<T> {
     catch_unwind(AssertUnwindSafe(body)).unwrap_or_else(|panic| Err(Error::panicked(&*panic)))
+}
+
+/// Calls a synchronous body at the logical time of `cx`, and converts a panic into an error.
+pub(crate) fn call_body(body: &dyn Run, inputs: Inputs, cx: &Context) -> Result<Outcome> {
+    let _now = EvaluationTime::set(cx.logical_time());
+    catch_panic(|| body.run(inputs, cx))
 }
 
 /// The error for a body that suspends although its inputs are not retained for the wakeup.

@@ -9,7 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use kailash_core::{
     Error, Result,
     event::EventKind,
-    expr::MemoryCeiling,
+    expr::{EvaluationTime, MemoryCeiling},
     node::{Context, Inputs, Outcome, Run as NodeRun, UnitKey},
 };
 
@@ -42,6 +42,7 @@ impl Run {
         mut in_flight: Option<&mut FuturesUnordered<InFlight>>,
     ) -> bool {
         let _ceiling = MemoryCeiling::set(self.shared.max_value_bytes);
+        let _now = EvaluationTime::set(self.shared.logical_time);
         let plan = &*self.shared.plan;
         let on_driver = matches!(self.engine.compute, ComputeMode::DriverThread);
         for _ in 0..YIELD_BUDGET {
@@ -181,6 +182,7 @@ impl Run {
     /// Runs compute units and their successors on a pool thread, until none are left or the time slice ends.
     fn run_worker(self: Arc<Self>) {
         let _ceiling = MemoryCeiling::set(self.shared.max_value_bytes);
+        let _now = EvaluationTime::set(self.shared.logical_time);
         let mut cx = self.context();
         let mut completed: Option<(UnitKey, Result<Outcome>)> = None;
         let slice_end = self.shared.clock.monotonic().after(TIME_SLICE);

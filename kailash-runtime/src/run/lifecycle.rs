@@ -136,10 +136,8 @@ fn build_run(
     let bound = if resumed.is_some() { plan.bind_recorded(params)? } else { plan.bind(params)? };
     let settings = &engine.settings;
     let prior = resumed.as_ref().map(|resumed| resumed.prior);
-    let started_at = match prior {
-        Some(prior) => Some(prior.started_at),
-        None => settings.journal.as_ref().map(|_| settings.clock.now()),
-    };
+    let logical_time = prior.map_or_else(|| settings.clock.now(), |prior| prior.started_at);
+    let started_at = (prior.is_some() || settings.journal.is_some()).then_some(logical_time);
     let (id, mut writer, mut signals, awaited) = match resumed {
         Some(ResumeState { run, writer, signals, awaited, .. }) => (run, Some(writer), signals, awaited),
         None => {
@@ -192,6 +190,7 @@ fn build_run(
     };
     let mut schedule =
         Schedule::new(Arc::clone(&plan), bound, Arc::clone(&lineage), policy, reads, has_listeners);
+    schedule.logical_time = Some(logical_time);
     schedule.limit_values(settings.max_value_bytes);
     let limits = [document.timeout_ms.map(std::time::Duration::from_millis), settings.timeout];
     let limit = limits.into_iter().flatten().min();
@@ -203,6 +202,7 @@ fn build_run(
     let shared = Arc::new(SharedRunState {
         run: id,
         prior,
+        logical_time,
         started_at,
         ended_at: OnceLock::new(),
         end_recorder: OnceLock::new(),

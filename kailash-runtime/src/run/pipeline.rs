@@ -12,7 +12,7 @@ use kailash_core::{
     Error, Result, Size, Value,
     columns::Columns,
     exec::Monotonic,
-    expr::MemoryCeiling,
+    expr::{EvaluationTime, MemoryCeiling},
     node::{
         Context, Emit, Inputs, Item, Outcome, Outputs, Progress, Run as NodeRun, StreamAdapter, Streaming,
         UnitKey, Whole,
@@ -243,6 +243,7 @@ impl AdaptedBody<'_> {
         let cx = self.cx.clone();
         let job = move || {
             let _ceiling = MemoryCeiling::set(cx.max_value_bytes());
+            let _now = EvaluationTime::set(cx.logical_time());
             Ok(body.run_columns(&columns, inputs, &cx))
         };
         if matches!(self.body, Whole::Inline(_)) {
@@ -277,6 +278,7 @@ async fn call_all(
     let call_each = move |body: &dyn NodeRun, calls: Vec<Inputs>, cx: &Context| {
         let limit = cx.max_value_bytes();
         let _ceiling = MemoryCeiling::set(limit);
+        let _now = EvaluationTime::set(cx.logical_time());
         let mut results = Vec::with_capacity(calls.len());
         let mut bytes = 0_u64;
         let is_batch = calls.len() > 1;

@@ -41,6 +41,8 @@ pub(crate) struct SharedRunState {
     pub(crate) run: RunId,
     /// The state from the earlier execution, if the run was resumed.
     pub(crate) prior: Option<PriorRun>,
+    /// The first start of the run, with or without a journal.
+    pub(crate) logical_time: Timestamp,
     /// The start and end times in the journal. Unset without a journal.
     pub(crate) started_at: Option<Timestamp>,
     pub(crate) ended_at: OnceLock<Timestamp>,
@@ -157,6 +159,10 @@ impl RunScope for SharedRunState {
 
     fn clock(&self) -> &dyn Clock {
         &*self.clock
+    }
+
+    fn logical_time(&self) -> Timestamp {
+        self.logical_time
     }
 
     fn priority(&self) -> Priority {

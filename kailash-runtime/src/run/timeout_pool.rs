@@ -9,7 +9,7 @@ use std::sync::{
 
 use kailash_core::{
     Error, ErrorKind, Result, Retry,
-    expr::MemoryCeiling,
+    expr::{EvaluationTime, MemoryCeiling},
     node::{Context, Inputs, Outcome, Run},
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -63,6 +63,7 @@ impl TimeoutPool {
     ) -> Result<Outcome> {
         let job = move || {
             let _ceiling = MemoryCeiling::set(cx.max_value_bytes());
+            let _now = EvaluationTime::set(cx.logical_time());
             run.run(inputs, &cx)
         };
         self.run_job(permit, job).await

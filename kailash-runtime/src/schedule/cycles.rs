@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use kailash_core::{Error, ErrorKind, MAX_DEPTH, Map, Result, Retry, Value, node::UnitKey};
+use kailash_core::{
+    Error, ErrorKind, MAX_DEPTH, Map, Result, Retry, Value, expr::EvaluationTime, node::UnitKey,
+};
 
 use super::{
     cycle_limits::exceeds_memory,
@@ -28,6 +30,7 @@ impl Schedule {
         let converged = if frame.failed || exited {
             false
         } else {
+            let _now = self.logical_time.map(EvaluationTime::set);
             match should_end(cycle, scope, &frame) {
                 Ok(converged) => converged,
                 Err(error) => return self.fail(unit, error),

@@ -86,6 +86,8 @@ pub(crate) struct Schedule {
     pub(super) each: HashMap<UnitKey, ForEachState>,
     pub(super) timed: TimedCycles,
     pub(super) meter: ValueMeter,
+    /// The result of `now()` in the conditions of cycles.
+    pub(crate) logical_time: Option<Timestamp>,
     policy: FailurePolicy,
     failures: Vec<UnitFailure>,
     stopped: bool,
@@ -115,6 +117,7 @@ impl Schedule {
             each: HashMap::new(),
             timed: TimedCycles::default(),
             meter: ValueMeter::default(),
+            logical_time: None,
             policy,
             failures: Vec::new(),
             stopped: false,

@@ -335,6 +335,7 @@ suite! {
     }
     resumed {
         every_value_survives_a_task_and_the_journal,
+        now_is_the_journaled_start_of_the_run,
         memory_of_another_process_is_restored,
         failed_stream_node_is_named_after_a_restart,
         time_limit_ends_a_wait_across_a_restart,

@@ -6,8 +6,9 @@ use std::{
 };
 
 use kailash_core::{
-    Error, Result, Value,
+    Error, Map, Result, Value,
     exec::{Clock, FailurePolicy, MemoryBlobStore, MemoryRunLog, SystemClock, Timestamp},
+    expr::Expr,
     node::{Body, Context, Inputs, Outcome, Restore, Run, Whole},
     workflow::Params,
 };
@@ -93,6 +94,24 @@ pub(super) async fn every_value_survives_a_task_and_the_journal(make: RuntimeFac
     let (results, _) = resumed.await.expect("it completes");
     for (index, sample) in &samples {
         assert_unchanged("journal", out(&results, &format!("echo{index}")), sample);
+    }
+}
+
+pub(super) async fn now_is_the_journaled_start_of_the_run(make: RuntimeFactory) {
+    let (mut harness, journal) = suspending_harness(&make);
+    let now = |_: Inputs, _: &Context| one(Expr::compile("now()")?.eval(Map::new())?);
+    harness.node("before", TestNode::inline(now));
+    harness.node("waits", waiting_node(Flavour::Inline, &Counter::default(), on_go_signal));
+    harness.node("after", TestNode::compute(now).optional(&["x"])).wire("waits.out", "after.x");
+    harness.node("timed", TestNode::compute(now).timeout_ms(60_000));
+    let (run, _) = suspend(&harness, &harness.runtime()).await;
+    let journaled = journal.load(run).await.expect("known");
+    let start = Timestamp::from_unix_micros(journaled.began().unix_micros()).to_string();
+    let runtime = harness.runtime();
+    let resumed = runtime.resume_with(&harness.workflow(), journaled, go()).expect("it resumes");
+    let (results, _) = resumed.await.expect("it completes");
+    for node in ["before", "after", "timed"] {
+        assert_eq!(out(&results, node).as_str(), Some(start.as_str()), "{node}");
     }
 }
 

@@ -26,7 +26,7 @@ use crate::{
         broker::{GROUP, START_ONCE, StreamEntry},
         wire::{LOST_INPUTS, ReplyBody, TaskMessage, TaskReply, call_name, markers_key},
     },
-    run::{BodyFuture, WarningLog, catch_panic, timeout_error},
+    run::{BodyFuture, WarningLog, call_body, catch_panic, timeout_error},
 };
 
 /// The duration recorded for a declined task. It is long enough not to trigger prefetching.
@@ -80,7 +80,7 @@ impl WorkerShared {
                 self.pool.spawn(move || {
                     let cx = running.context(&task, None, None);
                     let outcome = match running.cancelled.is_cancelled() {
-                        false => catch_panic(|| run.run(inputs, &cx)),
+                        false => call_body(&*run, inputs, &cx),
                         true => Err(cancelled_error()),
                     };
                     running.finish(TaskReply::for_task(&task, outcome), &task, span);
@@ -224,7 +224,7 @@ impl RunningTask {
             Whole::Compute(run) => run,
             Whole::Inline(run) => {
                 let cx = self.context(task, node, limit);
-                return catch_panic(|| run.run(inputs, &cx));
+                return call_body(&*run, inputs, &cx);
             }
             Whole::Scope(_) => return Err(Error::internal("a nested workflow cannot run as a single node")),
         };
@@ -243,7 +243,7 @@ impl RunningTask {
         let cx = self.context(task, node, limit);
         let (sender, receiver) = oneshot::channel();
         // The receiver may have been dropped with its executor.
-        self.shared.pool.spawn(move || drop(sender.send(catch_panic(|| run.run(inputs, &cx)))));
+        self.shared.pool.spawn(move || drop(sender.send(call_body(&*run, inputs, &cx))));
         receiver.await.unwrap_or_else(|_| Err(Error::internal("a task thread exited without a result")))
     }
 
@@ -260,6 +260,7 @@ impl RunningTask {
             format: task.format,
             unit,
             cancelled: self.cancelled.clone(),
+            logical_time: task.logical_time.unwrap_or_else(|| clock.now()),
             clock,
             warnings: WarningLog::default(),
             tokio: self.tokio.clone(),

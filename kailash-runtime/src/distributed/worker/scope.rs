@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kailash_core::{
     Error, FormatVersion, UnitId,
     event::EventKind,
-    exec::{Clock, SystemClock},
+    exec::{Clock, SystemClock, Timestamp},
     node::{RunScope, UnitKey},
 };
 use tokio::runtime::Handle;
@@ -28,6 +28,7 @@ pub(super) struct TaskScope {
     pub(super) format: FormatVersion,
     pub(super) unit: UnitId,
     pub(super) cancelled: CancellationToken,
+    pub(super) logical_time: Timestamp,
     pub(super) clock: SystemClock,
     pub(super) warnings: WarningLog,
     pub(super) tokio: Handle,
@@ -44,6 +45,10 @@ impl RunScope for TaskScope {
 
     fn clock(&self) -> &dyn Clock {
         &self.clock
+    }
+
+    fn logical_time(&self) -> Timestamp {
+        self.logical_time
     }
 
     fn emit(&self, _: UnitKey, _: u32, what: EventKind) {
