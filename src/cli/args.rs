@@ -3,9 +3,9 @@
 use clap::{ArgAction, CommandFactory, Parser, Subcommand};
 
 use super::{
-    artifact, audit, backup, cluster, completions, convert, custom_tool::CustomTool, data, detect, flow,
-    forecast, graph, keys, man, migrate, monitor, new, nodes, place, resume, run, runs, schedule, schema,
-    serve, simulate_placement, simulate_warming, test, validate,
+    artifact, audit, backup, cluster, completions, convert, custom_tool::CustomTool, data, detect, eval,
+    flow, forecast, graph, keys, man, migrate, monitor, new, nodes, place, resume, run, runs, schedule,
+    schema, serve, simulate_placement, simulate_warming, test, validate,
 };
 #[cfg(feature = "redis")]
 use super::{fleet, worker};
@@ -72,6 +72,7 @@ pub(super) enum Command {
     /// Create the data folder of a host from a backup
     Restore(backup::Args),
     Validate(validate::Args),
+    Eval(eval::Args),
     Test(test::Args),
     Nodes(nodes::Args),
     Schema(schema::Args),

@@ -34,6 +34,7 @@ mod detect;
 mod diagnostics;
 mod edge;
 mod entry;
+mod eval;
 mod file;
 #[cfg(feature = "redis")]
 mod fleet;

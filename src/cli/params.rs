@@ -1,6 +1,6 @@
 //! Run parameters on a command line: `--param node.name=value`, `--param name=value` and `--params FILE`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use kailash_core::{
@@ -102,6 +102,16 @@ impl LoadedParams<'_> {
         }
         Ok(params.overlaid(flags))
     }
+}
+
+/// Reads values that belong to no workflow. `assignments` override those of `file`.
+pub(super) fn read_variables(file: Option<&Path>, assignments: &[String]) -> Result<Map, Refusal> {
+    let mut values = file.map(|path| from_file(SourceText::read(path)?)).transpose()?.unwrap_or_default();
+    for assignment in assignments {
+        let (name, text) = split_assignment(assignment)?;
+        values.insert(name, Value::from_json(text).unwrap_or_else(|_| text.into()));
+    }
+    Ok(values)
 }
 
 /// Parses `text` as JSON, falling back to plain text. For a declared input of type string, `007` stays text too.

@@ -8,6 +8,7 @@ use std::{
 
 use anyhow::Result;
 use kailash_core::{
+    expr::UNKNOWN_NAME,
     validate::{Issue, Issues, Severity},
     workflow::{Edge, Qos},
 };
@@ -30,7 +31,7 @@ Examples:
   kailash validate camera.yaml --flow
   kailash validate flow.json --json | jq '.issues[] | select(.severity == \"error\")'
 
-A document is valid if `kailash run` or `kailash flow run` accepts it.
+A document is valid if `kailash run` or `kailash flow run` accepts it, and its expressions call no unknown name.
 All problems are reported together, with line, column and hint. Warnings do not make a document invalid.
 A variable that an Expression or Template always needs and no --param sets is a warning. If the document
 declares inputs or outputs it is an error, except with --flow.
@@ -69,7 +70,7 @@ struct ValidDocument {
 
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
-    let (refusal, valid) = match check(args) {
+    let (mut refusal, mut valid) = match check(args) {
         Ok(valid) => {
             let ValidDocument { source, nodes, connections, is_flow, warnings } = valid;
             let suffix = if is_flow { "; for `kailash flow run`" } else { "" };
@@ -78,6 +79,11 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
         }
         Err(refusal) => (refusal, None),
     };
+    // A run only warns, because it may never reach the name.
+    for issue in refusal.issues.iter_mut().filter(|issue| issue.code == UNKNOWN_NAME) {
+        issue.severity = Severity::Error;
+        valid = None;
+    }
     let code = if valid.is_some() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_REFUSED) };
     let printed =
         if args.json { print_json(&refusal, valid.as_deref()) } else { print(&refusal, valid.as_deref()) };

@@ -13,6 +13,7 @@ mod data;
 mod diagnostics;
 mod edge;
 mod editor_schema;
+mod expressions;
 mod files;
 mod flow;
 mod flow_documents;

@@ -103,7 +103,7 @@ impl NodeType for ConvergenceChecker {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         if let Some(source) = &self.expression {
-            self.compiled = Some(Arc::new(Expr::compile(source).map_err(|error| error.at("expression"))?));
+            self.compiled = Some(Arc::new(setup.expression("expression", source)?));
         }
         if let Some(mode) = setup.config.get("mode").and_then(Value::as_str) {
             let mode = mode.parse::<ConvergenceMode>().map_err(|error| error.at("mode"))?;

@@ -32,9 +32,8 @@ impl NodeType for Expression {
             .outputs([Output::new("result", Kind::Any, "The value of the expression.").streaming()])
     }
 
-    fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
-        self.compiled =
-            Some(Arc::new(Expr::compile(&self.expression).map_err(|error| error.at("expression"))?));
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        self.compiled = Some(Arc::new(setup.expression("expression", &self.expression)?));
         Ok(())
     }
 

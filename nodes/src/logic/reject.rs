@@ -7,6 +7,7 @@ use kailash_core::{
     data_warnings::reporting,
     expr::{Expr, Template, Variable},
     node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter},
+    validate::Issue,
 };
 use kailash_nodes_kit::variables;
 use schemars::JsonSchema;
@@ -63,8 +64,12 @@ impl NodeType for Reject {
             )
     }
 
-    fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
-        self.compiled = Some(self.compile()?);
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        let rule = self.compile()?;
+        setup
+            .issues
+            .extend(rule.when.warnings("when").chain(rule.message.warnings("message")).map(Issue::in_config));
+        self.compiled = Some(rule);
         Ok(())
     }
 

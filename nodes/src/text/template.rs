@@ -7,6 +7,7 @@ use kailash_core::{
     data_warnings::reporting,
     expr::{self, Variable},
     node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter},
+    validate::Issue,
 };
 use kailash_nodes_kit::variables;
 use schemars::JsonSchema;
@@ -39,8 +40,10 @@ impl NodeType for Template {
             .outputs([Output::new("text", Kind::Text, "The rendered text.").streaming()])
     }
 
-    fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
-        self.compiled = Some(Arc::new(self.compile()?));
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        let template = self.compile()?;
+        setup.issues.extend(template.warnings("template").map(Issue::in_config));
+        self.compiled = Some(Arc::new(template));
         Ok(())
     }
 

@@ -10,7 +10,9 @@ use std::{
 
 use crate::json::Lenient;
 use anyhow::{Context, Result};
-use kailash_core::{Error, Map, Value, Workflow, node::BoxFuture, validate::Issues, workflow::Params};
+use kailash_core::{
+    Error, Map, Value, Workflow, expr::UNKNOWN_NAME, node::BoxFuture, validate::Issues, workflow::Params,
+};
 use kailash_nodes::policy::NodePolicy;
 use kailash_runtime::{FlowCompletion, FlowRuntime, NodeStats};
 use serde_json::json;
@@ -25,7 +27,7 @@ use crate::cli::{
     entry::exit_with,
     load::WorkflowArgs,
     refusal::Refusal,
-    run::{report_refusal, write_given_values},
+    run::{print_warnings, report_refusal, write_given_values},
     signals,
     source::SourceText,
     term::{TermPainter, err, one_line, out, sanitize, width},
@@ -79,6 +81,9 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
                     err(),
                     "{label}: `place` is ignored: all nodes run here; `kailash flow deploy` places them"
                 )?;
+            }
+            if !args.quiet {
+                print_warnings(workflow.warnings().iter().filter(|warning| warning.code == UNKNOWN_NAME))?;
             }
             match execute(args, verbose, source, (&workflow, &params), &state_dir)? {
                 Ok(code) => return Ok(code),

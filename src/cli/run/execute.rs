@@ -175,7 +175,7 @@ fn build_executor(runtime: &str) -> std::io::Result<tokio::runtime::Runtime> {
     builder.enable_all().build()
 }
 
-fn print_warnings<'w>(warnings: impl Iterator<Item = &'w Issue>) -> std::io::Result<()> {
+pub(in crate::cli) fn print_warnings<'w>(warnings: impl Iterator<Item = &'w Issue>) -> std::io::Result<()> {
     let paint = TermPainter::stderr();
     for warning in warnings {
         let node = warning.node.as_deref().map(|node| format!("node `{node}`: ")).unwrap_or_default();

@@ -24,7 +24,7 @@ use kailash_core::{
 #[cfg(feature = "redis")]
 pub(super) use self::options::parse_seconds;
 pub(super) use self::{
-    execute::{RunRequest, execute_and_report},
+    execute::{RunRequest, execute_and_report, print_warnings},
     options::RunOptions,
     summary::{format_millis, write_given_values},
 };

@@ -2,7 +2,11 @@
 
 use std::sync::Arc;
 
-use kailash_core::{Error, Map, Result, Value, expr::Expr, node::Context};
+use kailash_core::{
+    Error, Map, Result, Value,
+    expr::{EvaluationTime, Expr},
+    node::Context,
+};
 use kailash_nodes_python::{
     SandboxMode,
     environment::ScriptEnvironment,
@@ -48,7 +52,10 @@ impl UpdateFunction {
     pub(super) async fn apply(&self, value: Value, pool: Option<&PythonPool>, cx: &Context) -> Result<Value> {
         let variables: Map = [("value".into(), value)].into_iter().collect();
         match self {
-            Self::Expression(expression) => expression.eval(variables).map_err(|error| error.at("update_fn")),
+            Self::Expression(expression) => {
+                let _now = EvaluationTime::set(cx.logical_time());
+                expression.eval(variables).map_err(|error| error.at("update_fn"))
+            }
             Self::Python(script) => {
                 let pool =
                     pool.ok_or_else(|| Error::missing("state.python", "no Python workers are available"))?;

@@ -181,7 +181,7 @@ impl NodeType for Switch {
                     "`expression` and `condition_field` are mutually exclusive",
                 ));
             }
-            self.compiled = Some(Arc::new(Expr::compile(source).map_err(|error| error.at("expression"))?));
+            self.compiled = Some(Arc::new(setup.expression("expression", source)?));
         }
         if self.cases.as_ref().is_some_and(Vec::is_empty) {
             self.cases = None;

@@ -4,7 +4,6 @@ use kailash_core::{
     Error, Kind, Result, Value,
     columns::{Columns, segments},
     comparison::Comparison,
-    expr::Expr,
     import::SdkNode,
     node::{
         Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Run, Setup, Spec,
@@ -84,7 +83,7 @@ impl NodeType for FilterNode {
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         static_input::validate(setup, "operator", str::parse::<Operator>)?;
         match &self.condition {
-            Some(condition) => Expr::compile(condition).map(drop).map_err(|error| error.at("condition")),
+            Some(condition) => setup.expression("condition", condition).map(drop),
             None => Ok(()),
         }
     }

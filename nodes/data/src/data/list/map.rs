@@ -5,7 +5,6 @@ use kailash_core::{
     columns::{Column, Columns, segments},
     comparison::{as_number, not_a_number},
     data_warnings::reporting,
-    expr::Expr,
     node::{
         Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Run, Setup, Spec,
         StreamAdapter,
@@ -67,7 +66,7 @@ impl NodeType for MapNode {
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         static_input::validate(setup, "operation", MapOperation::parse)?;
         match &self.expression {
-            Some(expression) => Expr::compile(expression).map(drop).map_err(|error| error.at("expression")),
+            Some(expression) => setup.expression("expression", expression).map(drop),
             None => Ok(()),
         }
     }

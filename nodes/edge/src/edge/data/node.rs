@@ -2,7 +2,6 @@
 
 use kailash_core::{
     Error, ErrorKind, Kind, Result, Retry, Value,
-    expr::Expr,
     import::{SdkConfig, SdkNode},
     node::{Body, BuildContext, Context, Effect, Input, NodeType, Output, Setup, Spec},
 };
@@ -74,7 +73,7 @@ impl NodeType for EdgeData {
             check_name(name).map_err(|error| error.at("collection"))?;
         }
         if let Some(source) = config.get("function").and_then(Value::as_str) {
-            Expr::compile(source).map_err(|error| error.at("function"))?;
+            setup.expression("function", source)?;
         }
         Ok(())
     }

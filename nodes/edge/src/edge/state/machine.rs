@@ -4,6 +4,7 @@ use kailash_core::{
     Kind, Result, Value,
     import::SdkNode,
     node::{Body, BuildContext, Effect, Input, NodeType, Output, Setup, Spec},
+    validate::Issue,
 };
 use kailash_edge::coordination::Coordination;
 use kailash_nodes_kit::operation;
@@ -100,7 +101,12 @@ impl NodeType for EdgeStateMachine {
         if matches!(text("operation"), Some("get" | "set" | "delete")) {
             setup.effect = Effect::Idempotent;
         }
-        text("update_fn").map_or(Ok(()), |source| UpdateFunction::parse(source).map(drop))
+        if let Some(UpdateFunction::Expression(update)) =
+            text("update_fn").map(UpdateFunction::parse).transpose()?
+        {
+            setup.issues.extend(update.warnings("update_fn").map(Issue::in_config));
+        }
+        Ok(())
     }
 
     fn code_inputs() -> &'static [&'static str] {
