@@ -137,6 +137,8 @@ guides! {
         edge_models_works_as_written: "edge-models.md";
         editors_works_as_written: "editors.md";
         error_codes_works_as_written: "error-codes.md";
+        expression_reference_works_as_written: "expression-reference.md";
+        expressions_works_as_written: "expressions.md";
         failover_works_as_written: "failover.md";
         files_works_as_written: "files.md";
         flows_in_rust_works_as_written: "flows-in-rust.md";
