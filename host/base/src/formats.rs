@@ -22,7 +22,8 @@ const CLOCK: FormatVersion = FormatVersion::new(1, 0);
 const WORKFLOWS: FormatVersion = FormatVersion::new(1, 0);
 /// 1.1 marks a flow whose host has left its rollout.
 const FLOWS: FormatVersion = FormatVersion::new(1, 1);
-const CLUSTER: FormatVersion = FormatVersion::new(1, 0);
+/// 1.1 lists in the map what a new member needs.
+const CLUSTER: FormatVersion = FormatVersion::new(1, 1);
 /// 1.1 stores the parameters of records verbatim.
 const PLACED: FormatVersion = FormatVersion::new(1, 1);
 const RESOURCES: FormatVersion = FormatVersion::new(1, 0);
@@ -31,7 +32,8 @@ const ARTIFACTS: FormatVersion = FormatVersion::new(1, 0);
 /// 1.1 adds unproven versions, and the marks of removed flows.
 const ROLLOUTS: FormatVersion = FormatVersion::new(1, 1);
 const SCHEDULES: FormatVersion = FormatVersion::new(1, 0);
-const ORIGIN: FormatVersion = FormatVersion::new(1, 0);
+/// 1.1 tells a backup from a copy, and marks flows and replicas too.
+const ORIGIN: FormatVersion = FormatVersion::new(1, 1);
 
 const FORMATS: [(&str, FormatVersion); 17] = [
     ("host-id", HOST_ID),

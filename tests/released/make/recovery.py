@@ -5,7 +5,7 @@ import shutil
 from base64 import b64encode
 
 from check_devices import device_host
-from check_recovery import COUNTERS, first_member, keyed_run, member_host, values_of
+from check_recovery import COUNTERS, RECOVERY_PORT, RESTORED_PORT, first_member, keyed_run, member_host, values_of
 from devices import pipeline
 from kx import free_port, kailash, until
 
@@ -41,9 +41,9 @@ def size_of(host, collection):
     return host.get(f"/data/{collection}")["size"]["bytes"]
 
 
-def make_member(program, root):
-    joining = (f"cluster.listen=127.0.0.1:{free_port()}", 'cluster.join=["127.0.0.1:28511"]')
-    with first_member(program, root) as host, member_host(program, root, "edge-2", *joining) as peer:
+def make_member(program, root, port):
+    joining = (f"cluster.listen=127.0.0.1:{free_port()}", f'cluster.join=["127.0.0.1:{port}"]')
+    with first_member(program, root, port) as host, member_host(program, root, "edge-2", *joining) as peer:
         until("two hosts vote", lambda: [member["voter"] for member in host.get("/cluster")["members"]] == [True] * 2)
         for name in ("visits", *COUNTERS):
             host.do("PUT", f"/data/{name}", {"merge": "counter", "strong": name == "ledger"})
@@ -57,9 +57,9 @@ def make_member(program, root):
         until("the tombstones are collected", lambda: size_of(host, "sessions") < 5000)
     shutil.rmtree(root / "edge-2")
     kailash(program, "cluster", "recover", "--data", "edge-1", "--yes", cwd=root)
-    with first_member(program, root) as host:
+    with first_member(program, root, port) as host:
         add_once(host)
-    with first_member(program, root) as host:
+    with first_member(program, root, port) as host:
         add_once(host)
         until("the shares are folded", lambda: size_of(host, "visits") < 2.5 * one_share)
         roll_out(host, "workflow", "1", price(12))
@@ -87,14 +87,27 @@ def write_cache_file(root):
     (root / "edge-cache.json").write_bytes(json.dumps(content, ensure_ascii=False, separators=(",", ":")).encode())
 
 
-def make_recovery(program, root):
-    """Fills `root`, and returns what the check expects."""
-    expected = {"kind": "recovery"} | make_member(program, root) | make_device(program, root)
-    write_cache_file(root)
+def replace_by_backups(program, root, *names):
     (root / "backups").mkdir()
-    for name in ("edge-1", "device"):
+    for name in names:
         kailash(program, "backup", f"backups/{name}", "--data", name, cwd=root)
         shutil.rmtree(root / name)
     for log in root.glob("*.log"):
         log.unlink()
+
+
+def make_recovery(program, root):
+    """Fills `root`, and returns what the check expects."""
+    expected = {"kind": "recovery"} | make_member(program, root, RECOVERY_PORT) | make_device(program, root)
+    write_cache_file(root)
+    replace_by_backups(program, root, "edge-1", "device")
+    return expected
+
+
+def make_restored(program, root):
+    """Fills `root`, and returns what the check expects."""
+    expected = {"kind": "restored"} | make_member(program, root, RESTORED_PORT)
+    replace_by_backups(program, root, "edge-1")
+    kailash(program, "restore", "backups/edge-1", "--data", "edge-1", cwd=root)
+    shutil.rmtree(root / "backups")
     return expected

@@ -22,7 +22,7 @@ from check_0_2 import artifact_command, converge, data_host, placing_hosts, repl
 from devices import make_devices  # noqa: E402
 from functions import make_functions  # noqa: E402
 from kx import Host, clean_environment, kailash, logged, until  # noqa: E402
-from recovery import make_recovery  # noqa: E402
+from recovery import make_recovery, make_restored  # noqa: E402
 
 PROGRAM = os.path.abspath(sys.argv[1])
 
@@ -284,6 +284,11 @@ def recovery(root):
     return make_recovery(PROGRAM, root)
 
 
+def restored(root):
+    """A member before its first start from a backup."""
+    return make_restored(PROGRAM, root)
+
+
 def formats_of(name):
     """The present numbers of the formats for which guides/formats.md names the data set."""
     rows = re.findall(r"^\| `(\S+)` \|.*\| \[(\d+\.\d+)\]\(.*?\) \| (.*?) \|", (HERE.parents[2] / "guides/formats.md").read_text(), re.MULTILINE)
@@ -291,7 +296,7 @@ def formats_of(name):
 
 
 SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages, "signature-0.2": signature, "placed-0.2": placed, "data-0.2": edge_data,
-        "devices-0.2": devices, "functions-0.2": functions, "recovery-0.2": recovery}
+        "devices-0.2": devices, "functions-0.2": functions, "recovery-0.2": recovery, "restored-0.2": restored}
 for name in sys.argv[2:] or SETS:
     with tempfile.TemporaryDirectory() as folder:
         root = Path(folder) / name
