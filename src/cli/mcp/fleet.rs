@@ -6,6 +6,7 @@ use kailash_edge::{
     desired::DeploymentStrategy,
     fleet::{FleetHost, FleetHostStatus, HEARTBEAT_TIMEOUT, is_healthy},
 };
+use kailash_host_api::rollouts::{RolloutList, fleet::FleetList};
 use kailash_host_fleet::rollouts::{RolloutHostStatus, RolloutStatus};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -20,11 +21,6 @@ use crate::cli::remote::HostClient;
 const SCHEDULE_TYPES: [&str; 3] = ["once", "interval", "cron_like"];
 
 #[derive(Deserialize)]
-struct SurveyedHosts {
-    hosts: Vec<SurveyedHost>,
-}
-
-#[derive(Deserialize)]
 struct SurveyedHost {
     #[serde(flatten)]
     host: FleetHost,
@@ -33,14 +29,9 @@ struct SurveyedHost {
     advice: String,
 }
 
-#[derive(Deserialize)]
-struct RolloutStatuses {
-    rollouts: Vec<RolloutStatus>,
-}
-
 /// Returns the hosts that have all of the argument `labels`.
 async fn hosts(client: &HostClient, arguments: &ToolArguments) -> Result<Vec<SurveyedHost>, ToolFailure> {
-    let SurveyedHosts { mut hosts } = get(client, "fleet").await?;
+    let FleetList::<SurveyedHost> { mut hosts } = get(client, "fleet").await?;
     for (key, value) in arguments.get("labels").and_then(Json::as_object).into_iter().flatten() {
         hosts.retain(|member| {
             member.host.labels.get(key.as_str()).is_some_and(|label| value == label.as_str())
@@ -55,7 +46,7 @@ pub(super) async fn cluster_health(
     arguments: &ToolArguments,
 ) -> Result<Json, ToolFailure> {
     let hosts = hosts(client, arguments).await?;
-    let RolloutStatuses { rollouts } = get(client, "rollouts").await?;
+    let RolloutList::<RolloutStatus> { rollouts, .. } = get(client, "rollouts").await?;
     let functions = rollouts.iter().filter(|rollout| rollout.kind == "function");
     let served: Vec<&RolloutHostStatus> = functions
         .flat_map(|rollout| &rollout.hosts)

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, io::Write, process::ExitCode};
 
 use anyhow::Result;
 use clap::Subcommand;
-use kailash_host_api::rollouts::fleet::FleetMoves;
+use kailash_host_api::rollouts::fleet::{FleetList, FleetMoves};
 use kailash_host_fleet::rollouts::{FleetHost, FunctionMove};
 use reqwest::Method;
 use serde::Deserialize;
@@ -115,27 +115,26 @@ fn host_lines(response: &Json) -> Result<Vec<String>> {
     let list = |items: Vec<String>| {
         if items.is_empty() { "-".to_owned() } else { one_line(&items.join(","), MAX_LIST_COLUMNS) }
     };
-    let rows = Vec::<FleetRow>::deserialize(&response["hosts"])?.into_iter().map(
-        |FleetRow { host, load, advice }| {
-            let percent = |name: &str| {
-                load.get(name)
-                    .and_then(Json::as_f64)
-                    .map_or_else(|| "-".to_owned(), |share| format!("{:.0}%", share * 100.0))
-            };
-            let draining = if host.is_draining { ", draining" } else { "" };
-            let overloaded = if host.is_overloaded { ", overloaded" } else { "" };
-            [
-                host.id.to_string(),
-                format!("{}{draining}{overloaded}", host.status),
-                percent("cpu"),
-                percent("memory"),
-                list(host.labels.iter().map(|(key, value)| format!("{key}={value}")).collect()),
-                list(host.capabilities.iter().map(ToString::to_string).collect()),
-                list(host.functions.iter().map(ToString::to_string).collect()),
-                advice,
-            ]
-        },
-    );
+    let FleetList { hosts } = FleetList::<FleetRow>::deserialize(response)?;
+    let rows = hosts.into_iter().map(|FleetRow { host, load, advice }| {
+        let percent = |name: &str| {
+            load.get(name)
+                .and_then(Json::as_f64)
+                .map_or_else(|| "-".to_owned(), |share| format!("{:.0}%", share * 100.0))
+        };
+        let draining = if host.is_draining { ", draining" } else { "" };
+        let overloaded = if host.is_overloaded { ", overloaded" } else { "" };
+        [
+            host.id.to_string(),
+            format!("{}{draining}{overloaded}", host.status),
+            percent("cpu"),
+            percent("memory"),
+            list(host.labels.iter().map(|(key, value)| format!("{key}={value}")).collect()),
+            list(host.capabilities.iter().map(ToString::to_string).collect()),
+            list(host.functions.iter().map(ToString::to_string).collect()),
+            advice,
+        ]
+    });
     Ok(aligned([header].into_iter().chain(rows)))
 }
 

@@ -19,7 +19,7 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::get("/fleet", list).access(Read, WholeHost).describe(|api| {
             api.named("listFleet", "List the hosts with their status, load and health")
-                .returns::<FleetList>(200, "The hosts, ordered by id.")
+                .returns::<FleetList<FleetMember>>(200, "The hosts, ordered by id.")
         }),
         Route::put("/fleet/{host}/drain", drain).access(Manage, WholeHost).describe(|api| {
             api.named("drainHost", "Give a host nothing new, and move its replicas to other hosts")
@@ -42,11 +42,11 @@ fn changes_host(api: Operation) -> Operation {
 }
 
 /// The fleet.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 #[schemars(title = "FleetHosts")]
-struct FleetList {
+pub struct FleetList<H> {
     /// The hosts.
-    hosts: Vec<FleetMember>,
+    pub hosts: Vec<H>,
 }
 
 /// The result of rebalancing.
