@@ -6,7 +6,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use kailash_core::{Error, ErrorKind, Result, Retry, Text, Value, locks::MutexExt};
+use kailash_core::{Error, ErrorKind, Result, Retry, SyncBox, Text, Value, locks::MutexExt};
 use kailash_edge::{call_samples::function_sample, desired::CallSample};
 use kailash_functions::{CallStats, DeployedFunction, EdgeFunction, FunctionRuntime, errors};
 use serde::{Deserialize, Serialize};
@@ -30,13 +30,13 @@ struct FunctionVersions {
 
 pub(super) struct LocalFunctions {
     pub(super) runtime: FunctionRuntime,
-    pub(super) loader: FunctionLoader,
+    pub(super) loader: SyncBox<FunctionLoader>,
     versions: Mutex<BTreeMap<Text, FunctionVersions>>,
 }
 
 impl LocalFunctions {
     pub(super) fn new(host: &str, loader: FunctionLoader) -> Self {
-        Self { runtime: FunctionRuntime::new(host), loader, versions: Mutex::default() }
+        Self { runtime: FunctionRuntime::new(host), loader: SyncBox::new(loader), versions: Mutex::default() }
     }
 
     pub(super) async fn invoke(&self, name: &str, input: Value) -> Result<FunctionCall> {

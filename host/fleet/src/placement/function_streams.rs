@@ -26,7 +26,7 @@ pub(crate) trait FunctionServer: Send + Sync {
 impl Placement {
     /// Passes the streams that other hosts open for functions to `server`.
     pub(crate) fn serve_functions(&self, server: Weak<dyn FunctionServer>) {
-        if let Some(agent) = &self.0.agent {
+        if let Some(agent) = &*self.0.agent {
             // A host starts its functions once.
             drop(agent.server.functions.0.set(server));
         }

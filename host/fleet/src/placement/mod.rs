@@ -39,7 +39,7 @@ mod transfers;
 
 use std::sync::Arc;
 
-use kailash_core::{Error, ErrorKind, Result, Retry, Services};
+use kailash_core::{Error, ErrorKind, Result, Retry, Services, SyncBox};
 use kailash_edge::{
     data::DataService,
     directory::HostProfile,
@@ -66,7 +66,7 @@ struct PlacementService {
     probe: LoadProbe,
     discovery: Discovery,
     /// `None` on a host that does not listen for cluster peers.
-    agent: Option<Arc<Agent>>,
+    agent: SyncBox<Option<Arc<Agent>>>,
 }
 
 /// The parts of a host that placement uses.
@@ -109,7 +109,7 @@ impl Placement {
                 weak.upgrade().map(|agent| agent.parts.flow_stats()).unwrap_or_default()
             });
         }
-        let service = Arc::new(PlacementService { profile, probe, discovery, agent });
+        let service = Arc::new(PlacementService { profile, probe, discovery, agent: SyncBox::new(agent) });
         if let Some(orchestration) = host.services.get::<Orchestration>() {
             orchestration.attach(Arc::downgrade(&service) as _);
         }

@@ -1,9 +1,9 @@
 //! Moves runs whose journal is in the cluster. No bytes are sent: the target checks the run, and then resumes it.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use kailash_core::{Result, RunId, Text};
+use kailash_core::{Result, RunId, SyncBox, Text};
 use kailash_host_runs::runs::RunHandOver;
 use serde::{Deserialize, Serialize};
 
@@ -28,16 +28,16 @@ pub(super) enum RunMoveRequest {
 /// Sends and receives the runs of a host.
 #[derive(Clone)]
 pub(super) struct RunMover {
-    runs: RunHandOver,
+    runs: Arc<SyncBox<RunHandOver>>,
 }
 
 impl RunMover {
     pub(super) fn new(runs: RunHandOver) -> Self {
-        Self { runs }
+        Self { runs: Arc::new(SyncBox::new(runs)) }
     }
 
     pub(super) fn movable(&self, run: RunId) -> Box<dyn Movable> {
-        Box::new(MovableRun { runs: self.runs.clone(), run })
+        Box::new(MovableRun { runs: Arc::clone(&self.runs), run })
     }
 
     /// Serves one request of the owner of a run, and replies to it.
@@ -52,7 +52,7 @@ impl RunMover {
 
 /// A run on its owner.
 struct MovableRun {
-    runs: RunHandOver,
+    runs: Arc<SyncBox<RunHandOver>>,
     run: RunId,
 }
 

@@ -20,7 +20,7 @@ impl HostService for Placement {
     /// Hands the parts of this host to their standbys, and stops the others. Gives up after `limit`.
     async fn drain(&self, limit: Duration) {
         self.0.discovery.stop();
-        if let Some(agent) = &self.0.agent {
+        if let Some(agent) = &*self.0.agent {
             agent.parts.drain(limit).await;
         }
     }

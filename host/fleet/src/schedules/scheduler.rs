@@ -5,7 +5,7 @@ use std::{fmt::Display, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use jiff::Timestamp;
 use kailash_core::{
-    Error, ErrorKind, Map, Result, Text, Value,
+    Error, ErrorKind, Map, Result, SyncBox, Text, Value,
     exec::{self, Priority},
 };
 use kailash_edge::coordination::Coordinator;
@@ -53,7 +53,7 @@ pub struct Scheduler {
     /// Coordinates with the hosts that have the same schedules.
     pub(super) coordinator: Option<Coordinator>,
     workflows: Workflows,
-    functions: Functions,
+    functions: SyncBox<Functions>,
     /// `http.execute_overrides_config`.
     execute_overrides_config: bool,
 }
@@ -73,7 +73,7 @@ impl Scheduler {
             runs: runs.clone(),
             coordinator: cluster.coordination().if_started().cloned(),
             workflows: workflows.clone(),
-            functions: functions.clone(),
+            functions: SyncBox::new(functions.clone()),
             execute_overrides_config: config.http.execute_overrides_config,
         }
     }

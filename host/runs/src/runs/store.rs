@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use kailash_core::{
-    Error, ErrorKind, Result, Retry, RunId, RunStatus,
+    Error, ErrorKind, Result, Retry, RunId, RunStatus, SyncBox,
     exec::{Priority, Timestamp},
     locks::MutexExt,
 };
@@ -15,7 +15,7 @@ use super::{ActiveRun, RunOutcome, RunStorage, RunSummary, RunsState, unknown};
 
 /// The state and the journals of all runs. It starts and drives none of them.
 pub(super) struct RunStore {
-    pub(super) state: Mutex<RunsState>,
+    pub(super) state: SyncBox<Mutex<RunsState>>,
     /// Notified when a run starts, ends or is suspended.
     pub(super) changed: Notify,
     /// Notified when a timer is added.
@@ -26,7 +26,13 @@ pub(super) struct RunStore {
 
 impl RunStore {
     pub(super) fn new(storage: Option<RunStorage>, clock: HostClock) -> Self {
-        Self { state: Mutex::default(), changed: Notify::new(), timer: Notify::new(), storage, clock }
+        Self {
+            state: SyncBox::new(Mutex::default()),
+            changed: Notify::new(),
+            timer: Notify::new(),
+            storage,
+            clock,
+        }
     }
 
     /// Returns the summary of a run.
