@@ -35,12 +35,12 @@ NOT_CODES = {
         app.py function.toml function.wasm function.wat hub.db unfinished.tmp formats.json index.html keys.json
         kailash.toml models.sqlite tokenizer.json sensors.csv today.jsonl workflow.test.yaml workflow.yaml cpu.cfs_* memory.current memory.max memory.stat""",
     "settings": """*.tls.* audit.max_bytes devices.ke*_days devices.max_* host.data host.drain_s host.folder http.*_timeout_s
-        http.listen http.max_body_bytes http.max_connections http.max_requests http.max_streams_per_client
+        http.listen http.max_body_bytes http.max_connections http.max_requests http.max_streams_per_client http.rate_per_s
         journal.cluster_bytes journal.keep_runs nodes.python runs.max_* runs.slow_start_s runs.timeout_s
         workflows.folder""",
     "renamed settings": """flows.node_command flows.part http.allowed_hosts http.names journal.place journal.storage
         monitor.deep monitor.detailed monitor.every_s monitor.interval_s""",
-    "paths in documents": """auth.api_key.* auth.basic.* auth.bearer auth.oauth2.* config.item config.output
+    "paths in documents": """auth.api_key.* auth.basic.* auth.bearer auth.digest.* auth.oauth2.* config.item config.output
         config.steps config.workflow config.workflow_file meta.next nodes.*.config.* pagination.allowed_origins
         grants.* settings.url response.status_code services.url spec.environment targets.*""",
     "events": """cycle.turned disk.full disk.has_room entry.deleted entry.put event.ordered leader.changed lease.freed
