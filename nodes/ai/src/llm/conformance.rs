@@ -29,7 +29,8 @@ fn is_supported(outcome: Result<()>) -> Result<bool> {
 /// See the [module](self).
 pub async fn check_generation(backend: &dyn LanguageModel, model: &str) -> Result<()> {
     let mut request = GenerationRequest::new(PROMPT);
-    (request.config.temperature, request.config.max_tokens) = (0.0, MAX_TOKENS);
+    request.config.temperature = 0.0;
+    request.config.max_tokens = MAX_TOKENS;
     let whole = backend.generate(model, &request).await?;
     require(!whole.text.is_empty() && !whole.model.is_empty(), "an answer has a text and names its model")?;
     require(whole.tokens_prompt > 0, "the tokens of the prompt are counted")?;

@@ -210,7 +210,8 @@ impl RotatingFiles {
         }
         self.cut = CutLines::of(&path, length).map_err(failed)?;
         self.surplus = file.metadata().map_err(failed)?.len().saturating_sub(length);
-        (self.length, self.file) = (length, Some(file));
+        self.length = length;
+        self.file = Some(file);
         Ok(())
     }
 
@@ -240,7 +241,9 @@ impl RotatingFiles {
                 Ok(file)
             });
         let file = created.map_err(|error| Error::io(&path, error))?;
-        (self.number, self.length, self.file) = (number, 0, Some(file));
+        self.number = number;
+        self.length = 0;
+        self.file = Some(file);
         self.surplus = 0;
         if self.settings.max_files > 0 {
             let oldest = (number + 1).saturating_sub(u64::from(self.settings.max_files));

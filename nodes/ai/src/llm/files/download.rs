@@ -50,7 +50,9 @@ pub(super) async fn download(
             Ok(model) => return Ok(model),
             // The earlier bytes may have been damaged by a power loss, so the hub gets one more chance.
             Err(error) if error.code() == MISMATCH && transfer.resumed && may_restart => {
-                (may_restart, transfer.furthest, failures) = (false, 0, 0);
+                may_restart = false;
+                transfer.furthest = 0;
+                failures = 0;
             }
             Err(error) => {
                 if transfer.furthest > before {
@@ -139,7 +141,8 @@ impl FileTransfer<'_> {
         if part.file.offset() < self.file.len {
             let body = self.hub.body(&self.url, part.file.offset()).await?;
             if body.start < part.file.offset() {
-                (part, self.resumed) = (change_part(self.folder, part, PartWriter::restart).await?, false);
+                part = change_part(self.folder, part, PartWriter::restart).await?;
+                self.resumed = false;
             }
             part = self.receive(body, part).await?;
         }

@@ -100,7 +100,8 @@ impl CacheFolder {
     /// Opens the store for one operation, because another process may have changed it.
     fn store(&self) -> Result<FolderArtifactStore> {
         let mut limits = ArtifactLimits::default();
-        (limits.max_bytes, limits.max_total_bytes) = (u64::MAX, u64::MAX);
+        limits.max_bytes = u64::MAX;
+        limits.max_total_bytes = u64::MAX;
         FolderArtifactStore::open(self.root.join("store"), limits)
     }
 

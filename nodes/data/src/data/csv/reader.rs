@@ -171,7 +171,8 @@ impl NodeType for CsvReader {
                 )
                 .with_hint("remove `index_column`"));
             }
-            (settings.is_stream, settings.max_bytes) = (true, u64::MAX);
+            settings.is_stream = true;
+            settings.max_bytes = u64::MAX;
             let file = path.display().to_string();
             let cx = cx.clone();
             let open = move |file: &FileSegment| {

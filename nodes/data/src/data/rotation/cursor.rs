@@ -190,7 +190,8 @@ impl<R: RowReader> RotationCursor<R> {
                 "reading a rotated file"
             );
         }
-        (self.current, self.position) = (Some(current), ReadPosition { rows: position.rows, fingerprint });
+        self.current = Some(current);
+        self.position = ReadPosition { rows: position.rows, fingerprint };
         Ok(())
     }
 }

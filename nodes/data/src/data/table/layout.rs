@@ -61,13 +61,18 @@ impl TextLayout {
         let mut delimiter = settings.delimiter;
         let mut is_fenced = false;
         if let Some(lines) = settings.skip_lines {
-            (offset, line) = (after_lines(sample, lines), lines);
+            offset = after_lines(sample, lines);
+            line = lines;
         } else {
             let (first, next_line) = first_line(sample);
             if let Some(declared) = separator_line(first) {
-                (offset, line, delimiter) = (next_line, 1, delimiter.or(Some(declared)));
+                offset = next_line;
+                line = 1;
+                delimiter = delimiter.or(Some(declared));
             } else if first.starts_with(b"```") {
-                (offset, line, is_fenced) = (next_line, 1, true);
+                offset = next_line;
+                line = 1;
+                is_fenced = true;
             }
         }
         let table = sample.get(offset..).unwrap_or_default();
@@ -123,12 +128,12 @@ impl DelimiterCandidate {
             }
             (dialect, cells, scanner.has_odd_quotes())
         };
-        let (mut dialect, mut cells, mut is_suspicious) = scan(false);
+        let unpadded = scan(false);
+        let (_, cells, _) = &unpadded;
         let has_padding =
-            if delimiter == b' ' { is_aligned(&cells, settings.has_header) } else { is_spaced(&cells) };
-        if !settings.is_plain && has_padding {
-            (dialect, cells, is_suspicious) = scan(true);
-        }
+            if delimiter == b' ' { is_aligned(cells, settings.has_header) } else { is_spaced(cells) };
+        let (dialect, cells, is_suspicious) =
+            if !settings.is_plain && has_padding { scan(true) } else { unpadded };
         let is_first = settings.skip_lines.is_some() || !settings.has_header;
         let (header, has_clear_header) = if is_first { (0, true) } else { find_header(&cells) };
         let width = cells.row(header).len();

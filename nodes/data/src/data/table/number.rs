@@ -196,12 +196,14 @@ impl NumberFormat {
                 if !is_valid || normalized.contains(['.', 'e', 'E']) {
                     return None;
                 }
-                (group, is_grouped) = (0, true);
+                group = 0;
+                is_grouped = true;
             } else if symbol == decimal {
                 if (is_grouped && group != 3) || normalized.contains('.') {
                     return None;
                 }
-                (group, is_grouped) = (0, false);
+                group = 0;
+                is_grouped = false;
                 normalized.push('.');
             } else if is_plain(symbol) {
                 group += usize::from(symbol.is_ascii_digit());

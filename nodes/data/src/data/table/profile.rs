@@ -127,7 +127,8 @@ impl ColumnProfile {
             self.short_numbers += u64::from(integer_digits <= 3);
         }
         let value = ParsedNumber::from_decimal(decimal).map_or(f64::NAN, ParsedNumber::value);
-        (self.min, self.max) = (self.min.min(value), self.max.max(value));
+        self.min = self.min.min(value);
+        self.max = self.max.max(value);
     }
 
     fn add_any(&mut self, text: &str, with_times: bool) {
@@ -149,7 +150,8 @@ impl ColumnProfile {
             let number = formats.best().and_then(|(format, _)| format.parse(trimmed));
             self.is_integer &= matches!(number, Some(ParsedNumber::Int(_)));
             let value = number.map_or(f64::NAN, ParsedNumber::value);
-            (self.min, self.max) = (self.min.min(value), self.max.max(value));
+            self.min = self.min.min(value);
+            self.max = self.max.max(value);
         } else {
             self.add_word(text);
         }

@@ -245,7 +245,8 @@ fn open_scanner(
     };
     let layout = TextLayout::detect(&sample, is_complete, layout_settings, input.path())?;
     let (skipped, lines) = layout.skipped;
-    (format.delimiter, format.skipped_lines) = (layout.dialect.delimiter, lines);
+    format.delimiter = layout.dialect.delimiter;
+    format.skipped_lines = lines;
     sample.drain(..skipped);
     Ok((
         RowScanner::new(Box::new(Cursor::new(sample).chain(text)), layout.dialect, lines + 1),

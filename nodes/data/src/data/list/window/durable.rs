@@ -72,7 +72,10 @@ impl Stage for DurableWindow {
             items.clone().map(|position| self.state.get(&item_key(position)).cloned()).collect();
         self.restored =
             Item::all(values.ok_or_else(|| Error::internal("an item of the stored window is missing"))?);
-        (self.stored, self.buffer.skip, self.buffer.seen, self.buffer.index) = (items, skip, seen, index);
+        self.stored = items;
+        self.buffer.skip = skip;
+        self.buffer.seen = seen;
+        self.buffer.index = index;
         Ok(())
     }
 

@@ -145,14 +145,18 @@ impl OdsSize {
     }
 
     fn begin_row(&mut self, repeats: u64) {
-        (self.rows, self.row_repeats) = (self.rows.saturating_add(repeats), repeats);
-        (self.columns, self.copies) = (0, 0);
+        self.rows = self.rows.saturating_add(repeats);
+        self.row_repeats = repeats;
+        self.columns = 0;
+        self.copies = 0;
     }
 
     fn begin_cell(&mut self, repeats: u64, has_value: bool) {
-        (self.columns, self.copies) = (self.columns.saturating_add(repeats), 0);
+        self.columns = self.columns.saturating_add(repeats);
+        self.copies = 0;
         if has_value {
-            (self.used_rows, self.used_columns) = (self.rows, self.used_columns.max(self.columns));
+            self.used_rows = self.rows;
+            self.used_columns = self.used_columns.max(self.columns);
             self.copies = repeats.saturating_mul(self.row_repeats).saturating_sub(1);
         }
     }
