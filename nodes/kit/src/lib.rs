@@ -9,6 +9,7 @@ pub mod atomic;
 pub mod blocking;
 #[cfg(feature = "tls")]
 pub mod client_certificate;
+pub mod column_names;
 pub mod compare;
 pub mod field;
 pub mod files;

@@ -1,9 +1,8 @@
 //! Formats result rows, enforces size limits, and passes the rows to a sink in batches.
 
-use std::collections::{HashMap, HashSet};
-
 use async_trait::async_trait;
 use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value};
+use kailash_nodes_kit::column_names::number_repeats;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -96,27 +95,6 @@ impl<'a> RowBatcher<'a> {
     async fn flush(&mut self) -> Result<()> {
         let bytes = std::mem::take(&mut self.bytes);
         self.sink.accept(std::mem::take(&mut self.batch), bytes).await
-    }
-}
-
-/// Appends a number to each name that an earlier column has. No column loses its name to a numbered one.
-fn number_repeats(columns: &mut [Text]) {
-    let names: HashSet<Text> = columns.iter().cloned().collect();
-    if names.len() == columns.len() {
-        return;
-    }
-    let mut counts = HashMap::new();
-    for column in columns {
-        let name = column.clone();
-        let count = counts.entry(name.clone()).or_insert(0_usize);
-        if *count == 0 {
-            *count = 1;
-            continue;
-        }
-        while names.contains(&*column) {
-            *count += 1;
-            *column = format!("{name}_{count}").into();
-        }
     }
 }
 

@@ -1,11 +1,9 @@
 //! Derives the column names from the first rows of a table.
 
-use std::{
-    collections::{HashMap, HashSet},
-    path::Path,
-};
+use std::path::Path;
 
 use kailash_core::{Error, Result, Text};
+use kailash_nodes_kit::column_names::number_repeats;
 
 use super::{
     cells::CellBuffer,
@@ -55,7 +53,11 @@ pub(super) fn read(
         1 => (0..width).map(name).collect::<Result<_>>()?,
         _ => sample.joined_names(name_rows, width),
     };
-    Ok((number_repeats(&names, format), rows))
+    let mut unique: Vec<Text> = names.iter().map(Text::from).collect();
+    number_repeats(&mut unique);
+    let renamed = unique.iter().zip(&names).filter(|(unique, name)| unique.as_str() != name.as_str());
+    format.renamed = renamed.map(|(unique, _)| unique.clone()).collect();
+    Ok((unique, rows))
 }
 
 fn width(cells: &CellBuffer, name_rows: usize, settings: &TableSettings) -> usize {
@@ -72,26 +74,4 @@ fn width(cells: &CellBuffer, name_rows: usize, settings: &TableSettings) -> usiz
     };
     // Some programs end each row with a delimiter.
     (1..widest(name_rows)).rfind(|column| settings.is_plain || is_used(*column)).map_or(1, |last| last + 1)
-}
-
-/// Makes the names unique: a second `name` becomes `name_2`.
-fn number_repeats(texts: &[String], format: &mut TableFormat) -> Vec<Text> {
-    let in_header: HashSet<&str> = texts.iter().map(String::as_str).collect();
-    let mut names = Vec::with_capacity(texts.len());
-    let mut used_names = HashSet::new();
-    let mut last_numbers = HashMap::new();
-    for text in texts {
-        let mut name = Text::from(text.as_str());
-        if used_names.contains(&name) {
-            let last_number = last_numbers.entry(text).or_insert(1_usize);
-            while used_names.contains(&name) || in_header.contains(name.as_str()) {
-                *last_number += 1;
-                name = Text::from(format!("{text}_{last_number}"));
-            }
-            format.renamed.push(name.clone());
-        }
-        used_names.insert(name.clone());
-        names.push(name);
-    }
-    names
 }
