@@ -80,6 +80,11 @@ pub(super) trait RowReader: Send + Sized + 'static {
         })
     }
 
+    /// Returns by how much the rows since the last call advance a position beyond their number.
+    fn take_position_offset(&mut self) -> i64 {
+        0
+    }
+
     /// Skips `count` rows, valid or not. Returns `false` if there are fewer.
     fn skip_rows(&mut self, mut count: u64, cx: &Context) -> Result<bool> {
         while count > 0 {

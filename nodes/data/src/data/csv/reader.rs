@@ -180,6 +180,7 @@ impl NodeType for CsvReader {
                     &file.path,
                     TableSettings {
                         skip_incomplete: skip.incomplete && !file.is_rotated,
+                        has_position: file.inode.is_some(),
                         ..settings.clone()
                     },
                     &cx,

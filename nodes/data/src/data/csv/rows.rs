@@ -32,6 +32,8 @@ pub(super) struct TableRowReader {
     batch: Option<Batch>,
     /// The index of the next row in the batch.
     next: usize,
+    /// The last line that was returned or passed over, except as columns.
+    last_line: u64,
     /// The remaining memory budget in bytes, or `None` if rows are not retained.
     memory_left: Option<u64>,
 }
@@ -52,7 +54,7 @@ impl TableRowReader {
         for warning in table.format().warnings() {
             cx.warn(warning.code(), 1, || warning.clone());
         }
-        Ok(Self { table, cx: cx.clone(), batch: None, next: 0, memory_left: None })
+        Ok(Self { table, cx: cx.clone(), batch: None, next: 0, last_line: 0, memory_left: None })
     }
 
     /// Sets a limit: reads fail with code `file.too_large` once the rows use more than `bytes` of memory.
@@ -97,6 +99,13 @@ impl TableRowReader {
         Ok(())
     }
 
+    /// Returns the line of the next row, valid or not, or `u64::MAX` at the end.
+    fn next_line(&mut self) -> Result<u64> {
+        self.fill()?;
+        let valid = self.batch.as_ref().map_or(u64::MAX, |batch| batch.line(self.next));
+        Ok(valid.min(self.table.invalid_rows().first_line().unwrap_or(u64::MAX)))
+    }
+
     /// Returns how many of the next `limit` rows of the batch come before an invalid line.
     fn valid_rows(&mut self, limit: usize) -> usize {
         let Some(batch) = &self.batch else { return 0 };
@@ -124,6 +133,7 @@ impl RowReader for TableRowReader {
         self.fill()?;
         let is_valid = self.valid_rows(1) > 0;
         let Some(batch) = self.batch.as_ref().filter(|_| is_valid) else { return Ok(None) };
+        self.last_line = batch.line(self.next);
         self.next += 1;
         let row = match batch.row(self.next - 1) {
             Ok(row) => row,
@@ -137,7 +147,30 @@ impl RowReader for TableRowReader {
     }
 
     fn take_invalid(&mut self) -> Option<InvalidLine> {
+        self.last_line = self.table.invalid_rows().first_line()?;
         self.table.invalid_rows().take_up_to(u64::MAX)
+    }
+
+    fn take_position_offset(&mut self) -> i64 {
+        self.table.position_offsets().map_or(0, |offsets| offsets.take_up_to(self.last_line))
+    }
+
+    fn skip_rows(&mut self, count: u64, cx: &Context) -> Result<bool> {
+        let mut position = 0_u64;
+        while position < count {
+            cx.check()?;
+            // The position may lie among the header rows above the next row.
+            self.last_line = self.next_line()?.saturating_sub(1);
+            position = position.saturating_add_signed(self.take_position_offset());
+            if position < count {
+                let Some(chunk) = self.read_chunk(false, 1)? else { return Ok(false) };
+                position = (position + chunk.rows()).saturating_add_signed(self.take_position_offset());
+            }
+        }
+        if let Some(offsets) = self.table.position_offsets() {
+            offsets.put_back(position - count);
+        }
+        Ok(true)
     }
 
     fn bytes_read(&self) -> u64 {

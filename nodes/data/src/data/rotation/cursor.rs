@@ -117,8 +117,9 @@ impl<R: RowReader> RotationCursor<R> {
             }
         }
         let chunk = chunk?;
-        self.position =
-            ReadPosition { rows: self.position.rows + chunk.as_ref().map_or(0, RowChunk::rows), fingerprint };
+        let rows = self.position.rows + chunk.as_ref().map_or(0, RowChunk::rows);
+        let rows = rows.saturating_add_signed(current.rows.take_position_offset());
+        self.position = ReadPosition { rows, fingerprint };
         Ok(chunk.map_or(SegmentRead::End, SegmentRead::Chunk))
     }
 

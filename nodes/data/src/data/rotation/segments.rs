@@ -26,7 +26,7 @@ pub(in crate::data) struct FileSegment {
     /// Whether the file was compressed after rotation.
     pub(super) is_compressed: bool,
     /// `None` if the content cannot be read twice, as with a pipe.
-    pub(super) inode: Option<u64>,
+    pub(in crate::data) inode: Option<u64>,
 }
 
 impl FileSegment {

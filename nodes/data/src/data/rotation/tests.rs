@@ -303,3 +303,30 @@ async fn rotated_file_denied_by_policy_is_not_read() {
     log.policy = NodePolicy::new(&settings, None).unwrap();
     log.expect_next(OLD_ROWS..OLD_ROWS + 10).await;
 }
+
+#[tokio::test]
+async fn position_counts_units_and_annotations() {
+    // The positions after the rows 0, 1 and 2, as release 0.1.0 stores them.
+    for (text, positions) in [
+        ("n,t\n0,5\nn,t\n1,5\n2,5\n", [1_u64, 2, 3]),
+        ("n,t\n,°C\n0,5\n1,5\nn,t\n,°C\n2,5\n", [2, 3, 5]),
+        ("TOA5,North\nn,t\nRN,Deg C\n,Avg\n0,5\n1,5\n2,5\n", [4, 5, 6]),
+        (
+            "#default,x,y,z\n,result,table,n\n,,0,0\n,,0,1\n\n#default,x,y,z\n,result,table,n\n,,1,2\n",
+            [2, 3, 5],
+        ),
+    ] {
+        let mut log = LogFixture::started("CSVReader").await;
+        fs::write(log.path("app.log"), text).unwrap();
+        for stored in 0..=positions[2] {
+            log.source = None;
+            log.numbers.clear();
+            log.state.set(ROWS_KEY, stored);
+            Fingerprint::clear(&mut log.state);
+            while log.pull().await.unwrap() == Progress::More {}
+            let read = positions.partition_point(|position| *position <= stored);
+            assert_eq!(log.numbers, [0_u64, 1, 2][read..], "{stored} in {text}");
+            assert_eq!(log.state.get(ROWS_KEY).and_then(Value::as_u64), Some(positions[2]), "{text}");
+        }
+    }
+}

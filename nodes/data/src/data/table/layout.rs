@@ -43,6 +43,8 @@ pub(super) struct LayoutSettings {
     pub(super) has_header: bool,
     /// Whether spaces after delimiters are preserved.
     pub(super) is_plain: bool,
+    /// Whether to use only the rules that stored positions rely on. Their results must never change.
+    pub(super) is_basic: bool,
 }
 
 impl TextLayout {
@@ -84,8 +86,9 @@ impl TextLayout {
         };
         let chosen = choose(&candidates, path)?;
         // Spaces also stand between words, so they are the last resort.
-        let spaces = (delimiter.is_none() && chosen.width == 1 && chosen.typed_fraction < 0.9)
-            .then(|| DelimiterCandidate::evaluate(table, is_complete, b' ', settings));
+        let spaces =
+            (!settings.is_basic && delimiter.is_none() && chosen.width == 1 && chosen.typed_fraction < 0.9)
+                .then(|| DelimiterCandidate::evaluate(table, is_complete, b' ', settings));
         let chosen = spaces.as_ref().filter(|spaces| spaces.has_columns_of_values(table)).unwrap_or(chosen);
         if settings.skip_lines.is_none() && chosen.lines_above > 0 {
             offset += after_lines(table, chosen.lines_above);
@@ -135,7 +138,8 @@ impl DelimiterCandidate {
         let (dialect, cells, is_suspicious) =
             if !settings.is_plain && has_padding { scan(true) } else { unpadded };
         let is_first = settings.skip_lines.is_some() || !settings.has_header;
-        let (header, has_clear_header) = if is_first { (0, true) } else { find_header(&cells) };
+        let (header, has_clear_header) =
+            if is_first { (0, true) } else { find_header(&cells, settings.is_basic) };
         let width = cells.row(header).len();
         let rows = (header + 1..cells.len()).take(SAMPLE_ROWS);
         let mut regular = 0;
@@ -144,7 +148,8 @@ impl DelimiterCandidate {
         for row in rows.clone() {
             regular += usize::from(cells.row(row).len() == width);
             total += cells.row(row).len();
-            typed += cells.row(row).iter().filter(|cell| is_typed(cells.bytes(**cell))).count();
+            typed +=
+                cells.row(row).iter().filter(|cell| is_typed(cells.bytes(**cell), settings.is_basic)).count();
         }
         let fraction = |count: usize, denominator: usize| {
             if denominator == 0 { 1.0 } else { count as f64 / denominator as f64 }
@@ -247,13 +252,13 @@ fn has_spaces_in_header_only(cells: &CellBuffer, header: usize) -> bool {
     names.iter().skip(1).any(is_spaced) && values.len() > 1 && !values.iter().skip(1).any(is_spaced)
 }
 
-fn is_typed(text: &[u8]) -> bool {
+fn is_typed(text: &[u8], is_basic: bool) -> bool {
     let Ok(text) = std::str::from_utf8(text) else { return false };
     let text = text.trim();
     text.is_empty()
         || !NumberFormatSet::matching(text).is_empty()
         || !DateFormatSet::matching(text).is_empty()
-        || is_time_of_day(text)
+        || (!is_basic && is_time_of_day(text))
 }
 
 /// Parses the delimiter from a line such as `sep=;`, which Excel reads and writes.
@@ -281,8 +286,13 @@ mod tests {
     use super::*;
 
     fn layout(text: &str) -> Result<(char, u64)> {
-        let settings =
-            LayoutSettings { delimiter: None, skip_lines: None, has_header: true, is_plain: false };
+        let settings = LayoutSettings {
+            delimiter: None,
+            skip_lines: None,
+            has_header: true,
+            is_plain: false,
+            is_basic: false,
+        };
         let layout = TextLayout::detect(text.as_bytes(), true, settings, "t.csv".as_ref())?;
         Ok((char::from(layout.dialect.delimiter), layout.skipped.1))
     }

@@ -20,6 +20,7 @@ mod last_row;
 mod layout;
 mod names;
 mod number;
+mod position;
 mod profile;
 mod reader;
 mod repeated_hour;

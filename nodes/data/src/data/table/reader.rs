@@ -12,6 +12,7 @@ use super::{
     format::TableFormat,
     input::TableInput,
     invalid_rows::InvalidRows,
+    position::PositionOffsets,
     profile::ColumnProfile,
     rows::BodyReader,
     schema::{TableSchema, date_column},
@@ -176,6 +177,10 @@ impl Table {
 
     pub(in crate::data) fn invalid_rows(&mut self) -> &mut InvalidRows {
         &mut self.rows.scanner.invalid
+    }
+
+    pub(in crate::data) fn position_offsets(&mut self) -> Option<&mut PositionOffsets> {
+        self.rows.offsets.as_mut()
     }
 
     /// Counts `row` of `batch` as skipped because of `error`.

@@ -16,6 +16,7 @@ use super::{
     last_row::LastRowCheck,
     layout::{LayoutSettings, TextLayout, is_annotation},
     names,
+    position::PositionOffsets,
     scanner::RowScanner,
     settings::TableSettings,
     transcoder::Transcoder,
@@ -39,10 +40,11 @@ pub(super) struct BodyReader {
     is_fenced: bool,
     is_sheet: bool,
     last_row: Option<LastRowCheck>,
+    pub(super) offsets: Option<PositionOffsets>,
 }
 
 /// A raw row of the header, used to recognize repeated headers in concatenated files.
-struct HeaderRow(Vec<(Vec<u8>, bool)>);
+pub(super) struct HeaderRow(Vec<(Vec<u8>, bool)>);
 
 impl BodyReader {
     /// Opens `input` and reads its header. Returns the reader, the column names and the detected format.
@@ -56,7 +58,7 @@ impl BodyReader {
             skipped_lines: settings.skip_lines.is_some(),
         };
         let mut format = TableFormat { delimiter: b',', declared, ..TableFormat::default() };
-        let (mut scanner, is_fenced) = open_scanner(input, settings, &mut format)?;
+        let OpenedText { mut scanner, is_fenced, offsets } = open_scanner(input, settings, &mut format)?;
         scanner.invalid.skip.invalid = settings.skip_invalid;
         scanner.invalid.skip.incomplete = settings.skip_incomplete && !settings.is_sheet;
         let is_sheet = settings.is_sheet;
@@ -70,6 +72,7 @@ impl BodyReader {
             is_fenced,
             is_sheet,
             last_row,
+            offsets: None,
         };
         let first = rows.next(CellBuffer::default(), input.path())?;
         if first.is_none() && settings.accepts_empty {
@@ -86,6 +89,7 @@ impl BodyReader {
         }
         rows.pending.extend(first);
         let names = rows.read_column_names(input.path(), settings, &mut format)?;
+        rows.offsets = offsets;
         Ok((rows, names, format))
     }
 
@@ -153,20 +157,22 @@ impl BodyReader {
 
     fn remove_headers(&mut self, cells: &mut CellBuffer, path: &Path) -> Result<()> {
         let leading = self.header_rows_left.min(cells.len());
-        if leading > 0 {
-            cells.retain(|_, row| row >= leading);
-            self.header_rows_left -= leading;
-        }
-        for header in &self.header {
-            cells.retain(|cells, row| !header.is_repeated(cells, row));
-        }
-        if self.is_annotated {
-            cells.retain(|cells, row| !is_annotation(cells, row));
-            if let Some(row) = (0..cells.len()).find(|row| is_influx_header(cells, *row)) {
-                return Err(Error::invalid("table.header", "a table with other columns starts here")
-                    .at(format!("{} line {}", path.display(), cells.line(row)))
-                    .with_hint("export one measurement, or select the same columns for all with `keep()`"));
+        self.header_rows_left -= leading;
+        cells.retain(|cells, row| {
+            let is_header = row < leading
+                || self.header.iter().any(|header| header.is_repeated(cells, row))
+                || (self.is_annotated && is_annotation(cells, row));
+            if let Some(offsets) = &mut self.offsets {
+                offsets.add(cells, row, !is_header);
             }
+            !is_header
+        });
+        if self.is_annotated
+            && let Some(row) = (0..cells.len()).find(|row| is_influx_header(cells, *row))
+        {
+            return Err(Error::invalid("table.header", "a table with other columns starts here")
+                .at(format!("{} line {}", path.display(), cells.line(row)))
+                .with_hint("export one measurement, or select the same columns for all with `keep()`"));
         }
         Ok(())
     }
@@ -177,20 +183,20 @@ fn is_influx_header(cells: &CellBuffer, row: usize) -> bool {
 }
 
 impl HeaderRow {
-    fn new(cells: &CellBuffer, row: usize) -> Self {
+    pub(super) fn new(cells: &CellBuffer, row: usize) -> Self {
         Self(cells.row(row).iter().map(|cell| (cells.bytes(*cell).to_vec(), cell.is_quoted)).collect())
     }
 
     /// Returns whether repetitions are detectable. That requires a name that needs no quotes, because this crate's
     /// writers quote a data row that equals the header.
-    fn is_detectable(&self) -> bool {
+    pub(super) fn is_detectable(&self) -> bool {
         let is_plain = |text: &[u8]| {
             !text.is_empty() && text.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
         };
         self.0.len() > 1 && self.0.iter().any(|(text, _)| is_plain(text))
     }
 
-    fn is_repeated(&self, cells: &CellBuffer, row: usize) -> bool {
+    pub(super) fn is_repeated(&self, cells: &CellBuffer, row: usize) -> bool {
         let same = |(cell, (text, is_quoted)): (&super::cells::CellSpan, &(Vec<u8>, bool))| {
             cell.is_quoted == *is_quoted && cells.bytes(*cell) == text
         };
@@ -199,12 +205,19 @@ impl HeaderRow {
     }
 }
 
-/// Opens a scanner at the first line of the table. Also returns whether the table is in a Markdown code fence.
+struct OpenedText {
+    scanner: RowScanner,
+    /// Whether the table is in a Markdown code fence.
+    is_fenced: bool,
+    offsets: Option<PositionOffsets>,
+}
+
+/// Opens a scanner at the first line of the table.
 fn open_scanner(
     input: &TableInput,
     settings: &TableSettings,
     format: &mut TableFormat,
-) -> Result<(RowScanner, bool)> {
+) -> Result<OpenedText> {
     let (compression, source) = input.open()?;
     let io_error = |error| input::read_error(input.path(), error);
     let source = input::decompress(compression, source, settings.max_bytes);
@@ -242,14 +255,18 @@ fn open_scanner(
         skip_lines: settings.skip_lines.or(settings.is_plain.then_some(0)),
         has_header: settings.headers,
         is_plain: settings.is_plain,
+        is_basic: false,
     };
     let layout = TextLayout::detect(&sample, is_complete, layout_settings, input.path())?;
     let (skipped, lines) = layout.skipped;
     format.delimiter = layout.dialect.delimiter;
     format.skipped_lines = lines;
+    let offsets = (settings.has_position && settings.headers && !settings.is_plain).then(|| {
+        let basic = LayoutSettings { is_basic: true, ..layout_settings };
+        let basic = TextLayout::detect(&sample, is_complete, basic, input.path());
+        PositionOffsets::new(&sample, basic.as_ref().unwrap_or(&layout), lines)
+    });
     sample.drain(..skipped);
-    Ok((
-        RowScanner::new(Box::new(Cursor::new(sample).chain(text)), layout.dialect, lines + 1),
-        layout.is_fenced,
-    ))
+    let scanner = RowScanner::new(Box::new(Cursor::new(sample).chain(text)), layout.dialect, lines + 1);
+    Ok(OpenedText { scanner, is_fenced: layout.is_fenced, offsets })
 }

@@ -96,6 +96,8 @@ pub struct TableSettings {
     pub(crate) last_lines: Vec<(usize, u64)>,
     /// Whether a file without a header is a table without columns.
     pub(crate) accepts_empty: bool,
+    /// Whether a flow stores its position in the table.
+    pub(crate) has_position: bool,
 }
 
 impl Default for TableSettings {
@@ -122,6 +124,7 @@ impl Default for TableSettings {
             is_sheet: false,
             last_lines: Vec::new(),
             accepts_empty: false,
+            has_position: false,
         }
     }
 }

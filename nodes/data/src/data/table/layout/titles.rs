@@ -8,14 +8,17 @@ use crate::data::table::{
 };
 
 /// Returns the index of the first header row, and whether it is unambiguous.
-pub(super) fn find_header(cells: &CellBuffer) -> (usize, bool) {
+pub(super) fn find_header(cells: &CellBuffer, is_basic: bool) -> (usize, bool) {
+    if is_basic {
+        return find_by_width(cells, is_basic);
+    }
     // The loggers of Campbell Scientific describe their station in a first row.
     let is_preamble = |row: &usize| is_annotation(cells, *row) || cells.cell_bytes(*row, 0) == b"TOA5";
     let preamble = (0..cells.len()).take_while(is_preamble).count();
     if preamble > 0 {
         return (preamble, true);
     }
-    match find_by_width(cells) {
+    match find_by_width(cells, is_basic) {
         (header @ 1.., true) => (header, true),
         unclear => find_by_values(cells).map_or(unclear, |header| (header, true)),
     }
@@ -53,7 +56,8 @@ fn filled_width(cells: &CellBuffer, row: usize) -> usize {
 ///
 /// A title can look like a header with missing columns. To count as a title, it needs evidence such as a blank line
 /// after it, a `#`, or numbers below the names.
-fn find_by_width(cells: &CellBuffer) -> (usize, bool) {
+fn find_by_width(cells: &CellBuffer, is_basic: bool) -> (usize, bool) {
+    let is_typed = |text: &[u8]| is_typed(text, is_basic);
     let widths: Vec<usize> = (0..cells.len().min(SAMPLE_ROWS)).map(|row| filled_width(cells, row)).collect();
     // A row that contains `n/a` is a data row.
     let is_name = |cell: &CellSpan| {
@@ -75,7 +79,7 @@ fn find_by_width(cells: &CellBuffer) -> (usize, bool) {
     // same, and a word in a single numeric column may be a value.
     let has_groups = first.iter().skip(1).any(|cell| !cell.is_quoted && cells.bytes(*cell).is_empty());
     // A name that spans both rows makes them one header.
-    let spans_rows = cells.cell_bytes(0, 0) == cells.cell_bytes(1, 0);
+    let spans_rows = !is_basic && cells.cell_bytes(0, 0) == cells.cell_bytes(1, 0);
     if has_groups && !spans_rows && first.len() == second.len() && second.iter().all(is_name) {
         let typed = typed_columns(1);
         if typed > 1 && typed * 2 > second.len() {
