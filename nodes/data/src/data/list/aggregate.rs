@@ -19,7 +19,7 @@ use serde::Deserialize;
 use super::{
     group::{AggregatePlan, DurableAggregate, GroupTable},
     metric::{MetricOp, Metrics},
-    total_rows,
+    total_rows::{self, TotalFinder},
 };
 
 /// Computes metrics over groups of items.
@@ -88,7 +88,7 @@ impl NodeType for AggregateNode {
             let items = data.as_list().ok_or_else(|| {
                 Error::invalid("input.kind", format!("`data` must be a list of maps, not {}", data.kind()))
             })?;
-            add_list(&mut groups, &plan, items, cx)?;
+            add_list(&mut groups, &plan, items, &plan.total_finder().find(items, cx), cx)?;
             groups.checked(cx, |groups| Ok(Outcome::Done(Outputs::one(groups.finish(&plan)))))
         };
         let stage = move |_: Inputs, cx: &Context| {
@@ -97,18 +97,29 @@ impl NodeType for AggregateNode {
             if cx.is_behind_durable_link() {
                 return Ok(Box::new(DurableAggregate::new(stage_plan.clone(), unseen)) as Box<dyn Stage>);
             }
-            let stage = AggregateStage { plan: stage_plan.clone(), groups: GroupTable::default(), unseen };
+            let stage = AggregateStage {
+                plan: stage_plan.clone(),
+                groups: GroupTable::default(),
+                totals: stage_plan.total_finder(),
+                unseen,
+            };
             Ok(Box::new(stage) as Box<dyn Stage>)
         };
         Ok(Body::compute(aggregate_list).with_stage(stage))
     }
 }
 
-/// Adds `items` without their total rows.
-fn add_list(groups: &mut GroupTable, plan: &AggregatePlan, items: &[Value], cx: &Context) -> Result<()> {
+/// Adds `items` except those at the positions `totals`.
+fn add_list(
+    groups: &mut GroupTable,
+    plan: &AggregatePlan,
+    items: &[Value],
+    totals: &[usize],
+    cx: &Context,
+) -> Result<()> {
     groups.checked(cx, |groups| {
         let mut start = 0;
-        for total in plan.total_rows(items.iter(), cx) {
+        for &total in totals {
             add_items(groups, plan, &items[start..total], cx)?;
             groups.skip_item();
             start = total + 1;
@@ -137,6 +148,7 @@ fn add_items(groups: &mut GroupTable, plan: &AggregatePlan, items: &[Value], cx:
 struct AggregateStage {
     plan: Arc<AggregatePlan>,
     groups: GroupTable,
+    totals: TotalFinder,
     unseen: UnseenFields,
 }
 
@@ -144,7 +156,8 @@ struct AggregateStage {
 impl Stage for AggregateStage {
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, _: &mut dyn Emit) -> Result<()> {
         self.unseen.observe(&items, cx);
-        add_list(&mut self.groups, &self.plan, &Item::values(items), cx)
+        let items = Item::values(items);
+        add_list(&mut self.groups, &self.plan, &items, &self.totals.find(&items, cx), cx)
     }
 
     async fn process_columns(
@@ -157,10 +170,10 @@ impl Stage for AggregateStage {
         if let Some(plan_columns) = self.plan.columns(&columns) {
             self.unseen.clear();
             let rows = columns.all_rows();
-            if total_rows::may_have_total(&columns, &rows) {
+            if total_rows::may_have_total(&columns, &rows) || !self.totals.add_columns(&columns, &rows) {
                 let mut items = Vec::new();
                 columns.shared_rows(&mut items);
-                return add_list(&mut self.groups, &self.plan, &items, cx);
+                return add_list(&mut self.groups, &self.plan, &items, &self.totals.find(&items, cx), cx);
             }
             return self.groups.checked(cx, |groups| groups.add_rows(&self.plan, &plan_columns, &rows));
         }
@@ -249,6 +262,18 @@ mod tests {
             let outputs = node.run(value!({"data": data})).await.unwrap();
             assert_eq!(outputs.get("result"), Some(&value!([{"max": max}])));
             assert_eq!(node.warnings()[0].1.code(), "data.total");
+        }
+    }
+
+    #[tokio::test]
+    async fn totals_are_left_out_in_batches_of_any_size() {
+        let rows = [("a", 1), ("b", 2), ("A Total", 3), ("c", 4), ("d", 5), ("B Total", 9), ("Total", 12)];
+        let rows = rows.map(|(k, v)| value!({"k": k, "v": v}));
+        let node = node(value!({"metrics": {"sum": {"op": "sum", "field": "v"}}})).unwrap();
+        for size in 1..=rows.len() {
+            let batches = rows.chunks(size).map(<[Value]>::to_vec).collect();
+            let streamed = node.stream(value!({}), batches).await.unwrap();
+            assert_eq!(streamed.outputs.get("result"), Some(&value!([{"sum": 12}])), "{size}");
         }
     }
 

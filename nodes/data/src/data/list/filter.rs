@@ -117,7 +117,7 @@ impl Run for FilterBody {
             Value::List(items) => filter_list(&items, &predicate, cx),
             other => filter_list(&Inputs::from_iter([Some(other)]).list(0)?, &predicate, cx),
         })?;
-        total_rows::warn(&selected, cx);
+        total_rows::warn(selected.iter(), cx);
         Ok(Outcome::Done(Outputs::one(selected)))
     }
 
@@ -128,7 +128,7 @@ impl Run for FilterBody {
         })?;
         if total_rows::may_have_total(columns, &selected) {
             let rows: Vec<Value> = selected.iter().map(|row| columns.row(*row).into()).collect();
-            total_rows::warn(&rows, cx);
+            total_rows::warn(rows.iter(), cx);
         }
         record_columns(columns, cx);
         Some(columns.take(&selected))

@@ -17,7 +17,7 @@ use kailash_nodes_kit::field::{Field, at_item};
 pub(super) use self::durable::DurableAggregate;
 use super::{
     metric::{Accumulator, Metrics, NOT_A_NUMBER, record_passed_over},
-    total_rows,
+    total_rows::TotalFinder,
 };
 
 /// The grouping fields and metrics of a node. Shared between runs.
@@ -46,14 +46,10 @@ impl AggregatePlan {
         self.group_by.iter().chain(self.metrics.iter().filter_map(|(_, field, _)| field.as_ref()))
     }
 
-    /// Returns the positions of the total rows to leave out.
-    pub(super) fn total_rows<'a>(
-        &self,
-        rows: impl DoubleEndedIterator<Item = &'a Value> + Clone,
-        cx: &Context,
-    ) -> Vec<usize> {
-        let fields: Vec<&Field> = self.metrics.iter().filter_map(|(_, field, _)| field.as_ref()).collect();
-        total_rows::find(rows, &fields, &self.group_by, cx)
+    /// Returns a finder of the total rows to leave out.
+    pub(super) fn total_finder(&self) -> TotalFinder {
+        let fields = self.metrics.iter().filter_map(|(_, field, _)| field.clone()).collect();
+        TotalFinder::new(fields, self.group_by.clone(), "is left out")
     }
 }
 

@@ -12,7 +12,7 @@ use kailash_nodes_kit::field::{Field, comparing};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::total_rows;
+use super::total_rows::TotalFinder;
 
 /// Sorts a list. The sort is stable, also in reverse.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
@@ -69,9 +69,13 @@ impl NodeType for SortNode {
                     if !optional {
                         field.check_present(&items, cx)?;
                     }
-                    let values: Vec<Value> =
+                    let mut values: Vec<Value> =
                         items.iter().map(|item| field.get(item).unwrap_or_default()).collect();
-                    total_rows::warn(&items, cx);
+                    let summed =
+                        if matches!(comparison, Comparison::Text) { Vec::new() } else { vec![field.clone()] };
+                    for total in TotalFinder::new(summed, Vec::new(), "comes last").find(&items, cx) {
+                        values[total] = Value::Null;
+                    }
                     let order = comparing(Some(&field), cx, || sorted_indices(&values, comparison, reverse));
                     permute(items, order)
                 }
@@ -134,6 +138,13 @@ mod tests {
         };
         assert_eq!(ids(sort(value!({"field": "v"}), data.clone()).await), [3, 1, 4, 2, 5]);
         assert_eq!(ids(sort(value!({"field": "v", "reverse": true}), data).await), [1, 4, 3, 2, 5]);
+    }
+
+    #[tokio::test]
+    async fn total_does_not_lead_a_descending_sort() {
+        let data = value!([{"v": 1}, {"v": 2}, {"k": "Total", "v": 3}]);
+        let sorted = sort(value!({"field": "v", "reverse": true}), data).await;
+        assert_eq!(sorted, value!([{"v": 2}, {"v": 1}, {"k": "Total", "v": 3}]));
     }
 
     #[tokio::test]

@@ -1,11 +1,11 @@
 //! Recognises the rows in which a report adds up its other rows.
 //!
-//! A report starts or ends with a total, so its other rows are searched only if a label stands there.
+//! Adding numbers is cheaper than reading labels, so a label is looked for only beside a number that equals the sum.
 
 use kailash_core::{
     Error, Value,
-    columns::{Cell, Columns},
-    comparison::{as_number, is_total_label},
+    columns::{Cell, Columns, segments},
+    comparison::{is_total_label, parse_number},
     node::Context,
 };
 use kailash_nodes_kit::field::Field;
@@ -29,78 +29,147 @@ fn row_label(row: &Value) -> Option<(&str, &str)> {
 
 /// Returns whether the first or one of the last `rows` of a batch has a label.
 pub(super) fn may_have_total(columns: &Columns, rows: &[u32]) -> bool {
-    let has_label = |row: &u32| columns.iter().any(|(_, column)| label(column.cell(*row)).is_some());
-    rows.iter().rev().take(LAST_ROWS).chain(rows.first()).any(has_label)
+    rows.iter().rev().take(LAST_ROWS).chain(rows.first()).any(|row| has_label(columns, *row))
 }
 
-/// Warns of the labelled rows, for a node that keeps them.
-pub(super) fn warn(rows: &[Value], cx: &Context) {
-    find(rows.iter(), &[], &[], cx);
+fn has_label(columns: &Columns, row: u32) -> bool {
+    columns.iter().any(|(_, column)| label(column.cell(row)).is_some())
 }
 
-/// Warns of the labelled rows. Returns the ascending positions of those to leave out, which hold the sum of the rows
-/// above them in one of `fields`. A label in one of `keys` makes a group of its own, so its row stays.
-pub(super) fn find<'a>(
-    rows: impl DoubleEndedIterator<Item = &'a Value> + Clone,
-    fields: &[&Field],
-    keys: &[Field],
-    cx: &Context,
-) -> Vec<usize> {
-    let mut totals = Vec::new();
+/// Warns of the labelled rows, for a node that keeps them. Searches only if a label stands at the start or the end.
+pub(super) fn warn<'a>(rows: impl DoubleEndedIterator<Item = &'a Value> + Clone, cx: &Context) {
+    warn_except(rows, &[], cx);
+}
+
+fn warn_except<'a>(rows: impl DoubleEndedIterator<Item = &'a Value> + Clone, totals: &[usize], cx: &Context) {
     if rows.clone().rev().take(LAST_ROWS).chain(rows.clone().take(1)).all(|row| row_label(row).is_none()) {
-        return totals;
+        return;
     }
-    let mut sums = vec![ColumnSum::default(); fields.len()];
-    for (position, row) in rows.enumerate() {
-        let numbers = fields.iter().map(|field| as_number(&field.get(row)?)?.as_f64());
-        let cells = sums.iter_mut().zip(numbers).filter_map(|(sum, number)| Some((sum, number?)));
-        let Some((name, text)) = row_label(row) else {
-            cells.for_each(|(sum, number)| sum.add(number));
-            continue;
-        };
-        let mut is_total = false;
-        for (sum, number) in cells {
-            is_total |= sum.end_section(number);
-        }
-        let warning = |verdict: &str| {
-            Error::invalid(CODE, format!("the row with `{text:.40}` in field `{name}` {verdict}"))
-                .with_hint(format!("remove totals first, with a `Filter` on `{name}`"))
-        };
-        if is_total && keys.iter().all(|key| key.name() != name) {
-            totals.push(position);
-            cx.warn("totals left out", 1, || warning("is the total of the rows above it, and is left out"));
-        } else if text.contains(char::is_uppercase) {
-            // In lower case, the word is usually the name of a meter.
-            cx.warn(CODE, 1, || warning("may be a total, but counts as an ordinary row"));
+    let others = rows.enumerate().filter(|(position, _)| totals.binary_search(position).is_err());
+    for (name, text) in others.filter_map(|(_, row)| row_label(row)) {
+        // In lower case, the word is usually the name of a meter.
+        if text.contains(char::is_uppercase) {
+            cx.warn(CODE, 1, || warning(name, text, "may be a total, but counts as an ordinary row"));
         }
     }
-    totals
 }
 
-/// The sums of the unlabelled rows in one field.
-#[derive(Clone, Default)]
+fn warning(name: &str, text: &str, verdict: &str) -> Error {
+    Error::invalid(CODE, format!("the row with `{text:.40}` in field `{name}` {verdict}"))
+        .with_hint(format!("remove totals first, with a `Filter` on `{name}`"))
+}
+
+/// Finds the labelled rows that hold the sum of the rows above them, however the rows are split into batches.
+pub(super) struct TotalFinder {
+    fields: Vec<Field>,
+    sums: Vec<ColumnSum>,
+    /// The numbers of the current row.
+    numbers: Vec<Option<f64>>,
+    /// A label in one of these fields makes a group of its own, so its row stays.
+    keys: Vec<Field>,
+    /// What the node does with a total, for the warning.
+    treatment: &'static str,
+}
+
+impl TotalFinder {
+    pub(super) fn new(mut fields: Vec<Field>, keys: Vec<Field>, treatment: &'static str) -> Self {
+        fields.sort_by(|a, b| a.name().cmp(b.name()));
+        fields.dedup_by(|a, b| a.name() == b.name());
+        let sums = vec![ColumnSum::default(); fields.len()];
+        Self { fields, sums, numbers: Vec::new(), keys, treatment }
+    }
+
+    /// Adds the next `rows`, and warns of the labelled ones. Returns the ascending positions of the totals.
+    pub(super) fn find(&mut self, rows: &[Value], cx: &Context) -> Vec<usize> {
+        let mut totals = Vec::new();
+        let mut start = 0;
+        for segment in segments(rows) {
+            let is_added =
+                segment.batch.as_ref().is_some_and(|(columns, rows)| self.add_columns(columns, rows));
+            let end = start + segment.items.len();
+            if !is_added {
+                totals.extend((start..end).filter(|position| self.add_row(&rows[*position], cx)));
+            }
+            start = end;
+        }
+        warn_except(rows.iter(), &totals, cx);
+        totals
+    }
+
+    /// Adds `rows` and returns true, unless they have to be searched one by one.
+    pub(super) fn add_columns(&mut self, columns: &Columns, rows: &[u32]) -> bool {
+        let mut sums = Vec::with_capacity(self.sums.len());
+        for (field, mut sum) in self.fields.iter().zip(self.sums.iter().copied()) {
+            let Some(column) = field.column(columns) else { return false };
+            for row in rows {
+                let Some(number) = finite_number(column.cell(*row)) else { continue };
+                if sum.matches(number) && has_label(columns, *row) {
+                    return false;
+                }
+                sum.add(number);
+            }
+            sums.push(sum);
+        }
+        self.sums = sums;
+        true
+    }
+
+    /// Adds `row`, and returns whether it is a total.
+    fn add_row(&mut self, row: &Value, cx: &Context) -> bool {
+        self.numbers.clear();
+        self.numbers.extend(self.fields.iter().map(|field| finite_number(Cell::from(&field.get(row)?))));
+        let cells = self.sums.iter().zip(&self.numbers);
+        let matching = cells.filter(|(sum, number)| number.is_some_and(|number| sum.matches(number)));
+        let summed_rows = matching.map(|(sum, _)| sum.rows).max();
+        let Some((name, text)) = summed_rows.and_then(|_| row_label(row)) else {
+            for (sum, number) in self.sums.iter_mut().zip(&self.numbers) {
+                if let Some(number) = number {
+                    sum.add(*number);
+                }
+            }
+            return false;
+        };
+        self.sums.iter_mut().for_each(|sum| sum.section = 0.0);
+        // One equal row is no evidence.
+        let is_total = summed_rows > Some(1) && self.keys.iter().all(|key| key.name() != name);
+        cx.warn("verified totals", u64::from(is_total), || {
+            warning(name, text, &format!("is the total of the rows above it, and {}", self.treatment))
+        });
+        is_total
+    }
+}
+
+#[inline]
+fn finite_number(cell: Cell<'_>) -> Option<f64> {
+    let number = match cell {
+        Cell::Int(number) => number as f64,
+        Cell::Float(number) => number,
+        Cell::Text(text) => parse_number(text)?.as_f64()?,
+        _ => return None,
+    };
+    number.is_finite().then_some(number)
+}
+
+/// The sums of the ordinary rows in one field.
+#[derive(Clone, Copy, Default)]
 struct ColumnSum {
     all: f64,
-    /// The sum since the last labelled row.
+    /// The sum since the last total.
     section: f64,
-    rows: usize,
+    rows: u64,
 }
 
 impl ColumnSum {
     fn add(&mut self, number: f64) {
-        if number.is_finite() {
-            self.all += number;
-            self.section += number;
-            self.rows += 1;
-        }
+        self.all += number;
+        self.section += number;
+        self.rows += 1;
     }
 
-    /// Returns whether the `number` of a labelled row is a total or a subtotal.
-    fn end_section(&mut self, number: f64) -> bool {
+    /// Returns whether `number` is the total or the subtotal.
+    fn matches(&self, number: f64) -> bool {
         /// Reports round each row, but add the exact values.
         const TOLERANCE: f64 = 1e-3;
-        let sums = [self.all, std::mem::take(&mut self.section)];
-        // One equal row is no evidence.
-        self.rows > 1 && sums.iter().any(|sum| (sum - number).abs() < number.abs() * TOLERANCE)
+        [self.all, self.section].iter().any(|sum| (sum - number).abs() < number.abs() * TOLERANCE)
     }
 }

@@ -16,7 +16,7 @@ use kailash_core::{
 use kailash_nodes_kit::field::{UnseenFields, at_item};
 
 use super::{AggregatePlan, GroupState, GroupTable, encode_keys, new_accumulators};
-use crate::data::list::metric::Accumulator;
+use crate::data::list::{metric::Accumulator, total_rows};
 
 const SETTINGS_KEY: &str = "aggregate";
 const ITEMS_KEY: &str = "items";
@@ -102,12 +102,9 @@ impl Stage for DurableAggregate {
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
         self.unseen.observe(&items, cx);
         let mut changed = BTreeSet::new();
-        let totals = self.plan.total_rows(items.iter().map(|item| &item.value), cx);
-        for (index, item) in items.into_iter().enumerate() {
-            if totals.binary_search(&index).is_ok() {
-                self.groups.skip_item();
-                continue;
-            }
+        // The sums that verify a total are not stored, so leaving it out would depend on restarts.
+        total_rows::warn(items.iter().map(|item| &item.value), cx);
+        for item in items {
             match self.add(&item.value, cx) {
                 Ok(position) => drop(changed.insert(position)),
                 // Failing the whole batch would make the flow restore all groups for each invalid item.
@@ -207,6 +204,15 @@ mod tests {
             recording.errors.iter().map(Error::place).collect::<Vec<_>>(),
             [Some("item 1"), Some("item 2")]
         );
+    }
+
+    #[test]
+    fn total_counts_in_batches_of_any_size() {
+        let items = [value!({"v": 1}), value!({"v": 2}), value!({"k": "Total", "v": 3})];
+        for batch in 1..=3 {
+            let recording = with_restarts(|_| open(&["count"]), &items, batch).unwrap();
+            assert_eq!(recording.outputs.get(0), Some(&value!([{"g": null, "count": 3}])));
+        }
     }
 
     #[test]
