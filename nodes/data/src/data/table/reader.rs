@@ -16,7 +16,7 @@ use super::{
     profile::ColumnProfile,
     rows::BodyReader,
     schema::{TableSchema, date_column},
-    settings::{ColumnType, Inference, TableSettings},
+    settings::{ColumnType, Inference, TableSettings, unused_zone},
     workbook,
 };
 
@@ -260,6 +260,12 @@ impl Table {
         self.format.ambiguous_columns = schema
             .resolve_types(&self.profiles, &self.settings, self.format.delimiter)
             .map_err(|error| error.at(self.path.display().to_string()))?;
+        if self.settings.infers_times()
+            && rows > 0
+            && schema.columns.iter().all(|column| column.times.is_none())
+        {
+            self.format.warnings.push(unused_zone().at(self.path.display().to_string()));
+        }
         self.schema = Arc::new(schema);
         if is_stream || (is_complete && bytes <= MAX_RECORD_BYTES) {
             self.rows.pending = buffered;

@@ -67,6 +67,9 @@ impl TableSchema {
             column.is_inferred = declared.is_none();
             column.kind = declared.unwrap_or(match settings.inference {
                 Inference::Off | Inference::Series => ColumnType::Text,
+                Inference::Values if settings.infers_times() && has_timestamps(profiles, index) => {
+                    ColumnType::Time
+                }
                 Inference::Values => profile.common_type(detector.allowed),
             });
             let profile = if declared.is_some() { &profile.clone().declared() } else { profile };
@@ -198,6 +201,12 @@ impl<'a> FormatDetector<'a> {
             if format.is_numeric() { self.numbers(name, profile)? } else { NumberFormat::default() };
         TimeReader::new(name, index, date_column, format, numbers, self.settings)
     }
+}
+
+/// Returns whether the column at `index` has times of day with their dates, which may stand to its left.
+fn has_timestamps(profiles: &[ColumnProfile], index: usize) -> bool {
+    profiles[index].has_dates_with_hours()
+        || date_column(profiles, index).is_some_and(|date| date + 1 == index)
 }
 
 /// Returns the column with the dates for the times of day at `index`: its left neighbour, or the only one with dates.

@@ -138,15 +138,23 @@ impl TableSettings {
         self.delimiter_byte()?;
         self.declared_encoding()?;
         if self.zone()?.is_some() && !self.has_times() {
-            return Err(Error::invalid("time.zone", "`timezone` is set, but no column has the type `time`")
-                .with_hint("name the column, as in `types: { measured: time }`"));
+            return Err(unused_zone());
         }
         NumberFormat::check(self.decimal, self.thousands)
     }
 
     /// Returns whether timestamps must be detected.
     pub(super) fn has_times(&self) -> bool {
-        self.inference == Inference::Series || self.types.iter().any(|(_, kind)| *kind == ColumnType::Time)
+        self.inference == Inference::Series || self.infers_times() || self.declares_times()
+    }
+
+    /// Returns whether inference selects the columns to which `timezone` applies.
+    pub(super) fn infers_times(&self) -> bool {
+        self.inference == Inference::Values && self.timezone.is_some() && !self.declares_times()
+    }
+
+    fn declares_times(&self) -> bool {
+        self.types.iter().any(|(_, kind)| *kind == ColumnType::Time)
     }
 
     pub(super) fn zone(&self) -> Result<Option<TimeZone>> {
@@ -166,4 +174,9 @@ impl TableSettings {
         let declared = self.encoding.as_deref().map(str::parse).transpose()?;
         Ok(declared.or(self.is_plain.then_some(Encoding::UTF_8)))
     }
+}
+
+pub(super) fn unused_zone() -> Error {
+    Error::invalid("time.zone", "`timezone` is set, but no column has the type `time`")
+        .with_hint("name the column, as in `types: { measured: time }`")
 }

@@ -3,7 +3,7 @@
 use kailash_core::Result;
 
 use super::{
-    ColumnType, DateFormat, RepeatedHour, TableSettings,
+    ColumnType, DateFormat, Inference, RepeatedHour, TableSettings,
     tests::{open, typed},
 };
 
@@ -62,5 +62,18 @@ fn time_that_needs_a_guess_is_an_error() {
     {
         let error = times(&format!("t\n{cell}\n"), in_vienna()).unwrap_err();
         assert!(error.message().contains("column `t`") && error.hint().is_some(), "{error}");
+    }
+}
+
+#[test]
+fn zone_selects_the_inferred_columns_with_times() {
+    let inferred = || TableSettings { inference: Inference::Values, types: Vec::new(), ..in_vienna() };
+    for (text, expected, warnings) in [
+        ("t,v\n2026-07-13 08:00,1\n", "2026-07-13T06:00:00Z", 0),
+        ("day,t\n13.07.2026,08:00\n", "2026-07-13T06:00:00Z", 0),
+        ("t,v\n2026-07-13,1\n", "2026-07-13", 1),
+    ] {
+        assert_eq!(times(text, inferred()).unwrap(), [expected]);
+        assert_eq!(open(text, inferred()).unwrap().format().warnings().len(), warnings, "{text}");
     }
 }

@@ -88,6 +88,11 @@ impl ColumnProfile {
         self.has_dates() && !self.series.has_hours
     }
 
+    /// Digits alone do not count, because they may be an id.
+    pub(in crate::data::table) fn has_dates_with_hours(&self) -> bool {
+        self.is_majority(self.series.dates) && self.series.has_hours
+    }
+
     pub(in crate::data::table) fn has_times_of_day(&self) -> bool {
         self.is_majority(self.series.times_of_day)
     }
