@@ -42,6 +42,7 @@ fn read_rows(path: &Path) -> Result<PriceTable> {
     let mut settings = TableSettings::default();
     settings.inference = Inference::Values;
     let mut table = Table::open(path, settings)?;
+    table.format().warnings().iter().for_each(|warning| warn(1, warning));
     let mut document = toml::Table::new();
     let mut prices = Vec::new();
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -60,10 +61,18 @@ fn read_rows(path: &Path) -> Result<PriceTable> {
             }
             prices.push(toml::Value::from(price));
         }
+        if let Some((count, first)) = batch.missing_markers() {
+            warn(count, &first);
+        }
     }
     document.insert("prices".to_owned(), prices.into());
     PriceTable::from_toml(&document.to_string())
         .map_err(|error| Error::from(error).at(path.display().to_string()))
+}
+
+/// Leaves out the hint, because a price table has no settings.
+fn warn(count: u64, example: &Error) {
+    tracing::warn!(target: "kailash::host::prices", count, %example, "the price table may be misread");
 }
 
 fn invalid_table(path: &Path, message: String) -> Error {

@@ -10,7 +10,8 @@ use kailash_core::{Error, comparison::is_total_label};
 use kailash_nodes::data::table::{
     Batch, ColumnType, DateFormat, Inference, RepeatedHour, Table, TableSettings,
 };
-use serde::de::DeserializeOwned;
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::json;
 
 pub(super) use self::columns::column_by_name;
 use self::{
@@ -24,17 +25,18 @@ use super::{
 };
 
 /// The options that select the time column and configure the table reader.
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, Default, Serialize, clap::Args)]
 pub(super) struct TimeColumn {
     /// Column with the time, such as `2026-07-01 12:30:00` or seconds since 1970 [default: detected]
     #[arg(long, value_name = "COLUMN")]
     time: Option<String>,
     #[command(flatten)]
+    #[serde(flatten)]
     table: TableOptions,
 }
 
 /// Settings of the table reader. Unset options are detected from the file.
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, Default, Serialize, clap::Args)]
 #[command(next_help_heading = "File format (detected by default)")]
 pub(super) struct TableOptions {
     /// Sheet of a workbook [default: the first visible sheet with a table]
@@ -76,16 +78,24 @@ pub(super) struct TableOptions {
 }
 
 /// The options that select the time and value columns.
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, Default, Serialize, clap::Args)]
 pub(super) struct SeriesColumns {
     /// Column with the value [default: `value`, or else the first column with measurements]
     #[arg(long, value_name = "COLUMN")]
     value: Option<String>,
     /// Text that a row must have in a column, such as `sensor=hall`; repeatable
     #[arg(long = "where", value_name = "COLUMN=TEXT", value_parser = parse_condition)]
+    #[serde(rename = "where")]
     conditions: Vec<(String, String)>,
     #[command(flatten)]
+    #[serde(flatten)]
     time: TimeColumn,
+}
+
+impl SeriesColumns {
+    pub(super) fn timezone(&self) -> Option<&str> {
+        self.time.table.timezone.as_deref()
+    }
 }
 
 /// A value with its time, in microseconds since 1970. A missing value is NaN.
@@ -292,11 +302,16 @@ fn missing_time_error(batch: &Batch, row: usize, time: usize) -> Error {
     at_line(batch, row, format!("`{}` in column `{name}` is not a time", batch.text(row, time)))
 }
 
-/// Parses a time into microseconds since 1970.
-pub(super) fn parse_micros(text: &str) -> Option<i64> {
-    // Ten digits can spell a date and an hour, but a single line cannot show that.
-    let date = DateFormat::YearFirst.read(text).filter(|_| text.len() != 10 || text.parse::<u64>().is_err());
-    date.or_else(|| DateFormat::Seconds.read(text))
+/// Warns of the `options` that are set, except those that `--online` has `used`.
+pub(super) fn warn_of_ignored_options(options: &impl Serialize, used: &[&str]) -> Result<()> {
+    let unset = [json!(null), json!(false), json!([])];
+    let options = serde_json::to_value(options)?;
+    for (name, value) in options.as_object().into_iter().flatten() {
+        if !unset.contains(value) && !used.contains(&name.as_str()) {
+            warn(&format!("--{} has no effect with --online", name.replace('_', "-")))?;
+        }
+    }
+    Ok(())
 }
 
 /// Parses a number. Returns NaN for any other text, such as a missing sensor reading.

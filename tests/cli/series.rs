@@ -63,6 +63,14 @@ fn online_detector_scores_each_line_and_finds_a_spike_after_garbage() {
 }
 
 #[test]
+fn online_detection_warns_of_the_options_that_it_ignores() {
+    let args = ["detect", "--online", "--timezone", "+01:00", "--skip-lines", "1"];
+    let output = Folder::new().kailash_with_stdin(&args, b"1,2\n");
+    assert_eq!((output.code, output.err.lines().count()), (0, 1), "{}", output.err);
+    assert!(output.err.contains("--skip-lines has no effect"), "{}", output.err);
+}
+
+#[test]
 fn online_warming_responds_to_each_line_and_predicts_a_timer_after_garbage() {
     let garbage =
         "I,a,9223372036854775807,1,0\nI,a,-9223372036854775808,18446744073709551615,0\nI,a,x,1,0\n\nI,,0,0\n";

@@ -70,7 +70,7 @@ impl DetectorGrade {
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
     match &args.file {
         Some(file) => file::detect(args, file)?,
-        None => online::detect(args.grade.detector())?,
+        None => online::detect(args.grade.detector(), &args.columns)?,
     }
     Ok(ExitCode::SUCCESS)
 }

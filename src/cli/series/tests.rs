@@ -14,19 +14,6 @@ fn points(text: &str, columns: &SeriesColumns) -> Result<Vec<SeriesPoint>> {
 }
 
 #[test]
-fn times_parse_in_several_formats() {
-    let expected = Some(1_404_172_800_500_000);
-    for text in
-        ["2014-07-01 00:00:00.5", "2014-07-01T00:00:00.5Z", "2014-07-01T02:00:00.5+02:00", "1404172800.5"]
-    {
-        assert_eq!(parse_micros(text), expected, "{text}");
-    }
-    for text in ["", "soon", "nan", "1e300", "1404172800500"] {
-        assert_eq!(parse_micros(text), None, "{text}");
-    }
-}
-
-#[test]
 fn columns_are_selected_by_name_and_errors_list_them() {
     let text = "time, cpu, value\n10, 1, 2\n20, , 3\n20, 7\n";
     let read = |columns: &SeriesColumns| points(text, columns);

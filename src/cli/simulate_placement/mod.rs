@@ -9,7 +9,7 @@ use std::{path::PathBuf, process::ExitCode};
 use anyhow::{Result, bail};
 use kailash_core::workflow::AllocationPolicy;
 
-use super::series::TableOptions;
+use super::series::{TableOptions, warn_of_ignored_options};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -79,6 +79,9 @@ impl SimulatedPolicy {
 
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
+    if args.online {
+        warn_of_ignored_options(&args.table, &[])?;
+    }
     match (&args.hosts, &args.pods, args.policy.as_slice()) {
         (Some(hosts), Some(pods), _) => file::compare(args, hosts, pods)?,
         (_, _, []) => online::decide(AllocationPolicy::default())?,

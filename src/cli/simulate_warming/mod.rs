@@ -8,7 +8,7 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::Result;
 
-use super::series::TimeColumn;
+use super::series::{TimeColumn, warn_of_ignored_options};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -61,6 +61,9 @@ pub(super) struct Args {
 
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
+    if args.online {
+        warn_of_ignored_options(&args.time, &[])?;
+    }
     match &args.file {
         Some(file) => file::compare(args, file)?,
         None => online::decide()?,

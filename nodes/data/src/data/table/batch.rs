@@ -111,7 +111,8 @@ impl Batch {
     }
 
     /// Returns the count and the first of the markers such as `n/a` among numbers, once the rows are converted.
-    pub(crate) fn missing_markers(&self) -> Option<(u64, Error)> {
+    #[must_use]
+    pub fn missing_markers(&self) -> Option<(u64, Error)> {
         let columns = self.columns();
         let mut markers = (0..columns.len())
             .filter(|column| columns[*column].has_markers.swap(false, Ordering::Relaxed))
