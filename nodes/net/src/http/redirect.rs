@@ -1,5 +1,7 @@
 //! Follows a redirect without losing the data of a request or leaking its secrets.
 
+use std::collections::HashSet;
+
 use kailash_core::{Error, ErrorKind, Result, node::Context};
 use reqwest::{
     Method, Response, StatusCode, Url,
@@ -31,7 +33,7 @@ pub fn next_url(response: &Response) -> Option<Result<Url>> {
 /// changes.
 ///
 /// # Errors
-/// As [`check_redirect`]; code `http.redirect` for a POST that may or may not have been executed.
+/// As [`check_redirect`]; code `http.redirect` for a write that may or may not have been executed.
 pub(super) fn apply_redirect(
     request: &mut PreparedRequest,
     secret: &mut Option<AuthHeader>,
@@ -40,12 +42,7 @@ pub(super) fn apply_redirect(
     next: Url,
     cx: &Context,
 ) -> Result<()> {
-    let is_ambiguous = match status {
-        StatusCode::FOUND => !is_move(&request.url, &next),
-        StatusCode::SEE_OTHER => is_move(&request.url, &next),
-        _ => false,
-    };
-    if is_ambiguous && request.method == Method::POST {
+    if is_in_doubt(request, status, &next) {
         return Err(not_resent(request, status, &next));
     }
     if status == StatusCode::SEE_OTHER && request.method != Method::HEAD {
@@ -64,6 +61,34 @@ pub(super) fn apply_redirect(
     }
     request.url = next;
     Ok(())
+}
+
+/// Returns whether following the redirect could report success for data that the server has not accepted.
+fn is_in_doubt(request: &PreparedRequest, status: StatusCode, next: &Url) -> bool {
+    let from = &request.url;
+    let is_post = request.method == Method::POST;
+    match status {
+        _ if request.method.is_safe() => false,
+        StatusCode::FOUND => !is_move(from, next) && (is_post || is_sign_in(from, next)),
+        StatusCode::SEE_OTHER => {
+            from.origin() != next.origin() || is_sign_in(from, next) || (is_post && is_move(from, next))
+        }
+        _ => false,
+    }
+}
+
+/// Returns whether the path gains the name of a sign-in page. A whole service may live under `/portal`.
+fn is_sign_in(from: &Url, to: &Url) -> bool {
+    const AFFIXES: [&str; 5] = ["login", "logon", "signin", "signon", "captive"];
+    const NAMES: [&str; 8] =
+        ["auth", "authenticate", "authorize", "oauth", "oauth2", "portal", "saml", "sso"];
+    let names = |url: &Url| -> HashSet<String> {
+        url.path().split(['/', '.', ';']).map(|name| name.replace(['-', '_'], "").to_lowercase()).collect()
+    };
+    names(to).difference(&names(from)).any(|name| {
+        NAMES.contains(&name.as_str())
+            || AFFIXES.into_iter().any(|affix| name.starts_with(affix) || name.ends_with(affix))
+    })
 }
 
 /// A redirect may mean that the resource has moved, that a POST was executed, or that a sign-in is needed. Only a move leads

@@ -24,8 +24,7 @@ use crate::charset;
 #[serde(rename_all = "snake_case")]
 pub enum ResponseFormat {
     /// By media type: JSON, else text, else bytes. Invalid JSON is returned as text, but truncated JSON is an error.
-    /// Text that is invalid in its character set is returned as bytes. A JSON map or list is also parsed if it is
-    /// labelled as HTML or not at all.
+    /// Text that is invalid in its character set is returned as bytes.
     #[default]
     Auto,
     /// A value parsed from JSON.
@@ -107,7 +106,21 @@ impl BufferedResponse {
         content.decode(format).map_err(|error| error.at(redacted_url(&self.url)))
     }
 
-    pub(super) fn media_type(&self) -> Option<String> {
+    /// Warns of JSON that stays text because small servers label everything as HTML, or not at all.
+    pub(super) fn warn_of_unlabelled_json(&self, format: ResponseFormat, cx: &Context) {
+        let is_unlabelled = format == ResponseFormat::Auto
+            && matches!(self.body.trim_ascii_start().first(), Some(b'{' | b'['))
+            && matches!(essence(&self.media_type().unwrap_or_default()).as_str(), "" | "text/html");
+        if is_unlabelled && self.content(ResponseFormat::Json).is_ok() {
+            cx.warn("http.json", 1, || {
+                Error::invalid("http.json", "the response is not labelled as JSON, so it stays text")
+                    .with_hint("set `response_format` to `json` to parse it, or to `text` to keep it")
+                    .at(redacted_url(&self.url))
+            });
+        }
+    }
+
+    fn media_type(&self) -> Option<String> {
         let media_type = self.headers.get(CONTENT_TYPE);
         media_type.map(|media_type| String::from_utf8_lossy(media_type.as_bytes()).into_owned())
     }
@@ -183,11 +196,6 @@ impl ResponseBody<'_> {
             }
         }
         let essence = essence(self.media_type);
-        if may_hide_json(self.media_type)
-            && let Ok(value @ (Value::Map(_) | Value::List(_))) = self.json()
-        {
-            return Ok(value);
-        }
         let is_text = essence.is_empty()
             || essence.starts_with("text/")
             || ["json", "xml", "javascript", "yaml", "x-www-form-urlencoded"]
@@ -220,11 +228,6 @@ impl ResponseBody<'_> {
     }
 }
 
-/// Small servers label everything as HTML, or not at all.
-pub(super) fn may_hide_json(media_type: &str) -> bool {
-    matches!(essence(media_type).as_str(), "" | "text/html")
-}
-
 /// Returns whether `error` is that of an incomplete JSON text. Without a `Content-Length`, this is the only sign of
 /// truncation.
 fn is_truncated(error: &Error) -> bool {
@@ -252,7 +255,7 @@ mod tests {
         assert_eq!(auto(b"{\"a\": 1}", "application/json; charset=utf-8"), value!({"a": 1}));
         assert_eq!(auto(b"{\"a\": 1}", "application/problem+json"), value!({"a": 1}));
         assert_eq!(auto(b"{\"a\": 1}", "text/json"), value!({"a": 1}));
-        assert_eq!(auto(b"{\"a\": nan}\0", "text/html"), value!({"a": null}));
+        assert_eq!(auto(b"{\"a\": nan}\0", "text/json"), value!({"a": null}));
         assert_eq!(auto(b"007\0", "text/html"), value!("007"));
         assert_eq!(auto(b"", "application/json"), value!(null));
         assert_eq!(auto(b"{broken", "application/json"), value!("{broken"));

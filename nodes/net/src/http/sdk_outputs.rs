@@ -32,7 +32,7 @@ impl BufferedResponse {
     /// # Errors
     /// As [`BufferedResponse::to_value`], to which `OutputForm::Own` is equivalent.
     pub(super) fn to_value_as(&self, format: ResponseFormat, form: OutputForm) -> Result<Value> {
-        let response = match self.to_value(self.format_as(format, form)) {
+        let response = match self.to_value(format) {
             Err(error) if form.is_sdk() && error.code() == "http.json" => {
                 self.to_value(ResponseFormat::Text)?
             }
@@ -47,21 +47,12 @@ impl BufferedResponse {
         Ok(map.into())
     }
 
-    /// The SDK believes the media type, so its documents parse such a body themselves.
-    fn format_as(&self, format: ResponseFormat, form: OutputForm) -> ResponseFormat {
-        let stays_text = form.is_sdk()
-            && format == ResponseFormat::Auto
-            && super::response::may_hide_json(&self.media_type().unwrap_or_default())
-            && std::str::from_utf8(&self.body).is_ok();
-        if stays_text { ResponseFormat::Text } else { format }
-    }
-
     /// Decodes the body in `format`, following the rules of `form`.
     ///
     /// # Errors
     /// As [`BufferedResponse::content`], to which `OutputForm::Own` is equivalent.
     pub(super) fn content_as(&self, format: ResponseFormat, form: OutputForm) -> Result<Value> {
-        match self.content(self.format_as(format, form)) {
+        match self.content(format) {
             _ if form.is_sdk() && self.body.is_empty() => Ok("".into()),
             Err(error) if form.is_sdk() && error.code() == "http.json" => self.content(ResponseFormat::Text),
             other => other,

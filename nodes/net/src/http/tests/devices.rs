@@ -37,6 +37,37 @@ async fn redirected_post_arrives_or_fails() {
 }
 
 #[tokio::test]
+async fn write_fails_after_a_303_to_a_sign_in_page_or_another_origin() {
+    let other = MockServer::start().await;
+    for (verb, target, code) in [
+        ("POST", "/users/sign_in", Some("http.redirect")),
+        ("PUT", "/portal/Login.aspx", Some("http.redirect")),
+        ("PATCH", other.uri().as_str(), Some("http.redirect")),
+        ("POST", "/portal/authors/7", None),
+    ] {
+        let server = MockServer::start().await;
+        let redirect = ResponseTemplate::new(303).insert_header("location", target);
+        Mock::given(method(verb)).respond_with(redirect).expect(1).mount(&server).await;
+        Mock::given(method("GET")).respond_with(ResponseTemplate::new(200)).mount(&server).await;
+        let url = format!("{}/portal/new", server.uri());
+        let error = run(value!({"url": url, "method": verb, "retry_count": 1})).await.err();
+        assert_eq!(error.as_ref().map(|error| error.code()), code, "{verb} {target}");
+    }
+    assert!(other.received_requests().await.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn json_labelled_as_html_stays_text_with_a_warning() {
+    let server = MockServer::start().await;
+    let page = ResponseTemplate::new(200).set_body_raw("[1]", "text/html");
+    Mock::given(any()).respond_with(page).mount(&server).await;
+    let node = NodeTest::new::<HttpRequest>(value!({"url": (server.uri())}), &Services::default()).unwrap();
+    let outputs = node.run(value!({})).await.unwrap();
+    assert_eq!(outputs.get("response").unwrap().get("content"), Some(&value!("[1]")));
+    assert!(node.warnings()[0].1.hint().unwrap().contains("`response_format`"));
+}
+
+#[tokio::test]
 async fn digest_challenge_is_answered() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "se:cret").unwrap();

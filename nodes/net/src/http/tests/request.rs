@@ -236,7 +236,7 @@ async fn redirected_post_is_not_resent_when_the_target_fails() {
         ("POST", true, "http.connect", 3),
         ("PUT", false, "http.connect", 3),
     ] {
-        let redirect = ResponseTemplate::new(303).insert_header("location", format!("http://{free}/done"));
+        let redirect = ResponseTemplate::new(307).insert_header("location", format!("http://{free}/done"));
         let server = server(Mock::given(any()).respond_with(redirect)).await;
         let config = value!({"retry_count": 2, "retry_backoff_s": 0, "idempotent": idempotent});
         let error = run(config, value!({"url": (server.uri()), "method": method_name})).await.unwrap_err();
