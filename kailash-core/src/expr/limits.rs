@@ -36,7 +36,7 @@ pub(super) fn range(start: i64, end: Option<i64>, step: Option<i64>) -> Result<V
         .map(Value::from)
         .collect();
     if numbers.len() > MAX_RANGE_LEN {
-        let message = format!("a range has {MAX_RANGE_LEN} numbers at most");
+        let message = format!("a range has {MAX_RANGE_LEN} numbers at most (a fixed limit)");
         return Err(Error::new(ErrorKind::InvalidOperation, message));
     }
     Ok(numbers)

@@ -57,7 +57,10 @@ impl Syntax {
 /// `line 2 column 5`.
 pub fn read(text: &str, syntax: Syntax) -> Result<Document, Issues> {
     if text.len() > MAX_TEXT {
-        let message = format!("a document may have {MAX_TEXT} bytes at most, this one has {}", text.len());
+        let message = format!(
+            "a document may have {MAX_TEXT} bytes at most (a fixed limit), this one has {}",
+            text.len()
+        );
         return Err(Issues(vec![Issue::error("document.limit", message)]));
     }
     // Some editors start a file with a byte order mark.
@@ -84,7 +87,7 @@ pub fn to_text(document: &Document, dialect: Dialect, syntax: Syntax) -> Result<
         Syntax::Yaml => return Err(no_yaml()),
         #[cfg(feature = "yaml")]
         Syntax::Yaml if value.is_deeper(MAX_YAML_DEPTH) => {
-            let message = format!("YAML may be nested {MAX_YAML_DEPTH} levels deep at most");
+            let message = format!("YAML may be nested {MAX_YAML_DEPTH} levels deep at most (a fixed limit)");
             return Err(Error::invalid("document.limit", message).with_hint("write JSON"));
         }
         #[cfg(feature = "yaml")]
@@ -131,7 +134,7 @@ fn json_issue(error: &serde_json::Error) -> Issue {
     let text = error.to_string();
     let message = text.split(" at line ").next().unwrap_or(&text);
     let issue = if message.contains("recursion limit") {
-        Issue::error("document.limit", message).hint("nest at most 127 levels")
+        Issue::error("document.limit", message).hint("nest at most 127 levels (a fixed limit)")
     } else if message.starts_with("duplicate key") {
         Issue::error("document.field.twice", message)
     } else {
@@ -148,8 +151,9 @@ fn yaml_issue(error: &YamlError) -> Issue {
     }
     let limit = |message: &str| Issue::error("document.limit", message);
     let issue = match cause {
-        YamlError::Budget { .. } => limit("the YAML text is too large or too deep")
-            .hint(format!("nest at most {MAX_YAML_DEPTH} levels, and keep aliased values small")),
+        YamlError::Budget { .. } => limit("the YAML text is too large or too deep").hint(format!(
+            "nest at most {MAX_YAML_DEPTH} levels (a fixed limit), and keep aliased values small"
+        )),
         YamlError::AliasReplayLimitExceeded { .. }
         | YamlError::AliasExpansionLimitExceeded { .. }
         | YamlError::AliasReplayStackDepthExceeded { .. } => {

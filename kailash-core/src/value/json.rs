@@ -148,8 +148,11 @@ fn json_error(error: &serde_json::Error) -> Error {
     let message = text.split(" at line ").next().unwrap_or(&text).to_owned();
     let is_too_deep = message.contains("recursion limit");
     let converted = Error::invalid(if is_too_deep { "json.depth" } else { "json.syntax" }, message);
-    let converted =
-        if is_too_deep { converted.with_hint(format!("nest at most {MAX_DEPTH} levels")) } else { converted };
+    let converted = if is_too_deep {
+        converted.with_hint(format!("nest at most {MAX_DEPTH} levels (a fixed limit)"))
+    } else {
+        converted
+    };
     if error.line() > 0 {
         converted.at(format!("line {} column {}", error.line(), error.column()))
     } else {

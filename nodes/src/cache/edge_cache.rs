@@ -175,7 +175,9 @@ impl EdgeCache {
         if let Some(SavedCacheEntry { key, .. }) =
             entries.iter().find(|entry| entry.value.is_deeper(MAX_SAVED_DEPTH))
         {
-            return Err(unsavable(format!("the value of `{key}` has more than {MAX_SAVED_DEPTH} levels")));
+            return Err(unsavable(format!(
+                "the value of `{key}` has more than {MAX_SAVED_DEPTH} levels (a fixed limit)"
+            )));
         }
         for entry in entries.iter_mut().filter(|entry| changes_in_json(&entry.value)) {
             let encoded =
@@ -220,7 +222,7 @@ impl EdgeCache {
         let read =
             File::open(path).and_then(|file| file.take(limit.saturating_add(1)).read_to_end(&mut bytes));
         if read.map_err(|error| Error::io(path, error))? as u64 > limit {
-            return Err(unreadable(format!("it has more than {limit} bytes")));
+            return Err(unreadable(format!("it has more than {limit} bytes; raise `max_bytes`")));
         }
         let damaged = |error: serde_json::Error| unreadable(error.to_string());
         FORMAT.check(serde_json::from_slice::<CacheFileHeader>(&bytes).map_err(damaged)?.format)?;

@@ -127,7 +127,8 @@ impl ModuleLoader {
             Error::io(&path, error).with_hint("the file must exist on the machine that runs the node")
         })?;
         if !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {
-            let message = format!("`{}` is not a regular file of at most 256 MiB", path.display());
+            let message =
+                format!("`{}` is not a regular file of at most 256 MiB (a fixed limit)", path.display());
             return Err(Error::invalid("wasm.source", message).with_hint("name a `.wasm` or `.wat` file"));
         }
         Ok((path, metadata))

@@ -55,7 +55,7 @@ impl DatasetManifest {
                 let path = path.filter(|path| path.len() <= MAX_PATH_BYTES).ok_or_else(|| {
                     unsupported(
                         &source,
-                        &format!("its path is not UTF-8, or exceeds {MAX_PATH_BYTES} bytes"),
+                        &format!("its path is not UTF-8, or exceeds {MAX_PATH_BYTES} bytes (a fixed limit)"),
                         "rename it",
                     )
                 })?;
@@ -106,7 +106,9 @@ impl DatasetManifest {
     /// Accepts a path only if it is unique and a plain name in a listed folder, so that none can leave the root.
     fn check_paths(&self) -> Result<()> {
         if self.folders.len() + self.files.len() > MAX_ENTRIES {
-            return Err(invalid(&format!("it has more than {MAX_ENTRIES} files and folders")));
+            return Err(invalid(&format!(
+                "it has more than {MAX_ENTRIES} files and folders (a fixed limit)"
+            )));
         }
         let mut paths = HashSet::new();
         for path in self.folders.iter().chain(self.files.iter().map(|file| &file.path)) {
@@ -148,8 +150,9 @@ fn unsupported(path: &Path, reason: &str, hint: &str) -> Error {
 }
 
 fn too_large(root: &Path) -> Error {
-    let reason =
-        format!("it has more than {MAX_ENTRIES} entries, or their list exceeds {MAX_MANIFEST_BYTES} bytes");
+    let reason = format!(
+        "it has more than {MAX_ENTRIES} entries, or their list exceeds {MAX_MANIFEST_BYTES} bytes (a fixed limit)"
+    );
     unsupported(root, &reason, "split it, or pack it into an archive")
 }
 

@@ -37,7 +37,7 @@ fn read_stdin() -> Result<Vec<u8>, Refusal> {
     let mut bytes = Vec::new();
     let message = match stdin().lock().take(MAX_STDIN_BYTES as u64 + 1).read_to_end(&mut bytes) {
         Ok(length) if length <= MAX_STDIN_BYTES => return Ok(bytes),
-        Ok(_) => format!("stdin has more than {} MiB", MAX_STDIN_BYTES >> 20),
+        Ok(_) => format!("stdin has more than {} MiB (a fixed limit)", MAX_STDIN_BYTES >> 20),
         Err(error) => format!("cannot read stdin: {error}"),
     };
     Err(Refusal::from_issue(Issue::error("cli.stdin", message)))

@@ -45,7 +45,7 @@ pub(super) fn read_text(reader: impl Read, max_bytes: u64) -> io::Result<String>
     let invalid = |message: String| io::Error::new(io::ErrorKind::InvalidData, message);
     let mut bytes = Vec::new();
     if reader.take(max_bytes + 1).read_to_end(&mut bytes)? as u64 > max_bytes {
-        return Err(invalid(format!("the text is larger than {} MiB", max_bytes >> 20)));
+        return Err(invalid(format!("the text is larger than {} MiB (a fixed limit)", max_bytes >> 20)));
     }
     let text = match bytes.as_slice() {
         [0xff, 0xfe, rest @ ..] => from_utf16(rest, u16::from_le_bytes),

@@ -9,7 +9,9 @@ const MAX_DEPTH: usize = Size::MAX_DEPTH + 16;
 /// Like `serde_json::from_slice`, whose limit of 127 levels would let one entry fail a whole listing.
 pub(in crate::cli) fn parse_response<T: DeserializeOwned>(json: &[u8]) -> serde_json::Result<T> {
     if is_too_deep(json) {
-        return Err(serde_json::Error::custom(format!("the response has more than {MAX_DEPTH} levels")));
+        return Err(serde_json::Error::custom(format!(
+            "the response has more than {MAX_DEPTH} levels (a fixed limit)"
+        )));
     }
     let mut deserializer = serde_json::Deserializer::from_slice(json);
     deserializer.disable_recursion_limit();

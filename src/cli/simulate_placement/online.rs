@@ -43,7 +43,7 @@ struct PlacementSession {
 impl PlacementSession {
     /// Applies a line, and returns the response if it is a pod.
     fn respond(&mut self, line: &str) -> Result<Option<String>> {
-        ensure!(line.len() <= MAX_LINE_BYTES, "it is longer than {MAX_LINE_BYTES} bytes");
+        ensure!(line.len() <= MAX_LINE_BYTES, "it is longer than {MAX_LINE_BYTES} bytes (a fixed limit)");
         let fields: Vec<_> = line.split(',').map(str::trim).collect();
         match (fields.as_slice(), &mut self.pool) {
             ([""], _) => {}
@@ -113,7 +113,7 @@ mod tests {
             ("N,a,NaN,1,0,", "cpu_milli must be a whole number"),
             ("N,a,1,1,5000,", "gpu must be a whole number from 0 to 1024, not 5000"),
             ("GO P,0,1,1,1,0,", "gpu_milli is 0"),
-            ("x".repeat(5000).as_str(), "longer than 4096 bytes"),
+            ("x".repeat(5000).as_str(), "longer than 4096 bytes (a fixed limit)"),
         ] {
             let message = responses(lines).unwrap_err().to_string();
             assert!(message.contains(expected), "{message}");

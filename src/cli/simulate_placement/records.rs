@@ -32,7 +32,7 @@ impl SimulatedHosts {
         model: &str,
     ) -> Result<()> {
         ensure!(!name.is_empty(), "the host has no name");
-        ensure!(self.profiles.len() < MAX_HOSTS, "there are more than {MAX_HOSTS} hosts");
+        ensure!(self.profiles.len() < MAX_HOSTS, "there are more than {MAX_HOSTS} hosts (a fixed limit)");
         ensure!(self.names.insert(name.into()), "host `{name}` is listed twice");
         let mut profile = HostProfile::default();
         profile.id = name.into();
@@ -54,7 +54,7 @@ pub(super) fn pod(
     [cpu, memory, gpus, share]: [Option<f64>; 4],
     models: &str,
 ) -> Result<PlaceRules> {
-    ensure!(earlier < MAX_PODS, "there are more than {MAX_PODS} pods");
+    ensure!(earlier < MAX_PODS, "there are more than {MAX_PODS} pods (a fixed limit)");
     let gpus = whole("num_gpu", gpus.or(Some(0.0)), MAX_GPUS)?;
     let share = whole("gpu_milli", share.or(Some(MILLI)), MILLI)?;
     ensure!(

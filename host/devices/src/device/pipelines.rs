@@ -167,7 +167,8 @@ impl PipelineTable {
     ) -> Result<SharedPipeline> {
         let version = version.or_else(|| document.get("version")?.as_str()).unwrap_or_default();
         if version.chars().count() > MAX_VERSION_CHARS {
-            let message = format!("a version may have {MAX_VERSION_CHARS} characters at most");
+            let message =
+                format!("a version may have {MAX_VERSION_CHARS} characters at most (a fixed limit)");
             return Err(Error::invalid("device.version", message).at("version"));
         }
         let includes = match pipeline::is_pipeline(&document) {

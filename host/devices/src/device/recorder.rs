@@ -90,7 +90,7 @@ impl ResultRecorder {
             }
         }
         let message = format!(
-            "the output was not stored: it may have {MAX_RECORD_BYTES} bytes and {} levels at most",
+            "the output was not stored: it may have {MAX_RECORD_BYTES} bytes and {} levels at most (a fixed limit)",
             kailash_core::MAX_DEPTH
         );
         tracing::warn!(target: "kailash::host::device::recorder", run = %id, pipeline = %result.pipeline, "{message}");

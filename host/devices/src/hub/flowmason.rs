@@ -75,7 +75,10 @@ fn encode(result: &FlowmasonResult, max_bytes: usize) -> Result<Vec<u8>> {
         return Err(Error::invalid("hub.record", message).at("id"));
     }
     if result.output.is_deeper(MAX_DEPTH) || result.metadata.is_deeper(MAX_DEPTH) {
-        return Err(Error::invalid("hub.record", format!("the result has more than {MAX_DEPTH} levels")));
+        return Err(Error::invalid(
+            "hub.record",
+            format!("the result has more than {MAX_DEPTH} levels (a fixed limit)"),
+        ));
     }
     let record = to_msgpack(result)?;
     check_size(record.len(), max_bytes)?;

@@ -37,7 +37,7 @@ pub(super) fn check_device(name: &str) -> Result<()> {
 pub(super) fn check_labels(labels: &BTreeMap<Text, Text>) -> Result<()> {
     let invalid = |message: String| Err(Error::invalid("hub.input", message).at("labels"));
     if labels.len() > MAX_LABELS {
-        return invalid(format!("there may be {MAX_LABELS} labels, not {}", labels.len()));
+        return invalid(format!("there may be {MAX_LABELS} labels (a fixed limit), not {}", labels.len()));
     }
     for (name, value) in labels {
         check("label", name).map_err(|error| error.at("labels"))?;

@@ -66,7 +66,9 @@ impl<'de> Deserialize<'de> for RecordBatch {
             return Err(D::Error::custom("the last record of the batch is cut off"));
         }
         if len > MAX_BATCH_RECORDS {
-            return Err(D::Error::custom(format!("a batch may have {MAX_BATCH_RECORDS} records, not {len}")));
+            return Err(D::Error::custom(format!(
+                "a batch may have {MAX_BATCH_RECORDS} records (a fixed limit), not {len}"
+            )));
         }
         batch.len = len;
         Ok(batch)

@@ -32,8 +32,9 @@ impl PythonFunction {
     pub(super) async fn load(code: &[u8], spec: &FunctionSpec, policy: &NodePolicy) -> Result<Self> {
         let settings = pool_settings(spec, policy)?;
         let source = std::str::from_utf8(code).ok().filter(|source| source.len() <= MAX_SOURCE_BYTES);
-        let source =
-            source.ok_or_else(|| errors::invalid_module(&spec.id, "it is not UTF-8 of at most 1 MiB"))?;
+        let source = source.ok_or_else(|| {
+            errors::invalid_module(&spec.id, "it is not UTF-8 of at most 1 MiB (a fixed limit)")
+        })?;
         let driver = include_str!("handler.py").into();
         let pool = PythonPool::new(settings.clone());
         let checked = Self {

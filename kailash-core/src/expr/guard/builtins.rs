@@ -190,7 +190,9 @@ fn or_default(state: &State<'_, '_>, value: &Value, args: Arguments) -> Result<V
 fn namespace(defaults: Option<ValueOrKwargs>) -> Result<Value, Error> {
     let namespace = functions::namespace(defaults)?;
     if namespace.len().unwrap_or(0) > MAX_NAMESPACE_ENTRIES {
-        return Err(invalid_operation(format!("a namespace has {MAX_NAMESPACE_ENTRIES} entries at most")));
+        return Err(invalid_operation(format!(
+            "a namespace has {MAX_NAMESPACE_ENTRIES} entries at most (a fixed limit)"
+        )));
     }
     // The engine does not report when it drops a namespace.
     budget::hold(ValueFootprint::of_contents(&namespace)?.check_limits()?.uncharged)?;

@@ -117,7 +117,7 @@ fn search(options: &Kwargs, input: Input<'_>, limit: usize, visit: MatchVisitor<
     let written: &str = options.get("find")?;
     let invalid = |cause: &str| bad_value(&written.into(), &format!("is not a supported pattern: {cause}"));
     if written.len() > MAX_PATTERN_BYTES {
-        return Err(invalid(&format!("it has more than {MAX_PATTERN_BYTES} bytes")));
+        return Err(invalid(&format!("it has more than {MAX_PATTERN_BYTES} bytes (a fixed limit)")));
     }
     let flags = if options.get::<Option<bool>>("ignorecase")? == Some(true) { "(?i)" } else { "" };
     // The literal `'\b'` arrives as a backspace.

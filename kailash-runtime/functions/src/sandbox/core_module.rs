@@ -218,7 +218,10 @@ struct JsonRequest {
 
 fn parse_request(json: &[u8]) -> Result<HttpRequest, String> {
     if json.len() > MAX_HTTP_BYTES {
-        return Err(format!("the request has {} bytes; send at most {MAX_HTTP_BYTES}", json.len()));
+        return Err(format!(
+            "the request has {} bytes; send at most {MAX_HTTP_BYTES} (a fixed limit)",
+            json.len()
+        ));
     }
     let JsonRequest { method, url, headers, body } =
         serde_json::from_slice(json).map_err(|error| format!("the request is not valid: {error}"))?;

@@ -73,7 +73,7 @@ impl HttpSession {
             return Err(format!("the request has {} bytes; send at most {max_bytes}", request.body.len()));
         }
         if self.sent == MAX_REQUESTS_PER_CALL {
-            return Err(format!("a call may send at most {MAX_REQUESTS_PER_CALL} requests"));
+            return Err(format!("a call may send at most {MAX_REQUESTS_PER_CALL} requests (a fixed limit)"));
         }
         self.sent += 1;
         let access = Arc::clone(&self.access);

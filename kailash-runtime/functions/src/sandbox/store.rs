@@ -46,7 +46,10 @@ impl CallState {
 
     pub(super) fn write_state(&mut self, state: &[u8]) -> wasmtime::Result<()> {
         if state.len() > MAX_STATE_BYTES {
-            let reason = format!("its state has {} bytes; keep at most {MAX_STATE_BYTES}", state.len());
+            let reason = format!(
+                "its state has {} bytes; keep at most {MAX_STATE_BYTES} (a fixed limit)",
+                state.len()
+            );
             return Err(self.failure(reason.as_bytes()));
         }
         self.state = Some(Bytes::copy_from_slice(state));
@@ -62,7 +65,7 @@ impl CallState {
         // Unlike the wrapper, the inner handle does not panic when the caller's runtime shuts down.
         match (&mut *response).await {
             Ok(Ok(response)) if response.body.len() <= MAX_HTTP_BYTES => Ok(response),
-            Ok(Ok(_)) => Err(format!("the response has more than {MAX_HTTP_BYTES} bytes")),
+            Ok(Ok(_)) => Err(format!("the response has more than {MAX_HTTP_BYTES} bytes (a fixed limit)")),
             Ok(Err(error)) => Err(error.message().to_owned()),
             Err(error) => Err(error.to_string()),
         }

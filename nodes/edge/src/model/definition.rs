@@ -233,7 +233,9 @@ impl ModelDefinition {
             }
         }
         if next.columns.len() >= MAX_FIELDS {
-            let reason = format!("it would have more than {MAX_FIELDS} fields, including the removed ones");
+            let reason = format!(
+                "it would have more than {MAX_FIELDS} fields (a fixed limit), including the removed ones"
+            );
             return Err(Refusal { reason, hint: "create another model, and copy the records".into() });
         }
         if !is_older {

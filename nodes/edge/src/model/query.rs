@@ -49,7 +49,7 @@ pub(super) async fn select(
     query: &ModelQuery,
 ) -> Result<Vec<Map>> {
     if let Some(limit) = query.limit.filter(|limit| *limit > MAX_ROWS) {
-        let message = format!("the limit is {limit}, but must be at most {MAX_ROWS}");
+        let message = format!("the limit is {limit}, but must be at most {MAX_ROWS} (a fixed limit)");
         return Err(invalid(message, "read the records in pages"));
     }
     let mut builder = QueryBuilder::new(codec, table.dialect());
@@ -104,7 +104,10 @@ impl<'a> QueryBuilder<'a> {
     /// Returns the condition that all entries of `filter` hold.
     fn all(&mut self, filter: &Map, depth: usize) -> Result<String> {
         if depth > MAX_DEPTH {
-            return Err(invalid(format!("the filter has more than {MAX_DEPTH} levels"), "flatten it"));
+            return Err(invalid(
+                format!("the filter has more than {MAX_DEPTH} levels (a fixed limit)"),
+                "flatten it",
+            ));
         }
         let mut terms = Vec::new();
         for (name, value) in filter {
@@ -189,7 +192,7 @@ impl<'a> QueryBuilder<'a> {
         check_comparable(field)?;
         if self.values.len() >= MAX_OPERANDS {
             return Err(invalid(
-                format!("the filter has more than {MAX_OPERANDS} values"),
+                format!("the filter has more than {MAX_OPERANDS} values (a fixed limit)"),
                 "split the query",
             ));
         }
@@ -234,7 +237,7 @@ impl<'a> QueryBuilder<'a> {
         self.terms += 1;
         if self.terms > MAX_TERMS {
             return Err(invalid(
-                format!("the filter has more than {MAX_TERMS} parts"),
+                format!("the filter has more than {MAX_TERMS} parts (a fixed limit)"),
                 "use `in` for a list of values",
             ));
         }

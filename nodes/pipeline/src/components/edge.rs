@@ -54,7 +54,10 @@ fn input_or_all(call: &ComponentCall, name: &str) -> Value {
 fn json_transform(setup: &StageSetup<'_>) -> Result<Arc<dyn Component>> {
     let mapping: Vec<(Text, Text)> = Fields::new(setup.literal).or("mapping", Vec::new())?;
     if mapping.iter().any(|(target, _)| target.split('.').count() > MAX_DEPTH) {
-        return Err(invalid_setting("mapping", &format!("has a target of more than {MAX_DEPTH} parts")));
+        return Err(invalid_setting(
+            "mapping",
+            &format!("has a target of more than {MAX_DEPTH} parts (a fixed limit)"),
+        ));
     }
     inline(move |call, _| {
         let source = input_or_all(call, "source");

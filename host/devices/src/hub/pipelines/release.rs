@@ -88,7 +88,10 @@ fn target_of(assignment: PipelineAssignment) -> Result<Option<DesiredTarget>> {
     let PipelineAssignment { all, devices, labels } = assignment;
     names::check_labels(&labels)?;
     if devices.len() > MAX_NAMED_DEVICES {
-        let message = format!("an assignment may name {MAX_NAMED_DEVICES} devices, not {}", devices.len());
+        let message = format!(
+            "an assignment may name {MAX_NAMED_DEVICES} devices (a fixed limit), not {}",
+            devices.len()
+        );
         return Err(Error::invalid("hub.input", message).at("devices").with_hint("assign by a label"));
     }
     match (all, !devices.is_empty(), !labels.is_empty()) {

@@ -141,7 +141,10 @@ pub(super) async fn build(
 fn encode(content: &SharedPipeline) -> Result<Vec<u8>> {
     let max_depth = MAX_DEPTH - ENTRY_LEVELS;
     if content.includes.values().chain([&content.document]).any(|document| document.is_deeper(max_depth)) {
-        return Err(Error::invalid("hub.input", format!("a document has more than {max_depth} levels")));
+        return Err(Error::invalid(
+            "hub.input",
+            format!("a document has more than {max_depth} levels (a fixed limit)"),
+        ));
     }
     let encoded = to_msgpack(content)?;
     if encoded.len() > MAX_CONTENT_BYTES {

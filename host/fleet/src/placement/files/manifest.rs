@@ -140,7 +140,8 @@ impl Manifest {
                 for child in fs::read_dir(&path).map_err(|error| read_error(&path, &error))? {
                     pending.push(child_path(&relative, &child.map_err(|error| read_error(&path, &error))?)?);
                     if entries.len() + pending.len() >= MAX_ENTRIES {
-                        let reason = format!("it has more than {MAX_ENTRIES} files and folders");
+                        let reason =
+                            format!("it has more than {MAX_ENTRIES} files and folders (a fixed limit)");
                         return Err(unsupported(root, &reason, "split it, or pack it into an archive"));
                     }
                 }
@@ -180,7 +181,7 @@ fn child_path(parent: &str, child: &fs::DirEntry) -> Result<String> {
     let name = child.file_name().into_string().map_err(|_| refuse("its name is not UTF-8"))?;
     let path = if parent.is_empty() { name } else { format!("{parent}/{name}") };
     if path.len() > MAX_PATH_BYTES {
-        return Err(refuse(&format!("its path is longer than {MAX_PATH_BYTES} bytes")));
+        return Err(refuse(&format!("its path is longer than {MAX_PATH_BYTES} bytes (a fixed limit)")));
     }
     Ok(path)
 }

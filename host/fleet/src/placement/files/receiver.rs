@@ -123,7 +123,9 @@ impl FileReceiver<'_> {
                 return Ok(entries);
             }
         }
-        Err(invalid_request(&format!("the list of files has more than {MAX_ENTRIES} entries")))
+        Err(invalid_request(&format!(
+            "the list of files has more than {MAX_ENTRIES} entries (a fixed limit)"
+        )))
     }
 
     /// Calls `operation` on a blocking thread, and sends heartbeats meanwhile.

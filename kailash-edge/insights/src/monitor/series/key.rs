@@ -28,7 +28,7 @@ pub enum BadKey {
     #[error("names and tags must not contain control characters")]
     Control,
     /// The key is too long.
-    #[error("metric name, edge and tags together exceed {MAX_KEY_BYTES} bytes")]
+    #[error("metric name, edge and tags together exceed {MAX_KEY_BYTES} bytes (a fixed limit)")]
     TooLong,
     /// A tag name occurs twice.
     #[error("duplicate tag name")]

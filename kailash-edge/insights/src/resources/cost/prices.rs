@@ -111,7 +111,7 @@ pub enum PriceError {
         field: &'static str,
     },
     /// The table has too many rows.
-    #[error("the price table has more than {MAX_ROWS} rows")]
+    #[error("the price table has more than {MAX_ROWS} rows (a fixed limit)")]
     TooLong,
 }
 

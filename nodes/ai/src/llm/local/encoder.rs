@@ -155,7 +155,7 @@ pub(super) fn read_file(path: &Path, max_bytes: u64) -> Result<Vec<u8>> {
     let metadata = fs::metadata(path).map_err(|error| Error::io(path, error))?;
     if !metadata.is_file() || metadata.len() > max_bytes {
         return Err(model_error(format!(
-            "{} is not a regular file of at most {max_bytes} bytes",
+            "{} is not a regular file of at most {max_bytes} bytes (a fixed limit)",
             path.display()
         )));
     }

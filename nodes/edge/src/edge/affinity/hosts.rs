@@ -128,7 +128,11 @@ pub(super) fn parse(descriptions: &[Value]) -> Result<Vec<Candidate>> {
         candidates.iter().flat_map(|candidate| candidate.profile.capacity.keys()).collect();
     if resources.len() > MAX_RESOURCES {
         let message = format!("the hosts have {} different resources", resources.len());
-        return Err(invalid_input("hosts", message, &format!("use at most {MAX_RESOURCES} names")));
+        return Err(invalid_input(
+            "hosts",
+            message,
+            &format!("use at most {MAX_RESOURCES} names (a fixed limit)"),
+        ));
     }
     Ok(candidates)
 }

@@ -29,5 +29,9 @@ fn check_length(place: &str, length: usize) -> Result<()> {
     if length <= MAX_ITEMS {
         return Ok(());
     }
-    Err(invalid_input(place, format!("{length} entries are too many"), &format!("pass at most {MAX_ITEMS}")))
+    Err(invalid_input(
+        place,
+        format!("{length} entries are too many"),
+        &format!("pass at most {MAX_ITEMS} (a fixed limit)"),
+    ))
 }

@@ -128,7 +128,7 @@ pub(super) fn names(inputs: &OperationInputs, name: &str, max: usize) -> Result<
     let names = inputs.names(name)?;
     if names.len() > max {
         let message = format!("`{name}` has {} items", names.len());
-        return Err(invalid_input(name, message, format!("pass at most {max}")));
+        return Err(invalid_input(name, message, format!("pass at most {max} (a fixed limit)")));
     }
     Ok(names.into_iter().map(Text::from).collect())
 }

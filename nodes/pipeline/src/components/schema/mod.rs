@@ -108,7 +108,7 @@ impl DataSchema {
             return compiled.is_match(text);
         }
         if patterns.len() >= MAX_PATTERNS {
-            return Err(malformed(&format!("it has more than {MAX_PATTERNS} patterns")));
+            return Err(malformed(&format!("it has more than {MAX_PATTERNS} patterns (a fixed limit)")));
         }
         let used: usize = patterns.values().map(|compiled| compiled.bytes).sum();
         let compiled = SchemaPattern::compile(pattern, used)?;

@@ -157,7 +157,7 @@ impl NodeType for JoinNode {
             return invalid("right_on", message);
         }
         if on.len().max(left.len()) > MAX_KEYS {
-            return invalid("on", format!("there are more than {MAX_KEYS} key columns"));
+            return invalid("on", format!("there are more than {MAX_KEYS} key columns (a fixed limit)"));
         }
         for names in [on, left, right] {
             if names.iter().enumerate().any(|(index, name)| name.is_empty() || names[..index].contains(name))
