@@ -67,7 +67,7 @@ impl Assignments {
                 // `UPDATE OR IGNORE table`
                 (Clause::Target, 0, name) if name == "or" || previous == "or" => {}
                 (Clause::Target, 0, name) if found.table.is_empty() || previous == "." => {
-                    found.table.push(unquote(name))
+                    found.table.push(unquote(name));
                 }
                 (Clause::Target, 1, name) if name != "," => names.push(unquote(name).into()),
                 (Clause::Values, 0, ",") => position = 0,

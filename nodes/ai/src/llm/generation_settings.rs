@@ -121,7 +121,7 @@ impl GenerationConfig {
                 "num_predict" | "max_completion_tokens" => body["options"]["num_predict"] = value,
                 name if OLLAMA_FIELDS.contains(&name) => body[name] = value,
                 name if SAMPLERS.contains(&name) || OLLAMA_OPTIONS.contains(&name) => {
-                    body["options"][name] = value
+                    body["options"][name] = value;
                 }
                 name => return Err(unknown_setting("Ollama", name)),
             }

@@ -114,7 +114,7 @@ impl LoginExchange {
                 frontend::sasl_response(scram.message(), outgoing)?;
             }
             Message::AuthenticationSaslFinal(body) => {
-                self.scram.as_mut().ok_or_else(refused)?.finish(body.data())?
+                self.scram.as_mut().ok_or_else(refused)?.finish(body.data())?;
             }
             Message::ParameterStatus(body) => {
                 let name = body.name()?;

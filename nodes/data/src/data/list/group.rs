@@ -181,7 +181,7 @@ fn push_encoded_key(text: &mut String, key: Cell<'_>) -> Result<()> {
     match key {
         Cell::Float(x) => Value::Float(x).as_i64().map_or(key, Cell::Int).push_json(text)?,
         Cell::Text(written) => {
-            Cell::Text(canonical_time(written).as_deref().unwrap_or(written)).push_json(text)?
+            Cell::Text(canonical_time(written).as_deref().unwrap_or(written)).push_json(text)?;
         }
         _ => key.push_json(text)?,
     }

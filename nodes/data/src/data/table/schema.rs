@@ -173,7 +173,7 @@ impl<'a> FormatDetector<'a> {
         column.times = None;
         match column.kind {
             ColumnType::Integer | ColumnType::Number => {
-                column.number_format = self.numbers(&column.name, profile)?
+                column.number_format = self.numbers(&column.name, profile)?;
             }
             ColumnType::Time => column.times = Some(Box::new(self.times(index, &column.name, profile)?)),
             ColumnType::Text | ColumnType::Boolean => {}
