@@ -23,6 +23,7 @@ pub fn client_builder(ca_file: Option<&Path>, http1_only: bool) -> Result<Client
     let builder = builder
         .http1_allow_spaces_after_header_name_in_responses(true)
         .http1_allow_obsolete_multiline_headers_in_responses(true)
+        .http1_max_headers(256)
         .http1_ignore_invalid_headers_in_responses(true);
     #[cfg(any(feature = "http", feature = "mqtt"))]
     {

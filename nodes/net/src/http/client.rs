@@ -268,6 +268,7 @@ fn build_client(builder: ClientBuilder, tls: TlsMaterial, protocols: &[&str]) ->
         // Devices write headers that curl and browsers tolerate.
         .http1_allow_spaces_after_header_name_in_responses(true)
         .http1_allow_obsolete_multiline_headers_in_responses(true)
+        .http1_max_headers(256)
         .http1_ignore_invalid_headers_in_responses(true)
         .redirect(reqwest::redirect::Policy::none())
         .user_agent(concat!("kailash/", env!("CARGO_PKG_VERSION")));

@@ -2,7 +2,7 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use futures_util::FutureExt;
-use http_auth::{ChallengeParser, ChallengeRef, DigestClient, PasswordParams};
+use http_auth::{ChallengeParser, ChallengeRef, DigestClient, ParamValue, PasswordParams};
 use reqwest::{
     Request, RequestBuilder, Response, StatusCode,
     header::{AUTHORIZATION, HeaderMap, HeaderValue, WWW_AUTHENTICATE},
@@ -58,10 +58,24 @@ fn basic_credentials(headers: &HeaderMap) -> Option<String> {
     String::from_utf8(BASE64.decode(encoded).ok()?).ok()
 }
 
+/// Accepts the name of the algorithm in any case, which the library does not.
+fn digest_client(mut challenge: ChallengeRef<'_>) -> Option<DigestClient> {
+    const ALGORITHMS: [&str; 6] =
+        ["MD5", "MD5-sess", "SHA-256", "SHA-256-sess", "SHA-512-256", "SHA-512-256-sess"];
+    for (key, value) in &mut challenge.params {
+        if key.eq_ignore_ascii_case("algorithm") {
+            let name = ALGORITHMS.into_iter().find(|name| name.eq_ignore_ascii_case(value.as_escaped()))?;
+            *value = ParamValue::try_from_escaped(name).ok()?;
+        }
+    }
+    DigestClient::try_from(&challenge).ok()
+}
+
 fn answer(request: &Request, credentials: &str, headers: &HeaderMap) -> Option<HeaderValue> {
     let (username, password) = credentials.split_once(':')?;
-    let mut client = challenges(headers).find_map(|challenge| DigestClient::try_from(&challenge).ok())?;
+    let mut client = challenges(headers).find_map(digest_client)?;
     let uri = &request.url()[Position::BeforePath..Position::AfterQuery];
+    // No `auth-int`: the library would digest the body itself, where the standard asks for its hash.
     let params = PasswordParams { username, password, uri, method: request.method().as_str(), body: None };
     sensitive_value(client.respond(&params).ok()?).ok()
 }

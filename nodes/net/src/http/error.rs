@@ -34,8 +34,12 @@ pub fn from_reqwest(error: reqwest::Error, url: &Url, idempotent: bool) -> Error
         Error::invalid("http.request", format!("invalid request: {cause}"))
     } else {
         let retry = if idempotent { Retry::After(Duration::ZERO) } else { Retry::Never };
-        let error =
-            Error::new(ErrorKind::Unavailable, "http.io", format!("the connection was interrupted: {cause}"));
+        let fault = if is_malformed(&cause) {
+            "the response is not valid HTTP"
+        } else {
+            "the connection was interrupted"
+        };
+        let error = Error::new(ErrorKind::Unavailable, "http.io", format!("{fault}: {cause}"));
         with_in_doubt_hint(error.with_retry(retry), idempotent)
     };
     mapped.at(location).with_source(error.without_url())
@@ -107,10 +111,12 @@ pub fn status(
     let retry =
         if is_transient && certain { Retry::After(retry_after.unwrap_or_default()) } else { Retry::Never };
     let mut error = Error::new(kind, "http.status", format!("the server returned {status}"));
-    if let Some(challenge) = super::digest::challenges(headers).next().filter(|_| effective == 401) {
-        let scheme = challenge.scheme;
+    let mut schemes: Vec<_> = super::digest::challenges(headers).map(|challenge| challenge.scheme).collect();
+    schemes.dedup();
+    if effective == 401 && !schemes.is_empty() {
+        let schemes = schemes.join(" or ");
         error = error
-            .with_hint(format!("check the credentials; the server asks for {scheme:.20} authentication"));
+            .with_hint(format!("check the credentials; the server asks for {schemes:.80} authentication"));
     }
     with_in_doubt_hint(error.with_retry(retry).at(redacted_url(url)), certain)
 }
@@ -122,6 +128,12 @@ fn root_cause(error: &reqwest::Error) -> String {
         innermost = source;
     }
     innermost.to_string()
+}
+
+/// Recognizes the messages of hyper's parser, for which reqwest has no error kind.
+fn is_malformed(cause: &str) -> bool {
+    let cause = cause.to_ascii_lowercase();
+    [" parsed", "invalid chunk", "head is too large"].iter().any(|keyword| cause.contains(keyword))
 }
 
 fn is_tls(cause: &str) -> bool {

@@ -14,7 +14,7 @@ use super::{
     digest::PasswordUse,
     executor::AuthHeader,
     form::encode_form,
-    parts::{add_params, encode_body, encode_json, header_map, parse_method, parse_url},
+    parts::{add_params, encode_body, encode_json, essence, header_map, parse_method, parse_url},
     request::{BODY, DATA, HEADERS, JSON_DATA, METHOD, PARAMS, URL},
 };
 
@@ -67,6 +67,22 @@ impl PreparedRequest {
             }
         };
         Ok(Self::new(method, url, headers, content))
+    }
+
+    /// Warns of JSON that is labelled as a form, in which a server finds no fields.
+    pub(super) fn warn_of_json_as_form(&self, cx: &Context) {
+        let media_type = self.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+        if self.body.as_ref().is_some_and(|body| matches!(body.first(), Some(b'{' | b'[')))
+            && matches!(
+                essence(media_type.unwrap_or_default()).as_str(),
+                "application/x-www-form-urlencoded" | "multipart/form-data"
+            )
+        {
+            cx.warn("http.body", 1, || {
+                Error::invalid("http.body", "the body is sent as JSON, but its `Content-Type` names a form")
+                    .with_hint("remove the header; `HTTPRequest` sends the fields in `data` as a form")
+            });
+        }
     }
 
     /// Creates a request. The media type of `content` becomes the `Content-Type`, unless it is empty or `headers`

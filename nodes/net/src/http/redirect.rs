@@ -69,11 +69,11 @@ fn is_in_doubt(request: &PreparedRequest, status: StatusCode, next: &Url) -> boo
     let is_post = request.method == Method::POST;
     match status {
         _ if request.method.is_safe() => false,
-        StatusCode::FOUND => !is_move(from, next) && (is_post || is_sign_in(from, next)),
+        StatusCode::FOUND => !is_move(from, next),
         StatusCode::SEE_OTHER => {
             from.origin() != next.origin() || is_sign_in(from, next) || (is_post && is_move(from, next))
         }
-        _ => false,
+        _ => !is_move(from, next) && is_sign_in(from, next),
     }
 }
 

@@ -176,7 +176,7 @@ impl RequestRunner {
         {
             return Err(received.status_error(idempotent, cx));
         }
-        received.warn_of_unlabelled_json(self.format, cx);
+        received.warn_of_unparsed_json(self.format, cx);
         let response = received.to_value_as(self.format, self.form)?;
         let outputs = [response, status.as_u16().into(), status.is_success().into()];
         Ok((outputs.into_iter().map(Some).collect(), received.waited))

@@ -10,7 +10,7 @@ use reqwest::{
     header::{CONTENT_TYPE, HeaderMap, SET_COOKIE},
 };
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::IgnoredAny};
 
 use super::{
     error::{self, from_reqwest, redacted_url},
@@ -106,11 +106,24 @@ impl BufferedResponse {
         content.decode(format).map_err(|error| error.at(redacted_url(&self.url)))
     }
 
-    /// Warns of JSON that stays text because small servers label everything as HTML, or not at all.
-    pub(super) fn warn_of_unlabelled_json(&self, format: ResponseFormat, cx: &Context) {
-        let is_unlabelled = format == ResponseFormat::Auto
-            && matches!(self.body.trim_ascii_start().first(), Some(b'{' | b'['))
-            && matches!(essence(&self.media_type().unwrap_or_default()).as_str(), "" | "text/html");
+    /// Warns of JSON that stays text: it is invalid, or a small server labels everything as HTML, or not at all.
+    pub(super) fn warn_of_unparsed_json(&self, format: ResponseFormat, cx: &Context) {
+        if format != ResponseFormat::Auto {
+            return;
+        }
+        let media_type = self.media_type().unwrap_or_default();
+        // The strict check builds no value, so the usual response is decoded only once.
+        if is_json(&media_type)
+            && !str::from_utf8(&self.body).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok())
+            && let Err(error) = self.content(ResponseFormat::Json)
+            && self.content(format).is_ok()
+        {
+            cx.warn("http.json", 1, || {
+                error.with_hint("it stays text or bytes; set `response_format` to `json` to fail instead")
+            });
+        }
+        let is_unlabelled = matches!(self.body.trim_ascii_start().first(), Some(b'{' | b'['))
+            && matches!(essence(&media_type).as_str(), "" | "text/html");
         if is_unlabelled && self.content(ResponseFormat::Json).is_ok() {
             cx.warn("http.json", 1, || {
                 Error::invalid("http.json", "the response is not labelled as JSON, so it stays text")

@@ -60,6 +60,7 @@ impl RequestSender {
         secret: Option<AuthHeader>,
         cx: &Context,
     ) -> Result<BufferedResponse> {
+        request.warn_of_json_as_form(cx);
         let mut attempt = 0;
         let mut waited = Duration::ZERO;
         loop {

@@ -348,7 +348,7 @@ impl RestService {
         if !status.is_success() && self.status_check.fails(&["status_code", "success"], cx) {
             return Err(response.status_error(request.idempotent, cx));
         }
-        response.warn_of_unlabelled_json(self.format, cx);
+        response.warn_of_unparsed_json(self.format, cx);
         let data = response.content_as(self.format, self.form)?;
         let metadata = match self.form {
             OutputForm::Own => metadata(&response, &request),

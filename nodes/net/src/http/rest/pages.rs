@@ -47,7 +47,7 @@ impl PageStream for RestPages {
             return Err(response.status_error(self.request.idempotent, cx));
         }
         self.budget.record_bytes(response.body.len())?;
-        response.warn_of_unlabelled_json(self.format, cx);
+        response.warn_of_unparsed_json(self.format, cx);
         let data = response.content(self.format)?;
         if self.form.is_sdk() && self.metadata.is_none() {
             self.metadata = Some(sdk_metadata(&response, &self.request, &data));

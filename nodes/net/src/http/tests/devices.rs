@@ -22,6 +22,9 @@ async fn redirected_post_arrives_or_fails() {
         (302, "/readings/", None),
         (303, "/v2/readings", Some("http.redirect")),
         (302, "/login", Some("http.redirect")),
+        (301, "/login", Some("http.redirect")),
+        (307, "/sso/start", Some("http.redirect")),
+        (308, "/portal/readings", None),
         (302, "/readings?saved=1", Some("http.redirect")),
     ] {
         let server = MockServer::start().await;
@@ -37,16 +40,17 @@ async fn redirected_post_arrives_or_fails() {
 }
 
 #[tokio::test]
-async fn write_fails_after_a_303_to_a_sign_in_page_or_another_origin() {
+async fn write_fails_after_a_redirect_to_a_sign_in_page_or_another_origin() {
     let other = MockServer::start().await;
-    for (verb, target, code) in [
-        ("POST", "/users/sign_in", Some("http.redirect")),
-        ("PUT", "/portal/Login.aspx", Some("http.redirect")),
-        ("PATCH", other.uri().as_str(), Some("http.redirect")),
-        ("POST", "/portal/authors/7", None),
+    for (verb, status, target, code) in [
+        ("PUT", 302_u16, "/index.html", Some("http.redirect")),
+        ("POST", 303, "/users/sign_in", Some("http.redirect")),
+        ("PUT", 303, "/portal/Login.aspx", Some("http.redirect")),
+        ("PATCH", 303, other.uri().as_str(), Some("http.redirect")),
+        ("POST", 303, "/portal/authors/7", None),
     ] {
         let server = MockServer::start().await;
-        let redirect = ResponseTemplate::new(303).insert_header("location", target);
+        let redirect = ResponseTemplate::new(status).insert_header("location", target);
         Mock::given(method(verb)).respond_with(redirect).expect(1).mount(&server).await;
         Mock::given(method("GET")).respond_with(ResponseTemplate::new(200)).mount(&server).await;
         let url = format!("{}/portal/new", server.uri());
@@ -68,6 +72,20 @@ async fn json_labelled_as_html_stays_text_with_a_warning() {
 }
 
 #[tokio::test]
+async fn content_that_contradicts_its_label_causes_a_warning() {
+    let server = MockServer::start().await;
+    let page = ResponseTemplate::new(200).set_body_raw("{broken", "application/json");
+    Mock::given(any()).respond_with(page).mount(&server).await;
+    let headers = value!({"Content-Type": "application/x-www-form-urlencoded"});
+    let config = value!({"url": (server.uri()), "method": "POST", "body": {"a": 1}, "headers": headers});
+    let node = NodeTest::new::<HttpRequest>(config, &Services::default()).unwrap();
+    node.run(value!({})).await.unwrap();
+    for code in ["http.body", "http.json"] {
+        assert!(node.warnings().iter().any(|warning| warning.1.code() == code), "{code}");
+    }
+}
+
+#[tokio::test]
 async fn digest_challenge_is_answered() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "se:cret").unwrap();
@@ -80,8 +98,8 @@ async fn digest_challenge_is_answered() {
         let correct = Mock::given(header_regex("authorization", "e0d03bb4b17cbbdce90dc5d3e361e48f"))
             .and(body_string("on"));
         correct.respond_with(ResponseTemplate::new(200)).mount(&server).await;
-        let challenge =
-            ResponseTemplate::new(401).insert_header("www-authenticate", r#"Digest realm="plug", nonce="n""#);
+        let challenge = ResponseTemplate::new(401)
+            .insert_header("www-authenticate", r#"Digest realm="plug", nonce="n", algorithm="md5""#);
         Mock::given(any()).respond_with(challenge).mount(&server).await;
         let url = format!("{}/rpc?id=0", server.uri());
         let outputs = run(value!({"url": url, "method": "POST", "body": "on", "auth": auth})).await.unwrap();
@@ -101,4 +119,21 @@ async fn sloppy_headers_are_tolerated() {
     let url = format!("http://{}", address.await);
     let outputs = run(value!({"url": url})).await.unwrap();
     assert_eq!(outputs.get("response").and_then(|response| response.get("content")), Some(&value!("ok")));
+}
+
+#[tokio::test]
+async fn malformed_response_is_reported_as_such() {
+    for response in [
+        "HTTP/1.1  200 OK\r\n\r\n",
+        "HTTP/1.1 200 OK\r\nContent-Length: 2;\r\n\r\nok",
+        "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\nok\n0\n\n",
+    ] {
+        let address = serve(move |mut stream| async move {
+            read_head(&mut stream).await;
+            stream.write_all(response.as_bytes()).await.unwrap();
+        });
+        let url = format!("http://{}", address.await);
+        let error = run(value!({"url": url})).await.unwrap_err();
+        assert!(error.message().contains("not valid HTTP"), "{error}");
+    }
 }
