@@ -59,13 +59,20 @@ impl Value {
         read_external(text).or_else(|error| read_external(&json_numbers::normalize(text).ok_or(error)?))
     }
 
-    /// Like [`Value::from_external_json`], for content that may as well be plain text. A lone `007` or `Nan` is no JSON.
+    /// Like [`Value::from_external_json`], for content that may as well be plain text. A lone `007`, `12E5` or `Nan`
+    /// is no JSON.
     #[doc(hidden)]
     #[must_use]
     pub fn detect_json(bytes: &[u8]) -> Option<Self> {
         let value = Self::from_external_json(bytes).ok()?;
         if matches!(value, Self::Map(_) | Self::List(_)) {
             return Some(value);
+        }
+        if matches!(value, Self::Float(_))
+            && !bytes.contains(&b'.')
+            && bytes.iter().any(u8::is_ascii_alphabetic)
+        {
+            return None;
         }
         read_external(without_closing_zeros(&decode_to_utf8(bytes).ok()?)).ok()
     }

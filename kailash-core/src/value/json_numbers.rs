@@ -13,7 +13,8 @@ pub(super) fn quote_long_integers(json: &[u8]) -> Option<Vec<u8>> {
     replace_tokens(json, |token| is_long_integer(token).then(|| [b"\"".as_slice(), token, b"\""].concat()))
 }
 
-/// Turns what `printf` writes into JSON: `nan` into `null`, and `+007.5` into `7.5`. Returns `None` if nothing changes.
+/// Turns what `printf` writes into JSON: `nan` into `null`, `+007.5` into `7.5`, and `.5` into `0.5`. Returns `None`
+/// if nothing changes.
 pub(super) fn normalize(json: &[u8]) -> Option<Vec<u8>> {
     replace_tokens(json, |token| {
         let (sign, magnitude) = match token {
@@ -26,8 +27,14 @@ pub(super) fn normalize(json: &[u8]) -> Option<Vec<u8>> {
         }
         let padding = magnitude.windows(2).take_while(|pair| matches!(pair, [b'0', b'0'..=b'9'])).count();
         let digits = &magnitude[padding..];
-        let is_shorter = sign.len() + digits.len() < token.len();
-        (is_shorter && digits.first()?.is_ascii_digit()).then(|| [sign.as_bytes(), digits].concat())
+        let before = match digits {
+            [b'0'..=b'9', ..] => "",
+            [b'.', b'0'..=b'9', ..] => "0",
+            _ => return None,
+        };
+        let after = if digits.ends_with(b".") { "0" } else { "" };
+        let number = [sign.as_bytes(), before.as_bytes(), digits, after.as_bytes()].concat();
+        (number != token).then_some(number)
     })
 }
 
@@ -79,6 +86,7 @@ mod tests {
             ("[nan,NaN,-nan,inf,-Infinity,ovf,1]", "[null,null,null,null,null,null,1]"),
             (r#"{"nan \" 007":nan}"#, r#"{"nan \" 007":null}"#),
             ("[007.5,+21.5,-00.5,00,1e+05]", "[7.5,21.5,-0.5,0,1e5]"),
+            ("[-.5,.5,+5.,05.]", "[-0.5,0.5,5.0,5.0]"),
             ("[nan,123456789012345678901]", r#"[null,"123456789012345678901"]"#),
             ("{\"a\":1}\r\n\0\0", r#"{"a":1}"#),
             ("5\0\0", "5"),
@@ -99,10 +107,10 @@ mod tests {
 
     #[test]
     fn words_and_codes_are_not_detected_as_json() {
-        for text in ["online", "Nan", "007", "+4930123", ""] {
+        for text in ["online", "Nan", "007", "+4930123", "1234E5", "5.", "[.]", ""] {
             assert_eq!(Value::detect_json(text.as_bytes()), None, "{text}");
         }
-        for json in ["21.5\0", "true", "[nan]"] {
+        for json in ["21.5\0", "1.5e3", "true", "[nan]"] {
             assert!(Value::detect_json(json.as_bytes()).is_some(), "{json}");
         }
     }
