@@ -15,7 +15,10 @@ use tracing_subscriber::{
 };
 
 use self::{fields::TerminalFields, uplink::UplinkLayer};
-use super::term::{TermPainter, err};
+use super::{
+    term::{TermPainter, err},
+    warning::warn,
+};
 
 /// The filters for `-v` and `-vv`.
 const INFO_FILTER: &str = "info,openraft=error";
@@ -52,7 +55,7 @@ pub(super) fn init(verbose: u8) {
 /// Returns the filter selected by RUST_LOG or `-v`, if any.
 fn requested_filter(verbose: u8) -> Option<String> {
     match (std::env::var("RUST_LOG"), verbose) {
-        (Ok(filter), _) if !filter.is_empty() => Some(filter),
+        (Ok(filter), _) if !filter.is_empty() => Some(with_level_aliases(&filter)),
         (_, 0) => None,
         (_, 1) => Some(INFO_FILTER.to_owned()),
         (_, 2) => Some(DEBUG_FILTER.to_owned()),
@@ -60,12 +63,41 @@ fn requested_filter(verbose: u8) -> Option<String> {
     }
 }
 
+/// Reads the level `warning` as `warn`.
+fn with_level_aliases(filter: &str) -> String {
+    let directives = filter.split(',').map(|directive| {
+        let (target, level) = directive.split_at(directive.rfind('=').map_or(0, |offset| offset + 1));
+        format!("{target}{}", if level.eq_ignore_ascii_case("warning") { "warn" } else { level })
+    });
+    directives.collect::<Vec<_>>().join(",")
+}
+
+/// Returns whether `directive` is a lone word that is neither a level nor one of our targets.
+fn is_unknown_word(directive: &str) -> bool {
+    directive.chars().all(char::is_alphabetic)
+        && directive != "kailash"
+        && directive.parse::<LevelFilter>().is_err()
+}
+
+/// Checks the log filter of the config. Its warnings bypass the log, which the filter may silence.
+///
+/// # Errors
+/// Same as [`filter`].
+pub(super) fn check_filter(section: &TelemetrySection) -> Result<()> {
+    for word in with_level_aliases(&section.log).split(',').filter(|word| is_unknown_word(word)) {
+        let levels = "off, error, warn, info, debug or trace";
+        warn(&format!("`{word}` in `telemetry.log` selects only a target of that name; a level is {levels}"))
+            .ok();
+    }
+    filter(section).map(drop)
+}
+
 /// Parses the log filter of the config.
 ///
 /// # Errors
 /// Kind `Invalid`, code `config.log`, for an invalid filter.
-pub(super) fn filter(section: &TelemetrySection) -> Result<EnvFilter> {
-    EnvFilter::builder().parse(&section.log).map_err(|error| {
+fn filter(section: &TelemetrySection) -> Result<EnvFilter> {
+    EnvFilter::builder().parse(with_level_aliases(&section.log)).map_err(|error| {
         Error::invalid("config.log", format!("`{}` is not a valid log filter: {error}", section.log))
             .at("telemetry.log")
             .with_hint("use a level such as `info` or `warn`, or levels per target: `warn,kailash=debug`")
@@ -163,6 +195,14 @@ fn warn_of_ignored_endpoint(section: &TelemetrySection) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn levels_are_distinguished_from_other_words() {
+        assert_eq!(with_level_aliases("WARNING,a=warning,warning=info"), "warn,a=warn,warning=info");
+        for word in ["verbose", "INFO", "kailash", "kailash::run", "hyper=debug"] {
+            assert_eq!(is_unknown_word(word), word == "verbose", "{word}");
+        }
+    }
 
     #[test]
     fn invalid_config_filter_is_rejected() {

@@ -113,7 +113,7 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
     warn_of_variables(&config)?;
     if args.check {
         use std::io::Write;
-        logs::filter(&config.telemetry).map_err(Refusal::from)?;
+        logs::check_filter(&config.telemetry).map_err(Refusal::from)?;
         let tls = Tls::open(&config).map_err(Refusal::from)?;
         check_cluster_token(&config).map_err(Refusal::from)?;
         let mut registry = super::load::registry();
@@ -162,7 +162,7 @@ fn masked_toml(mut config: Config) -> Result<String> {
 
 /// Runs a host with its HTTP API until a stop signal arrives.
 pub(super) fn run_host(config: Config, verbose: u8) -> Result<ExitCode> {
-    logs::filter(&config.telemetry).map_err(Refusal::from)?;
+    logs::check_filter(&config.telemetry).map_err(Refusal::from)?;
     raise_file_limit();
     let telemetry = TelemetryGuard::init(&config.telemetry, verbose).map_err(Refusal::from)?;
     let executor = tokio::runtime::Builder::new_multi_thread().enable_all().build();

@@ -127,7 +127,7 @@ impl Args {
 /// Runs the command.
 pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
     let section = args.telemetry.section().map_err(Refusal::from)?;
-    logs::filter(&section).map_err(Refusal::from)?;
+    logs::check_filter(&section).map_err(Refusal::from)?;
     let telemetry = TelemetryGuard::init(&section, verbose).map_err(Refusal::from)?;
     let policy = args.policy().map_err(Refusal::from)?;
     if let Some(folder) = &args.dir {

@@ -124,6 +124,10 @@ impl FailedEvaluation<'_> {
                 hint: "the value is a list: select an item with `[0]`, or use `|map(attribute=..)`"
                     .to_owned(),
             },
+            _ if matches!(key, "now" | "utcnow") => Diagnosis {
+                message: format!("there is no `{key}`"),
+                hint: format!("did you mean `{key}()`?"),
+            },
             _ => {
                 let names = available_names("variables", key, &self.bindings.names());
                 let hint = format!("{names}; use `{key}|default(0)` for a value that may be absent");

@@ -179,7 +179,9 @@ pub(in crate::cli) fn print_warnings<'w>(warnings: impl Iterator<Item = &'w Issu
     let paint = TermPainter::stderr();
     for warning in warnings {
         let node = warning.node.as_deref().map(|node| format!("node `{node}`: ")).unwrap_or_default();
-        let text = format!("{node}{}", warning.message);
+        let suggestion = warning.hint.as_deref().filter(|hint| hint.starts_with("did you mean"));
+        let suggestion = suggestion.map(|hint| format!("; {hint}")).unwrap_or_default();
+        let text = format!("{node}{}{suggestion}", warning.message);
         writeln!(err(), "{}: {}", paint.yellow(format!("warning[{}]", warning.code)), sanitize(&text))?;
     }
     Ok(())

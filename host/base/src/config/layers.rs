@@ -137,6 +137,10 @@ impl Layers {
         let layer = Table::from_iter([(section.clone(), nest(self.table.get(section), keys, value))]);
         reject_both_names_in(&layer).map_err(|error| error.at(location))?;
         match Config::deserialize(layer.clone()) {
+            Err(error) if error.message().contains("expected a sequence") => {
+                Err(invalid_config(error.message(), location)
+                    .with_hint(r#"write a list as `["a", "b"]`; in a shell, put it in single quotes"#))
+            }
             // The other keys of a table may come from any layer, so only the merged config can lack one.
             Err(error) if !error.message().starts_with("missing field") => {
                 Err(invalid_config(error.message(), location))
@@ -261,6 +265,8 @@ mod tests {
         assert_eq!((error.code(), error.place()), ("config.invalid", Some("KAILASH_HTTP__PORT")));
         let error = Layers::new().settings(["http.max_requests=many"]).unwrap_err();
         assert_eq!(error.place(), Some("http.max_requests"));
+        let error = Layers::new().settings(["http.allowed_hosts=a,b"]).unwrap_err();
+        assert!(error.hint().unwrap().contains("a list"));
         assert!(Layers::new().settings(["http"]).is_err());
     }
 

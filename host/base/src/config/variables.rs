@@ -54,10 +54,16 @@ impl Config {
         let text = config.to_string();
         let warnings = variables.into_iter().filter_map(|(name, value)| {
             let is_secret = text.contains(&format!("\"env:{name}\""));
-            if is_secret || variable_path(&name).is_some() || is_from_kubernetes(&name, &value) {
+            let is_for_commands =
+                name.strip_prefix(PREFIX).is_some_and(|rest| COMMAND_VARIABLES.contains(&rest));
+            if is_secret
+                || is_for_commands
+                || variable_path(&name).is_some()
+                || is_from_kubernetes(&name, &value)
+            {
                 return None;
             }
-            let hint = correction(variable_form(&name).strip_prefix(PREFIX)?, &keys)?;
+            let hint = correction(without_prefix(&variable_form(&name))?, &keys)?;
             let message = format!("the variable `{name}` names no config key, and is ignored");
             Some(Issue::warning("config.variable", message).hint(hint))
         });
@@ -76,10 +82,23 @@ fn key_names(config: &Json) -> Vec<String> {
     names
 }
 
+/// Removes the prefix, which may have one typing mistake.
+fn without_prefix(name: &str) -> Option<&str> {
+    let (prefix, rest) = name.split_at(name.find('_')? + 1);
+    (strsim::osa_distance(prefix, PREFIX) <= 1).then_some(rest)
+}
+
 /// Returns a hint if `name`, which follows the prefix, resembles one of `keys`, lacks its table, or starts like a table.
 fn correction(name: &str, keys: &[String]) -> Option<String> {
+    let stem = ["_DIR", "_FILE", "_LEVEL", "_PATH"]
+        .into_iter()
+        .find_map(|ending| name.strip_suffix(ending))
+        .unwrap_or(name);
+    if strsim::osa_distance(stem, "CONFIG") <= MAX_MISTAKES {
+        return Some(format!("did you mean `{PREFIX}CONFIG`?"));
+    }
     if COMMAND_VARIABLES.contains(&name) {
-        return None;
+        return Some(format!("did you mean `{PREFIX}{name}`?"));
     }
     let letters = name.replace('_', "");
     let distances = keys
@@ -87,10 +106,10 @@ fn correction(name: &str, keys: &[String]) -> Option<String> {
         .filter(|key| key.contains("__"))
         .map(|key| (strsim::osa_distance(&letters, &key.replace('_', "")), key));
     let similar = distances.min().filter(|(distance, _)| *distance <= MAX_MISTAKES).map(|(_, key)| key);
-    let suffix = format!("__{name}");
+    let suffixes = [format!("__{name}"), format!("__{stem}")];
     let matches: Vec<String> = keys
         .iter()
-        .filter(|key| Some(*key) == similar || key.ends_with(&suffix))
+        .filter(|key| Some(*key) == similar || suffixes.iter().any(|suffix| key.ends_with(suffix.as_str())))
         .map(|key| format!("`{PREFIX}{key}`"))
         .collect();
     if !matches.is_empty() {
@@ -131,6 +150,12 @@ mod tests {
             ("KAILASH_CLUSTER_SERVICE_PORT_RAFT", "80", None),
             ("KAILASH_CLUSTER_TOKEN", "x", None),
             ("KAILASH_HTTP__LISTEN", "x", None),
+            ("KAILASH_CONFG", "x", Some("`KAILASH_CONFIG`")),
+            ("KAILASH_CONFIG_FILE", "x", Some("`KAILASH_CONFIG`")),
+            ("KAILASH_LOG_LEVEL", "x", Some("`KAILASH_TELEMETRY__LOG`")),
+            ("KAILASH_DATA_DIR", "x", Some("`KAILASH_HOST__DATA`")),
+            ("KAILSH_RUNS__MAX_RUNNING", "x", Some("`KAILASH_RUNS__MAX_RUNNING`")),
+            ("KAILASH_CONFIG", "x", None),
             ("KAILASH_KEY", "x", None),
             ("HTTP_LISTEN", "x", None),
         ] {

@@ -110,6 +110,7 @@ fn errors_name_the_cause() {
         ("day + 1", "timedelta"),
         ("now()|floor_time('7m')", "does not divide"),
         ("sen|as_timestamp(0)", "did you mean `seen`"),
+        ("now.hour", "did you mean `now()`"),
         ("tmp.split()", "did you mean `temp`"),
         ("temp.splitt()", "did you mean `split`"),
         ("temp|uper", "did you mean `upper`"),
