@@ -93,6 +93,24 @@ impl HashJoiner {
         }
     }
 
+    /// Warns that no row has matched. `left` serves as the example.
+    pub(super) fn warn_no_match(&self, plan: &JoinPlan, left: Option<&Value>, cx: &Context) {
+        let Some((left, right)) = left.zip(self.table.rows.first()) else { return };
+        let key = |fields: &[Field], row: &Value| {
+            let values = fields.iter().filter_map(|field| field.get(row)?.to_json().ok());
+            values.collect::<Vec<_>>().join(", ")
+        };
+        cx.warn("join.key", 1, || {
+            let left = key(&plan.left, left);
+            let right = key(&plan.right, right);
+            let message =
+                format!("no keys match: `left` starts with {left:.60}, and `right` with {right:.60}");
+            Error::invalid("join.key", message).with_hint(
+                "texts must be identical: give the keys a type in the reader, or convert them with `Map`",
+            )
+        });
+    }
+
     /// Returns the unmatched right rows, if the join type includes them.
     pub(super) fn unmatched_right_rows(&self, plan: &JoinPlan) -> impl Iterator<Item = Value> {
         let unmatched = self.matched.iter().zip(&self.table.rows).filter(|(is_matched, _)| !**is_matched);
@@ -140,6 +158,9 @@ pub(super) fn join(
             if plan.join_type == JoinType::Anti { size_of::<u32>() as u64 } else { row_bytes };
         cx.check_value_bytes("the joined rows", (count as u64).saturating_mul(bytes_per_match))?;
         matches.push(positions);
+    }
+    if count == 0 {
+        joiner.warn_no_match(plan, left.first(), cx);
     }
     let mut rows = Vec::new();
     for (index, (row, positions)) in left.into_iter().zip(matches).enumerate() {

@@ -27,6 +27,8 @@ pub(super) struct JoinStage {
     /// The rows of the right side, held until the first left rows arrive.
     right: Vec<Value>,
     joiner: Option<HashJoiner>,
+    /// The first left row, for warnings.
+    example: Option<Value>,
     check: KeyCheck,
     rows: u64,
 }
@@ -34,11 +36,12 @@ pub(super) struct JoinStage {
 impl JoinStage {
     pub(super) fn new(plan: Arc<JoinPlan>, right: Vec<Value>) -> Self {
         let check = KeyCheck::new(&plan.left);
-        Self { plan, right, joiner: None, check, rows: 0 }
+        Self { plan, right, joiner: None, example: None, check, rows: 0 }
     }
 
     /// Creates the joiner. The rows in `first` determine the column names of the result.
     async fn open(&mut self, first: &[Item], cx: &Context) -> Result<HashJoiner> {
+        self.example = first.first().map(|item| item.value.clone());
         let mut left = ColumnSet::default();
         first.iter().filter_map(|item| item.value.as_map()).for_each(|row| left.add(row));
         let plan = Arc::clone(&self.plan);
@@ -101,6 +104,9 @@ impl Stage for JoinStage {
             None => self.open(&[], cx).await?,
         };
         self.check.finish(&self.plan.left, "left", joiner.left.names())?;
+        if self.rows > 0 && joiner.unmatched == self.rows {
+            joiner.warn_no_match(&self.plan, self.example.as_ref(), cx);
+        }
         let mut rest = joiner.unmatched_right_rows(&self.plan).peekable();
         while rest.peek().is_some() {
             out.emit(0, Item::all(rest.by_ref().take(MAX_BATCH_ROWS))).await?;
