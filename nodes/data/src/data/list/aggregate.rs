@@ -267,7 +267,8 @@ mod tests {
 
     #[tokio::test]
     async fn totals_are_left_out_in_batches_of_any_size() {
-        let rows = [("a", 1), ("b", 2), ("A Total", 3), ("c", 4), ("d", 5), ("B Total", 9), ("Total", 12)];
+        let rows =
+            [("a", 1), ("b", 2), ("A Total", 3), ("c", 4), ("d", 5), ("Total (2 items)", 9), ("Total", 12)];
         let rows = rows.map(|(k, v)| value!({"k": k, "v": v}));
         let node = node(value!({"metrics": {"sum": {"op": "sum", "field": "v"}}})).unwrap();
         for size in 1..=rows.len() {

@@ -15,25 +15,57 @@ const CODE: &str = "data.total";
 /// The number of last rows that may hold the total. Notes may follow it.
 const LAST_ROWS: usize = 3;
 
-/// Returns the text of `cell` if it is the label of a total.
-fn label(cell: Cell<'_>) -> Option<&str> {
+/// Returns whether `text` labels a total, given that its row holds the sum.
+fn is_sum_label(text: &str) -> bool {
+    let first_word = text.split(' ').next().unwrap_or_default();
+    is_total_label(text)
+        || is_total_label(first_word)
+        || matches!(text, "All" | "Alle" | "合计" | "总计" | "合計" | "Итого" | "Всего")
+}
+
+fn is_average_label(text: &str) -> bool {
+    matches!(text.trim_end_matches(':'), "Average" | "Mean" | "Mittelwert" | "Durchschnitt")
+}
+
+fn is_blank(cell: Cell<'_>) -> bool {
+    matches!(cell, Cell::Null | Cell::Text(""))
+}
+
+/// Returns the text of `cell` if it is a label.
+fn label(cell: Cell<'_>, is_label: fn(&str) -> bool) -> Option<&str> {
     let Cell::Text(text) = cell else { return None };
-    is_total_label(text).then_some(text)
+    is_label(text).then_some(text)
 }
 
 /// Returns the field and the text of the label of `row`.
-fn row_label(row: &Value) -> Option<(&str, &str)> {
+fn row_label(row: &Value, is_label: fn(&str) -> bool) -> Option<(&str, &str)> {
     let row = row.as_map()?;
-    row.keys().find_map(|name| Some((name.as_str(), label(row.cell(name)?)?)))
+    row.keys().find_map(|name| Some((name.as_str(), label(row.cell(name)?, is_label)?)))
+}
+
+/// Returns the first field of `row` if it is blank, and the others hold nothing but numbers.
+fn blank_label(row: &Value) -> Option<&str> {
+    let row = row.as_map()?;
+    let first = row.keys().next()?;
+    let mut cells = row.keys().filter_map(|name| row.cell(name));
+    let is_unlabelled =
+        is_blank(cells.next()?) && cells.all(|cell| is_blank(cell) || finite_number(cell).is_some());
+    is_unlabelled.then_some(first.as_str())
 }
 
 /// Returns whether the first or one of the last `rows` of a batch has a label.
 pub(super) fn may_have_total(columns: &Columns, rows: &[u32]) -> bool {
-    rows.iter().rev().take(LAST_ROWS).chain(rows.first()).any(|row| has_label(columns, *row))
+    let mut ends = rows.iter().rev().take(LAST_ROWS).chain(rows.first());
+    ends.any(|row| has_label(columns, *row, |text| is_total_label(text) || is_average_label(text)))
 }
 
-fn has_label(columns: &Columns, row: u32) -> bool {
-    columns.iter().any(|(_, column)| label(column.cell(row)).is_some())
+fn has_label(columns: &Columns, row: u32, is_label: fn(&str) -> bool) -> bool {
+    columns.iter().any(|(_, column)| label(column.cell(row), is_label).is_some())
+}
+
+fn has_sum_or_blank_label(columns: &Columns, row: u32) -> bool {
+    has_label(columns, row, is_sum_label)
+        || columns.iter().next().is_some_and(|(_, column)| is_blank(column.cell(row)))
 }
 
 /// Warns of the labelled rows, for a node that keeps them. Searches only if a label stands at the start or the end.
@@ -42,11 +74,24 @@ pub(super) fn warn<'a>(rows: impl DoubleEndedIterator<Item = &'a Value> + Clone,
 }
 
 fn warn_except<'a>(rows: impl DoubleEndedIterator<Item = &'a Value> + Clone, totals: &[usize], cx: &Context) {
-    if rows.clone().rev().take(LAST_ROWS).chain(rows.clone().take(1)).all(|row| row_label(row).is_none()) {
+    let averages = rows.clone().rev().map(|row| row_label(row, is_average_label));
+    // A word that repeats is a rating.
+    if let Some((name, text)) = averages.clone().take(LAST_ROWS).flatten().next()
+        && averages.flatten().nth(1).is_none()
+    {
+        cx.warn(CODE, 1, || warning(name, text, "may be an average, but counts as an ordinary row"));
+    }
+    if rows
+        .clone()
+        .rev()
+        .take(LAST_ROWS)
+        .chain(rows.clone().take(1))
+        .all(|row| row_label(row, is_total_label).is_none())
+    {
         return;
     }
     let others = rows.enumerate().filter(|(position, _)| totals.binary_search(position).is_err());
-    for (name, text) in others.filter_map(|(_, row)| row_label(row)) {
+    for (name, text) in others.filter_map(|(_, row)| row_label(row, is_total_label)) {
         // In lower case, the word is usually the name of a meter.
         if text.contains(char::is_uppercase) {
             cx.warn(CODE, 1, || warning(name, text, "may be a total, but counts as an ordinary row"));
@@ -103,7 +148,7 @@ impl TotalFinder {
             let Some(column) = field.column(columns) else { return false };
             for row in rows {
                 let Some(number) = finite_number(column.cell(*row)) else { continue };
-                if sum.matches(number) && has_label(columns, *row) {
+                if sum.matches(number) && has_sum_or_blank_label(columns, *row) {
                     return false;
                 }
                 sum.add(number);
@@ -121,7 +166,14 @@ impl TotalFinder {
         let cells = self.sums.iter().zip(&self.numbers);
         let matching = cells.filter(|(sum, number)| number.is_some_and(|number| sum.matches(number)));
         let summed_rows = matching.map(|(sum, _)| sum.rows).max();
-        let Some((name, text)) = summed_rows.and_then(|_| row_label(row)) else {
+        let Some((name, text)) = summed_rows.and_then(|_| row_label(row, is_sum_label)) else {
+            if summed_rows > Some(2)
+                && let Some(name) = blank_label(row)
+            {
+                cx.warn(CODE, 1, || {
+                    warning(name, "", "equals the total of the rows above it, but counts as an ordinary row")
+                });
+            }
             for (sum, number) in self.sums.iter_mut().zip(&self.numbers) {
                 if let Some(number) = number {
                     sum.add(*number);
