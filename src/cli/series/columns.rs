@@ -79,6 +79,16 @@ pub(super) fn value_column(table: &Table, time: usize, requested: Option<&str>) 
             others()
                 .find(|column| has_word(&columns[*column], "number index") && !table.is_row_number(*column))
         })
+        // A measurement can rise by one in each row.
+        .or_else(|| {
+            others().find(|column| {
+                table.is_row_number(*column)
+                    && !has_id_name(&columns[*column])
+                    && !has_word(&columns[*column], "n i")
+                    && !is_time(*column)
+                    && !is_part_of_date(columns, *column)
+            })
+        })
         .or_else(|| candidates().next())
         .ok_or_else(|| missing_column_error(columns, "value"))
 }
@@ -149,8 +159,11 @@ fn column_names(columns: &[Column]) -> String {
 
 /// Returns whether a column holds row numbers or identifiers.
 fn is_id(table: &Table, index: usize) -> bool {
-    let column = &table.columns()[index];
-    matches!(column.name(), "" | "#" | "table") || has_word(column, ID_WORDS) || table.is_row_number(index)
+    has_id_name(&table.columns()[index]) || table.is_row_number(index)
+}
+
+fn has_id_name(column: &Column) -> bool {
+    matches!(column.name(), "" | "#" | "table") || has_word(column, ID_WORDS)
 }
 
 fn is_part_of_date(columns: &[Column], index: usize) -> bool {
