@@ -162,6 +162,9 @@ impl Column {
             true => error.with_hint(format!(
                 "the type was inferred from earlier rows; set `types: {{ {name}: text }}`"
             )),
+            false if text.contains(['%', '$', '€', '£', '°']) && text.contains(char::is_numeric) => error.with_hint(
+                "read the column as text, and remove the symbol with `Map`, as in `price|replace('$', '')|float`",
+            ),
             false => error.with_hint("fix the cell; if its row holds units, set `header_rows`"),
         }
     }

@@ -7,7 +7,7 @@ use super::{
     column::is_missing,
     number::NumberFormatSet,
     time::{DateFormatSet, is_time_of_day},
-    units::is_unit,
+    units::{is_clear_unit, is_unit},
 };
 
 /// Maximum number of header rows that are detected.
@@ -129,7 +129,10 @@ impl<'a> HeaderSample<'a> {
         };
         let end = self.top + self.rows();
         let numbers = self.columns(CellKind::Number).count();
-        if self.lacks_header() {
+        if let Some(row) = self.header_below_pairs() {
+            let hint = format!("set `skip_lines: {}` if the table starts there", self.cells.line(row) - 1);
+            warning(row, "is read as data, but looks like the header", &hint)
+        } else if self.lacks_header() {
             warning(
                 self.top,
                 "is read as the header, but looks like data",
@@ -153,6 +156,18 @@ impl<'a> HeaderSample<'a> {
         }
     }
 
+    /// Returns a row of names that follows pairs such as `Serial,12345` and an empty line.
+    fn header_below_pairs(&self) -> Option<usize> {
+        let mut rows = (self.top + 1..self.cells.len()).take(SAMPLE_ROWS);
+        let row = rows.find(|row| self.cells.line(*row) > self.cells.line(row - 1) + 1)?;
+        let is_header = self.kinds.len() == 2
+            && row >= self.top + self.rows()
+            && self.text(row, 0) != self.text(self.top, 0)
+            && !self.has_values(row)
+            && Self::new(self.cells, row).words_above_values(row) > 0;
+        is_header.then_some(row)
+    }
+
     /// Returns whether a single column looks like several, with spaces between them.
     fn has_spaced_values(&self) -> bool {
         let is_spaced = |row: usize| {
@@ -160,7 +175,7 @@ impl<'a> HeaderSample<'a> {
         };
         self.kinds == [CellKind::Text]
             && self.text(self.top, 0).contains(' ')
-            && (self.body..self.body + 2).all(is_spaced)
+            && (self.body..).filter(|row| !self.text(*row, 0).starts_with('#')).take(2).all(is_spaced)
     }
 
     /// Returns whether the name of `column` in `row` is left out or repeated, as under a name that spans columns.
@@ -195,7 +210,14 @@ impl<'a> HeaderSample<'a> {
             .filter(|column| self.kinds[*column].is_value() && is_unit(self.text(row, *column)))
             .count();
         let has_text = self.has_text(row) || self.kinds.len() == 1;
-        units > usize::from(has_text) && units * 2 >= self.words_above_values(row)
+        let is_clear = |column: usize| {
+            let text = self.text(row, column);
+            (self.kinds[column].is_value() && is_clear_unit(text))
+                || ["unit", "units", "einheit"].iter().any(|label| label.eq_ignore_ascii_case(text))
+        };
+        (!has_text || words().any(is_clear))
+            && units > usize::from(has_text)
+            && units * 2 >= self.words_above_values(row)
     }
 
     /// Returns whether `row` of a time series has words for its numbers, but neither a time nor any other data.

@@ -86,6 +86,8 @@ fn unsupported_format(head: &[u8]) -> Option<(&'static str, &'static str)> {
     match head {
         _ if files::is_workbook(head) => Some(("a workbook in a pipe", "save it to a file first")),
         b"%PDF" => Some(("a PDF", "export the table as CSV")),
+        [b'B', b'Z', b'h', b'1'..=b'9'] => Some(("a bzip2 file", "decompress it with `bzip2 -d`")),
+        b"\xfd7zX" => Some(("an xz file", "decompress it with `xz -d`")),
         b"PAR1" => Some(("a Parquet file", "export it as CSV")),
         _ => None,
     }

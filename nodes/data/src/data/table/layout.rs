@@ -133,8 +133,7 @@ impl DelimiterCandidate {
         };
         let unpadded = scan(false);
         let (_, cells, _) = &unpadded;
-        let has_padding =
-            if delimiter == b' ' { is_aligned(cells, settings.has_header) } else { is_spaced(cells) };
+        let has_padding = if delimiter == b' ' { is_aligned(cells, settings) } else { is_spaced(cells) };
         let (dialect, cells, is_suspicious) =
             if !settings.is_plain && has_padding { scan(true) } else { unpadded };
         let is_first = settings.skip_lines.is_some() || !settings.has_header;
@@ -227,12 +226,16 @@ fn choose<'a>(candidates: &'a [DelimiterCandidate], path: &Path) -> Result<&'a D
 }
 
 /// Returns whether the empty cells between single spaces are padding: the header has some, or they make rows uneven.
-fn is_aligned(cells: &CellBuffer, has_header: bool) -> bool {
+fn is_aligned(cells: &CellBuffer, settings: LayoutSettings) -> bool {
     let mut rows =
         (0..cells.len()).filter(|row| !cells.cell_bytes(*row, 0).starts_with(b"#")).map(|row| cells.row(row));
     let has_gap = |row: &[CellSpan]| row.iter().any(|cell| !cell.is_quoted && cells.bytes(*cell).is_empty());
     let first = rows.next().unwrap_or_default();
-    (has_header && has_gap(first)) || rows.any(|row| row.len() != first.len() && has_gap(row))
+    // A comment with a word for each column is the header.
+    let words = cells.row(0).iter().filter(|cell| !cells.bytes(**cell).is_empty()).count();
+    let header =
+        if !settings.is_basic && words == first.len() && !has_gap(first) { cells.row(0) } else { first };
+    (settings.has_header && has_gap(header)) || rows.any(|row| row.len() != first.len() && has_gap(row))
 }
 
 /// Returns whether a space follows each delimiter in the first two rows.

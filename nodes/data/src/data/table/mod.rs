@@ -10,6 +10,7 @@
 mod batch;
 mod cells;
 mod column;
+mod column_warnings;
 mod format;
 mod header;
 #[cfg(test)]

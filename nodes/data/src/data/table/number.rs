@@ -176,7 +176,7 @@ impl NumberFormat {
         let Self { decimal, thousands } = self;
         let first = text.as_bytes().first()?;
         if !first.is_ascii_digit() && !matches!(first, b'-' | b'+' | b'.' | b',') {
-            return None;
+            return self.parse_general(&format!("-{}", text.strip_prefix('−')?));
         }
         if decimal == '.'
             && text.bytes().all(|byte| byte.is_ascii_digit() || matches!(byte, b'.' | b'-' | b'+'))
@@ -291,6 +291,7 @@ mod tests {
     #[test]
     fn numbers_are_read_in_the_format_of_their_column() {
         assert_eq!(read('.', None, "-1234.5e2"), Some(-123_450.0));
+        assert_eq!(read(',', None, "−3,5"), Some(-3.5));
         assert_eq!(read(',', None, "1250,50"), Some(1250.5));
         assert_eq!(read('.', Some(','), "1,234,567.5"), Some(1_234_567.5));
         assert_eq!(read(',', Some('.'), "1.234"), Some(1234.0));

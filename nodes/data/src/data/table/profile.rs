@@ -196,6 +196,16 @@ impl ColumnProfile {
         }
     }
 
+    /// Returns whether the column `name` holds versions such as 3.10 or ids such as 12E3, which numbers would change.
+    pub(super) fn has_codes(&self, name: &str) -> bool {
+        !self.is_integer
+            && match name.to_lowercase().rsplit([' ', '_', '-', '.']).next() {
+                Some("version" | "ver" | "firmware" | "revision") => true,
+                Some("id" | "code" | "sku" | "serial") => self.formats == NumberFormatSet::ALL,
+                _ => false,
+            }
+    }
+
     /// Returns the type of more than half of the cells. The others may be typos, gaps or totals.
     pub(super) fn majority_type(&self) -> ColumnType {
         match () {

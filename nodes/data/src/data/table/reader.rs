@@ -9,6 +9,7 @@ use super::{
     batch::Batch,
     cells::CellBuffer,
     column::Column,
+    column_warnings::{ambiguous_points, ignored_zones},
     format::TableFormat,
     input::TableInput,
     invalid_rows::InvalidRows,
@@ -88,6 +89,7 @@ impl Table {
         schema.omits_missing = settings.is_plain;
         let mut table = Self { input, settings, rows, schema: Arc::default(), profiles, format, path };
         table.infer(schema)?;
+        table.check_columns();
         (0..names.len()).try_for_each(|column| table.find_hour_passes(column))?;
         Ok(table)
     }
@@ -127,7 +129,7 @@ impl Table {
     /// Returns the column with the dates, if `column` holds times of day. Requires [`Inference::Series`].
     #[must_use]
     pub fn date_column(&self, column: usize) -> Option<usize> {
-        date_column(&self.profiles, column)
+        date_column(&self.profiles, column, |column| self.columns()[column].name())
     }
 
     /// Returns whether the numbers of `column` count the rows. Requires [`Inference::Series`].
@@ -198,6 +200,15 @@ impl Table {
     /// Returns the number of text bytes read so far.
     pub(crate) fn bytes_read(&self) -> u64 {
         self.rows.bytes_read()
+    }
+
+    fn check_columns(&mut self) {
+        let Some(cells) = self.rows.pending.front() else { return };
+        let points = ambiguous_points(cells, self.columns(), &self.settings, self.format.delimiter);
+        let zones = ignored_zones(cells, self.columns(), &self.settings);
+        for warning in points.into_iter().chain(zones) {
+            self.format.warnings.push(warning.at(self.path.display().to_string()));
+        }
     }
 
     /// Reads ahead if `column` has times in a zone with summer time, because the later rows decide a repeated hour.

@@ -67,9 +67,12 @@ impl TableSchema {
             column.is_inferred = declared.is_none();
             column.kind = declared.unwrap_or(match settings.inference {
                 Inference::Off | Inference::Series => ColumnType::Text,
-                Inference::Values if settings.infers_times() && has_timestamps(profiles, index) => {
+                Inference::Values
+                    if settings.infers_times() && has_timestamps(profiles, &detector.names, index) =>
+                {
                     ColumnType::Time
                 }
+                Inference::Values if profile.has_codes(&column.name) => ColumnType::Text,
                 Inference::Values => profile.common_type(detector.allowed),
             });
             let profile = if declared.is_some() { &profile.clone().declared() } else { profile };
@@ -186,7 +189,7 @@ impl<'a> FormatDetector<'a> {
     }
 
     fn times(&self, index: usize, name: &str, profile: &ColumnProfile) -> Result<TimeReader> {
-        let date_column = date_column(self.profiles, index);
+        let date_column = date_column(self.profiles, index, |column| self.names[column].as_str());
         if profile.has_times_of_day() && date_column.is_none() {
             let message = format!("column `{name}` holds times of day, but no single column has their dates");
             return Err(Error::invalid("table.ambiguous", message)
@@ -204,17 +207,30 @@ impl<'a> FormatDetector<'a> {
 }
 
 /// Returns whether the column at `index` has times of day with their dates, which may stand to its left.
-fn has_timestamps(profiles: &[ColumnProfile], index: usize) -> bool {
+fn has_timestamps(profiles: &[ColumnProfile], names: &[Text], index: usize) -> bool {
     profiles[index].has_dates_with_hours()
-        || date_column(profiles, index).is_some_and(|date| date + 1 == index)
+        || date_column(profiles, index, |column| names[column].as_str()).is_some_and(|date| date + 1 == index)
 }
 
-/// Returns the column with the dates for the times of day at `index`: its left neighbour, or the only one with dates.
-pub(super) fn date_column(profiles: &[ColumnProfile], index: usize) -> Option<usize> {
+/// Returns the column with the dates for the times of day at `index`: one of a matching name, its left neighbour, or
+/// the only one with dates.
+pub(super) fn date_column<'a>(
+    profiles: &[ColumnProfile],
+    index: usize,
+    name: impl Fn(usize) -> &'a str,
+) -> Option<usize> {
+    const MAX_DISTANCE: usize = 8;
     if !profiles.get(index)?.has_times_of_day() {
         return None;
     }
     let has_dates = |column: &usize| profiles[*column].has_dates_only();
     let mut all = (0..profiles.len()).filter(has_dates);
-    index.checked_sub(1).filter(has_dates).or_else(|| all.next().filter(|_| all.next().is_none()))
+    let date_name = name(index).to_lowercase().replace("time", "date").replace("zeit", "datum");
+    let named = all
+        .clone()
+        .find(|column| column.abs_diff(index) <= MAX_DISTANCE && name(*column).to_lowercase() == date_name);
+    // Where times precede their dates, the left neighbour belongs to another time.
+    let is_date_first = all.clone().next() < profiles.iter().position(ColumnProfile::has_times_of_day);
+    let left = index.checked_sub(1).filter(|column| is_date_first && has_dates(column));
+    named.or(left).or_else(|| all.next().filter(|_| all.next().is_none()))
 }

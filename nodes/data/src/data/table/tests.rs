@@ -79,6 +79,7 @@ fn decimal_commas_are_numbers_and_long_or_mixed_identifiers_are_text() {
         ("Ort;Betrag\nWien;89,90\nGraz;7,25\nLinz;1250,50\n", [Text, Number]),
         ("room;temperature\nkitchen;21,5\ncellar;9\nattic;31,0\n", [Text, Number]),
         ("plz,part\n01067,2B7\n10115,1E5\n", [Text, Text]),
+        ("version,id\n3.9,12E3\n3.10,45E1\n", [Text, Text]),
         ("parcel,kg\n9400111899223197428490,2.5\n", [Text, Number]),
         ("time,value\n2026-03-02 00:00:00,\"1,396.9\"\n2026-03-02 00:10:00,\"1,419.2\"\n", [Text, Number]),
     ] {
@@ -135,4 +136,17 @@ fn dos_encoded_text_is_rejected_after_an_ascii_prefix() {
     let error = open(b"city,n\nK\x94ln,1\n", TableSettings::default()).err().unwrap();
     assert!(error.hint().unwrap().contains("`encoding"), "{error}");
     assert_eq!(texts(&mut open(b"city\nK\xf6ln\n", TableSettings::default()).unwrap()), [["Köln"]]);
+}
+
+#[test]
+fn column_that_may_be_misread_warns() {
+    for (text, settings, warnings) in [
+        ("k;v\na;1.250\nb;980\n", TableSettings::default(), 1),
+        ("k;v\na;1.250\nb;980\n", inferred(), 1),
+        ("k;v\n0.5;1.250\n1.5;980\n", TableSettings::default(), 0),
+        ("t,tz\n2024-07-01 12:00,EDT\n", typed("t", ColumnType::Time), 1),
+        ("t,tz\n2024-07-01T12:00Z,EDT\n", typed("t", ColumnType::Time), 0),
+    ] {
+        assert_eq!(open(text, settings).unwrap().format().warnings().len(), warnings, "{text}");
+    }
 }

@@ -42,7 +42,7 @@ impl TimeReader {
         numbers: NumberFormat,
         settings: &TableSettings,
     ) -> Result<Self> {
-        let zone = settings.zone()?.or_else(|| offset_in_name(name)).unwrap_or(TimeZone::UTC);
+        let zone = offset_in_name(name).or(settings.zone()?).unwrap_or(TimeZone::UTC);
         let default_pass = settings.repeated_hour;
         Ok(Self { column, date_column, format, numbers, zone, passes: HourPasses::default(), default_pass })
     }
@@ -50,6 +50,11 @@ impl TimeReader {
     /// Returns whether the clocks of the zone change.
     pub(super) fn has_transitions(&self) -> bool {
         self.zone.to_fixed_offset().is_err()
+    }
+
+    /// Returns whether the row with the texts `cell` has a time without an offset that is read as UTC.
+    pub(super) fn assumes_utc<'a>(&self, cell: impl Fn(usize) -> &'a str) -> bool {
+        self.zone == TimeZone::UTC && matches!(self.parse(cell), Some(ParsedTime::Local(_)))
     }
 
     /// Learns from all rows of the table which pass of a repeated hour each belongs to.
@@ -131,6 +136,10 @@ impl TimeReader {
 
 /// Returns the offset in a column name such as `Date Time, GMT-07:00`.
 fn offset_in_name(name: &str) -> Option<TimeZone> {
+    let name = name.to_uppercase();
     let start = name.find("GMT").or_else(|| name.find("UTC"))?;
-    parse_zone(&name.get(start..)?.replace([' ', ')', ']'], "")).ok()
+    let is_utc = name.split([' ', '_', '(', ')']).any(|word| word == "UTC") && !name.contains(['+', '-']);
+    parse_zone(&name.get(start..)?.replace([' ', ')', ']'], ""))
+        .ok()
+        .or_else(|| is_utc.then_some(TimeZone::UTC))
 }

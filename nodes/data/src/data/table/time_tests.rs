@@ -77,3 +77,15 @@ fn zone_selects_the_inferred_columns_with_times() {
         assert_eq!(open(text, inferred()).unwrap().format().warnings().len(), warnings, "{text}");
     }
 }
+
+#[test]
+fn name_selects_the_zone_and_the_dates() {
+    for (text, name) in [
+        ("Time (UTC),v\n2024-01-31 05:00,1\n", "Time (UTC)"),
+        ("start_time,start_date,end_time,end_date\n22:00,2024-01-30,06:00,2024-01-31\n", "end_time"),
+    ] {
+        let settings = TableSettings { types: typed(name, ColumnType::Time).types, ..in_vienna() };
+        let row = open(text, settings).unwrap().next_batch().unwrap().unwrap().row(0).unwrap();
+        assert_eq!(row.get(name).unwrap().as_str(), Some("2024-01-31T05:00:00Z"));
+    }
+}

@@ -22,3 +22,8 @@ pub(super) fn is_unit(text: &str) -> bool {
     let has_number = without_powers.contains(|symbol: char| symbol.is_ascii_digit());
     !has_number && (has_symbol || text.starts_with('[') || (words.peek().is_some() && words.all(is_known)))
 }
+
+/// Returns whether `text` is a unit that cannot be a grade such as `A` or a state such as `[error]`.
+pub(super) fn is_clear_unit(text: &str) -> bool {
+    !LETTERS.contains(text) && is_unit(text.trim_matches(['[', ']']))
+}
