@@ -106,6 +106,11 @@ impl Column {
                 tags: rows.iter().map(|row| tags[*row as usize]).collect(),
                 bits: rows.iter().map(|row| bits[*row as usize]).collect(),
             }),
+            // Without repeated rows the text cannot grow, so its offsets still fit.
+            ColumnData::Text { text, offsets, is_empty_null } if rows.is_sorted_by(|a, b| a < b) => {
+                let (text, offsets) = take_texts(text, offsets, rows);
+                Self::from_data(ColumnData::Text { text, offsets, is_empty_null: *is_empty_null })
+            }
             _ => Self::new(&rows.iter().map(|row| self.cell(*row)).collect::<Vec<_>>()),
         }
     }
@@ -173,6 +178,19 @@ fn pack_texts(cells: &[Cell<'_>]) -> Option<ColumnData> {
         text.len() as u32
     }));
     Some(ColumnData::Text { text, offsets, is_empty_null: has_null })
+}
+
+/// Copies the ascending `rows` of a text column, and returns their text and offsets.
+fn take_texts(text: &str, offsets: &[u32], rows: &[u32]) -> (String, Vec<u32>) {
+    let range = |row: &u32| offsets[*row as usize] as usize..offsets[*row as usize + 1] as usize;
+    let mut taken = String::with_capacity(rows.iter().map(|row| range(row).len()).sum());
+    let mut ends = Vec::with_capacity(rows.len() + 1);
+    ends.push(0);
+    ends.extend(rows.iter().map(|row| {
+        taken.push_str(&text[range(row)]);
+        taken.len() as u32
+    }));
+    (taken, ends)
 }
 
 fn pack_scalars(cells: &[Cell<'_>]) -> Option<ColumnData> {

@@ -90,6 +90,7 @@ pub(super) fn note_decimal_comma(text: &str) {
 }
 
 /// Notes a number such as `1.250`.
+#[cold]
 pub(super) fn note_ambiguous_point(text: &str) {
     with_current(|warnings| {
         warnings.point.get_or_insert_with(|| text.into());

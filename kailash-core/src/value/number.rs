@@ -49,6 +49,7 @@ impl Number {
     }
 
     /// Parses `180,5`, `1,250.50`, `1.250,50` and `1'250`, but not `1,250`, whose comma has two readings.
+    #[cold]
     fn parse_regional(text: &str) -> Option<Self> {
         const MAX_BYTES: usize = 40;
         let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);

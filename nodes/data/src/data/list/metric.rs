@@ -7,6 +7,7 @@ use std::fmt;
 
 use kailash_core::{
     Error, Result, Text, Value,
+    columns::Cell,
     comparison::{
         Comparison, SortKey, as_number, display_value, is_missing_marker, parse_number, plain_number,
     },
@@ -125,6 +126,15 @@ impl Accumulator {
             return Ok(());
         };
         self.add_value(field, field.get(item).unwrap_or_default())
+    }
+
+    /// Like [`Self::add_value`], but copies no text of which only the number counts.
+    pub(super) fn add_cell(&mut self, field: &Field, cell: Cell<'_>) -> Result<()> {
+        let number = match (&self, cell) {
+            (Self::Sum { .. } | Self::Moments { .. }, Cell::Text(text)) => parse_number(text),
+            _ => None,
+        };
+        self.add_value(field, number.unwrap_or_else(|| cell.to_value()))
     }
 
     /// Adds `value`, which an item has in `field`.

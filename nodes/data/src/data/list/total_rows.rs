@@ -4,7 +4,7 @@
 
 use kailash_core::{
     Error, Value,
-    columns::{Cell, Columns, segments},
+    columns::{Cell, Columns, Decimal, segments},
     comparison::{is_total_label, parse_number},
     node::Context,
 };
@@ -196,7 +196,11 @@ fn finite_number(cell: Cell<'_>) -> Option<f64> {
     let number = match cell {
         Cell::Int(number) => number as f64,
         Cell::Float(number) => number,
-        Cell::Text(text) => parse_number(text)?.as_f64()?,
+        Cell::Text(text) => match Decimal::parse(text) {
+            Some(Decimal { number: Cell::Int(number), .. }) => number as f64,
+            Some(Decimal { number: Cell::Float(number), point: Some(b'.'), .. }) => number,
+            _ => parse_number(text)?.as_f64()?,
+        },
         _ => return None,
     };
     number.is_finite().then_some(number)

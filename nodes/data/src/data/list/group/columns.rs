@@ -54,7 +54,7 @@ impl GroupTable {
             for (accumulator, metric) in self.groups[*position].accumulators.iter_mut().zip(&columns.metrics)
             {
                 match metric {
-                    Some((field, column)) => accumulator.add_value(field, column.value(*row)),
+                    Some((field, column)) => accumulator.add_cell(field, column.cell(*row)),
                     None => accumulator.add(None, &Value::Null),
                 }
                 .map_err(|error| at_item(error, index))?;
