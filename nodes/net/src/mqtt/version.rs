@@ -52,7 +52,7 @@ impl JsonSchema for ProtocolVersion {
     }
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({"enum": ["auto", "3.1.1", "5", 5]})
+        json_schema!({"enum": ["auto", "3.1.1", 5], "default": "auto"})
     }
 }
 
