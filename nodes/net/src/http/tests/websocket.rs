@@ -309,7 +309,8 @@ async fn close_before_all_messages_are_sent_is_an_error() {
         socket.close(Some(frame)).await.unwrap();
     })
     .await;
-    let large = "x".repeat(32 << 20);
+    // More than the buffers of both sockets hold.
+    let large = "x".repeat(16 << 20);
     for max_messages in [0, 1] {
         let config = value!({"max_messages": (max_messages)});
         let error =
