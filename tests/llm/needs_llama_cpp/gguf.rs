@@ -113,11 +113,15 @@ async fn unusable_models_fail_with_their_cause() {
         ("absent", "not among the GGUF models"),
         ("absent.gguf", "No such file"),
         ("page.gguf", "not a GGUF file"),
-        ("cut.gguf", "corrupted or incomplete"),
+        // llama.cpp may exit before its logging thread has written the reason.
+        ("cut.gguf", "ended (exit status: 1)"),
     ] {
         let error = ask(&services, value!({"model": model})).await.unwrap_err();
         assert!(error.message().contains(cause), "{error}");
     }
+    site.0.write("server", "#!/bin/sh\necho out of memory >&2\nexit 1\n");
+    let error = ask(&services, value!({"model": "stories.gguf"})).await.unwrap_err();
+    assert!(error.message().ends_with("the end of its log: out of memory"), "{error}");
 }
 
 #[tokio::test]
