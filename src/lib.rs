@@ -16,10 +16,10 @@ pub use kailash_core::{
 pub use kailash_runtime::{
     ClockReading, Events, Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, HistoryEntry, Hook,
     IntoItems, IntoSinkResult, ItemAges, Journal, JournaledRun, LinkTransport, Linker, LocalRuntime,
-    NodeError, NodeRef, NodeStats, NodeStatus, OutputRetention, PeerConnector, Permit, Plan, Prepared,
-    Results, ResumeCondition, RunControl, RunEnd, RunError, RunHandle, Runtime, SalvageOutcome, Salvaged,
-    Settings, StartOptions, SteadyTime, Summary, System, TimedHistoryEntry, TimelineEntry, TimerClock,
-    Unfinished, WarmupReport, runtime_by_name,
+    NodeError, NodeRef, NodeStats, NodeStatus, NodeWarning, OutputRetention, PeerConnector, Permit, Plan,
+    Prepared, Results, ResumeCondition, RunControl, RunEnd, RunError, RunHandle, Runtime, SalvageOutcome,
+    Salvaged, Settings, StartOptions, SteadyTime, Summary, System, TimedHistoryEntry, TimelineEntry,
+    TimerClock, Unfinished, WarmupReport, runtime_by_name,
 };
 
 #[cfg(feature = "isolated")]

@@ -114,9 +114,9 @@ pub use plan::Plan;
 #[doc(hidden)]
 pub use run::spans;
 pub use run::{
-    ClockReading, Events, Hook, NodeError, NodeStatus, Outcome, OutputRetention, Permit, Prepared, Results,
-    RunControl, RunError, RunHandle, Settings, StartOptions, SteadyTime, TimerClock, Unfinished,
-    WarmupReport,
+    ClockReading, Events, Hook, NodeError, NodeStatus, NodeWarning, Outcome, OutputRetention, Permit,
+    Prepared, Results, RunControl, RunError, RunHandle, Settings, StartOptions, SteadyTime, TimerClock,
+    Unfinished, WarmupReport,
 };
 #[cfg(feature = "parallel")]
 pub use runtime::ParallelRuntime;

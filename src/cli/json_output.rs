@@ -4,6 +4,7 @@
 //! {"run_id", "status": "completed" | "failed" | "cancelled" | "refused", "results": {node: {output: value}},
 //!  "errors": [{"node", "kind", "code", "message", "retry": "never" | "now" | "after", "hint"?, "place"?,
 //!              "item"?, "inputs"?}],
+//!  "warnings"?: [{"count", and the members of an error}],
 //!  "outputs"?: {name: value}, "output"?: value, "skipped": [node], "duration_ms"}
 //! ```
 
@@ -13,7 +14,7 @@ use crate::json::Lenient;
 use anyhow::Result;
 use kailash_core::{Error, Map, RunId, Value};
 use kailash_nodes::pipeline;
-use kailash_runtime::{Results, Unfinished};
+use kailash_runtime::{NodeWarning, Results, Unfinished};
 use serde::Serialize;
 
 use super::{refusal::Refusal, term::out};
@@ -31,6 +32,8 @@ struct RunJson<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     output: Option<Lenient<'a>>,
     errors: Vec<ErrorJson<'a>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<WarningJson<'a>>,
     skipped: Vec<&'a str>,
     duration_ms: f64,
 }
@@ -66,6 +69,20 @@ impl<'a> ErrorJson<'a> {
             item: error.item(),
             inputs: error.inputs(),
         }
+    }
+}
+
+/// An entry of `warnings`.
+#[derive(Serialize)]
+struct WarningJson<'a> {
+    count: u64,
+    #[serde(flatten)]
+    example: ErrorJson<'a>,
+}
+
+impl<'a> From<&'a NodeWarning> for WarningJson<'a> {
+    fn from(warning: &'a NodeWarning) -> Self {
+        Self { count: warning.count, example: ErrorJson::new(Some(&warning.node), &warning.example) }
     }
 }
 
@@ -109,6 +126,7 @@ pub(super) fn print_refused(refusal: &Refusal) -> Result<()> {
         outputs: None,
         output: None,
         errors: errors.collect(),
+        warnings: Vec::new(),
         skipped: Vec::new(),
         duration_ms: 0.0,
     })
@@ -137,6 +155,7 @@ fn print(
         outputs: outputs.as_ref().map(|outputs| Lenient(outputs, &repeated)),
         output: output.as_ref().map(|output| Lenient(output, &repeated)),
         errors,
+        warnings: results.warnings().iter().map(WarningJson::from).collect(),
         skipped: results.skipped().map(|id| id.as_str()).collect(),
         duration_ms: (elapsed.as_secs_f64() * 1e6).round() / 1e3,
     })?;

@@ -51,6 +51,18 @@ fn a_run_logs_a_warning_once_and_a_flow_at_each_tenfold_count() {
 }
 
 #[test]
+fn json_output_lists_the_warnings_also_if_the_log_is_quiet() {
+    let row = "{\"price\": \"n/a\"}\n";
+    for (field, code, count) in [("price", "compare.value", 3), ("prise", "data.field", 1)] {
+        let filter = json!({"type": "Filter", "config": {"field": field, "operator": ">", "value": 0}});
+        let output =
+            streamed(&row.repeat(3), &filter, "data").kailash(&["run", "w.json", "--json", "--quiet"]);
+        let warning = &output.json()["warnings"][0];
+        assert_eq!(json!([warning["node"], warning["code"], warning["count"]]), json!(["last", code, count]));
+    }
+}
+
+#[test]
 fn items_that_fill_the_memory_are_reported_with_a_hint() {
     let large = json!({"type": "Map", "config": {"expression": "'x' * 1000000"}});
     assert!(!streamed("1\n", &large, "data").kailash(&["run", "w.json"]).err.contains("held in memory"));

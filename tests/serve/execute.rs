@@ -20,6 +20,21 @@ async fn sync_run_responds_when_it_has_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn sync_run_lists_the_warnings_of_its_nodes() {
+    let server = TestServer::new().await;
+    let config = json!({"data": ["n/a", 31, "off"], "operator": ">", "value": 30});
+    let workflow = json!({"format": "1.0", "nodes": {"hot": {"type": "Filter", "config": config}}});
+    let (status, response) = server.post("/execute", &json!({"workflow": workflow})).await;
+    assert_eq!(status, StatusCode::OK, "{response}");
+    let warning = &response["warnings"][0];
+    assert_eq!(
+        json!([warning["node"], warning["code"], warning["count"]]),
+        json!(["hot", "compare.value", 2])
+    );
+    assert_eq!(warning["message"], "`n/a` cannot be compared with `30`");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn async_run_responds_immediately_and_can_be_queried_later() {
     let server = TestServer::new().await;
     let run = server.start_run("hold").await;

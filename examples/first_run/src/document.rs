@@ -17,6 +17,9 @@ pub async fn run(path: &Path) -> Result<String, Box<dyn Error>> {
         .map_err(|issues| explain(&issues, path))?;
     let (results, _run_id) = kailash::runtime()?.execute_async(&workflow, Params::new()).await?;
 
+    for warning in results.warnings() {
+        eprintln!("node `{}`: {} ({} cases)", warning.node, warning.example, warning.count);
+    }
     let mut sections = Vec::new();
     for (name, value) in results.outputs().unwrap_or_else(|| final_outputs(&results)) {
         sections.push(match value {

@@ -7,7 +7,7 @@ use axum::{
 use kailash_core::{Error, ErrorKind, RunId, RunStatus, Text, exec::Timestamp};
 use kailash_host_base::config::FailedRunStatus;
 use kailash_host_runs::runs::{RunOrigin, RunOutcome, RunSummary};
-use kailash_runtime::{NodeError, ResumeCondition};
+use kailash_runtime::{NodeError, NodeWarning, Results, ResumeCondition};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -61,6 +61,10 @@ pub(crate) struct RunResponse<'a> {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(min = 1))]
     errors: Vec<RunFailure>,
+    /// Faults in the data that did not fail a node. A run that is read from its journal has none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(min = 1))]
+    warnings: Vec<RunWarning>,
     /// Nodes that were not run.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(min = 1))]
@@ -91,6 +95,36 @@ struct RunFailure {
     hint: Option<String>,
 }
 
+impl RunFailure {
+    fn new(node: Option<&str>, error: &Error) -> Self {
+        Self {
+            node: node.map(Text::from),
+            kind: error.kind(),
+            code: error.code().into(),
+            message: error.message().to_owned(),
+            retry: error.retry().as_str(),
+            place: error.place().map(str::to_owned),
+            hint: error.hint().map(str::to_owned),
+        }
+    }
+}
+
+/// The cases of one fault in the data of a node.
+#[derive(Serialize, JsonSchema)]
+#[schemars(title = "RunWarning")]
+struct RunWarning {
+    /// The number of cases. The other members describe one of them.
+    count: u64,
+    #[serde(flatten)]
+    example: RunFailure,
+}
+
+impl From<&NodeWarning> for RunWarning {
+    fn from(warning: &NodeWarning) -> Self {
+        Self { count: warning.count, example: RunFailure::new(Some(&warning.node), &warning.example) }
+    }
+}
+
 impl<'a> RunResponse<'a> {
     /// Describes a run that has ended or is suspended.
     pub(crate) fn from_outcome(outcome: &'a RunOutcome) -> Self {
@@ -111,6 +145,7 @@ impl<'a> RunResponse<'a> {
             execution_time: has_ended.then(|| outcome.at.saturating_since(outcome.began).as_secs_f64()),
             outputs: outputs.ok().flatten(),
             errors: failures,
+            warnings: outcome.results.iter().flat_map(Results::warnings).map(RunWarning::from).collect(),
             skipped: match &outcome.results {
                 Some(results) if has_ended => results.skipped().map(|node| node.as_str()).collect(),
                 _ => Vec::new(),
@@ -141,6 +176,7 @@ impl<'a> RunResponse<'a> {
             execution_time: summary.ended.map(|ended| ended.saturating_since(summary.began).as_secs_f64()),
             outputs: None,
             errors: Vec::new(),
+            warnings: Vec::new(),
             skipped: Vec::new(),
             waits: None,
             started_by: None,
@@ -160,7 +196,8 @@ impl<'a> RunResponse<'a> {
     pub(crate) fn visible_to(mut self, caller: &Caller) -> Self {
         if !caller.can_see_outputs() {
             self.outputs = None;
-            for error in &mut self.errors {
+            let examples = self.warnings.iter_mut().map(|warning| &mut warning.example);
+            for error in self.errors.iter_mut().chain(examples) {
                 REDACTED_MESSAGE.clone_into(&mut error.message);
                 error.place = None;
                 error.hint = None;
@@ -172,19 +209,10 @@ impl<'a> RunResponse<'a> {
 
 /// Returns the errors of the failed nodes, or the run's own error if no node failed.
 fn run_failures(nodes: &[NodeError], run_error: Option<&Error>) -> Vec<RunFailure> {
-    let failure = |node: Option<&str>, error: &Error| RunFailure {
-        node: node.map(Text::from),
-        kind: error.kind(),
-        code: error.code().into(),
-        message: error.message().to_owned(),
-        retry: error.retry().as_str(),
-        place: error.place().map(str::to_owned),
-        hint: error.hint().map(str::to_owned),
-    };
     if nodes.is_empty() {
-        return run_error.map(|error| failure(None, error)).into_iter().collect();
+        return run_error.map(|error| RunFailure::new(None, error)).into_iter().collect();
     }
-    nodes.iter().map(|failed| failure(Some(&failed.node), &failed.error)).collect()
+    nodes.iter().map(|failed| RunFailure::new(Some(&failed.node), &failed.error)).collect()
 }
 
 /// Builds the response to a synchronous execution.

@@ -111,7 +111,7 @@ impl StreamProgress {
         self.settled.store(true, Ordering::Relaxed);
     }
 
-    /// Sets the warning that the runtime logs if the stream ends unsettled. Only the first call has an effect.
+    /// Sets the warning that the runtime reports if the stream ends unsettled. Only the first call has an effect.
     pub fn warn_at_end(&self, warning: impl FnOnce() -> Error) {
         self.warning.locked().get_or_insert_with(warning);
     }

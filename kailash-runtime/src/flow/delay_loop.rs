@@ -25,7 +25,7 @@ use super::{
     node_task::{NodeExit, NodeTask},
     scope::FlowPhase,
 };
-use crate::run::log_deferred_warning;
+use crate::run::report_deferred_warning;
 
 impl NodeTask {
     /// Calls an adapted body with each item, and again at the time that the body requests.
@@ -90,7 +90,7 @@ impl NodeTask {
             }
         };
         self.errors.counters.record_dropped(joiner.map_or(0, |joiner| joiner.incomplete()));
-        log_deferred_warning(&self.cx);
+        report_deferred_warning(&self.cx);
         Ok(if is_pausing {
             NodeExit::Paused(Outputs::default())
         } else {

@@ -14,7 +14,7 @@ use super::{
     input_join::InputJoiner,
     node_task::{NodeExit, NodeTask, catch_panic},
 };
-use crate::{plan::FlowMember, run::log_deferred_warning};
+use crate::{plan::FlowMember, run::report_deferred_warning};
 
 impl NodeTask {
     /// Runs a stage on batches of items until its input ends.
@@ -190,7 +190,7 @@ impl NodeTask {
             }
         }
         self.errors.counters.record_dropped(joiner.map_or(0, |joiner| joiner.incomplete()));
-        log_deferred_warning(&self.cx);
+        report_deferred_warning(&self.cx);
         let no_outputs = Outputs::default();
         Ok(if self.is_pausing() { NodeExit::Paused(no_outputs) } else { NodeExit::Finished(no_outputs) })
     }

@@ -69,5 +69,5 @@ pub(crate) fn replay_results(
     let mut failures: Vec<NodeError> = schedule.failures().iter().map(to_node_error).collect();
     failures.sort_by(|a, b| a.node.cmp(&b.node));
     let (slots, status) = schedule.take_root();
-    Ok(Results::new(plan, slots, status, failures, max_value_bytes, crate::OutputRetention::All))
+    Ok(Results::new(plan, slots, status, failures, Vec::new(), max_value_bytes, crate::OutputRetention::All))
 }

@@ -291,6 +291,7 @@ pub(super) async fn run_to_end(run: &Arc<Run>, admission: Option<BoxFuture<'stat
         slots,
         status,
         errors.clone(),
+        shared.warnings.to_vec(),
         shared.max_value_bytes,
         run.engine.settings.keep,
     );

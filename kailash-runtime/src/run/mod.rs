@@ -48,10 +48,11 @@ pub(crate) use lifecycle::{execute, execute_blocking, prepare_new, prepare_resum
 pub use results::{NodeStatus, Results};
 pub use settings::{OutputRetention, Settings};
 pub use start_options::{Permit, StartOptions};
-pub(crate) use stream_warnings::log_deferred_warning;
+pub(crate) use stream_warnings::report_deferred_warning;
 #[cfg(feature = "redis")]
 pub(crate) use timeout_pool::TimeoutPool;
 pub use timer_clock::{ClockReading, SteadyTime, TimerClock};
 pub use warmup::WarmupReport;
 pub(crate) use warmup::{WarmupScope, run_warmups, warm};
+pub use warning_log::NodeWarning;
 pub(crate) use warning_log::WarningLog;

@@ -28,7 +28,7 @@ use super::{
     engine::ComputeMode,
     pipeline_links::{LINK_CLOSED, LinkBatch, LinkDelivery, PipelineEmitter},
     spans::instrumented,
-    stream_warnings::{CollectedSize, log_deferred_warning},
+    stream_warnings::{CollectedSize, report_deferred_warning},
 };
 use crate::{
     plan::{PipelineMember, PipelinePlan, StreamForm},
@@ -167,7 +167,7 @@ async fn run_member(
                     LinkBatch::Columns(columns) => adapted.process_columns(columns, emitter).await?,
                 }
             }
-            log_deferred_warning(cx);
+            report_deferred_warning(cx);
             Ok(Outputs::default())
         }
     }

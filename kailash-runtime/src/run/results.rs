@@ -6,7 +6,7 @@ use kailash_core::{
     Error, ErrorKind, Map, Retry, Size, SizeCache, Text, Value, Workflow, memory_of, workflow::Node,
 };
 
-use super::{NodeError, OutputRetention};
+use super::{NodeError, NodeWarning, OutputRetention};
 use crate::{
     plan::Plan,
     schedule::{MAX_REPETITION, MemberStatus, REPETITION_CHECK_BYTES},
@@ -45,6 +45,7 @@ struct Inner {
     slots: Vec<Option<Value>>,
     status: Vec<MemberStatus>,
     failures: Vec<NodeError>,
+    warnings: Vec<NodeWarning>,
     max_value_bytes: u64,
     retention: OutputRetention,
 }
@@ -55,10 +56,11 @@ impl Results {
         slots: Vec<Option<Value>>,
         status: Vec<MemberStatus>,
         failures: Vec<NodeError>,
+        warnings: Vec<NodeWarning>,
         max_value_bytes: u64,
         retention: OutputRetention,
     ) -> Self {
-        Self(Arc::new(Inner { plan, slots, status, failures, max_value_bytes, retention }))
+        Self(Arc::new(Inner { plan, slots, status, failures, warnings, max_value_bytes, retention }))
     }
 
     /// Checks that the outputs of all nodes can be written into one buffer. Data that several outputs share is in memory
@@ -118,6 +120,13 @@ impl Results {
     #[must_use]
     pub fn failures(&self) -> &[NodeError] {
         &self.0.failures
+    }
+
+    /// Returns the faults in the data that did not fail a node, ordered by node. A journal does not keep them, so a
+    /// resumed run has only those since it resumed.
+    #[must_use]
+    pub fn warnings(&self) -> &[NodeWarning] {
+        &self.0.warnings
     }
 
     /// Returns every node that ran, in document order, with its outputs by name.

@@ -8,12 +8,10 @@ use kailash_core::{
 /// The estimated size in bytes at which collected items are first reported.
 const FIRST_WARNING_BYTES: u64 = 64 << 20;
 
-/// Logs the warning that a node deferred to the end of its stream.
-pub(crate) fn log_deferred_warning(cx: &Context) {
+/// Reports the warning that a node deferred to the end of its stream.
+pub(crate) fn report_deferred_warning(cx: &Context) {
     if let Some(warning) = cx.stream().and_then(StreamProgress::take_warning) {
-        let unit = cx.unit();
-        let hint = warning.hint().unwrap_or_default();
-        tracing::warn!(target: "kailash::data", %unit, hint, "{}", warning.message());
+        cx.warn(warning.code(), 1, || warning.clone());
     }
 }
 

@@ -64,7 +64,7 @@ impl Field {
 
     /// Rejects a field that no map in `items` has, so that a typo is not mistaken for missing data.
     ///
-    /// A stream may provide the field later. There it only logs a warning, after `MISSING_FIELD_WARN_ITEMS` items or
+    /// A stream may provide the field later. There it only warns, after `MISSING_FIELD_WARN_ITEMS` items or
     /// at the end, whichever comes first.
     ///
     /// # Errors
@@ -90,13 +90,9 @@ impl Field {
         Ok(())
     }
 
-    /// Logs a warning that no item of the stream has had the field so far.
+    /// Warns that no item of the stream has had the field so far. Each field of a node has a warning of its own.
     pub fn warn(&self, items: &[Value], cx: &Context) {
-        let error = self.missing_error(items);
-        let reason = error.message();
-        let unit = cx.unit();
-        let hint = error.hint().unwrap_or_default();
-        tracing::warn!(target: "kailash::data", reason, %unit, hint, "a field is missing from all items so far");
+        cx.warn(&format!("data.field {}", self.name), 1, || self.missing_error(items));
     }
 
     /// Builds the error for a field that no item has. The hint names fields of the first `items`.
@@ -154,7 +150,7 @@ impl UnseenFields {
         self.fields.clear();
     }
 
-    /// Logs one warning for each missing field.
+    /// Reports one warning for each missing field.
     pub fn report(&mut self, cx: &Context) {
         let fields = std::mem::take(&mut self.fields);
         if self.items > 0 {

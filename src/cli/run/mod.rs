@@ -52,8 +52,9 @@ Parameters: --param overrides --params, which overrides the document's `paramete
 (42, true, [1, 2], \"text\"), or else used as text.
 
 --json prints one object: run_id, status (completed, failed, cancelled, refused), results by node and output,
-outputs (if the document declares any), output (of a pipeline), errors (node, kind, code, message, retry, item,
-inputs), skipped, duration_ms. Non-finite numbers (NaN) become null.
+outputs (if the document declares any), output (of a pipeline), errors (node, kind, code, message, retry,
+item, inputs), warnings (if any: the same, with a count), skipped, duration_ms. Non-finite numbers (NaN)
+become null.
 
 Ctrl-C cancels the run and prints the partial results. A second Ctrl-C exits immediately. SIGHUP suspends a
 run that has a journal, and cancels any other run.

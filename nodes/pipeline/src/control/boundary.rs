@@ -61,11 +61,11 @@ impl SchemaCheck {
             return Err(Error::invalid("pipeline.mismatch", message));
         }
         // The violation may quote the value, which does not belong in a log.
-        tracing::warn!(
-            target: "kailash::data",
-            node = %cx.unit(),
-            "the {side} of a pipeline does not match `{side}_schema`; `strict_schemas` makes this an error with details"
-        );
+        cx.warn("pipeline.mismatch", 1, || {
+            let message = format!("the {side} of a pipeline does not match `{side}_schema`");
+            Error::invalid("pipeline.mismatch", message)
+                .with_hint("`strict_schemas` makes this an error with details")
+        });
         Ok(())
     }
 }
