@@ -16,6 +16,7 @@ pub mod comparison;
 #[doc(hidden)]
 pub mod data_warnings;
 mod de;
+mod encoding;
 mod json;
 mod json_numbers;
 mod kind;
@@ -38,7 +39,8 @@ use bytes::Bytes;
 pub(crate) use coerce::{Coercing, deserialize_located};
 pub(crate) use de::Mismatch;
 pub use de::from_value;
-pub use json::{ARRAY_TAG, BYTES_TAG, to_ordered_value};
+pub use encoding::{ARRAY_TAG, BYTES_TAG};
+pub use json::to_ordered_value;
 pub use kind::Kind;
 pub use map::Map;
 pub use path::Path;

@@ -10,7 +10,7 @@ use serde::{
     },
 };
 
-use super::{Map, Text, Value, de::Mismatch, json::untag};
+use super::{Map, Text, Value, de::Mismatch, encoding::untag};
 
 impl serde::ser::Error for Mismatch {
     fn custom<T: std::fmt::Display>(message: T) -> Self {
