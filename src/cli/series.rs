@@ -6,7 +6,10 @@ mod sources;
 use std::{io::Write, num::NonZeroUsize, path::Path};
 
 use anyhow::{Context, Result, anyhow, bail};
-use kailash_core::{Error, comparison::is_total_label};
+use kailash_core::{
+    Error,
+    comparison::{is_total_label, may_be_total_label},
+};
 use kailash_nodes::data::table::{
     Batch, ColumnType, DateFormat, Inference, RepeatedHour, Table, TableSettings,
 };
@@ -255,9 +258,7 @@ fn for_each_row(
     while let Some(batch) = table.next_batch().map_err(with_path)? {
         for row in 0..batch.len() {
             match batch.time(row, time) {
-                Err(_) | Ok(None) if (0..=time).any(|column| is_total_label(batch.text(row, column))) => {
-                    totals.push(batch.line(row));
-                }
+                Err(_) | Ok(None) if has_total_label(&batch, row, time) => totals.push(batch.line(row)),
                 at => at
                     .and_then(|at| on_row(&batch, row, at))
                     .or_else(|error| table.reject(&batch, row, error))
@@ -269,6 +270,12 @@ fn for_each_row(
         warn(&format!("{} rows of totals are left out, the first on line {line}", totals.len()))?;
     }
     warn_of_skipped_rows(table)
+}
+
+/// Returns whether `row` has the label of a total in the column `time`, or before it.
+fn has_total_label(batch: &Batch, row: usize, time: usize) -> bool {
+    may_be_total_label(batch.text(row, time))
+        || (0..time).any(|column| is_total_label(batch.text(row, column)))
 }
 
 pub(super) fn warn_of_skipped_rows(table: &mut Table) -> Result<()> {

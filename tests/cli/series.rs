@@ -39,6 +39,17 @@ fn any_file_is_analysed_or_rejected() {
 }
 
 #[test]
+fn row_of_totals_is_left_out_but_a_sensor_of_that_name_is_not() {
+    for (last_row, code) in [("Total,,3", 0), (",Total 2024,3", 0), (",合计,3", 0), ("Total power,soon,3", 1)]
+    {
+        let text = format!("meter,timestamp,value\na,1700000000,1\na,1700000060,2\n{last_row}\n");
+        let output = Folder::with("series.csv", text).kailash(&["detect", "series.csv"]);
+        let is_left_out = output.err.contains("1 rows of totals are left out, the first on line 4");
+        assert_eq!((output.code, is_left_out), (code, code == 0), "{last_row}: {output:?}");
+    }
+}
+
+#[test]
 fn a_forecast_does_not_depend_on_the_order_of_the_rows() {
     let mut rows: Vec<_> = (0..300).map(|row| format!("{},{}\n", row * 300, 20 + row % 7)).collect();
     let mut forecast = || {

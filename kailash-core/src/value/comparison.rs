@@ -25,7 +25,7 @@ use super::{
     time_key::{TimeKey, compare_by_day, starts_with_date, text_equal},
 };
 pub use super::{
-    order_check::{is_missing_marker, is_total_label},
+    order_check::{is_missing_marker, is_total_label, may_be_total_label},
     time_key::canonical_time,
 };
 use crate::{Error, Result};

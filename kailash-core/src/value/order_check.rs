@@ -34,6 +34,16 @@ pub fn is_total_label(text: &str) -> bool {
     word.ends_with(" Total") || TOTAL_LABELS.iter().any(|label| label.eq_ignore_ascii_case(word))
 }
 
+/// Returns whether `text` labels a row of totals, given other evidence: the row holds the sum, or the label stands in
+/// place of its time. `Total 2024` and `All` also name ordinary rows.
+#[must_use]
+pub fn may_be_total_label(text: &str) -> bool {
+    let first_word = text.split(' ').next().unwrap_or_default();
+    is_total_label(text)
+        || is_total_label(first_word)
+        || matches!(text, "All" | "Alle" | "合计" | "总计" | "合計" | "Итого" | "Всего")
+}
+
 /// Returns whether `text` stands for a missing value, such as `n/a` or `unavailable`.
 #[must_use]
 pub fn is_missing_marker(text: &str) -> bool {

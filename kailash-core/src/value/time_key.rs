@@ -48,7 +48,7 @@ impl TimeKey {
 
 /// Returns whether `text` starts like `2026-03-13`.
 #[inline]
-pub(super) fn starts_with_date(text: &str) -> bool {
+pub(crate) fn starts_with_date(text: &str) -> bool {
     matches!(text.as_bytes(), [b'0'..=b'9', _, _, _, b'-', _, b'0'..=b'9', b'-', _, b'0'..=b'9', ..])
 }
 

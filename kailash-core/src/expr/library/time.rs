@@ -17,6 +17,7 @@ use super::{Arguments, bad_value, bind, durations, numbers, or_default};
 use crate::{
     expr::{EvaluationTime, budget, operators::invalid_operation},
     time_text::{ParsedTime, parse_zone},
+    value::time_key::starts_with_date,
 };
 
 /// The work of reading or writing one time.
@@ -232,7 +233,7 @@ pub(in crate::expr) fn replace(value: &Value, arguments: Arguments) -> Result<Va
 
 /// Whether `value` starts like `2026-03-02`. Operators and attributes take no other text for a time.
 pub(super) fn is_iso(value: &Value) -> bool {
-    matches!(value.as_bytes(), Some([b'0'..=b'9', _, _, _, b'-', _, _, b'-', _, _, ..]))
+    value.as_str().is_some_and(starts_with_date)
 }
 
 /// `value.name`, for one of [`FIELDS`].

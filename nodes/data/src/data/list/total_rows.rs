@@ -5,7 +5,7 @@
 use kailash_core::{
     Error, Value,
     columns::{Cell, Columns, Decimal, segments},
-    comparison::{is_total_label, parse_number},
+    comparison::{is_total_label, may_be_total_label, parse_number},
     node::Context,
 };
 use kailash_nodes_kit::field::Field;
@@ -14,14 +14,6 @@ const CODE: &str = "data.total";
 
 /// The number of last rows that may hold the total. Notes may follow it.
 const LAST_ROWS: usize = 3;
-
-/// Returns whether `text` labels a total, given that its row holds the sum.
-fn is_sum_label(text: &str) -> bool {
-    let first_word = text.split(' ').next().unwrap_or_default();
-    is_total_label(text)
-        || is_total_label(first_word)
-        || matches!(text, "All" | "Alle" | "合计" | "总计" | "合計" | "Итого" | "Всего")
-}
 
 fn is_average_label(text: &str) -> bool {
     matches!(text.trim_end_matches(':'), "Average" | "Mean" | "Mittelwert" | "Durchschnitt")
@@ -64,7 +56,7 @@ fn has_label(columns: &Columns, row: u32, is_label: fn(&str) -> bool) -> bool {
 }
 
 fn has_sum_or_blank_label(columns: &Columns, row: u32) -> bool {
-    has_label(columns, row, is_sum_label)
+    has_label(columns, row, may_be_total_label)
         || columns.iter().next().is_some_and(|(_, column)| is_blank(column.cell(row)))
 }
 
@@ -166,7 +158,7 @@ impl TotalFinder {
         let cells = self.sums.iter().zip(&self.numbers);
         let matching = cells.filter(|(sum, number)| number.is_some_and(|number| sum.matches(number)));
         let summed_rows = matching.map(|(sum, _)| sum.rows).max();
-        let Some((name, text)) = summed_rows.and_then(|_| row_label(row, is_sum_label)) else {
+        let Some((name, text)) = summed_rows.and_then(|_| row_label(row, may_be_total_label)) else {
             if summed_rows > Some(2)
                 && let Some(name) = blank_label(row)
             {
