@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use kailash_test_support::redis::RedisServer;
+use kailash_test_support::{redis::RedisServer, wait::Wait};
 use serde_json::{Value, json};
 
 use crate::{
@@ -136,18 +136,10 @@ mod needs_redis {
 
         drop(redis);
         let metrics = format!("{host_url}/metrics");
-        let started = Instant::now();
-        let samples = loop {
-            let samples = scrape(&metrics).await;
-            if value(&samples, "kailash_broker_up") == 0.0 {
-                break samples;
-            }
-            assert!(
-                started.elapsed() < Duration::from_secs(20),
-                "the host does not detect that Redis is down"
-            );
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        };
+        let wait = Wait::new("the host detects that Redis is down").within(Duration::from_secs(20));
+        let probe = async || scrape(&metrics).await;
+        let samples =
+            wait.every_ms(100).value(probe, |samples| value(samples, "kailash_broker_up") == 0.0).await;
         assert!(
             !samples.iter().any(|(name, _)| name.starts_with("kailash_queue_")),
             "queue metrics are omitted while Redis is down"

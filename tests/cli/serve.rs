@@ -149,9 +149,7 @@ async fn under_load(
             tokio::spawn(submitted.clone().generate_load(client, host, sink, Arc::clone(next)))
         })
         .collect();
-    while count() < before + requests {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    Wait::new("requests at the sink").every_ms(1).until(async || count() >= before + requests).await;
     stop(&mut server.child);
     for client in clients {
         client.await.unwrap();

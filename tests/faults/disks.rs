@@ -6,6 +6,8 @@ use std::{
     time::Duration,
 };
 
+use kailash_test_support::wait::Wait;
+
 use super::{
     harness::{HostProcess, Launcher, TestCluster, Workload},
     rounds,
@@ -51,12 +53,8 @@ async fn host_recovers_from_a_full_disk_without_a_restart() {
         let filled = fs::write(&ballast, vec![1; 16 << 20]).expect_err("the disk is small");
         assert_eq!(filled.kind(), std::io::ErrorKind::StorageFull);
         let log_offset = cluster.hosts[index].log().len();
-        let reports_full = |log: &str| log.contains("full");
-        let started = tokio::time::Instant::now();
-        while !reports_full(&cluster.hosts[index].log()[log_offset..]) {
-            assert!(started.elapsed().as_secs() < 30, "{role} logs that its disk is full");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        let reports_full = async || cluster.hosts[index].log()[log_offset..].contains("full");
+        Wait::new(&format!("{role} logs that its disk is full")).until(reports_full).await;
         tokio::time::sleep(Duration::from_secs(3)).await;
         if role == "a follower" {
             let gap = clients.time_to_next_write().await;

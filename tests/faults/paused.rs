@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kailash_test_support::wait::Wait;
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 
@@ -54,14 +55,10 @@ async fn paused_leader_serves_no_stale_data_and_its_leases_are_fenced() {
         cluster.hosts[leader].pause();
         let paused = Instant::now();
         // A new leader restarts the TTL of the lease, lets it expire, and grants it again.
-        let new = loop {
-            let response = acquire(other_url.clone(), "new").await;
-            if let Some(token) = response["token"].as_u64() {
-                break token;
-            }
-            assert!(paused.elapsed().as_secs() < 60, "{response}");
-            sleep(Duration::from_millis(50)).await;
-        };
+        let probe = async || acquire(other_url.clone(), "new").await;
+        let granted =
+            Wait::new("a new holder").every_ms(50).value(probe, |lease| lease["token"].is_u64()).await;
+        let new = granted["token"].as_u64().unwrap();
         assert!(paused.elapsed().as_secs_f64() > TTL_S, "the lease does not expire early");
         assert!(new > old && resource.write(new));
         while paused.elapsed().as_secs_f64() < 2.0 * TTL_S {

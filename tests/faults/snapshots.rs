@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use kailash_test_support::wait::wait_until;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -60,11 +61,7 @@ async fn lagging_follower_installs_a_snapshot_after_interrupted_transfers() {
         for attempt in 0..2 {
             let slow = LinkFault { delay: Duration::from_millis(30), ..LinkFault::default() };
             cluster.links.set(slow, cut.clone());
-            let started = Instant::now();
-            while cluster.links.affected_bytes() < 300_000 {
-                assert!(started.elapsed().as_secs() < 60, "the leader sends data again");
-                sleep(Duration::from_millis(5)).await;
-            }
+            wait_until("the leader sends data again", || cluster.links.affected_bytes() >= 300_000).await;
             cluster.links.set(LinkFault::CUT, cut.clone());
             if kill && attempt == 0 {
                 cluster.hosts[lagging].kill().await;

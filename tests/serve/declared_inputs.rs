@@ -1,5 +1,6 @@
 //! Workflows that declare their inputs: callers can set these and no others, however the run is started.
 
+use kailash_test_support::wait::Wait;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 
@@ -107,15 +108,7 @@ async fn schedules_flows_and_repeated_requests_follow_the_declaration() {
         }
         cities
     };
-    let mut seen = Vec::new();
-    for _ in 0..600 {
-        seen = cities().await;
-        if seen.len() > 1 {
-            break;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
-    assert!(seen.len() > 1, "the schedule started no runs");
+    let seen = Wait::new("runs of the schedule").every_ms(50).value(cities, |seen| seen.len() > 1).await;
     assert!(seen.iter().all(|result| *result == json!(["Wien", 1, ""])), "{seen:?}");
 
     let deploy = async |parameters: Json| {

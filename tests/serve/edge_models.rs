@@ -1,6 +1,6 @@
 //! Edge models on real hosts: an edge on SQLite, and a centre that follows it into PostgreSQL.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use kailash::{
     EdgeModel,
@@ -67,12 +67,8 @@ async fn concurrent_edits_of_a_field_are_shown_as_records_and_settled() {
         start_host(data.path(), "depot", &[listen(&free_address()), format!("cluster.join=[\"{first}\"]")])
             .await;
 
-    let met = async {
-        while articles.conflicts("").await.unwrap().is_empty() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), met).await.expect("the hosts exchange their writes");
+    let have_met = async || !articles.conflicts("").await.unwrap().is_empty();
+    Wait::new("the hosts exchange their writes").until(have_met).await;
     let conflict = articles.conflicts("").await.unwrap().remove(0);
     assert_eq!(conflict.fields, ["price"]);
     let sides = conflict

@@ -1,7 +1,7 @@
 //! Flows that a host supervises: deploying, monitoring, stopping and restarting them, also across a restart of the
 //! host.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use kailash::host::recovery;
 use kailash_test_support::wait::Wait;
@@ -117,15 +117,10 @@ async fn workflow_without_streams_is_not_deployed_and_a_failed_flow_is_restarted
         read_response(server.request(Method::PUT, "/flows/fails").json(&json!({})).send().await.unwrap())
             .await;
     assert_eq!(status, StatusCode::OK);
-    for _ in 0..1000 {
-        let (_, flow) = server.get("/flows/fails").await;
-        if flow["restarts"].as_u64() > Some(0) {
-            assert!(flow["notes"].to_string().contains("such.jsonl"), "{flow}");
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("the flow was not restarted");
+    let get = async || server.get("/flows/fails").await.1;
+    let flow =
+        Wait::new("a restart").every_ms(10).value(get, |flow| flow["restarts"].as_u64() > Some(0)).await;
+    assert!(flow["notes"].to_string().contains("such.jsonl"), "{flow}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -175,18 +170,12 @@ async fn flow_counters_continue_across_restarts_after_a_failure() {
         "connections": [{"from": "tick.ticks", "to": "wrong.item", "stream": true}],
     });
     deploy(&server, &workflow).await;
-    for _ in 0..1000 {
-        let text = metrics(&server).await;
-        let restarts = value(&text, r#"kailash_flow_restarts_total{flow="fails"}"#);
-        if restarts > 1.0 {
-            // Each start fails on the first item.
-            let failed = r#"kailash_flow_items_total{flow="fails",node="wrong",what="failed"}"#;
-            assert!(value(&text, failed) >= restarts, "{text}");
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("the flow was not restarted");
+    let restarts = r#"kailash_flow_restarts_total{flow="fails"}"#;
+    let scrape = async || metrics(&server).await;
+    let text = Wait::new("two restarts").every_ms(10).value(scrape, |text| value(text, restarts) > 1.0).await;
+    // Each start fails on the first item.
+    let failed = r#"kailash_flow_items_total{flow="fails",node="wrong",what="failed"}"#;
+    assert!(value(&text, failed) >= value(&text, restarts), "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,7 @@
 //! Which inputs a caller may set: an execute key never overrides what a document connects or configures.
 
 use kailash::host::keys::{Scope, Scopes};
+use kailash_test_support::wait::Wait;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 
@@ -225,11 +226,7 @@ async fn the_first_value_of_a_cycle_is_open_and_a_run_resumed_later_keeps_its_in
         let get = server.request(Method::GET, &format!("/status/{run}")).bearer_auth(&key);
         read_response(get.send().await.unwrap()).await.1
     };
-    let mut response = run_status().await;
-    while response["status"] != "completed" {
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-        response = run_status().await;
-    }
+    let response = Wait::new("the run completes").value(run_status, |run| run["status"] == "completed").await;
     assert_eq!(response["outputs"]["halve"]["result"], json!({"x": 0.5}), "{response}");
 }
 

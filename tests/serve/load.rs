@@ -6,6 +6,7 @@ use std::{
 };
 
 use kailash::{Params, RunStatus, exec::Priority, host::runs::Request};
+use kailash_test_support::wait::Wait;
 use reqwest::{Method, StatusCode};
 use serde_json::json;
 use tokio::{io::AsyncWriteExt, net::TcpStream};
@@ -149,12 +150,13 @@ async fn shutdown_under_load_completes_or_suspends_every_accepted_run() {
     server.probe.release(10_000);
     let mut outcomes: HashMap<String, usize> = HashMap::new();
     for run in &accepted {
+        let wait = Wait::new("the run completes or suspends").every_ms(10);
         let mut response = server.get(&format!("/status/{run}")).await.1;
         while !["completed", "suspended"].contains(&response["status"].as_str().unwrap())
             || response["waits"]["until"].is_string()
         {
             assert_ne!(response["status"], "failed", "{response}");
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            wait.pause(&response).await;
             response = server.get(&format!("/status/{run}")).await.1;
         }
         *outcomes.entry(format!("{} {}", response["workflow_id"], response["status"])).or_default() += 1;

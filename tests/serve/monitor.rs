@@ -1,9 +1,6 @@
 //! Monitoring of a host: machine and run metrics, alerts, webhook delivery, and persistence across restarts.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::sync::{Arc, Mutex};
 
 use axum::{
     Json as Content, Router,
@@ -12,6 +9,7 @@ use axum::{
     routing::post,
 };
 use kailash_edge::monitor::Measurement;
+use kailash_test_support::wait::Wait;
 use reqwest::StatusCode;
 use serde_json::{Value as Json, json};
 
@@ -46,13 +44,8 @@ async fn machine_and_run_metrics_are_recorded_and_survive_a_restart() {
     assert_eq!(status, StatusCode::OK, "{response}");
     record_latency(&server, "press", 3.0);
     // CPU usage is available after the second sample.
-    let text = loop {
-        let text = metrics(&server).await;
-        if text.contains("kailash_host_cpu_usage ") {
-            break text;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    };
+    let scrape = async || metrics(&server).await;
+    let text = Wait::new("CPU usage").value(scrape, |text| text.contains("kailash_host_cpu_usage ")).await;
     let used = value(&text, "kailash_host_memory_usage");
     assert!(used > 0.0 && used <= 1.0, "{text}");
     assert!(value(&text, "kailash_monitor_series") >= 4.0, "{text}");

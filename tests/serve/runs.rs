@@ -1,5 +1,6 @@
 //! Listing, cancelling, signalling and deleting runs, and resuming them after a restart.
 
+use kailash_test_support::wait::Wait;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 
@@ -189,11 +190,8 @@ async fn retention_limits_the_number_of_runs_and_spares_open_ones() {
         server.post("/workflows/count/execute", &inputs(n)).await;
     }
     let server = server.restarted(&["journal.keep_runs=3"]).await;
-    let mut runs = ids(&server.get("/runs").await.1);
-    while runs.len() > 3 {
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-        runs = ids(&server.get("/runs").await.1);
-    }
+    let list = async || ids(&server.get("/runs").await.1);
+    let runs = Wait::new("old runs are deleted").value(list, |runs| runs.len() <= 3).await;
     assert!(runs.len() == 3 && runs.contains(&open), "{runs:?}");
 }
 

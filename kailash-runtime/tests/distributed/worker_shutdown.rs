@@ -10,7 +10,7 @@ use kailash_runtime::{
     DistributedRuntime, Queue, Worker, WorkerSettings,
     testing::{TestNode, TestWorkflow, registry},
 };
-use kailash_test_support::redis::RedisServer;
+use kailash_test_support::{redis::RedisServer, wait::wait_until};
 use tokio_util::sync::CancellationToken;
 
 const QUEUES: [&str; 4] = ["one", "two", "three", "four"];
@@ -39,9 +39,7 @@ async fn stopped_worker_waits_once_and_releases_tasks_it_never_received() {
     let name = worker.name().to_owned();
     let stats = worker.stats();
     let working = tokio::spawn(worker.run(stop.clone()));
-    while stats.queues().iter().any(|queue| queue.under_way == 0) {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    wait_until("a task of each queue runs", || stats.queues().iter().all(|queue| queue.under_way > 0)).await;
 
     // Redis delivers a task to the worker, which is stopped before it sees the response.
     let mut deliver = redis::pipe();
@@ -66,9 +64,7 @@ async fn stopped_worker_waits_once_and_releases_tasks_it_never_received() {
     let stop = CancellationToken::new();
     let stats = next.stats();
     let working = tokio::spawn(next.run(stop.clone()));
-    while stats.queues()[0].declined == 0 {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    wait_until("the next worker declines the task", || stats.queues()[0].declined > 0).await;
     assert_eq!(stats.queues()[0].taken_over, 0, "a released task does not count as reclaimed");
     stop.cancel();
     working.await.expect("no panic").expect("it ends");

@@ -11,6 +11,7 @@ use kailash_runtime::{
     FlowRuntime,
     testing::{TestNode, TestWorkflow, one, only},
 };
+use kailash_test_support::wait::wait_until;
 
 use super::{
     bodies::{ItemLog, count, record_items, run},
@@ -86,9 +87,7 @@ async fn a_flow_stops_without_waiting_for_items_that_are_on_disk() {
     let runtime = FlowRuntime::new(flow.services()).in_folder(folder.path());
     let started = runtime.start(&flow.workflow(), &Params::new()).expect("it starts");
     let control = started.control();
-    while control.stats()[1].taken < 10 {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    wait_until("the delay takes all items", || control.stats()[1].taken >= 10).await;
     control.stop();
     tokio::time::timeout(Duration::from_secs(60), started.wait())
         .await

@@ -20,6 +20,7 @@ use kailash_runtime::{
     Flow as RunningFlow, FlowRuntime,
     testing::{TestNode, TestWorkflow, one},
 };
+use kailash_test_support::wait::wait_until;
 
 use super::bodies::{ItemLog, count, record_items};
 
@@ -350,9 +351,8 @@ async fn stuck_consumer_blocks_only_its_producer_and_loses_no_items() {
     let stuck = TestNode::stage(|_: Inputs, _: &Context| Ok(Box::new(StuckStage) as Box<dyn Stage>));
     let started = start(&flow(stuck), folder.path());
     let control = started.control();
-    while !control.stats().iter().any(|node| &*node.node == "other" && node.ended) {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    let has_ended = || control.stats().iter().any(|node| &*node.node == "other" && node.ended);
+    wait_until("the other node ends", has_ended).await;
     assert_eq!(other.numbers().len(), 500);
     let emitted = control.stats()[0].given;
     let waiting = control.stats()[1].waiting;

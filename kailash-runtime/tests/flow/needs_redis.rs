@@ -13,7 +13,7 @@ use kailash_core::{
 use kailash_runtime::{
     Flow as RunningFlow, FlowRuntime, LinkTransport, PeerConnector, RedisSockets, testing::TestWorkflow,
 };
-use kailash_test_support::redis::RedisServer;
+use kailash_test_support::{redis::RedisServer, wait::wait_until};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::timeout,
@@ -54,7 +54,7 @@ fn start(flow: &TestWorkflow, node: &str, folder: &Path, sockets: &RedisSockets)
 
 /// Kills the server once `part` has received `items` items, and restarts it without its data.
 async fn kill_at(items: u64, part: &RunningFlow, server: &mut RedisServer) {
-    timeout(TEST_TIMEOUT, wait_for_items(part, items)).await.expect("the flow makes progress");
+    wait_for_items(part, items).await;
     server.kill();
     server.restart(true);
 }
@@ -90,12 +90,7 @@ async fn connection_applies_backpressure_and_leaves_no_keys() {
     assert_eq!(peer.read(&mut received).await.expect("an end"), 0);
     sending.await.expect("no panic");
     drop(peer);
-    let emptied = async {
-        while !server.query::<Vec<String>>("KEYS *").is_empty() {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    };
-    timeout(TEST_TIMEOUT, emptied).await.expect("all keys are removed");
+    wait_until("all keys are removed", || server.query::<Vec<String>>("KEYS *").is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -13,6 +13,7 @@ use kailash_runtime::{
     FlowRuntime,
     testing::{TestNode, TestWorkflow, one},
 };
+use kailash_test_support::wait::wait_until;
 
 use super::bodies::{ItemLog, count, record_items, run, start};
 
@@ -97,9 +98,7 @@ async fn source_errors_reach_the_error_output_and_on_error_stop_fails_the_flow()
         .node("failed", record_items(&failed, Duration::ZERO))
         .stream("away.error", "failed.items");
     let started = start(&flow);
-    while failed.items().is_empty() {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    wait_until("an item fails", || !failed.items().is_empty()).await;
     started.control().stop();
     started.wait().await.expect("it ends");
     assert_eq!(failed.items()[0].value.get("code"), Some(&Value::from("test.away")));

@@ -10,6 +10,7 @@ use kailash_runtime::{
     FlowRuntime,
     testing::{TestNode, TestWorkflow},
 };
+use kailash_test_support::wait::Wait;
 
 use super::{
     bodies::{ItemLog, count, record_items},
@@ -40,9 +41,7 @@ async fn reload_loses_no_items() {
         let control = started.control();
         for plus in [10_000, 20_000] {
             let before = seen.numbers().len();
-            while seen.numbers().len() < before + 100 {
-                tokio::time::sleep(Duration::from_millis(1)).await;
-            }
+            Wait::new("more items").every_ms(1).until(async || seen.numbers().len() >= before + 100).await;
             let changed = adding(&seen, plus, replicas);
             let runtime = FlowRuntime::new(changed.services());
             let reloaded = runtime.reload(&control, &changed.workflow(), &Params::new()).await;
@@ -76,9 +75,7 @@ async fn reload_preserves_the_saved_state() {
     let control = started.control();
     for delay_ms in 2..6 {
         let before = control.stats()[1].taken;
-        while control.stats()[1].taken == before {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
+        Wait::new("another item").every_ms(1).until(async || control.stats()[1].taken != before).await;
         let changed = summing(delay_ms);
         let reloaded = runtime.reload(&control, &changed.workflow(), &Params::new()).await;
         assert!(reloaded.expect("the workflow is valid"));
@@ -106,9 +103,7 @@ async fn node_with_unsaved_state_is_not_reloaded() {
     let first = flow(1);
     let runtime = FlowRuntime::new(first.services());
     let started = runtime.start(&first.workflow(), &Params::new()).expect("it starts");
-    while seen.numbers().len() < 100 {
-        tokio::time::sleep(slow).await;
-    }
+    Wait::new("the first items").every_ms(1).until(async || seen.numbers().len() >= 100).await;
     let reloaded = runtime.reload(&started.control(), &flow(2).workflow(), &Params::new()).await;
     assert!(!reloaded.expect("the workflow is valid"));
     let results = started.wait().await.expect("it ends");
@@ -134,14 +129,10 @@ async fn flow_restarts_after_its_reloaded_source_has_ended() {
     let runtime = FlowRuntime::new(first.services()).in_folder(folder.path());
     let started = runtime.start(&first.workflow(), &Params::new()).expect("it starts");
     let control = started.control();
-    while control.stats()[0].given == 0 {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    Wait::new("the source emits").every_ms(1).until(async || control.stats()[0].given > 0).await;
     let reloaded = runtime.reload(&control, &flow(2, slow).workflow(), &Params::new()).await;
     assert!(reloaded.expect("the workflow is valid"));
-    while !control.stats()[0].ended {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    Wait::new("the source ends").every_ms(1).until(async || control.stats()[0].ended).await;
     control.cancel();
     started.wait().await.expect_err("it was cancelled with items in flight");
     let restarted = flow(2, Duration::ZERO);

@@ -23,6 +23,7 @@ use kailash_runtime::{
     Flow as RunningFlow, FlowRuntime, LinkTransport, PeerConnector, SocketFolder,
     testing::{TestNode, TestWorkflow, assert_unchanged, one, value_samples},
 };
+use kailash_test_support::wait::Wait;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{
@@ -116,9 +117,8 @@ fn start_and_serve(flow: &TestWorkflow, node: &str, folder: &Path, runtime: &Flo
 /// Waits until the node of `part` has received or emitted `items` items.
 pub(crate) async fn wait_for_items(part: &RunningFlow, items: u64) {
     let control = part.control();
-    while control.stats().iter().all(|node| node.taken.max(node.given) < items) {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    let has_items = async || control.stats().iter().any(|node| node.taken.max(node.given) >= items);
+    Wait::new("the flow makes progress").every_ms(1).until(has_items).await;
 }
 
 /// Stops a part that will resume later.

@@ -21,6 +21,7 @@ use kailash_runtime::{
     FlowRuntime,
     testing::{TestNode, TestWorkflow, one},
 };
+use kailash_test_support::wait::Wait;
 
 use super::{
     bodies::{count, run},
@@ -125,9 +126,8 @@ async fn items_with_the_same_key_stay_with_one_replica_and_its_state() {
             let started = runtime.start(&flow.workflow(), &Params::new()).expect("it starts");
             let control = started.control();
             if stops {
-                while log.lock().expect("no panic").len() < 500 {
-                    tokio::time::sleep(Duration::from_millis(1)).await;
-                }
+                let has_items = async || log.lock().expect("no panic").len() >= 500;
+                Wait::new("the first items").every_ms(1).until(has_items).await;
                 control.stop();
             }
             started.wait().await.expect("it ends");

@@ -16,6 +16,7 @@ use kailash_runtime::{
     FlowControl, System,
     testing::{TestNode, TestWorkflow, one},
 };
+use kailash_test_support::wait::wait_until;
 
 use super::bodies::{ItemLog, count, record_items, run, start};
 
@@ -28,9 +29,7 @@ async fn stop_drains_the_items_in_flight() {
         .stream("count.out", "see.items");
     let started = start(&flow);
     let control = started.control();
-    while control.stats()[1].waiting < 10 {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    wait_until("items queue up", || control.stats()[1].waiting >= 10).await;
     control.stop();
     started.wait().await.expect("it ends without an error");
     let emitted = control.stats()[0].given;

@@ -1,6 +1,7 @@
 //! The hosts that nodes may connect to.
 
 use kailash_core::testing::reserve_address;
+use kailash_test_support::wait::Wait;
 use serde_json::{Value, json};
 
 use super::{ConfinedHost, RecordingServer, TOKEN, assert_denied, outputs, single_node};
@@ -137,13 +138,12 @@ async fn a_flow_listens_and_replies_only_on_a_listed_address() {
     assert_eq!(status, 201, "{response}");
     host.send(reqwest::Method::PUT, "/flows/echo", Some(&json!({}))).await;
     let client = http_client::new();
-    for _ in 0..1000 {
-        if let Ok(response) =
-            client.post(format!("http://127.0.0.1:{port}/echo")).json(&json!("ping")).send().await
-        {
-            return assert!(response.text().await.unwrap().contains("ping"));
+    let wait = Wait::new("the flow listens");
+    let response = loop {
+        match client.post(format!("http://127.0.0.1:{port}/echo")).json(&json!("ping")).send().await {
+            Ok(response) => break response,
+            Err(_) => wait.pause(&host.get("/flows/echo").await).await,
         }
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-    }
-    panic!("the flow does not listen: {}", host.get("/flows/echo").await);
+    };
+    assert!(response.text().await.unwrap().contains("ping"));
 }

@@ -1,8 +1,6 @@
 //! Confinement of node types, of Python, and of the processes that run nodes outside the host.
 
-use std::time::Duration;
-
-use kailash_test_support::redis::RedisServer;
+use kailash_test_support::{redis::RedisServer, wait::Wait};
 use reqwest::Method;
 use serde_json::json;
 
@@ -86,14 +84,11 @@ async fn flows_are_confined_in_isolated_processes_too() {
                 true => host.folder.path("out").join(log).exists(),
                 false => state.contains("nodes.write"),
             };
-            for _ in 0..1000 {
-                if is_done(&state) {
-                    break;
-                }
-                tokio::time::sleep(Duration::from_millis(20)).await;
+            let wait = Wait::new(&name).logs(|| host.child.log());
+            while !is_done(&state) {
+                wait.pause(&state).await;
                 state = host.get(&path).await.to_string();
             }
-            assert!(is_done(&state), "{name}: {state}\n{}", host.child.log());
             host.send(Method::DELETE, &path, None).await;
         }
     }

@@ -1,6 +1,7 @@
 //! Reading artifacts: ranges, validators, pages, rights and stalled clients.
 
 use kailash::{artifact::ArtifactHash, host::keys::Restrictions};
+use kailash_test_support::wait::Wait;
 use reqwest::Method;
 use serde_json::json;
 use tokio::{io::AsyncWriteExt, net::TcpStream};
@@ -97,12 +98,10 @@ async fn stalled_download_is_cut_off_and_frees_its_stream() {
     stalled.write_all(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes()).await.unwrap();
     stalled.peek(&mut [0]).await.unwrap();
 
-    let first_byte = || server.request(Method::GET, &path).header("range", "bytes=0-0").send();
-    let mut response = first_byte().await.unwrap();
-    while response.status() == 429 {
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-        response = first_byte().await.unwrap();
-    }
+    let first_byte =
+        async || server.request(Method::GET, &path).header("range", "bytes=0-0").send().await.unwrap();
+    let wait = Wait::new("an admitted download").every_ms(50);
+    let response = wait.value(first_byte, |response| response.status() != 429).await;
     assert_eq!(response.status(), 206);
     let mut counter = tokio::io::sink();
     let received = tokio::io::copy(&mut stalled, &mut counter).await.unwrap_or(0);

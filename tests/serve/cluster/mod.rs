@@ -14,7 +14,7 @@ use kailash::{
     host::{Host, config::Layers},
     http::Listener,
 };
-use kailash_test_support::free_address;
+use kailash_test_support::{free_address, wait::Wait};
 use reqwest::Client;
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
@@ -119,9 +119,8 @@ async fn member_waits_for_the_lock_that_its_predecessor_in_this_process_still_ho
     let settings = [listen(&address)];
     let release = async {
         // The member listens for its peers just before it takes the lock.
-        while tokio::net::TcpStream::connect(&address).await.is_err() {
-            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-        }
+        let is_listening = async || tokio::net::TcpStream::connect(&address).await.is_ok();
+        Wait::new("the member listens").every_ms(10).until(is_listening).await;
         drop(lock);
     };
     let (member, ()) = tokio::join!(ClusterMember::start(&data, "edge-1", &settings), release);

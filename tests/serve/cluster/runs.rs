@@ -43,6 +43,7 @@ impl ClusterMember {
 
     /// Starts a run, and retries while the cluster has no quorum to store it.
     async fn start_run(&self, workflow: &Json) -> String {
+        let wait = Wait::new("an accepted run");
         loop {
             let body = json!({"workflow": workflow, "mode": "async"});
             let (status, response) = self.call(Method::POST, "/execute", body).await;
@@ -53,7 +54,7 @@ impl ClusterMember {
                 response["code"] == "journal.no_quorum" || response["code"] == "place.unreachable",
                 "{response}"
             );
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            wait.pause(&response).await;
         }
     }
 
@@ -97,9 +98,8 @@ async fn run_can_be_queried_signalled_and_cancelled_at_any_host() {
     let (status, _) = hosts[1].call(Method::DELETE, &format!("/runs/{run}"), Json::Null).await;
     assert_eq!(status, StatusCode::NO_CONTENT);
     for host in &hosts {
-        while host.call(Method::GET, &format!("/runs/{run}"), Json::Null).await.0 != StatusCode::NOT_FOUND {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        let get = async || host.call(Method::GET, &format!("/runs/{run}"), Json::Null).await.0;
+        Wait::new("the run is deleted").value(get, |status| *status == StatusCode::NOT_FOUND).await;
     }
 }
 
@@ -172,7 +172,7 @@ async fn idempotency_key_gets_its_run_even_if_the_first_request_is_dropped() {
 async fn idempotency_key_is_released_if_the_journal_is_full() {
     let server = TestServer::with(&["journal.place=cluster", "journal.cluster_bytes=20000"]).await;
     let execute = async |length: usize| {
-        let started = std::time::Instant::now();
+        let wait = Wait::new("the key is released").within(Duration::from_secs(5)).every_ms(10);
         loop {
             let request =
                 server.request(Method::POST, "/workflows/count/execute").header("idempotency-key", "k");
@@ -181,8 +181,7 @@ async fn idempotency_key_is_released_if_the_journal_is_full() {
             if response["code"] != "submit.key" {
                 return response;
             }
-            assert!(started.elapsed().as_secs() < 5, "the key is never released: {response}");
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            wait.pause(&response).await;
         }
     };
     // One value is stored inline in a record, the other separately.
@@ -276,17 +275,13 @@ async fn ended_runs_over_the_limit_are_deleted_on_all_hosts() {
     }
     runs.reverse();
     for host in &hosts {
-        loop {
-            let (_, listed) = host.call(Method::GET, "/runs", Json::Null).await;
-            let listed: Vec<_> =
-                listed["runs"].as_array().unwrap().iter().map(|run| run["run_id"].clone()).collect();
-            assert!(listed.len() >= 3, "retention deletes no more runs than necessary");
-            if listed.len() == 3 {
-                assert_eq!(listed, runs[..3], "the newest runs are retained");
-                break;
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let list =
+            async || host.call(Method::GET, "/runs", Json::Null).await.1["runs"].as_array().unwrap().clone();
+        let listed =
+            Wait::new("old runs are deleted").every_ms(50).value(list, |listed| listed.len() <= 3).await;
+        let listed: Vec<_> = listed.iter().map(|run| run["run_id"].clone()).collect();
+        assert_eq!(listed.len(), 3, "retention deletes no more runs than necessary");
+        assert_eq!(listed, runs[..3], "the newest runs are retained");
     }
 }
 

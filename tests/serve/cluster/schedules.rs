@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fs};
 
 use kailash::host::keys::Scopes;
-use kailash_test_support::free_address;
+use kailash_test_support::{free_address, wait::Wait};
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
@@ -46,18 +46,14 @@ async fn each_scheduled_time_starts_one_run_in_the_cluster() {
         settings.push(format!("cluster.join=[\"{first}\"]"));
         members.push(ClusterMember::start(&data, id, &settings).await);
     }
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
-    let runs = loop {
+    let count = async || {
         let mut runs = 0;
         for member in &members {
             runs += start_times(member).await.len();
         }
-        if runs >= RUNS {
-            break runs;
-        }
-        assert!(std::time::Instant::now() < deadline, "the schedule has started {runs} runs");
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        runs
     };
+    let runs = Wait::new("runs of the schedule").every_ms(50).value(count, |runs| *runs >= RUNS).await;
     for mut member in members {
         member.stop.cancel();
         stop(member.host.take().unwrap()).await;
@@ -87,11 +83,8 @@ async fn host_that_cannot_run_a_workflow_leaves_its_schedule_to_the_others() {
         r#"schedules.broken={workflow = "broken", cron = "* * * * * *"}"#.to_owned(),
     ];
     let mut member = ClusterMember::start(&data, "edge-1", &settings).await;
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
-    while start_times(&member).await.len() < 2 {
-        assert!(std::time::Instant::now() < deadline, "the valid schedule starts no runs");
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
+    let has_runs = async || start_times(&member).await.len() >= 2;
+    Wait::new("runs of the valid schedule").every_ms(50).until(has_runs).await;
     for (schedule, status) in [("tick", 200), ("broken", 404), ("zoned", 404)] {
         let url = format!("{}/cluster/map/schedule%2F{schedule}", member.http);
         let claim = http_client::new().get(url).send().await.unwrap();
@@ -126,13 +119,8 @@ async fn stored_schedule_runs_each_occurrence_once_in_the_cluster() {
     let client = http_client::new();
     let created = client.put(url(&members[1])).json(&definition).send().await.unwrap();
     assert_eq!(created.status(), 201);
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
-    while client.get(url(&members[2])).send().await.unwrap().json::<Json>().await.unwrap()["state"]
-        != "completed"
-    {
-        assert!(std::time::Instant::now() < deadline, "the schedule does not complete");
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
+    let get = async || client.get(url(&members[2])).send().await.unwrap().json::<Json>().await.unwrap();
+    Wait::new("the schedule completes").every_ms(50).value(get, |body| body["state"] == "completed").await;
     let mut runs = BTreeSet::new();
     for member in &members {
         runs.extend(start_times(member).await);

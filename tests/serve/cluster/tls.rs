@@ -10,7 +10,7 @@ use std::{
 
 use kailash::host::{Tls, config::Layers};
 use kailash_edge::coordination::net::{ClusterId, ClusterKey, Dial, LocalIdentity, Peers, plain_dial};
-use kailash_test_support::free_address;
+use kailash_test_support::{free_address, wait::Wait};
 use reqwest::{Certificate, Client, Identity, StatusCode};
 use serde_json::json;
 use tempfile::TempDir;
@@ -94,9 +94,9 @@ mod needs_openssl {
         assert_eq!(status, StatusCode::OK, "{body}");
         // Round trips are measured over streams, which negotiate another protocol.
         let orchestrator = members[0].host.as_ref().unwrap().placement.orchestrator();
-        while orchestrator.view(true).await.unwrap().hosts["edge-3"].load.round_trips_ms.is_empty() {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        let is_measured =
+            async || !orchestrator.view(true).await.unwrap().hosts["edge-3"].load.round_trips_ms.is_empty();
+        Wait::new("a round trip of edge-3").every_ms(100).until(is_measured).await;
         leader_runtime.shutdown_background();
         members[0]
             .wait_for_cluster(|cluster_status| {

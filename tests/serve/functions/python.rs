@@ -1,7 +1,5 @@
 //! Functions in Python, which every build has. They also cover what does not depend on the language.
 
-use std::time::Duration;
-
 use futures_util::future::select_all;
 use kailash::{
     artifact::ArtifactHash,
@@ -13,7 +11,7 @@ use kailash::{
     },
     value,
 };
-use kailash_test_support::free_address;
+use kailash_test_support::{free_address, wait::Wait};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
@@ -189,9 +187,9 @@ async fn synchronous_calls_and_runs_share_the_limit_of_a_key() {
     let hash = server.host.artifacts.store().unwrap().put(PROBE.as_bytes()).unwrap().hash;
     let deployment = FunctionDeployment::new(hash, FunctionLanguage::Python);
     server.host.functions.deploy("probe", deployment).await.unwrap();
-    while !server.host.rollouts.status("function", "probe").await.unwrap().state.has_ended() {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let has_ended =
+        async || server.host.rollouts.status("function", "probe").await.unwrap().state.has_ended();
+    Wait::new("the rollout ends").until(has_ended).await;
     let mut restrictions = Restrictions::default();
     restrictions.max_runs = 1.try_into().ok();
     let key =
@@ -207,9 +205,7 @@ async fn synchronous_calls_and_runs_share_the_limit_of_a_key() {
     assert_eq!(post("/workflows/count/execute", inputs(1)).await["code"], "key.runs");
     // The call ends with its connection.
     drop(running);
-    while call("read").await["code"] == "key.runs" {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    Wait::new("the call ends").until(async || call("read").await["code"] != "key.runs").await;
     assert_eq!(post("/workflows/wait/execute", json!({})).await["status"], "suspended");
     assert_eq!(call("read").await["code"], "key.runs");
 }

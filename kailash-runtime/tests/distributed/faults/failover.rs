@@ -4,10 +4,13 @@ use std::{net::TcpListener, time::Duration};
 
 use kailash_core::{RunStatus, testing::reserve_address, workflow::Params};
 use kailash_runtime::{Fleet, PeerConnector, RedisSockets};
-use kailash_test_support::{redis::RedisServer, wait::wait_until};
+use kailash_test_support::{
+    redis::RedisServer,
+    wait::{Wait, eventually, wait_until},
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    time::{sleep, timeout},
+    time::timeout,
 };
 
 use super::{
@@ -111,12 +114,8 @@ async fn readers_leave_a_stale_replica(options: &str) {
 
     let ended = timeout(RECOVERY_TIMEOUT, follower.end()).await.expect("the follower sees the end");
     assert_eq!(ended.expect("the results are stored").status, RunStatus::Completed);
-    let listed = async {
-        while !fleet.workers().await.is_ok_and(|workers| workers.len() == 1) {
-            sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(RECOVERY_TIMEOUT, listed).await.expect("the new worker is listed");
+    let is_listed = async || fleet.workers().await.is_ok_and(|workers| workers.len() == 1);
+    Wait::new("the new worker is listed").within(RECOVERY_TIMEOUT).until(is_listed).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -136,12 +135,7 @@ async fn flow_links_reconnect_after_a_failover() {
     let sockets = RedisSockets::connect(&proxy.url(), None, "test").await.expect("it runs");
     let mut listener = sockets.listen("node");
     // Retries until the node accepts, as the links of a flow do.
-    let connect = async || loop {
-        match sockets.reach("node").await {
-            Ok(transport) => break transport,
-            Err(_) => sleep(Duration::from_millis(5)).await,
-        }
-    };
+    let connect = async || eventually("the node accepts", async || sockets.reach("node").await.ok()).await;
     let (mut before, _other_end) = tokio::join!(connect(), listener.accept());
     fail_over(&primary, &replica).await;
     proxy.move_to(&replica);

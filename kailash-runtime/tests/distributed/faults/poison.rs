@@ -2,7 +2,10 @@
 
 use kailash_core::{exec::Priority, workflow::Params};
 use kailash_runtime::{Fleet, Runtime, StartOptions};
-use kailash_test_support::{redis::RedisServer, wait::wait_until};
+use kailash_test_support::{
+    redis::RedisServer,
+    wait::{Wait, wait_until},
+};
 
 use super::{
     effect_log::{chain_workflow, chain_workflow_from, single_node_workflow},
@@ -26,13 +29,14 @@ async fn poison_task_is_dead_lettered_and_other_tasks_complete() {
     let start = StartOptions { priority: Priority::High, ..StartOptions::default() };
     let running = driver.start_with(&deadly, Params::new(), start).expect("the run starts");
     let running = tokio::spawn(async move { running.await });
+    let wait = Wait::new("the run ends").every_ms(5);
     while !running.is_finished() {
         for worker in 0..env.workers.len() {
             if env.workers[worker].has_exited() {
                 drop(env.replace(worker));
             }
         }
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        wait.pause(&false).await;
     }
     let error = running.await.expect("no panic").expect_err("the task cannot complete");
     assert_eq!(code(&error), "task.poison");
@@ -87,11 +91,12 @@ async fn unkeyed_effect_that_never_started_can_be_retried() {
     let pid = env.workers[0].pid();
     wait_until("the node before it runs", || !env.effects.in_flight_of_type(pid, "Count").is_empty()).await;
     env.effects.set_crash_on_build(true);
+    let wait = Wait::new("the run ends").every_ms(5);
     while !running.is_finished() {
         if env.workers[0].has_exited() {
             drop(env.replace(0));
         }
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        wait.pause(&false).await;
     }
     let error = running.await.expect("no panic").expect_err("the task is dead-lettered");
     assert_eq!(code(&error), "task.poison");

@@ -1,9 +1,8 @@
 //! Tests of `EdgeMonitoring` nodes that share one monitor.
 
-use std::time::Duration;
-
 use kailash_core::{ErrorKind, Result, Services, Value, testing::NodeTest, value};
 use kailash_edge::monitor::{MonitorSettings, Monitoring, series::StoreSettings};
+use kailash_test_support::wait::Wait;
 
 use super::EdgeMonitoring;
 
@@ -144,9 +143,8 @@ async fn started_monitor_samples_the_machine_until_stopped() {
     });
     assert_eq!(fixture.expect_outputs(start, ["monitor_active"]).await, [value!(true)]);
     let query = value!({"operation": "query_metrics", "edge_node": "here", "metric_type": "resource_usage"});
-    while fixture.expect_outputs(query.clone(), ["count"]).await == [value!(0)] {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let has_sample = async || fixture.expect_outputs(query.clone(), ["count"]).await != [value!(0)];
+    Wait::new("a sample").until(has_sample).await;
     let summary = || value!({"operation": "get_summary"});
     let [started] = fixture.expect_outputs(summary(), ["summary"]).await;
     let actual = (started.get("monitoring_active"), started.get("retention_period"));
