@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::{is_literal, is_secret_name, query_secret_ranges, scalar_at};
+use super::{entry_ranges, is_literal, is_secret_name, query_secret_ranges, scalar_at};
 
 const CDATA_START: &str = "<![CDATA[";
 
@@ -28,9 +28,23 @@ pub(super) fn field_secret_ranges(key: &str, text: &str) -> Vec<Range<usize>> {
         [b'{' | b'[', ..] => json_ranges(text),
         [b'<', ..] => xml_ranges(text),
         [b'-', b'-', ..] if text.contains('\n') => multipart_ranges(text),
-        _ => query_secret_ranges(text, 0),
+        _ => text_ranges(text),
     };
     ranges.retain(|range| is_literal(&text[range.clone()]));
+    ranges
+}
+
+/// Returns the secret fields of a form, or else those of lines such as `name: value`.
+fn text_ranges(text: &str) -> Vec<Range<usize>> {
+    let mut ranges = query_secret_ranges(text, 0);
+    if ranges.is_empty() {
+        let mut start = 0;
+        for line in text.split_inclusive('\n') {
+            let entries = entry_ranges(line.trim_end(), is_secret_name);
+            ranges.extend(entries.into_iter().map(|range| start + range.start..start + range.end));
+            start += line.len();
+        }
+    }
     ranges
 }
 

@@ -81,13 +81,18 @@ fn url_secret_ranges(text: &str) -> Vec<Range<usize>> {
 fn query_secret_ranges(query: &str, mut offset: usize) -> Vec<Range<usize>> {
     let mut ranges = Vec::new();
     for pair in query.split('&') {
-        if let Some((name, value)) = pair.split_once('=').filter(|(name, _)| is_secret_name(name)) {
+        if let Some((name, value)) = pair.split_once('=').filter(|(name, _)| is_secret_parameter(name)) {
             let value_start = offset + name.len() + 1;
             ranges.push(value_start..value_start + value.trim_end_matches(['\'', ',', ')']).len());
         }
         offset += pair.len() + 1;
     }
     ranges
+}
+
+/// A nested name such as `user[password]` ends with an encoded bracket.
+fn is_secret_parameter(name: &str) -> bool {
+    is_secret_name(name.trim_end_matches("%5D").trim_end_matches("%5d"))
 }
 
 fn mask_ranges(text: &str, secrets: &[Range<usize>]) -> String {
@@ -115,6 +120,11 @@ pub fn mask_line(line: &str) -> String {
 
 fn mask_entries(line: &str, is_secret: fn(&str) -> bool) -> String {
     let line = mask_urls(line.to_owned());
+    mask_ranges(&line, &entry_ranges(&line, is_secret))
+}
+
+/// Returns the ranges of the values of the entries `name: value` whose name is secret, in order.
+fn entry_ranges(line: &str, is_secret: fn(&str) -> bool) -> Vec<Range<usize>> {
     let mut secrets = Vec::new();
     let mut from = 0;
     while let Some(colon) = line[from..].find(':').map(|colon| from + colon) {
@@ -122,14 +132,14 @@ fn mask_entries(line: &str, is_secret: fn(&str) -> bool) -> String {
         let name = key.rsplit(|c: char| !c.is_alphanumeric() && !"-_".contains(c)).next().unwrap_or(key);
         from = colon + 1;
         if is_secret(name) {
-            let value = scalar_at(&line, from);
+            let value = scalar_at(line, from);
             if is_literal(&line[value.clone()]) {
                 from = value.end;
                 secrets.push(value);
             }
         }
     }
-    mask_ranges(&line, &secrets)
+    secrets
 }
 
 /// Masks the secrets in free text: those of [`mask_line`], and `name=value` pairs as in forms and connection strings.
@@ -326,6 +336,8 @@ mod tests {
         };
         for body in [
             json!("id=1&client_secret=hunter2"),
+            json!("user%5Bid%5D=1&user%5Bpassword%5D=hunter2"),
+            json!("user: ada\r\npassword: hunter2\r\nsite: a=b"),
             json!(r#"{"id": "1", "token": null, "api_key": "hunter2"}"#),
             json!(r#"<UserToken> <id>1</id><w:Password type="text">hunter2</w:Password>a</UserToken>"#),
             json!("<a id='1' api_key='hunter2'><token/>b<secret><![CDATA[hunter2]]></secret></a>"),

@@ -145,7 +145,8 @@ fn repeats_secret_parameter(first: &Url, next: &Url) -> bool {
     next.query_pairs().any(|(_, value)| sent.contains(&value))
 }
 
-/// Returns whether `body` has a field that is named like a secret. Its media type may be absent or wrong.
+/// Returns whether `body` has a field that is named like a secret. Its media type may be absent or wrong, and a
+/// miss would leak the secret, so it tries every syntax. Masking must keep the rest intact, and picks one.
 fn has_secret_field(body: &str) -> bool {
     if let Ok(json) = Value::from_external_json(body.as_bytes()) {
         return !secrets::find("", &Map::from_iter([(Text::from("body"), json)])).is_empty();
