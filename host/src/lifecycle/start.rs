@@ -3,7 +3,12 @@
 use kailash_core::{Registry, Result, Services};
 use kailash_edge::{coordination::Coordination, resources::Allocation, warming::Warming};
 use kailash_host_base::{
-    config::Config, formats, identity::Identity, keys::Keys, recovery, service::HostPurpose,
+    config::{ClusterSection, Config, DiscoverySection},
+    formats,
+    identity::Identity,
+    keys::Keys,
+    recovery,
+    service::HostPurpose,
     unusable_files::UnusableFiles,
 };
 use kailash_host_runs::cluster::Cluster;
@@ -32,8 +37,13 @@ impl Host {
     }
 
     #[doc(hidden)]
-    pub async fn start_for(purpose: HostPurpose, config: Config, registry: Registry) -> Result<Self> {
+    pub async fn start_for(purpose: HostPurpose, mut config: Config, registry: Registry) -> Result<Self> {
         config.validate()?;
+        if purpose == HostPurpose::Access {
+            // Otherwise the host would listen for peers, vote, and announce itself.
+            config.cluster = ClusterSection::default();
+            config.discovery = DiscoverySection::default();
+        }
         let policy = config.node_policy()?;
         let (identity, unusable) = open_data_folder(&config)?;
         let cluster = Cluster::prepare(&config, &identity);

@@ -123,6 +123,15 @@ fn start_waits_for_a_command_and_reading_resumes_nothing() {
 }
 
 #[test]
+fn reading_starts_no_member_of_a_cluster() {
+    let site = EdgeFolder::new();
+    let mut status = site.command(&["status"]);
+    let output = output_of(status.env("KAILASH_CLUSTER__LISTEN", "127.0.0.1:0"));
+    assert_eq!(output.code, 0, "{output:?}");
+    assert!(!site.folder.path("data/cluster").exists());
+}
+
+#[test]
 fn cached_pipeline_keeps_what_it_needs_from_its_folder_and_from_the_device() {
     let site = EdgeFolder::new();
     let set = |id: &str| json!({ "id": id, "component_type": "variable_set", "config": { "name": id, "value": id } });
