@@ -2,7 +2,7 @@
 
 use kailash::{
     RunStatus,
-    host::hub::{DraftError, PipelineDraft, TestRequest},
+    host::hub::{DeviceQuery, DraftError, PipelineDraft, TestRequest},
     value,
 };
 
@@ -16,6 +16,7 @@ on_both_databases!(
     only_a_tested_version_is_published_and_can_be_rolled_back,
     devices_get_what_is_assigned_to_them,
     test_run_reads_the_settings_of_one_device,
+    unreadable_row_hides_no_other_and_devices_keep_their_version,
 );
 
 fn draft(greeting: &str, base_version: u32) -> PipelineDraft {
@@ -143,4 +144,39 @@ async fn test_run_reads_the_settings_of_one_device(backend: Backend) {
         let report = hub.test_pipeline("greet", request(&body)).await.unwrap();
         assert_eq!(report.output.get("value").and_then(kailash::Value::as_str), greeting, "{report:?}");
     }
+}
+
+async fn unreadable_row_hides_no_other_and_devices_keep_their_version(backend: Backend) {
+    let hub = TestHub::start(backend, &[]).await;
+    SimulatedDevice::add(&hub, "north").await;
+    let mut south = SimulatedDevice::add(&hub, "south").await;
+    let names = ["bad-content", "bad-target", "intact"];
+    for name in names {
+        hub.release(name, "hello").await;
+    }
+    south.sync(&hub).await.unwrap();
+    for name in names {
+        hub.release(name, "hei").await;
+    }
+    hub.sql("UPDATE hub_devices SET labels = '{' WHERE name = 'north'").await;
+    hub.sql("UPDATE hub_pipelines SET target = '{' WHERE name = 'bad-target'").await;
+    hub.sql("UPDATE hub_versions SET content = SUBSTR(content, 1, 9) WHERE pipeline = 'bad-content'").await;
+
+    south.set("state/door", value!("open")).await;
+    south.sync(&hub).await.unwrap();
+    assert_eq!(names.map(|name| south.greeting(name).unwrap()), ["hello", "hello", "hei"]);
+    assert_eq!(hub.pipelines().await.unwrap().len(), 2);
+    let mut query = DeviceQuery::default();
+    query.limit = Some(1);
+    let first = hub.devices(&query).await.unwrap();
+    assert!(first.devices.is_empty() && first.unreadable.contains_key("north"), "{first:?}");
+    query.after = first.next;
+    assert_eq!(hub.devices(&query).await.unwrap().devices[0].name, "south");
+
+    for name in ["bad-content", "bad-target"] {
+        hub.remove_pipeline(name).await.unwrap();
+        hub.release(name, "hola").await;
+    }
+    south.sync(&hub).await.unwrap();
+    assert_eq!(names.map(|name| south.greeting(name).unwrap()), ["hola", "hola", "hei"]);
 }

@@ -4,6 +4,7 @@ use std::{io::Write, process::ExitCode};
 
 use anyhow::Result;
 use kailash_core::{Text, Value, to_value, value};
+use kailash_host_api::listing::Unreadable;
 use kailash_host_devices::{
     hub::{CodeRequest, DevicePage, DeviceSummary, DeviceUpdate, EnrolmentCode, HubBackup, NewDevice},
     uplink::DeviceCredentials,
@@ -15,6 +16,7 @@ use crate::cli::{
     data::{client::DataClient, text::escaped},
     refusal::Refusal,
     term::{aligned, err, format_bytes, one_line},
+    warning::warn_of_unreadable,
 };
 
 const PAGE_SIZE: usize = 1000;
@@ -81,6 +83,7 @@ pub(super) async fn show(client: &DataClient, name: &str) -> Result<ExitCode> {
 
 pub(super) async fn list(client: &DataClient, labels: &[(Text, Text)]) -> Result<ExitCode> {
     let mut devices = Vec::new();
+    let mut unreadable = Unreadable::new();
     let mut after = None::<Text>;
     let whole = loop {
         let mut query: Vec<_> =
@@ -89,12 +92,15 @@ pub(super) async fn list(client: &DataClient, labels: &[(Text, Text)]) -> Result
         query.extend(after.map(|name| ("after", name.to_string())));
         let mut page: DevicePage = client.host.get_json("devices", &query).await.map_err(Refusal::from)?;
         devices.append(&mut page.devices);
+        unreadable.append(&mut page.unreadable);
         after = page.next.take();
         if after.is_none() {
             page.devices = devices;
+            page.unreadable = unreadable;
             break page;
         }
     };
+    warn_of_unreadable(&whole.unreadable)?;
     let heading =
         ["DEVICE", "STATUS", "LAST CONTACT", "RESULTS", "PENDING", "CONFLICTS", "PIPELINES", "LABELS"];
     let rows = whole.devices.iter().map(|device| {

@@ -32,6 +32,7 @@ use crate::cli::{
     remote::encode_segment,
     source::SourceText,
     term::aligned,
+    warning::warn_of_unreadable,
 };
 
 pub(super) async fn push(
@@ -134,7 +135,8 @@ pub(super) async fn remove(client: &DataClient, name: &str) -> Result<ExitCode> 
 
 pub(super) async fn list(client: &DataClient) -> Result<ExitCode> {
     let response = client.get("hub/pipelines").await?;
-    let HubPipelinesResponse { pipelines } = client.decode(&response)?;
+    let HubPipelinesResponse { pipelines, unreadable } = client.decode(&response)?;
+    warn_of_unreadable(&unreadable)?;
     let rows = pipelines.iter().map(|pipeline| {
         let PipelineSummary { name, latest, published, assignment, .. } = pipeline;
         [name.to_string(), latest.to_string(), or_dash(*published), assignees(assignment)]

@@ -23,6 +23,7 @@ use crate::{
     body::RequestBody,
     caller::Caller,
     device_gate::size_problem,
+    listing::Unreadable,
     masking::mask_document,
     openapi::Operation,
     path::{PathParams, parse_query},
@@ -117,10 +118,20 @@ struct PublishPipelineRequest {
 pub struct HubPipelinesResponse {
     /// The pipelines.
     pub pipelines: Vec<PipelineSummary>,
+    /// The pipelines that cannot be read, by name, if there are any.
+    #[serde(default, skip_serializing_if = "Unreadable::is_empty")]
+    pub unreadable: Unreadable,
 }
 
 async fn list(HostHub(hub): HostHub) -> Result<Response, Problem> {
-    json_response(StatusCode::OK, &HubPipelinesResponse { pipelines: hub.pipelines().await? })
+    let mut response = HubPipelinesResponse { pipelines: Vec::new(), unreadable: Unreadable::new() };
+    for (name, pipeline) in hub.list_pipelines().await? {
+        match pipeline {
+            Ok(pipeline) => response.pipelines.push(pipeline),
+            Err(error) => drop(response.unreadable.insert(name.to_string(), (&error).into())),
+        }
+    }
+    json_response(StatusCode::OK, &response)
 }
 
 async fn get(

@@ -1,6 +1,6 @@
 //! Lists, changes, revokes and removes devices.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use kailash_core::{Error, Result, exec::Timestamp};
 use kailash_host_base::clock::HostClock;
@@ -55,10 +55,16 @@ impl DeviceRegistry {
         let catalog = self.catalog.current().await?;
         let rows = self.database.read().await?.fetch(&sql, params).await?;
         let now = self.clock.wall();
-        let devices: Vec<_> =
-            rows.iter().take(size).map(|row| summary(row, &catalog, now)).collect::<Result<_>>()?;
-        let next = devices.last().filter(|_| rows.len() > size).map(|device| device.name.clone());
-        Ok(DevicePage { devices, next })
+        let mut page = DevicePage { devices: Vec::new(), unreadable: BTreeMap::new(), next: None };
+        for row in rows.iter().take(size) {
+            let name = row.text("name")?;
+            match summary(row, &catalog, now) {
+                Ok(device) => page.devices.push(device),
+                Err(error) => drop(page.unreadable.insert(name.to_string(), (&error).into())),
+            }
+            page.next = (rows.len() > size).then_some(name);
+        }
+        Ok(page)
     }
 
     pub(super) async fn device(&self, name: &str) -> Result<DeviceSummary> {

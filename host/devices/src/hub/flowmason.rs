@@ -7,7 +7,7 @@ use super::{
     access::DeviceState,
     database::to_msgpack,
     ingest::{IngestBatch, ResultRow},
-    pipelines::{PipelineRelease, unknown_pipeline},
+    pipelines::{PipelineRelease, ReleasedContent, unknown_pipeline},
     upload::{DeviceGateway, check_size},
 };
 
@@ -46,8 +46,11 @@ impl DeviceGateway {
     pub(super) async fn flowmason_pipeline(&self, device: &DeviceIdentity, name: &str) -> Result<Value> {
         let releases = self.flowmason_releases(device).await?;
         let release = releases.iter().find(|release| release.name() == name);
-        let content = self.catalog.released_content(release.ok_or_else(|| unknown_pipeline(name))?).await?;
-        Ok(content.ok_or_else(|| unknown_pipeline(name))?.document)
+        match self.catalog.released_content(release.ok_or_else(|| unknown_pipeline(name))?).await? {
+            ReleasedContent::Intact(content) => Ok(content.document),
+            ReleasedContent::Removed => Err(unknown_pipeline(name)),
+            ReleasedContent::Unreadable(error) => Err(error),
+        }
     }
 
     async fn flowmason_releases(&self, device: &DeviceIdentity) -> Result<Vec<PipelineRelease>> {

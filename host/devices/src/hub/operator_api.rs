@@ -196,11 +196,20 @@ impl Hub {
         self.0.versions.put_pipeline(name, draft).await
     }
 
-    /// Returns all pipelines, in the order of their names.
+    /// Returns all pipelines that can be read, in the order of their names.
     ///
     /// # Errors
     /// A storage error.
     pub async fn pipelines(&self) -> Result<Vec<PipelineSummary>> {
+        Ok(self.list_pipelines().await?.into_iter().filter_map(|(_, pipeline)| pipeline.ok()).collect())
+    }
+
+    /// Returns the name of each pipeline, with its summary or the reason why it cannot be read.
+    ///
+    /// # Errors
+    /// A storage error.
+    #[doc(hidden)]
+    pub async fn list_pipelines(&self) -> Result<Vec<(Text, Result<PipelineSummary>)>> {
         self.0.versions.pipelines().await
     }
 

@@ -211,6 +211,9 @@ impl ClusterView {
                 }
                 MIGRATION => {
                     let migration = decode(record, migrations.get(name).filter(|_| is_same));
+                    if migration.is_none() && !is_same {
+                        tracing::warn!(target: "kailash_edge::orchestration", migration = %name, "cannot read a migration");
+                    }
                     self.migrations.extend(migration.map(|migration| (name.clone(), migration)));
                 }
                 SETTING if name == MIGRATOR => self.migrator = decode(record, None),

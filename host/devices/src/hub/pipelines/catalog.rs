@@ -1,9 +1,12 @@
 //! The desired state of all devices: which version of which pipeline each should have. It is cached without the
 //! documents, so that an upload finds out in memory whether its device has something to fetch.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use kailash_core::{Result, Text, Value};
+use kailash_core::{Error, Result, Text, Value};
 use kailash_edge::desired::{DesiredRecord, DesiredTarget, RecordKey};
 use tokio::sync::Mutex;
 
@@ -55,9 +58,16 @@ impl PipelineRelease {
 pub(in crate::hub) struct PipelineCatalog {
     token: i64,
     releases: Vec<PipelineRelease>,
+    /// The published pipelines whose assignment cannot be read.
+    unreadable: BTreeSet<Text>,
 }
 
 impl PipelineCatalog {
+    /// Returns whether it is unknown which devices should have `pipeline`.
+    pub(in crate::hub) fn is_unreadable(&self, pipeline: &str) -> bool {
+        self.unreadable.contains(pipeline)
+    }
+
     /// Returns the releases that `device` should have.
     pub(in crate::hub) fn assigned<'a>(
         &'a self,
@@ -106,16 +116,26 @@ impl CatalogCache {
                    JOIN hub_versions ON pipeline = name AND version = published ORDER BY name";
         let rows = self.database.read().await?.fetch(sql, Vec::new()).await?;
         let mut releases = Vec::new();
+        let mut unreadable = BTreeSet::new();
         for row in rows {
-            let Some(target) = row.json::<Option<DesiredTarget>>("target")? else { continue };
-            let record = DesiredRecord::new(RecordKey::new(KIND, row.text("name")?), Value::Null);
+            let name = row.text("name")?;
+            let target = match row.json::<Option<DesiredTarget>>("target") {
+                Ok(Some(target)) => target,
+                Ok(None) => continue,
+                Err(_) => {
+                    warn_of_unreadable(&name);
+                    unreadable.insert(name);
+                    continue;
+                }
+            };
+            let record = DesiredRecord::new(RecordKey::new(KIND, name), Value::Null);
             releases.push(PipelineRelease {
                 record: record.with_version(row.text("hash")?).with_target(target),
                 version: row.number("version")?,
                 has_stages: row.flag("has_stages")?,
             });
         }
-        Ok(Arc::clone(cached.insert(Arc::new(PipelineCatalog { token, releases }))))
+        Ok(Arc::clone(cached.insert(Arc::new(PipelineCatalog { token, releases, unreadable }))))
     }
 
     pub(in crate::hub) async fn current(&self) -> Result<Arc<PipelineCatalog>> {
@@ -125,16 +145,41 @@ impl CatalogCache {
         self.at(token).await
     }
 
-    /// Returns the content of `release`, unless its pipeline was removed since the catalog was loaded.
+    /// Returns the content of `release`.
     pub(in crate::hub) async fn released_content(
         &self,
         release: &PipelineRelease,
-    ) -> Result<Option<SharedPipeline>> {
+    ) -> Result<ReleasedContent> {
         let sql = "SELECT content FROM hub_versions WHERE pipeline = ? AND version = ? AND hash = ?";
         let key = params![release.name(), release.version, &release.record.version];
         let Some(row) = self.database.read().await?.fetch_optional(sql, key).await? else {
-            return Ok(None);
+            return Ok(ReleasedContent::Removed);
         };
-        Ok(Some(SharedPipeline { version: release.version.to_string().into(), ..row.msgpack("content")? }))
+        Ok(match row.msgpack("content") {
+            Ok(content) => ReleasedContent::Intact(SharedPipeline {
+                version: release.version.to_string().into(),
+                ..content
+            }),
+            Err(error) => {
+                warn_of_unreadable(release.name());
+                ReleasedContent::Unreadable(error)
+            }
+        })
     }
+}
+
+/// What the database has for a release.
+pub(in crate::hub) enum ReleasedContent {
+    Intact(SharedPipeline),
+    /// Its pipeline was removed since the catalog was loaded.
+    Removed,
+    Unreadable(Error),
+}
+
+fn warn_of_unreadable(pipeline: &str) {
+    tracing::warn!(
+        target: "kailash::host::hub::pipelines::catalog",
+        pipeline,
+        "cannot read a pipeline; devices keep the version that they have"
+    );
 }

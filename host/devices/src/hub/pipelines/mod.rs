@@ -15,7 +15,7 @@ use kailash_core::{Error, Result, Text, exec::Timestamp};
 use kailash_edge::desired::DesiredTarget;
 
 pub(super) use self::{
-    catalog::{CatalogCache, PipelineCatalog, PipelineRelease},
+    catalog::{CatalogCache, PipelineCatalog, PipelineRelease, ReleasedContent},
     release::PipelinePublisher,
     test_run::PipelineTester,
     versions::VersionStore,

@@ -77,10 +77,12 @@ impl VersionStore {
         Ok(PipelineVersion { version, hash, created_at, has_passed: false, last_test: None })
     }
 
-    pub(in crate::hub) async fn pipelines(&self) -> Result<Vec<PipelineSummary>> {
+    pub(in crate::hub) async fn pipelines(&self) -> Result<Vec<(Text, Result<PipelineSummary>)>> {
         let sql = format!("{SELECT_PIPELINES} ORDER BY name");
         let rows = self.database.read().await?.fetch(&sql, Vec::new()).await?;
-        rows.iter().map(|row| Ok(PipelineRow::read(row)?.into_summary())).collect()
+        let named =
+            |row: &SqlRow| Ok((row.text("name")?, PipelineRow::read(row).map(PipelineRow::into_summary)));
+        rows.iter().map(named).collect()
     }
 
     pub(in crate::hub) async fn pipeline(&self, name: &str, version: Option<u32>) -> Result<PipelineDetails> {
@@ -188,6 +190,7 @@ fn read_version(row: &SqlRow) -> Result<PipelineVersion> {
         hash: row.text("hash")?,
         created_at: row.time("created_ms")?,
         has_passed: row.flag("has_passed")?,
-        last_test: row.json("last_test")?,
+        // A damaged report is logged, and hides no version.
+        last_test: row.json("last_test").unwrap_or_default(),
     })
 }

@@ -1,10 +1,6 @@
 //! One step of the two-way sync with a device.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use kailash_core::{Error, ErrorKind, Result, Retry, Text, exec::Timestamp, to_ordered_value};
 use kailash_edge::sync::{Batch, Change, MAX_VALUE_BYTES, Pull, Write};
@@ -15,7 +11,7 @@ use crate::{
     hub::{
         DeviceIdentity, HubMetrics,
         access::DeviceAuthenticator,
-        pipelines::{CatalogCache, PipelineRelease},
+        pipelines::{CatalogCache, PipelineCatalog, PipelineRelease, ReleasedContent},
     },
     uplink::{DEVICE, HUB, PIPELINES_PREFIX, SyncReply, SyncRequest},
 };
@@ -56,12 +52,12 @@ impl ReplicaSync {
 
         let mut lease = self.replicas.lease_replica(state.id).await?;
         // Before the device's batch: a write that had seen the device's edit would replace it without a conflict.
-        self.deliver(lease.get()?, &releases).await?;
+        self.deliver(lease.get()?, &catalog, &releases).await?;
         let now = self.clock.wall();
         if let Some(batch) = batch {
             admit(lease.get()?, batch, now, self.replicas.max_entries_bytes)?;
             // The batch may have deleted a release, or brought back one that a restore has undone.
-            self.deliver(lease.get()?, &releases).await?;
+            self.deliver(lease.get()?, &catalog, &releases).await?;
             if self.collects_garbage {
                 // The batch shows what the device has, and the reply makes it forget the same.
                 let record = lease.get()?.replica.collect(&[DEVICE.into()].into(), Duration::ZERO, now);
@@ -78,16 +74,31 @@ impl ReplicaSync {
     }
 
     /// Writes the releases that the device lacks or that differ from those written last, and deletes the pipelines that
-    /// are no longer assigned. The device's edit of any other pipeline stays.
-    async fn deliver(&self, state: &mut DeviceReplica, releases: &[&PipelineRelease]) -> Result<()> {
-        let mut delivered = BTreeMap::new();
+    /// are no longer assigned. The device's edit of any other pipeline stays, and so does its version of one that
+    /// the hub cannot read.
+    async fn deliver(
+        &self,
+        state: &mut DeviceReplica,
+        catalog: &PipelineCatalog,
+        releases: &[&PipelineRelease],
+    ) -> Result<()> {
+        let mut delivered = state.delivered.clone();
+        delivered.retain(|name, _| catalog.is_unreadable(name));
         let mut writes = Vec::new();
         for release in releases {
             let name = release.name();
             let stamp = release.stamp();
             let key = key_of(name);
             if state.delivered.get(name) != Some(&stamp) || !matches!(state.replica.get(&key), Ok(Some(_))) {
-                let content = self.catalog.released_content(release).await?.ok_or_else(changed_meanwhile)?;
+                let content = match self.catalog.released_content(release).await? {
+                    ReleasedContent::Intact(content) => content,
+                    ReleasedContent::Removed => return Err(changed_meanwhile()),
+                    ReleasedContent::Unreadable(_) => {
+                        delivered
+                            .extend(state.delivered.get(name).map(|stamp| (name.clone(), stamp.clone())));
+                        continue;
+                    }
+                };
                 writes.push(Write::new(key, Change::Put(to_ordered_value(&content)?)));
             }
             delivered.insert(name.clone(), stamp);

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, fmt, path::PathBuf};
 
 use kailash_core::{Text, exec::Timestamp, path_text, workflow::Coordinates};
+use kailash_edge::orchestration::Failure;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -189,6 +190,9 @@ pub struct DeviceQuery {
 pub struct DevicePage {
     /// The devices.
     pub devices: Vec<DeviceSummary>,
+    /// The devices of the page that cannot be read, by name, if there are any.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unreadable: BTreeMap<String, Failure>,
     /// The `after` of the next page, if there is one.
     pub next: Option<Text>,
 }
