@@ -10,6 +10,7 @@ use std::{
 use kailash_core::{
     Error,
     artifact::{ArtifactHash, ArtifactInfo, PartInfo},
+    exec::RetryDelays,
 };
 use kailash_host_api::{ContentRange, read_signature, signature_headers};
 use reqwest::{
@@ -33,8 +34,7 @@ const MAX_CHUNK_BYTES: u64 = 32 << 20;
 /// A chunk that takes less time is doubled, and one that takes four times as long is halved.
 const FAST_CHUNK: Duration = Duration::from_secs(2);
 
-const MIN_RETRY_DELAY: Duration = Duration::from_millis(100);
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
+const RETRY_DELAYS: RetryDelays = RetryDelays::from_millis(100, 5000);
 
 /// The content of an upload.
 pub(super) enum UploadSource<'a> {
@@ -61,6 +61,7 @@ pub(super) struct ArtifactClient {
     retry_for: Duration,
     /// The time of the first failure since the last progress.
     failing_since: Option<Instant>,
+    delays: RetryDelays,
     /// A host that has never answered is more likely a wrong URL than a broken link, so it is not retried.
     has_answered: bool,
     chunk_bytes: u64,
@@ -74,6 +75,7 @@ impl ArtifactClient {
             progress,
             retry_for,
             failing_since: None,
+            delays: RETRY_DELAYS,
             has_answered: false,
             chunk_bytes: MIN_CHUNK_BYTES,
         }
@@ -98,13 +100,14 @@ impl ArtifactClient {
         if is_first {
             self.progress.note(&format!("{}; retrying", error.issue.message));
         }
-        tokio::time::sleep(failing_for.clamp(MIN_RETRY_DELAY, MAX_RETRY_DELAY)).await;
+        tokio::time::sleep(self.delays.next_delay()).await;
         Ok(())
     }
 
     fn succeeded(&mut self) {
         self.has_answered = true;
         self.failing_since = None;
+        self.delays = RETRY_DELAYS;
     }
 
     fn stranger(&self, reason: &str) -> ClientError {
