@@ -4,7 +4,7 @@ use std::{
     ops::Deref,
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use kailash_cluster::{
@@ -16,6 +16,7 @@ use kailash_cluster::{
     sync::{Change, Write},
 };
 use kailash_core::{Text, Value, exec::SystemClock, from_value, testing::SimulatedDisk, value};
+use kailash_test_support::wait::Wait;
 use tempfile::TempDir;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
@@ -54,14 +55,8 @@ pub(crate) async fn three_hosts() -> [TestHost; 3] {
     [a, b, c]
 }
 
-/// Polls `condition`, in real time also if the clock of the executor is paused.
-pub(crate) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let started = Instant::now();
-    let mut ticks = tokio::time::interval(Duration::from_millis(10));
-    while !condition().await {
-        assert!(started.elapsed() < TIMEOUT, "timed out: {what}");
-        ticks.tick().await;
-    }
+pub(crate) async fn until(what: &str, condition: impl AsyncFnMut() -> bool) {
+    Wait::new(what).every_ms(10).until(condition).await;
 }
 
 pub(crate) fn spec(fields: &Value) -> CollectionSpec {

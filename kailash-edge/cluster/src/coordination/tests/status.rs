@@ -5,6 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use kailash_test_support::wait::Wait;
+
 use super::{TestCluster, cluster::TOKEN};
 use crate::coordination::{Coordinator, GroupEvent, Observer, Role, Status};
 
@@ -13,15 +15,7 @@ pub(super) async fn wait_for_status(
     coordinator: &Coordinator,
     predicate: impl Fn(&Status) -> bool,
 ) -> Status {
-    let mut ticks = tokio::time::interval(Duration::from_millis(20));
-    for _ in 0..500 {
-        ticks.tick().await;
-        let status = coordinator.full_status().await;
-        if predicate(&status) {
-            return status;
-        }
-    }
-    panic!("{:#?}", coordinator.status());
+    Wait::new("a status").value(async || coordinator.full_status().await, predicate).await
 }
 
 /// Records events, and counts commits and syncs.
