@@ -1,11 +1,17 @@
 //! `kailash data` against one host.
 
+use axum::{
+    Router,
+    http::{HeaderMap, StatusCode},
+    routing::get,
+};
 use kailash_test_support::{
     http_client::ApiClient,
     process::{ChildProcess, SERVE},
 };
 use reqwest::Method;
 use serde_json::{Value as Json, json};
+use tokio::net::TcpListener;
 
 use crate::cli::support::{CommandOutput, Folder};
 
@@ -146,4 +152,19 @@ async fn odd_keys_are_kept_and_escaped_and_lists_have_all_pages() {
     let listed = host.stdout(&["list", "notes", "--prefix", "n/"]);
     assert_eq!((listed.lines().count(), listed.lines().last()), (1001, Some("n/1000\t1000")));
     assert_eq!(host.run(&["list", "notes", "--json"]).json().as_array().map(Vec::len), Some(1006));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn define_replaces_only_the_definition_that_it_has_read() {
+    let read = async || ([("etag", "\"7\"")], axum::Json(json!({ "spec": {} })));
+    let write = async |headers: HeaderMap| match headers.get("if-match") {
+        Some(tag) if tag == "\"7\"" => StatusCode::IM_A_TEAPOT,
+        _ => StatusCode::FORBIDDEN,
+    };
+    let host = Router::new().route("/data/products", get(read).put(write));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(axum::serve(listener, host).into_future());
+    let output = Folder::new().kailash(&["data", "define", "products", "--zone", "gdpr", "--url", &url]);
+    assert!(output.err.contains("418"), "{output:?}");
 }

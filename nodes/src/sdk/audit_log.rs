@@ -219,5 +219,8 @@ mod tests {
         let expected =
             value!({"user": "a b", "Api-Key": REDACTED, "list": [{"auth_token": REDACTED}], "secret": null});
         assert_eq!(redact(data), expected);
+        for name in ["pwd", "cookie", "auth", "signing_key"] {
+            assert_eq!(redact(value!({name: "s"})), value!({name: REDACTED}));
+        }
     }
 }

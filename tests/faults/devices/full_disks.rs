@@ -24,8 +24,8 @@ fn fill_disk(host: &HostProcess) -> PathBuf {
     ballast
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn runs_wait_while_the_disk_of_the_device_is_full_and_continue_once_it_is_freed() {
+/// Returns a running hub, and a device with a small disk that has the pipeline from it.
+async fn device_on_small_disk() -> DeviceScenario {
     let mut scenario = DeviceScenario::prepare(&[]).await;
     let client = scenario.client.clone();
     scenario.start_hub().await;
@@ -39,6 +39,25 @@ async fn runs_wait_while_the_disk_of_the_device_is_full_and_continue_once_it_is_
     scenario.device.launcher = with_small_folder(&scenario.device.data);
     scenario.start_device().await;
     scenario.distribute_pipeline().await;
+    scenario
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn device_frees_delivered_results_when_its_disk_is_full() {
+    let scenario = device_on_small_disk().await;
+    let client = &scenario.client;
+    client.run(20, 4 * FILLER_BYTES).await;
+    client.sync().await;
+
+    fill_disk(&scenario.device);
+    client.run(8, 4 * FILLER_BYTES).await;
+    client.check_exactly_once().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn runs_wait_while_the_disk_of_the_device_is_full_and_continue_once_it_is_freed() {
+    let scenario = device_on_small_disk().await;
+    let client = scenario.client.clone();
     client.run(3, 10).await;
 
     let ballast = fill_disk(&scenario.device);
@@ -48,6 +67,7 @@ async fn runs_wait_while_the_disk_of_the_device_is_full_and_continue_once_it_is_
     scenario.wait_until("the device to report its full disk", async || client.status().await, is_full).await;
     stop.cancel();
     assert!(!runs.is_finished(), "a run waits for the disk");
+    assert_eq!(client.device(Method::GET, "/ready").send().await.unwrap().status(), 503);
     let acknowledged = client.count_acknowledged();
     // An upload needs no disk space.
     client.sync().await;

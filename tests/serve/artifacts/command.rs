@@ -127,6 +127,8 @@ async fn signed_data_set_round_trips() {
     run(&format!("verify {hash}")).assert_error(1, "artifact.checksum");
     run(&format!("get {large} damaged")).assert_error(1, "artifact.checksum");
     assert_eq!(names(work), ["a.key", "b.key", "copy", "set"]);
+    run("put set --sign a.key").success();
+    run(&format!("verify {hash}")).success();
 
     run(&format!("rm {hash} --with-files")).success();
     let listed: Json = serde_json::from_str(&run("list --json").success()).unwrap();

@@ -69,6 +69,7 @@ async fn pipeline_is_published_after_a_test_and_a_stale_edit_is_refused() {
     assert_eq!(hub.send(post("publish").json(&json!({ "version": 2 }))).await.1["published"], 2);
     assert_eq!(hub.send(post("rollback")).await.1["published"], 1);
     hub.audit_until("POST /hub/pipelines/{name}/rollback /hub/pipelines/cold-room?version=1 200").await;
+    hub.audit_until("POST /hub/pipelines/{name}/test cold-room 0").await;
     assert_eq!(hub.get("/hub/pipelines/cold-room?version=1").await["document"], pipeline(8));
 
     let unknown = json!({ "name": "x", "stages": [{ "id": "a", "component_type": "teleport" }] });
