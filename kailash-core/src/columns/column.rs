@@ -72,7 +72,8 @@ impl Column {
     }
 
     /// The cell of a row.
-    #[inline]
+    // Loops over rows are in crates that are optimised for size, where a plain hint has no effect.
+    #[inline(always)]
     #[must_use]
     pub fn cell(&self, row: u32) -> Cell<'_> {
         let row = row as usize;

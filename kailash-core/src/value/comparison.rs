@@ -97,6 +97,7 @@ impl Comparison {
         Some(a.len().cmp(&b.len()))
     }
 
+    #[inline]
     fn number(self, value: &Value) -> Option<Number> {
         match self {
             Self::Number => Number::coerce(value),

@@ -130,11 +130,40 @@ impl Accumulator {
 
     /// Like [`Self::add_value`], but copies no text of which only the number counts.
     pub(super) fn add_cell(&mut self, field: &Field, cell: Cell<'_>) -> Result<()> {
-        let number = match (&self, cell) {
-            (Self::Sum { .. } | Self::Moments { .. }, Cell::Text(text)) => parse_number(text),
-            _ => None,
-        };
-        self.add_value(field, number.unwrap_or_else(|| cell.to_value()))
+        if matches!(self, Self::Sum { .. } | Self::Moments { .. }) {
+            let number = match cell {
+                Cell::Text(text) => parse_number(text),
+                Cell::Int(n) => Some(Value::Int(n)),
+                Cell::Float(x) if !x.is_nan() => Some(Value::Float(x)),
+                _ => None,
+            };
+            if let Some(number) = &number {
+                self.add_number(number);
+                return Ok(());
+            }
+        }
+        self.add_value(field, cell.to_value())
+    }
+
+    /// Adds `number` to a sum, a mean or a deviation.
+    #[inline]
+    fn add_number(&mut self, number: &Value) {
+        let x = number.as_f64().unwrap_or(f64::NAN);
+        match self {
+            Self::Sum { integer_sum, sum, correction } => {
+                *integer_sum = integer_sum.and_then(|sum| sum.checked_add(to_integer(number)?));
+                let next = *sum + x;
+                *correction += if sum.abs() >= x.abs() { (*sum - next) + x } else { (x - next) + *sum };
+                *sum = next;
+            }
+            Self::Moments { n, mean, squares, .. } => {
+                *n += 1;
+                let delta = x - *mean;
+                *mean += delta / as_f64(*n);
+                *squares += delta * (x - *mean);
+            }
+            _ => {}
+        }
     }
 
     /// Adds `value`, which an item has in `field`.
@@ -144,21 +173,9 @@ impl Accumulator {
         }
         match self {
             Self::Count(n) => *n += 1,
-            Self::Sum { integer_sum, sum, correction } => {
-                let Some(value) = to_number(&value) else { return skip(field, &value) };
-                *integer_sum = integer_sum.and_then(|sum| sum.checked_add(to_integer(&value)?));
-                let x = value.as_f64().unwrap_or(f64::NAN);
-                let next = *sum + x;
-                *correction += if sum.abs() >= x.abs() { (*sum - next) + x } else { (x - next) + *sum };
-                *sum = next;
-            }
-            Self::Moments { n, mean, squares, .. } => {
-                let Some(value) = to_number(&value) else { return skip(field, &value) };
-                let x = value.as_f64().unwrap_or(f64::NAN);
-                *n += 1;
-                let delta = x - *mean;
-                *mean += delta / as_f64(*n);
-                *squares += delta * (x - *mean);
+            Self::Sum { .. } | Self::Moments { .. } => {
+                let Some(number) = to_number(&value) else { return skip(field, &value) };
+                self.add_number(&number);
             }
             Self::Extreme { best, is_max } => {
                 if is_better(field, &value, best.as_ref(), *is_max) {
