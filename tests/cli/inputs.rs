@@ -1,5 +1,7 @@
 //! Declared inputs of a workflow: listing them, their schema, and setting them by name.
 
+use serde_json::json;
+
 use crate::cli::support::{ADD, Folder};
 
 const WEATHER: &str = r#"
@@ -81,4 +83,12 @@ fn conversion_that_would_lose_inputs_is_rejected() {
     let lost = folder.kailash(&["convert", "w.yaml", "--to", "export"]);
     assert_eq!(lost.code, 2, "{lost:?}");
     assert!(lost.err.contains("document.format") && lost.err.contains("--to own"), "{lost:?}");
+}
+
+#[test]
+fn listed_inputs_show_no_secret_of_a_form() {
+    let config = json!({"url": "http://127.0.0.1/", "method": "POST", "data": "user=ada&password=hunter2"});
+    let document = json!({"format": "1.0", "nodes": {"call": {"type": "HTTPRequest", "config": config}}});
+    let listed = Folder::with("w.json", document.to_string()).kailash(&["run", "w.json", "--inputs"]);
+    assert!(listed.out.contains("user=ada&password=***"), "{listed:?}");
 }

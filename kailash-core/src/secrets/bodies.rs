@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::{entry_ranges, is_literal, is_secret_name, query_secret_ranges, scalar_at};
+use super::{assignment_ranges, entry_ranges, is_literal, is_secret_name, query_secret_ranges, scalar_at};
 
 const CDATA_START: &str = "<![CDATA[";
 
@@ -34,14 +34,17 @@ pub(super) fn field_secret_ranges(key: &str, text: &str) -> Vec<Range<usize>> {
     ranges
 }
 
-/// Returns the secret fields of a form, or else those of lines such as `name: value`.
+/// Returns the secret fields of a form, or else those of lines such as `name: value` and `name = value`.
 fn text_ranges(text: &str) -> Vec<Range<usize>> {
     let mut ranges = query_secret_ranges(text, 0);
     if ranges.is_empty() {
         let mut start = 0;
         for line in text.split_inclusive('\n') {
-            let entries = entry_ranges(line.trim_end(), is_secret_name);
-            ranges.extend(entries.into_iter().map(|range| start + range.start..start + range.end));
+            let mut fields = entry_ranges(line.trim_end(), is_secret_name);
+            if fields.is_empty() {
+                fields = assignment_ranges(line.trim_end(), is_secret_name);
+            }
+            ranges.extend(fields.into_iter().map(|range| start + range.start..start + range.end));
             start += line.len();
         }
     }

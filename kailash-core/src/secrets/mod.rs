@@ -31,9 +31,14 @@ pub(crate) fn ends_with(name: &str, suffix: &str) -> bool {
     start.and_then(|start| name.get(start..)).is_some_and(|end| end.eq_ignore_ascii_case(suffix))
 }
 
+/// Returns the name that describes the value under `key`. A default has the name of its input, `parent`.
+fn subject<'a>(parent: &'a str, key: &'a str) -> &'a str {
+    if key == "default" { parent } else { key }
+}
+
 /// Returns whether the whole `text` is a secret, given its `key` and the key `parent` of the enclosing map.
 fn is_secret_entry(parent: &str, key: &str, text: &str) -> bool {
-    let has_secret_name = is_secret_name(if key == "default" { parent } else { key });
+    let has_secret_name = is_secret_name(subject(parent, key));
     has_secret_name && is_literal(text) && !NAME_MAP_SUFFIXES.iter().any(|suffix| ends_with(parent, suffix))
 }
 
@@ -144,19 +149,22 @@ fn entry_ranges(line: &str, is_secret: fn(&str) -> bool) -> Vec<Range<usize>> {
 
 /// Masks the secrets in free text: those of [`mask_line`], and `name=value` pairs as in forms and connection strings.
 pub(crate) fn mask_text(text: &str) -> String {
-    let lines: Vec<String> =
-        text.split('\n').map(|line| mask_assignments(&mask_entries(line, is_sensitive_name))).collect();
-    lines.join("\n")
+    let mask = |line: &str| {
+        let line = mask_entries(line, is_sensitive_name);
+        mask_ranges(&line, &assignment_ranges(&line, is_sensitive_name))
+    };
+    text.split('\n').map(mask).collect::<Vec<_>>().join("\n")
 }
 
-fn mask_assignments(line: &str) -> String {
+/// Returns the ranges of the values of the pairs `name=value` whose name is secret, in order.
+fn assignment_ranges(line: &str, is_secret: fn(&str) -> bool) -> Vec<Range<usize>> {
     let mut secrets = Vec::new();
     let mut from = 0;
     while let Some(equals) = line[from..].find('=').map(|equals| from + equals) {
         let key = line[from..equals].trim_end();
         let name = key.rsplit(|c: char| !c.is_alphanumeric() && !"-_".contains(c)).next().unwrap_or(key);
         from = equals + 1;
-        if is_sensitive_name(name) {
+        if is_secret(name) {
             let rest = line[from..].trim_start();
             let start = line.len() - rest.len();
             let value = match rest.starts_with(['"', '\'']) {
@@ -167,7 +175,7 @@ fn mask_assignments(line: &str) -> String {
             secrets.push(value);
         }
     }
-    mask_ranges(line, &secrets)
+    secrets
 }
 
 /// Returns the range of the content of the scalar after offset `from`. The range is empty if a map follows.
@@ -200,11 +208,13 @@ pub fn mask_json(json: &mut Json) {
 fn mask_under(parent: &str, key: &str, json: &mut Json) {
     match json {
         Json::String(text) if is_secret_entry(parent, key, text) => MASK.clone_into(text),
-        Json::String(text) => *text = mask_urls(mask_ranges(text, &field_secret_ranges(key, text))),
+        Json::String(text) => {
+            *text = mask_urls(mask_ranges(text, &field_secret_ranges(subject(parent, key), text)));
+        }
         Json::Array(items) => {
             for item in items {
                 match item.as_array_mut().map(Vec::as_mut_slice) {
-                    Some([Json::String(name), value]) if is_secret_pair(key, name) => {
+                    Some([Json::String(name), value]) if is_secret_pair(subject(parent, key), name) => {
                         mask_under(key, name, value);
                     }
                     _ => mask_under(parent, key, item),
@@ -242,14 +252,15 @@ pub(crate) fn find_under(parent: &str, key: &str, value: &Value) -> Vec<LiteralS
     match value {
         Value::Str(text) if is_secret_entry(parent, key, text) => vec![literal(text)],
         Value::Str(text) => {
-            let ranges = url_secret_ranges(text).into_iter().chain(field_secret_ranges(key, text));
+            let ranges =
+                url_secret_ranges(text).into_iter().chain(field_secret_ranges(subject(parent, key), text));
             let secrets = ranges.map(|range| literal(&text[range]));
             secrets.max_by_key(|secret| secret.is_mask).into_iter().collect()
         }
         Value::List(items) => {
             let in_item = |(index, item): (usize, &Value)| {
                 let secrets = match item.as_list() {
-                    Some([Value::Str(name), value]) if is_secret_pair(key, name) => {
+                    Some([Value::Str(name), value]) if is_secret_pair(subject(parent, key), name) => {
                         find_under(key, name, value)
                     }
                     _ => find_under(parent, key, item),
@@ -337,6 +348,8 @@ mod tests {
         for body in [
             json!("id=1&client_secret=hunter2"),
             json!("user%5Bid%5D=1&user%5Bpassword%5D=hunter2"),
+            json!("user=ada\npassword = hunter2\n"),
+            json!("user=ada;password=hunter2;site=b"),
             json!("user: ada\r\npassword: hunter2\r\nsite: a=b"),
             json!(r#"{"id": "1", "token": null, "api_key": "hunter2"}"#),
             json!(r#"<UserToken> <id>1</id><w:Password type="text">hunter2</w:Password>a</UserToken>"#),
@@ -348,12 +361,16 @@ mod tests {
             let mut config = json!({"body": body});
             mask_json(&mut config);
             assert_eq!(config["body"].to_string(), body.to_string().replace("hunter2", MASK));
+            assert_eq!(find_under("body", "default", &Value::from(body.clone())).len(), 1, "{body}");
+            let mut input = json!({"body": {"default": body}});
+            mask_json(&mut input);
+            assert_eq!(input["body"]["default"], config["body"]);
         }
     }
 
     proptest! {
         #[test]
-        fn mask_json_accepts_any_body(text in r#"\{?(token":|token=|[:& "\\aé])*"#) {
+        fn mask_json_accepts_any_body(text in r#"\{?(token":|token:|token=|[:& "\\aé\n])*"#) {
             mask_json(&mut json!({"body": text}));
         }
 

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use anyhow::Result;
 use kailash_core::{
-    Value, Workflow,
+    Map, Text, Value, Workflow, secrets,
     workflow::{DeclaredInput, OpenInputs, UnconnectedVariable},
 };
 
@@ -52,7 +52,7 @@ fn declared_row(workflow: &Workflow, input: &DeclaredInput, variables: &[Unconne
     InputRow {
         name: draft.name.to_string(),
         kind,
-        requirement: describe_requirement(default, input.required || is_needed),
+        requirement: describe_requirement(&draft.name, default, input.required || is_needed),
         doc,
     }
 }
@@ -75,7 +75,11 @@ fn open_rows(workflow: &Workflow, mut variables: &[UnconnectedVariable]) -> Vec<
             InputRow {
                 name,
                 kind: port.kind.to_string(),
-                requirement: describe_requirement(default, port.required || is_needed(&port.name)),
+                requirement: describe_requirement(
+                    &port.name,
+                    default,
+                    port.required || is_needed(&port.name),
+                ),
                 doc: port.doc.to_string(),
             }
         }));
@@ -84,8 +88,8 @@ fn open_rows(workflow: &Workflow, mut variables: &[UnconnectedVariable]) -> Vec<
             let named = parameters.of_node(&node.id).into_iter().flatten();
             let named = named.filter(|(name, _)| node.config.ports.input(name).is_none());
             rows.extend(named.map(|(name, value)| {
+                let requirement = describe_requirement(name, Some(value), false);
                 let name = format!("{}.{name}", node.id);
-                let requirement = describe_requirement(Some(value), false);
                 InputRow { name, kind: "any".to_owned(), requirement, doc: String::new() }
             }));
             let has_row = |name: &str| {
@@ -98,6 +102,7 @@ fn open_rows(workflow: &Workflow, mut variables: &[UnconnectedVariable]) -> Vec<
                 name: format!("{}.{}", node.id, variable.name),
                 kind: "any".to_owned(),
                 requirement: describe_requirement(
+                    &variable.name,
                     parameters.everywhere().get(&variable.name),
                     variable.required,
                 ),
@@ -107,7 +112,7 @@ fn open_rows(workflow: &Workflow, mut variables: &[UnconnectedVariable]) -> Vec<
             rows.push(InputRow {
                 name: format!("{}.*", node.id),
                 kind: "any".to_owned(),
-                requirement: describe_requirement(None, false),
+                requirement: "optional".to_owned(),
                 doc,
             });
         }
@@ -119,14 +124,20 @@ fn format_value(value: &Value) -> String {
     value.to_json().unwrap_or_else(|_| value.kind().to_string())
 }
 
-fn describe_requirement(default: Option<&Value>, required: bool) -> String {
+/// Formats the default of the input `name`, without its secrets.
+fn format_default(name: &str, default: &Value) -> String {
+    let input = Map::from_iter([(Text::from(name), default.clone())]);
+    if secrets::find("", &input).is_empty() {
+        return secrets::mask_line(&format_value(default));
+    }
+    let mut masked = serde_json::to_value(&input).unwrap_or_default();
+    secrets::mask_json(&mut masked);
+    masked[name].to_string()
+}
+
+fn describe_requirement(name: &str, default: Option<&Value>, required: bool) -> String {
     match default {
-        Some(default) => {
-            format!(
-                "default {}",
-                one_line(&kailash_core::secrets::mask_line(&format_value(default)), MAX_DEFAULT_WIDTH)
-            )
-        }
+        Some(default) => format!("default {}", one_line(&format_default(name, default), MAX_DEFAULT_WIDTH)),
         None if required => "required".to_owned(),
         None => "optional".to_owned(),
     }
