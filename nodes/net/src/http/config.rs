@@ -2,7 +2,7 @@
 
 use std::{path::Path, time::Duration};
 
-use kailash_core::{Result, Services, Value, node::Setup, secrets, validate::Issue};
+use kailash_core::{Result, Services, Value, node::Setup, secrets, secrets::is_secret_name, validate::Issue};
 use kailash_nodes_kit::{
     client_certificate::CertificateFiles,
     files::WorkDir,
@@ -235,6 +235,14 @@ pub(super) fn check_auth(setup: &mut Setup<'_>, auth: Option<&AuthConfig>) {
     CertificateFiles::validate(setup);
     if let Some(Err(error)) = auth.map(AuthConfig::validate) {
         setup.issues.push(Issue::from_error(&error.at("auth")).in_config());
+    }
+    let is_reference = |word: &str| word.starts_with("env:") || word.starts_with("file:");
+    for (name, value) in setup.config.get("headers").and_then(Value::as_map).into_iter().flatten() {
+        if is_secret_name(name) && value.as_str().is_some_and(|text| text.split(' ').any(is_reference)) {
+            let message = format!("the header `{name}` is sent as it is written; only `auth` reads a secret");
+            let issue = Issue::warning("http.auth.unused", message).at(format!("config.headers.{name}"));
+            setup.issues.push(issue.hint("move the reference to `auth`"));
+        }
     }
 }
 

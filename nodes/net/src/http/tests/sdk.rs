@@ -50,6 +50,18 @@ fn literal_secret_causes_a_warning_that_does_not_show_it() {
     assert!(!format!("{:?}", node.warnings).contains("hunter2"));
 }
 
+#[test]
+fn reference_to_a_secret_in_a_header_causes_a_warning() {
+    let mut registry = Registry::new();
+    register(&mut registry).unwrap();
+    let headers = value!({"Authorization": "Bearer env:TOKEN", "X-Source": "file:a.csv"});
+    let config = value!({"url": "https://a", "headers": headers});
+    let node = registry.get("HTTPRequest").unwrap();
+    let node = node.configure(config.as_map().unwrap(), &registry, &Nesting::default()).unwrap();
+    let codes: Vec<&str> = node.warnings.iter().map(|issue| issue.code.as_str()).collect();
+    assert_eq!(codes, ["http.auth.unused"]);
+}
+
 #[tokio::test]
 async fn data_is_sent_as_a_form() {
     let mock = Mock::given(method("POST"))
