@@ -34,6 +34,9 @@ fn enrolled_device_syncs_and_sends_rejected_results_again_on_request() {
     assert_eq!((unreachable.code, &unreachable.json()["results"]["offline"]), (1, &json!(true)));
     assert_eq!(site.json(&["sync"])["results"], json!({ "synced": 1, "failed": 1, "pending": 0 }));
     assert!(site.edge(&["list"]).out.contains("Dead letters"));
+    let first_sync = site.json(&["status"])["sync"]["last_sync"].clone();
+    site.json(&["sync"]);
+    assert_ne!(site.json(&["status"])["sync"]["last_sync"], first_sync);
     let status = site.edge(&["status"]).out;
     assert!(status.contains(&format!("{url} as press")) && status.contains("rejected"), "{status}");
     let unassigned = site.edge(&["sync", "-p", "absent"]);

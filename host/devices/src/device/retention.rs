@@ -118,13 +118,22 @@ impl ResultRetention {
 }
 
 impl ResultLog {
-    /// Saves the cursor if it has changed.
+    /// Saves the cursor if more than the time of its last sync has changed.
     pub(super) async fn save_cursor(self: &Arc<Self>) {
+        self.save_cursor_if(is_worth_saving).await;
+    }
+
+    /// Saves any change of the cursor, so that the status of a stopped device has its last sync.
+    pub(super) async fn save_final_cursor(self: &Arc<Self>) {
+        self.save_cursor_if(|cursor, saved| cursor != saved).await;
+    }
+
+    async fn save_cursor_if(self: &Arc<Self>, is_due: fn(DeliveryCursor, DeliveryCursor) -> bool) {
         let log = Arc::clone(self);
         let saved = task::spawn_blocking(move || -> Result<()> {
             let mut saved = log.saved_cursor.locked();
             let cursor = log.cursor();
-            if is_worth_saving(cursor, *saved) {
+            if is_due(cursor, *saved) {
                 cursor.save(&log.cursor_folder)?;
                 *saved = cursor;
             }

@@ -56,7 +56,7 @@ impl HostService for DeviceService {
     }
 
     async fn close(&self) {
-        self.device.0.log.save_cursor().await;
+        self.device.0.log.save_final_cursor().await;
         self.device.0.entries.close().await;
     }
 }
