@@ -54,7 +54,7 @@ pub(super) struct Args {
     /// Forecast horizon in minutes, up to one day
     #[arg(long, default_value_t = 1440, value_parser = clap::value_parser!(u32).range(5..=1440))]
     minutes: u32,
-    /// Estimate when this value is reached if the current trend continues
+    /// Estimate when the series rises to this value if the current trend continues
     #[arg(long, value_name = "VALUE", value_parser = parse_finite)]
     limit: Option<f64>,
     /// Plot the recent values and the forecast to this file
@@ -90,6 +90,11 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
         let rows: Vec<_> = history.iter().map(|point| Aggregate::sample(point.at, point.value)).collect();
         exhaustion(&points(&rows), limit)
     });
+    if args.limit.is_some_and(|limit| history.iter().all(|point| point.value > limit)) {
+        warn(
+            "all values are above `--limit`, which is an upper limit; negate the values to estimate a lower one",
+        )?;
+    }
     if let Some(plot_path) = &args.plot {
         file::write(Some(plot_path), &render_plot(args, &history, &predicted)?)?;
     }

@@ -50,6 +50,16 @@ fn row_of_totals_is_left_out_but_a_sensor_of_that_name_is_not() {
 }
 
 #[test]
+fn limit_below_all_values_causes_a_warning() {
+    let rows: String = (0..100).map(|row| format!("{},{}\n", row * 300, 200 - row)).collect();
+    let folder = Folder::with("series.csv", format!("timestamp,free\n{rows}"));
+    for (limit, warns) in [("10", true), ("150", false)] {
+        let output = folder.kailash(&["forecast", "series.csv", "--limit", limit]);
+        assert_eq!((output.code, output.err.contains("an upper limit")), (0, warns), "{output:?}");
+    }
+}
+
+#[test]
 fn a_forecast_does_not_depend_on_the_order_of_the_rows() {
     let mut rows: Vec<_> = (0..300).map(|row| format!("{},{}\n", row * 300, 20 + row % 7)).collect();
     let mut forecast = || {
