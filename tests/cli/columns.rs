@@ -162,11 +162,8 @@ fn outcome(pipeline: &Pipeline, rows: &str, is_stream: bool, as_columns: bool) -
         return json!({"errors": response["errors"].to_string().replace(folder.path("").to_str().unwrap(), "")});
     }
     response["results"].as_object_mut().unwrap().remove("items");
-    let warnings = output.err.lines().filter_map(|line| Some(line.split_once("no item has")?.1));
-    // The run id is between the message and the hint.
-    let mut warnings: Vec<_> =
-        warnings.map(|text| (text.split(" unit=").next(), text.split(" hint=").nth(1))).collect();
-    warnings.sort_unstable();
+    let warnings = response["warnings"].as_array().into_iter().flatten();
+    let warnings: Vec<_> = warnings.filter(|warning| warning["code"] == "data.field").collect();
     let file = std::fs::read_to_string(folder.path("out.csv")).ok();
     json!({"results": response["results"], "warnings": warnings, "file": file})
 }
