@@ -136,7 +136,7 @@ async fn exchange_that_times_out_while_sending_is_not_retryable() {
         drop(socket);
     })
     .await;
-    let inputs = value!({"url": (url), "message": ("x".repeat(32 << 20))});
+    let inputs = value!({"url": (url), "message": ("x".repeat(16 << 20))});
     let error = run(value!({"duration_s": 0.3}), inputs).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Timeout, "websocket.timeout"));
     assert_eq!(error.retry(), Retry::Never);

@@ -287,7 +287,7 @@ async fn stream_fails_if_the_duration_elapses_while_sending() {
         drop(socket);
     })
     .await;
-    let message = "x".repeat(32 << 20);
+    let message = "x".repeat(16 << 20);
     let error = stream(value!({"url": (url), "message": (message), "duration_s": 0.3})).await.unwrap_err();
     assert_eq!((error.code(), error.retry()), ("websocket.timeout", Retry::Never), "{error:?}");
 }

@@ -72,7 +72,9 @@ async fn excessive_allocation_fails_with_memory_limit() {
 async fn oversized_inputs_fail_with_memory_limit() {
     let pool =
         PythonPool::new(PythonSettings { max_workers: 1, memory: 128 << 20, ..PythonSettings::default() });
-    let error = fail(&pool, call_with_inputs("result = 1", &json!({"v": "x".repeat(150 << 20)}))).await;
+    // An unoptimised JSON writer would take many seconds for this text.
+    let inputs = format!(r#"{{"v": "{}"}}"#, "x".repeat(150 << 20)).into_bytes();
+    let error = fail(&pool, Call { inputs, ..call("result = 1") }).await;
     assert!(matches!(error, PythonError::MemoryLimit), "{error:?}");
     assert_pool_works(&pool).await;
 }
