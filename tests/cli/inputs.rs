@@ -87,8 +87,9 @@ fn conversion_that_would_lose_inputs_is_rejected() {
 
 #[test]
 fn listed_inputs_show_no_secret_of_a_form() {
-    let config = json!({"url": "http://127.0.0.1/", "method": "POST", "data": "user=ada&password=hunter2"});
-    let document = json!({"format": "1.0", "nodes": {"call": {"type": "HTTPRequest", "config": config}}});
+    let inputs = json!({"data": {"default": "user=ada&password=hunter2", "to": "call.data"}});
+    let call = json!({"type": "HTTPRequest", "config": {"url": "http://127.0.0.1/", "method": "POST"}});
+    let document = json!({"format": "1.1", "inputs": inputs, "nodes": {"call": call}});
     let listed = Folder::with("w.json", document.to_string()).kailash(&["run", "w.json", "--inputs"]);
     assert!(listed.out.contains("user=ada&password=***"), "{listed:?}");
 }
