@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::{assignment_ranges, entry_ranges, is_literal, is_secret_name, query_secret_ranges, scalar_at};
+use super::{assignment_ranges, is_literal, is_secret_name, query_secret_ranges, scalar_at};
 
 const CDATA_START: &str = "<![CDATA[";
 
@@ -40,10 +40,12 @@ fn text_ranges(text: &str) -> Vec<Range<usize>> {
     if ranges.is_empty() {
         let mut start = 0;
         for line in text.split_inclusive('\n') {
-            let mut fields = entry_ranges(line.trim_end(), is_secret_name);
-            if fields.is_empty() {
-                fields = assignment_ranges(line.trim_end(), is_secret_name);
-            }
+            let content = line.trim_end();
+            // Only the first colon counts, because a value may reach to the end of its line.
+            let fields = match content.split_once(':').filter(|(name, _)| is_secret_name(name)) {
+                Some((name, _)) => vec![scalar_at(content, name.len() + 1)],
+                None => assignment_ranges(content, is_secret_name),
+            };
             ranges.extend(fields.into_iter().map(|range| start + range.start..start + range.end));
             start += line.len();
         }

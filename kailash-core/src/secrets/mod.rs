@@ -125,11 +125,6 @@ pub fn mask_line(line: &str) -> String {
 
 fn mask_entries(line: &str, is_secret: fn(&str) -> bool) -> String {
     let line = mask_urls(line.to_owned());
-    mask_ranges(&line, &entry_ranges(&line, is_secret))
-}
-
-/// Returns the ranges of the values of the entries `name: value` whose name is secret, in order.
-fn entry_ranges(line: &str, is_secret: fn(&str) -> bool) -> Vec<Range<usize>> {
     let mut secrets = Vec::new();
     let mut from = 0;
     while let Some(colon) = line[from..].find(':').map(|colon| from + colon) {
@@ -137,14 +132,14 @@ fn entry_ranges(line: &str, is_secret: fn(&str) -> bool) -> Vec<Range<usize>> {
         let name = key.rsplit(|c: char| !c.is_alphanumeric() && !"-_".contains(c)).next().unwrap_or(key);
         from = colon + 1;
         if is_secret(name) {
-            let value = scalar_at(line, from);
+            let value = scalar_at(&line, from);
             if is_literal(&line[value.clone()]) {
                 from = value.end;
                 secrets.push(value);
             }
         }
     }
-    secrets
+    mask_ranges(&line, &secrets)
 }
 
 /// Masks the secrets in free text: those of [`mask_line`], and `name=value` pairs as in forms and connection strings.
