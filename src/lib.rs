@@ -11,15 +11,15 @@ pub use kailash_core::{
     NodeFunction, NodeResult, Numbers, Path, Registry, Result, Retry, RunId, RunStatus, Services, Text,
     UnitId, Value, Workflow, WorkflowBuilder, artifact, columns, comparison, event, exec, expr, format,
     from_value, log, node, to_value, validate, value,
-    workflow::{self, CycleDraft, Params, PlaceRules},
+    workflow::{self, CycleDraft, Params, PlaceRules, VarDraft},
 };
 pub use kailash_runtime::{
-    ClockReading, Events, Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, HistoryEntry, Hook,
-    IntoItems, IntoSinkResult, ItemAges, Journal, JournaledRun, LinkTransport, Linker, LocalRuntime,
-    NodeError, NodeRef, NodeStats, NodeStatus, NodeWarning, OutputRetention, PeerConnector, Permit, Plan,
-    Prepared, Results, ResumeCondition, RunControl, RunEnd, RunError, RunHandle, Runtime, SalvageOutcome,
-    Salvaged, Settings, StartOptions, SteadyTime, Summary, System, TimedHistoryEntry, TimelineEntry,
-    TimerClock, Unfinished, WarmupReport, runtime_by_name,
+    ClockReading, DeadLetters, Events, FailedItem, Flow, FlowCompletion, FlowControl, FlowFolder,
+    FlowRuntime, HistoryEntry, Hook, IntoItems, IntoSinkResult, ItemAges, Journal, JournaledRun,
+    LinkTransport, Linker, LocalRuntime, NodeError, NodeHealth, NodeRef, NodeStats, NodeStatus, NodeWarning,
+    OutputRetention, PeerConnector, Permit, Plan, Prepared, Results, ResumeCondition, RunControl, RunEnd,
+    RunError, RunHandle, Runtime, SalvageOutcome, Salvaged, Settings, StartOptions, SteadyTime, Summary,
+    System, TimedHistoryEntry, TimelineEntry, TimerClock, Unfinished, WarmupReport, runtime_by_name,
 };
 
 #[cfg(feature = "isolated")]

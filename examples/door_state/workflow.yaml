@@ -1,6 +1,6 @@
 # Cluster coordination for a building: elects a leader, counts door openings and orders events.
 # The same document runs on one host or on a cluster.
-format: "1.0"
+format: "2.0"
 name: door_state
 nodes:
   elect:
@@ -8,19 +8,18 @@ nodes:
     config: {operation: elect_leader, coordination_group: building, node_id: gatehouse}
   opened:
     type: EdgeStateMachine
+    after: elect
     config: {state_id: door-1, operation: increment, key: opened}
   twice:
     type: EdgeStateMachine
+    after: opened
     config: {state_id: door-1, operation: increment, key: opened, increment: 2}
   order:
     type: EdgeCoordinationNode
+    after: twice
     config:
       operation: global_order
       coordination_group: building
       events:
         - {id: opened, data: {door: 1}}
         - {id: alarm, data: {door: 1}, depends_on: [opened]}
-connections:
-  - {from: elect.leader, to: opened.after}
-  - {from: opened.version, to: twice.after}
-  - {from: twice.version, to: order.after}

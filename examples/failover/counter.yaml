@@ -1,15 +1,11 @@
 # Counts 500 ticks a second by sensor, and logs each one with its count.
-format: "1.1"
+format: "2.0"
 name: counter
 nodes:
   clock: { type: Timer, config: { every: 0.002 } }
-  read: { type: Expression, config: { expression: "{'tick': item.tick, 'sensor': item.tick % 10}" } }
-  count: { type: Counter, config: { key: sensor } }
-  log: { type: JSONLinesLog, config: { folder: counts } }
-connections:
-  - { from: clock.ticks, to: read.item, stream: durable }
-  - { from: read.result, to: count.data, stream: durable }
-  - { from: count.counts, to: log.data, stream: durable }
+  read: { type: Expression, from: clock, config: { expression: "{'tick': item.tick, 'sensor': item.tick % 10}" } }
+  count: { type: Counter, from: read, config: { key: sensor } }
+  log: { type: JSONLinesLog, from: count, config: { folder: counts } }
 place:
   "*": { zones: [gdpr] }
   # Devices and files belong to their host, so these nodes have no standby.

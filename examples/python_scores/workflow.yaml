@@ -1,15 +1,16 @@
 # Python in a workflow: a rolling z-score, computed in a sandboxed worker process. Needs python3.
 #
 #   kailash run examples/python_scores/workflow.yaml --param score.window=96
-format: "1.0"
+format: "2.0"
 name: python scores
 parameters: { score: { window: 48 } }
 nodes:
   read:
     type: CSVReader
-    config: { file_path: examples/data/nab/TravelTime_387.csv, infer_types: true }
+    config: { file_path: ../data/nab/TravelTime_387.csv, infer_types: true }
   score:
     type: PythonCode
+    from: { rows: read }
     config:
       code: |
         from collections import deque
@@ -22,5 +23,3 @@ nodes:
             scored.append({**row, "score": round(z, 3)})
             seen.append(row["value"])
         result = sorted(scored, key=lambda row: -row["score"])[:3]
-connections:
-  - { from: read.data, to: score.rows }

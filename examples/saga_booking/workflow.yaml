@@ -4,7 +4,7 @@
 #   kailash run examples/saga_booking/workflow.yaml
 #
 # With `--journal journal`, `kailash resume last --journal journal` resumes an interrupted run.
-format: "1.0"
+format: "2.0"
 name: saga booking
 nodes:
   table:
@@ -14,14 +14,17 @@ nodes:
       query: "CREATE TABLE IF NOT EXISTS booking (what TEXT, day TEXT, guest TEXT, PRIMARY KEY (what, day))"
   taken:
     type: SQLDatabase
+    after: table
     config:
       connection_string: sqlite:booking.db
       query: "INSERT OR REPLACE INTO booking VALUES ('boat', '2026-05-02', 'Grace') RETURNING day"
   order:
     type: Expression
+    from: { day: taken.data.0.day }
     config: { expression: "{'day': day, 'guest': 'Ada'}" }
   trip:
     type: SagaCoordinator
+    from: { order: order }
     config:
       on_failure: branch
       steps:
@@ -60,23 +63,14 @@ nodes:
               connection_string: sqlite:booking.db
               query: "INSERT INTO booking VALUES ('boat', :day, :guest) RETURNING rowid AS number"
             inputs: { parameters: inputs.order }
-  wanted:
-    type: Expression
-    config: { expression: "{'wanted': trip.failed_step}" }
   left:
     type: SQLDatabase
+    from: { trip: trip.compensated }
     config:
       connection_string: sqlite:booking.db
-      query: "SELECT what, guest, what = :wanted AS wanted FROM booking ORDER BY what"
+      query: "SELECT what, guest, what = {{ trip.failed_step }} AS wanted FROM booking ORDER BY what"
   report:
     type: Template
+    from: { trip: trip.compensated, left: left }
     config:
       template: "no {{ trip.failed_step }}, so given back: {{ trip.compensated|join(', ') }}; the {{ left[0].what }} is {{ left[0].guest }}'s"
-connections:
-  - { from: table.data, to: taken.parameters }
-  - { from: taken.data.0.day, to: order.day }
-  - { from: order.result, to: trip.order }
-  - { from: trip.compensated, to: wanted.trip }
-  - { from: wanted.result, to: left.parameters }
-  - { from: trip.compensated, to: report.trip }
-  - { from: left.data, to: report.left }

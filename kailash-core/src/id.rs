@@ -39,6 +39,17 @@ impl RunId {
         Self(Uuid::from_u128(bits))
     }
 
+    /// Returns the id that is the same for each use of `key`, such as an idempotency key.
+    #[must_use]
+    pub fn derived_from(key: &str) -> Self {
+        Self::from_u128(
+            blake3::hash(key.as_bytes())
+                .as_bytes()
+                .first_chunk()
+                .map_or(0, |first| u128::from_be_bytes(*first)),
+        )
+    }
+
     /// Returns the 16 bytes of the id, big-endian.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8; 16] {

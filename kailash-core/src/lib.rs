@@ -10,6 +10,7 @@
 
 pub mod artifact;
 pub mod columns;
+mod computed;
 mod deprecated;
 pub mod error;
 pub mod event;

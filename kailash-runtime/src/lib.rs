@@ -99,8 +99,8 @@ pub use distributed::{
     QueueWork, RateLimit, Route, Worker, WorkerInfo, WorkerSettings, WorkerStats,
 };
 pub use flow::{
-    Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, ItemAges, ItemHold, LinkTransport, NodeStats,
-    PeerConnector, standby,
+    DeadLetters, FailedItem, Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, ItemAges, ItemHold,
+    LinkTransport, NodeHealth, NodeStats, PeerConnector, standby,
 };
 #[cfg(feature = "isolated")]
 pub use flow::{FlowPart, IsolatedControl, IsolatedFlow, IsolatedRuntime, SocketFolder};

@@ -3,10 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use kailash_core::{
-    Map, Registry, Result, Services, Workflow, WorkflowBuilder,
+    Error, Map, Registry, Result, Services, Workflow, WorkflowBuilder,
     format::write,
+    path_text,
     validate::Issue,
-    workflow::{Dialect, Document, Params},
+    workflow::{Dialect, Document, Params, VAR_MISSING},
 };
 use kailash_nodes::{
     ServiceOptions,
@@ -23,27 +24,44 @@ pub(super) struct WorkflowArgs {
     file: PathBuf,
     #[command(flatten)]
     params: ParamArgs,
-    /// Base folder for relative paths in nodes
+    /// Base folder for relative paths in nodes [default: that of a document in format 2.0, or else the current one]
     #[arg(long, value_name = "FOLDER")]
     dir: Option<PathBuf>,
 }
 
 impl WorkflowArgs {
-    /// Reads the files relative to the current directory, then changes to `--dir` and builds the workflow. `preprocess`
-    /// runs before the directory changes and may modify the document.
+    /// Reads the files relative to the current directory, then changes to `--dir` or the document's folder and builds
+    /// the workflow. `preprocess` runs before the directory changes and may modify the document.
     pub(super) fn prepare<T>(
         &self,
         preprocess: impl FnOnce(&mut Document) -> Result<T, Refusal>,
     ) -> Result<(SourceText, Workflow, Params, T), Refusal> {
-        let (source, mut document) = document(&self.file)?;
+        let (source, mut document) = local_document(&self.file)?;
+        if let Some(dir) = self.dir.as_deref().filter(|_| document.short_form) {
+            let dir = std::path::absolute(dir).map_err(|error| Error::io(dir, error))?;
+            document.folder = Some(path_text::encode(&dir).as_ref().into());
+        }
+        self.params.set_vars(&mut document)?;
         let params = self.params.load_files()?;
         let output = preprocess(&mut document)?;
-        if let Some(dir) = &self.dir {
-            change_dir(dir)?;
+        match &self.dir {
+            Some(dir) => change_dir(dir)?,
+            None => enter_folder(&document)?,
         }
         let (source, workflow) = workflow(source, document)?;
         let params = params.resolve(&workflow)?;
         Ok((source, workflow, params, output))
+    }
+
+    /// Returns a hint at `--dir` if a file that `document` names is missing here, but lies beside the document.
+    pub(super) fn folder_hint(&self, document: &Document) -> Option<String> {
+        let folder = self.file.parent().filter(|_| self.dir.is_none() && !document.short_form)?;
+        let parameters = document.nodes.iter().flat_map(|node| node.config.iter());
+        let paths = parameters.filter(|(name, _)| name.ends_with("path") || name.ends_with("file"));
+        let file = paths
+            .filter_map(|(_, value)| value.as_str())
+            .find(|file| !Path::new(file).exists() && folder.join(file).is_file())?;
+        Some(format!("`{file}` lies beside the document; pass `--dir {}` to use it", folder.display()))
     }
 }
 
@@ -61,8 +79,16 @@ impl HostDocument {
         if draft.name.is_empty() {
             draft.name = path.file_stem().unwrap_or_default().to_string_lossy().as_ref().into();
         }
+        params.set_vars(&mut draft)?;
         let loaded = params.load_files()?;
-        let (_, workflow) = workflow(source, draft)?;
+        let (_, workflow) = workflow(source, draft).map_err(|mut refusal| {
+            let hint = "the document is checked here first: pass `--var NAME=VALUE`, or give the var a default, \
+                        which `[vars]` of the host overrides";
+            for issue in refusal.issues.iter_mut().filter(|issue| issue.code == VAR_MISSING) {
+                issue.hint = Some(hint.to_owned());
+            }
+            refusal
+        })?;
         let params = loaded.resolve(&workflow)?;
         let per_node = params.nodes().map(|(node, inputs)| (node.clone(), inputs.clone().into()));
         let global = params.everywhere().iter().map(|(name, value)| (name.clone(), value.clone()));
@@ -78,6 +104,11 @@ pub(super) fn change_dir(folder: &Path) -> Result<(), Refusal> {
         let message = format!("cannot change to folder `{}`: {error}", folder.display());
         Refusal::from_issue(Issue::error("cli.dir", message).hint("pass an existing folder"))
     })
+}
+
+/// Changes the working directory to the folder of a [`local_document`], so that secret files are found there too.
+pub(super) fn enter_folder(document: &Document) -> Result<(), Refusal> {
+    document.folder_service().map_or(Ok(()), |folder| change_dir(&folder.0))
 }
 
 /// Returns a registry of all node types in this program: the built-in ones and those of a custom tool.
@@ -124,6 +155,20 @@ pub(super) fn document(path: &Path) -> Result<(SourceText, Document), Refusal> {
         Ok(document) => Ok((source, document)),
         Err(issues) => Err(Refusal::in_source(source, issues)),
     }
+}
+
+/// Like [`document`], for one that runs in this process. In the short form, its relative paths start at its folder.
+pub(super) fn local_document(path: &Path) -> Result<(SourceText, Document), Refusal> {
+    let (source, mut document) = document(path)?;
+    // The folder of `-` is the current one.
+    document.set_file(if is_stream(path) { Path::new("-") } else { path });
+    Ok((source, document))
+}
+
+/// Returns whether `path` names a standard stream, a pipe or a device, whose folder means nothing.
+pub(super) fn is_stream(path: &Path) -> bool {
+    ["-", "/dev/stdin", "/dev/stdout"].iter().any(|name| path.as_os_str() == *name)
+        || path.metadata().is_ok_and(|metadata| !metadata.is_file())
 }
 
 /// Validates the document that was read from `source`, and builds its workflow.

@@ -1,4 +1,5 @@
-//! Run parameters on a command line: `--param node.name=value`, `--param name=value` and `--params FILE`.
+//! Run parameters on a command line: `--param node.name=value`, `--param name=value` and `--params FILE`; and the
+//! values of vars: `--var name=value` and `--vars FILE`.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +9,7 @@ use kailash_core::{
     format::{Syntax, keep_digits},
     path_text,
     validate::{Issue, Issues},
-    workflow::{InputType, Params},
+    workflow::{Document, InputType, Params},
 };
 use kailash_nodes::pipeline;
 
@@ -24,6 +25,12 @@ pub(super) struct ParamArgs {
     /// JSON or YAML file of input values: `{node: {name: value}}` or `{name: value}`
     #[arg(long, value_name = "FILE")]
     params: Option<PathBuf>,
+    /// Value for one of the document's `vars`; overrides --vars, the environment and the host's config
+    #[arg(long, value_name = "NAME=VALUE", value_parser = text_with_paths())]
+    var: Vec<String>,
+    /// JSON or YAML file of values for the document's `vars`: `{name: value}`
+    #[arg(long, value_name = "FILE")]
+    vars: Option<PathBuf>,
 }
 
 /// Parses an argument that may hold a path which is not UTF-8.
@@ -43,15 +50,26 @@ pub(super) struct LoadedParams<'a> {
 impl ParamArgs {
     /// Returns whether no values were given.
     pub(super) fn is_empty(&self) -> bool {
-        self.param.is_empty() && self.params.is_none()
+        self.param.is_empty() && self.params.is_none() && self.var.is_empty() && self.vars.is_none()
     }
 
-    /// Reads the parameters for `workflow`.
+    /// Fixes the vars of `document` that `--vars` and `--var` name.
     ///
     /// # Errors
-    /// Fails if the file cannot be read or does not contain a map, or if a `--param` has no `=`.
-    pub(super) fn read(&self, workflow: &Workflow) -> Result<Params, Refusal> {
-        self.load_files()?.resolve(workflow)
+    /// Fails for a malformed option or file, and for an unknown var. No error shows a value, which may be a secret.
+    pub(super) fn set_vars(&self, document: &mut Document) -> Result<(), Refusal> {
+        let from_file = self.vars.as_deref().map(read_vars).transpose()?.unwrap_or_default();
+        for (name, value) in from_file {
+            document.set_var(&name, |_| value)?;
+        }
+        for assignment in &self.var {
+            let (name, text) = assignment.split_once('=').ok_or_else(|| {
+                let issue = Issue::error("var.form", "a `--var` is not of the form name=value");
+                Refusal::from_issue(issue.hint("write it as `--var limit=80`"))
+            })?;
+            document.set_var(name, |var| var.parse(text))?;
+        }
+        Ok(())
     }
 
     /// Reads the `--params` file.
@@ -141,8 +159,20 @@ fn split_target<'n>(name: &'n str, workflow: &Workflow) -> Option<(&'n str, &'n 
     candidates.next_back().or_else(|| name.split_once('.'))
 }
 
-fn from_file(source: SourceText) -> Result<Map, Refusal> {
-    let value = match source.syntax {
+/// Reads a `--vars` file. An error quotes neither its text nor the parser's message.
+fn read_vars(path: &Path) -> Result<Map, Refusal> {
+    let source = SourceText::read(path)?;
+    let mut issue = Issue::error("var.form", "the file is not a map of values in JSON or YAML");
+    match parse_file(&source).map(Value::into_map) {
+        Ok(Ok(values)) => return Ok(values),
+        Ok(Err(_)) => {}
+        Err(error) => issue.place = error.place().map(str::to_owned),
+    }
+    Err(Refusal::in_file(&source.name, issue.hint("write {name: value}")))
+}
+
+fn parse_file(source: &SourceText) -> Result<Value, Error> {
+    match source.syntax {
         Syntax::Json => Value::from_json(&source.text),
         Syntax::Yaml => {
             let options = serde_saphyr::options! { strict_booleans: true, with_snippet: false };
@@ -152,8 +182,11 @@ fn from_file(source: SourceText) -> Result<Map, Refusal> {
                 place.into_iter().fold(error, Error::at)
             })
         }
-    };
-    match value.map(Value::into_map) {
+    }
+}
+
+fn from_file(source: SourceText) -> Result<Map, Refusal> {
+    match parse_file(&source).map(Value::into_map) {
         Ok(Ok(map)) => Ok(map),
         Ok(Err(other)) => {
             let message = format!("run parameters must be a map, not {}", other.kind());

@@ -54,6 +54,6 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
 }
 
 fn workflow(path: &Path) -> Result<Workflow, Refusal> {
-    let (source, document) = load::document(path)?;
+    let (source, document) = load::local_document(path)?;
     Ok(load::workflow(source, document)?.1)
 }

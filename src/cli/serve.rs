@@ -117,6 +117,9 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
         let tls = Tls::open(&config).map_err(Refusal::from)?;
         check_cluster_token(&config).map_err(Refusal::from)?;
         let mut registry = super::load::registry();
+        if !config.vars.is_empty() {
+            registry.set_vars(config.vars.clone());
+        }
         let folder = config.host.folder.as_deref();
         config.node_policy().and_then(|policy| policy.guard(&mut registry, folder)).map_err(Refusal::from)?;
         let issues: Vec<Issue> = check_files(&config, &registry).iter().map(Issue::from_error).collect();
@@ -151,7 +154,8 @@ fn masked_toml(mut config: Config) -> Result<String> {
     if let Some(key) = config.edge.as_mut().and_then(|edge| edge.api_key.as_mut()) {
         *key = key.masked();
     }
-    let all = config.schedules.values_mut().map(|schedule| &mut schedule.parameters);
+    let all =
+        config.schedules.values_mut().map(|schedule| &mut schedule.parameters).chain([&mut config.vars]);
     for parameters in all.filter(|parameters| !secrets::find("parameters", parameters).is_empty()) {
         let mut json = serde_json::to_value(&*parameters)?;
         secrets::mask_json(&mut json);

@@ -102,9 +102,12 @@ fn print(refusal: &Refusal, valid: Option<&str>) -> Result<()> {
 }
 
 fn check(args: &Args) -> Result<ValidDocument, Refusal> {
-    let (source, document) = load::document(&args.file)?;
+    let (source, mut document) = load::local_document(&args.file)?;
+    args.params.set_vars(&mut document)?;
+    let params = args.params.load_files()?;
+    load::enter_folder(&document)?;
     let (source, workflow) = load::workflow(source, document)?;
-    let params = args.params.read(&workflow)?;
+    let params = params.resolve(&workflow)?;
     let services = kailash_nodes::default_services()?;
     // No folder has an empty path, so the result does not depend on the stored state of an earlier start.
     let flows = FlowRuntime::new(services.clone()).in_folder("");

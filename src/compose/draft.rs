@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kailash_core::{
     Registry, Text, Value, Workflow, WorkflowBuilder,
     validate::{Issue, Issues},
-    workflow::{ConnectionDraft, InputDraft, InputType, NodeDraft},
+    workflow::{ConnectionDraft, ConnectionField, InputDraft, InputType, NodeDraft},
 };
 
 /// The nodes of a connection, and which of its ports are inferred.
@@ -138,6 +138,21 @@ impl GraphDraft {
         })
     }
 
+    /// Moves each connection that `from` can hold there. All those of one node share their link.
+    fn use_sources(&mut self) {
+        let mut links = BTreeMap::new();
+        let connections = self.builder.document_mut().connections.iter_mut().zip(&self.connection_ends);
+        for (connection, ends) in connections {
+            if connection.field != ConnectionField::After
+                && connection.cycle.is_none()
+                && (ends.omits_input || connection.stream.is_none())
+                && *links.entry(ends.to).or_insert(connection.stream) == connection.stream
+            {
+                connection.field = ConnectionField::From;
+            }
+        }
+    }
+
     /// Builds the workflow from the document itself, because a copy would add a quarter to the time.
     pub(super) fn build(&mut self) -> Result<Workflow, Issues> {
         // The graph may have changed since an earlier build named the omitted ports.
@@ -152,6 +167,10 @@ impl GraphDraft {
                     connection.input = Text::default();
                 }
             }
+        }
+        // Not when they are added, because the graph may take the short form later.
+        if self.builder.document().short_form {
+            self.use_sources();
         }
         let built = self.builder.build_in_place(&self.registry);
         let mut issues: Vec<Issue> = self.issues.iter().cloned().chain(self.shadowed_ids()).collect();

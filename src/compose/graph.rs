@@ -7,6 +7,7 @@ use kailash_core::{
     exec::FailurePolicy,
     locks::MutexExt,
     validate::{Issue, Issues},
+    workflow::{Link, VarDraft},
 };
 
 use super::{NodeHandle, catalog, draft::GraphDraft};
@@ -65,6 +66,36 @@ impl Graph {
     /// Sets how a failed node affects the rest of a run.
     pub fn on_failure(&self, policy: FailurePolicy) -> &Self {
         self.lock().builder.on_failure(policy);
+        self
+    }
+
+    /// Uses the short form, in which configs compute values between `{{` and `}}`, nodes take their sources as `from`
+    /// does, and the links of a flow are durable by default. The methods that only this form has imply it.
+    pub fn short_form(&self) -> &Self {
+        self.lock().builder.short_form();
+        self
+    }
+
+    /// Declares a var, which configs read as `{{ vars.NAME }}`.
+    ///
+    /// ```
+    /// use kailash::{Graph, VarDraft, value, workflow::InputType};
+    ///
+    /// let graph = Graph::new("alarm");
+    /// graph.var(VarDraft::new("limit", InputType::Number).with_default(80));
+    /// let excess = graph.function("Sensor", || 93).then("Expression", value!({"expression": "item - vars.limit"}));
+    /// assert_eq!(excess.execute::<i64>()?, 13);
+    /// # Ok::<(), kailash::Error>(())
+    /// ```
+    pub fn var(&self, var: VarDraft) -> &Self {
+        self.lock().builder.var(var);
+        self
+    }
+
+    /// Sets the link of each connection that states none, as `links` does.
+    pub fn default_link(&self, link: impl Into<Link>) -> &Self {
+        let link: Link = link.into();
+        self.lock().builder.default_link(link);
         self
     }
 

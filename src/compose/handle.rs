@@ -6,7 +6,7 @@ use kailash_core::{
     NodeFunction, Result, Text, Value, Workflow,
     exec::{NodeOptions, RetryPolicy},
     validate::{Issue, Issues},
-    workflow::{ConnectionDraft, CycleDraft, Link, Params},
+    workflow::{ConnectionDraft, ConnectionField, CycleDraft, Link, Params},
 };
 use serde::de::DeserializeOwned;
 
@@ -64,15 +64,39 @@ impl NodeHandle {
         self
     }
 
+    /// Starts this node only after the node of `other` has ended. Implies [`Graph::short_form`].
+    pub fn after(self, other: &Self) -> Self {
+        self.graph.short_form();
+        let field = ConnectionField::After;
+        self.add_connection(
+            other,
+            ConnectionDraft { input: "after".into(), field, ..ConnectionDraft::default() },
+        );
+        self
+    }
+
+    /// Makes this node emit its item with the answer in `field`, as `into` does. Implies [`Graph::short_form`].
+    pub fn answer_into(self, field: impl Into<Text>) -> Self {
+        let field = field.into();
+        self.graph.short_form().lock().node_mut(self.node).into = Some(field);
+        self
+    }
+
     fn connect(&self, input: Text, source: &Self, cycle: Option<CycleDraft>) {
+        let output = source.port.clone().unwrap_or_default();
+        let stream = source.link;
+        self.add_connection(
+            source,
+            ConnectionDraft { output, input, cycle, stream, ..ConnectionDraft::default() },
+        );
+    }
+
+    fn add_connection(&self, source: &Self, connection: ConnectionDraft) {
         if !self.graph.is_same(&source.graph) {
             let message = format!("`{source}` belongs to another graph and cannot be connected to `{self}`");
             let issue = Issue::error("connection.node.unknown", message).hint("add both nodes to one graph");
             return self.graph.lock().issues.push(issue);
         }
-        let output = source.port.clone().unwrap_or_default();
-        let stream = source.link;
-        let connection = ConnectionDraft { output, input, cycle, stream, ..ConnectionDraft::default() };
         self.graph.lock().connect(source.node, self.node, connection);
     }
 

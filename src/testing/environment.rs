@@ -34,7 +34,7 @@ use super::{
 };
 
 /// The years of test time after which a run counts as stuck. An idle run reaches them at once.
-const MAX_YEARS: u32 = 100;
+pub(super) const MAX_YEARS: u32 = 100;
 
 /// The id of every test run, so that idempotency keys repeat.
 const RUN_ID: RunId = RunId::from_u128(0x7000_8000_0000_0000_0001);
@@ -66,54 +66,68 @@ pub(super) struct TestEnvironment {
     pub(super) start: Timestamp,
 }
 
-impl TestEnvironment {
-    /// Runs the test for at most `limit` of real time.
-    ///
-    /// A separate thread works inside any executor, and can be abandoned if a body never returns.
-    pub(super) fn run(self, limit: Duration) -> Result<TestOutcome> {
-        let control = Arc::new(OnceLock::new());
-        let (sender, receiver) = mpsc::channel();
-        let published = Arc::clone(&control);
-        let subscriber = tracing::dispatcher::get_default(Clone::clone);
-        let work = move || {
-            let outcome = tracing::dispatcher::with_default(&subscriber, || self.block_on(&published));
-            // Sending only fails after the time limit.
-            drop(sender.send(outcome));
-        };
-        let thread = std::thread::Builder::new().name("kailash-test".into()).stack_size(STACK_BYTES);
-        thread.spawn(work).map_err(|error| setup_error(&error))?;
-        match receiver.recv_timeout(limit) {
-            Ok(outcome) => outcome,
-            Err(RecvTimeoutError::Disconnected) => Err(Error::internal("the thread of the test panicked")),
-            Err(RecvTimeoutError::Timeout) => {
-                if let Some(control) = control.get() {
-                    control.cancel();
-                }
-                let message = format!("the run took longer than {} of real time", duration_text(limit));
-                Err(Error::new(ErrorKind::Timeout, "test.timeout", message)
-                    .with_hint("fake the nodes that wait for real events, or raise the time limit"))
-            }
+/// Runs `work` on a test clock that begins at `start`. Calls `cancel` after `limit` of real time.
+///
+/// A separate thread works inside any executor, and can be abandoned if a body never returns.
+pub(super) fn run_on_test_clock<T: Send + 'static, F: Future<Output = Result<T>>>(
+    start: Timestamp,
+    limit: Duration,
+    work: impl FnOnce(Arc<TestClock>) -> F + Send + 'static,
+    cancel: impl FnOnce(),
+) -> Result<T> {
+    let (sender, receiver) = mpsc::channel();
+    let subscriber = tracing::dispatcher::get_default(Clone::clone);
+    let work = move || {
+        let outcome = tracing::dispatcher::with_default(&subscriber, || block_on(start, work));
+        // Sending only fails after the time limit.
+        drop(sender.send(outcome));
+    };
+    let thread = std::thread::Builder::new().name("kailash-test".into()).stack_size(STACK_BYTES);
+    thread.spawn(work).map_err(|error| setup_error(&error))?;
+    match receiver.recv_timeout(limit) {
+        Ok(outcome) => outcome,
+        Err(RecvTimeoutError::Disconnected) => Err(Error::internal("the thread of the test panicked")),
+        Err(RecvTimeoutError::Timeout) => {
+            cancel();
+            let message = format!("the run took longer than {} of real time", duration_text(limit));
+            Err(Error::new(ErrorKind::Timeout, "test.timeout", message)
+                .with_hint("fake the nodes that wait for real events, or raise the time limit"))
         }
     }
+}
 
-    fn block_on(self, control: &OnceLock<RunControl>) -> Result<TestOutcome> {
-        let paused = Builder::new_current_thread().enable_all().start_paused(true).build();
-        let paused = paused.map_err(|error| setup_error(&error))?;
-        let real = Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        let real = real.map_err(|error| setup_error(&error))?;
-        let clock = Arc::new(TestClock::new(paused.handle().clone(), real.handle().clone(), self.start));
-        let outcome = paused.block_on(self.execute(clock, control));
-        // Abandoned bodies may still occupy threads.
-        paused.shutdown_background();
-        real.shutdown_background();
-        outcome
+fn block_on<T, F: Future<Output = Result<T>>>(
+    start: Timestamp,
+    work: impl FnOnce(Arc<TestClock>) -> F,
+) -> Result<T> {
+    let paused = Builder::new_current_thread().enable_all().start_paused(true).build();
+    let paused = paused.map_err(|error| setup_error(&error))?;
+    let real = Builder::new_multi_thread().worker_threads(1).enable_all().build();
+    let real = real.map_err(|error| setup_error(&error))?;
+    let clock = Arc::new(TestClock::new(paused.handle().clone(), real.handle().clone(), start));
+    let outcome = paused.block_on(work(clock));
+    // Abandoned bodies may still occupy threads.
+    paused.shutdown_background();
+    real.shutdown_background();
+    outcome
+}
+
+impl TestEnvironment {
+    /// Runs the test for at most `limit` of real time.
+    pub(super) fn run(self, limit: Duration) -> Result<TestOutcome> {
+        let control = Arc::new(OnceLock::<RunControl>::new());
+        let published = Arc::clone(&control);
+        let start = self.start;
+        let work = move |clock| async move { self.execute(clock, &published).await };
+        run_on_test_clock(start, limit, work, || {
+            if let Some(control) = control.get() {
+                control.cancel();
+            }
+        })
     }
 
     async fn execute(self, clock: Arc<TestClock>, control: &OnceLock<RunControl>) -> Result<TestOutcome> {
-        let nodes = self.index.nodes().iter().cloned().zip(self.behaviors);
-        let probes: Vec<Arc<NodeProbe>> = nodes
-            .map(|(node, behavior)| Arc::new(NodeProbe::new(node, behavior, Arc::clone(&clock))))
-            .collect();
+        let probes = NodeProbe::all(&self.index, self.behaviors, &clock);
         let failures = Arc::default();
         let settings = Settings {
             clock: Arc::clone(&clock) as Arc<dyn Clock>,

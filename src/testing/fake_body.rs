@@ -40,13 +40,13 @@ fn whole_body(faked: FakedNode) -> Body {
 }
 
 #[derive(Clone)]
-struct FakedNode {
-    probe: Arc<NodeProbe>,
-    fake: Fake,
+pub(super) struct FakedNode {
+    pub(super) probe: Arc<NodeProbe>,
+    pub(super) fake: Fake,
 }
 
 impl FakedNode {
-    async fn answer(&self, call: CallId) -> Result<Outputs> {
+    pub(super) async fn answer(&self, call: CallId) -> Result<Outputs> {
         let probe = &self.probe;
         probe.clock.sleep(probe.behavior.latency).await;
         let value = probe.inject_failure(call).and_then(|()| match &self.fake {

@@ -12,6 +12,8 @@ mod behavior;
 mod clock;
 mod environment;
 mod fake_body;
+#[cfg(feature = "cli")]
+pub(crate) mod flow_test;
 mod node_index;
 mod probe;
 mod real_body;

@@ -11,7 +11,11 @@ use kailash_core::{
     node::{Context, Inputs, Outcome, Outputs, Wake},
 };
 
-use super::{behavior::NodeBehavior, clock::TestClock, node_index::IndexedNode};
+use super::{
+    behavior::NodeBehavior,
+    clock::TestClock,
+    node_index::{IndexedNode, NodeIndex},
+};
 
 /// One call of a body. A body that is suspended and woken continues its call.
 #[derive(Clone)]
@@ -52,8 +56,17 @@ pub(super) struct NodeProbe {
 }
 
 impl NodeProbe {
-    pub(super) fn new(node: Arc<IndexedNode>, behavior: NodeBehavior, clock: Arc<TestClock>) -> Self {
-        Self { node, behavior, clock, mistake: OnceLock::new(), calls: Mutex::default() }
+    /// Creates a probe for each node of `index`, to which `behaviors` is parallel.
+    pub(super) fn all(
+        index: &NodeIndex,
+        behaviors: Vec<NodeBehavior>,
+        clock: &Arc<TestClock>,
+    ) -> Vec<Arc<Self>> {
+        let probe = |(node, behavior)| {
+            let clock = Arc::clone(clock);
+            Arc::new(Self { node, behavior, clock, mistake: OnceLock::new(), calls: Mutex::default() })
+        };
+        index.nodes().iter().cloned().zip(behaviors).map(probe).collect()
     }
 
     /// Records the start of a call.

@@ -6,13 +6,15 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 
 use async_trait::async_trait;
 use kailash_core::{
-    Result,
+    Error, Result,
     node::{
-        Body, Context, Emit, Inputs, Item, Outputs, Progress, Run, RunAsync, Source, Stage, Streaming, Whole,
+        Body, Context, Emit, Inputs, Item, Outputs, Progress, Run, RunAsync, Source, Stage, StageState,
+        Streaming, Whole,
     },
 };
 
@@ -129,6 +131,23 @@ impl Stage for ObservedStream<Box<dyn Stage>> {
         self.call.drive(cx, self.inner.process(port, items, cx, &mut out)).await
     }
 
+    fn keeps_state(&self) -> bool {
+        self.inner.keeps_state()
+    }
+
+    fn state(&mut self) -> Option<&mut StageState> {
+        self.inner.state()
+    }
+
+    fn next_wake(&mut self, cx: &Context) -> Option<Duration> {
+        self.inner.next_wake(cx)
+    }
+
+    async fn wake(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<()> {
+        let mut out = ObservedEmitter { call: &self.call, out };
+        self.call.drive(cx, self.inner.wake(cx, &mut out)).await
+    }
+
     async fn finish(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Outputs> {
         let mut out = ObservedEmitter { call: &self.call, out };
         let outputs = self.call.drive(cx, self.inner.finish(cx, &mut out)).await;
@@ -149,6 +168,13 @@ impl Emit for ObservedEmitter<'_> {
         // A full link may wait for a fake, whose latency passes only if the clock continues.
         self.call.is_blocked.store(true, Ordering::Relaxed);
         let result = self.out.emit(port, items).await;
+        self.call.is_blocked.store(false, Ordering::Relaxed);
+        result
+    }
+
+    async fn leave_out(&mut self, item: Item, error: Error) -> Result<()> {
+        self.call.is_blocked.store(true, Ordering::Relaxed);
+        let result = self.out.leave_out(item, error).await;
         self.call.is_blocked.store(false, Ordering::Relaxed);
         result
     }

@@ -24,6 +24,30 @@ pub(super) struct NodeHistory {
     pub(super) calls: Vec<NodeCall>,
 }
 
+impl NodeHistory {
+    pub(super) fn all(probes: &[Arc<NodeProbe>]) -> Vec<Self> {
+        probes
+            .iter()
+            .map(|probe| Self { is_faked: probe.behavior.fake.is_some(), calls: probe.calls() })
+            .collect()
+    }
+}
+
+/// Returns the inputs of each call of the nodes that `selector` names. `histories` is parallel to `index`.
+pub(super) fn calls_of(index: &NodeIndex, histories: &[NodeHistory], selector: &str) -> Result<Vec<Map>> {
+    let mut inputs = Vec::new();
+    for position in index.select(selector)? {
+        let node = &index.nodes()[position];
+        let history = &histories[position];
+        if node.holds_workflow && !history.is_faked {
+            let message = format!("node `{}` holds a workflow, so it has no calls of its own", node.name);
+            return Err(Error::invalid("test.node", message).with_hint("name a node inside it"));
+        }
+        inputs.extend(history.calls.iter().map(|call| call.inputs.clone()));
+    }
+    Ok(inputs)
+}
+
 /// A run of a [`WorkflowTest`](super::WorkflowTest) that has completed or failed.
 pub struct TestRun {
     results: Results,
@@ -51,11 +75,7 @@ impl TestRun {
                 (partial.ok_or_else(|| Error::internal(error.to_string()))?, Some(error))
             }
         };
-        let history = |probe: &Arc<NodeProbe>| NodeHistory {
-            is_faked: probe.behavior.fake.is_some(),
-            calls: probe.calls(),
-        };
-        Ok(Self { results, error, elapsed, index, histories: probes.iter().map(history).collect(), failures })
+        Ok(Self { results, error, elapsed, index, histories: NodeHistory::all(probes), failures })
     }
 
     /// Returns the outputs of the nodes that ran, also if the run failed.
@@ -100,17 +120,7 @@ impl TestRun {
     }
 
     pub(crate) fn try_calls(&self, selector: &str) -> Result<Vec<Map>> {
-        let mut inputs = Vec::new();
-        for position in self.index.select(selector)? {
-            let node = &self.index.nodes()[position];
-            let history = &self.histories[position];
-            if node.holds_workflow && !history.is_faked {
-                let message = format!("node `{}` holds a workflow, so it has no calls of its own", node.name);
-                return Err(Error::invalid("test.node", message).with_hint("name a node inside it"));
-            }
-            inputs.extend(history.calls.iter().map(|call| call.inputs.clone()));
-        }
-        Ok(inputs)
+        calls_of(&self.index, &self.histories, selector)
     }
 
     /// Returns the whole run as YAML text: its status and time, and each node's attempts, inputs, outputs and error.

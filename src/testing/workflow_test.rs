@@ -63,7 +63,7 @@ pub struct WorkflowTest {
     rules: Vec<(Text, NodeRule)>,
     signals: Vec<ScheduledSignal>,
     start: Timestamp,
-    time_limit: Duration,
+    pub(super) time_limit: Duration,
 }
 
 impl WorkflowTest {
@@ -183,6 +183,10 @@ impl WorkflowTest {
 
     /// Like [`Self::run`], but returns the issues of a refused run separately.
     pub(crate) fn run_or_refuse(&self) -> Result<Result<TestRun, Issues>> {
+        self.environment()?.run(self.time_limit)
+    }
+
+    pub(super) fn environment(&self) -> Result<TestEnvironment> {
         let index = NodeIndex::new(&self.workflow);
         let behaviors = resolve(&index, &self.rules)?;
         let services = self.services.clone().map_or_else(kailash_nodes::default_services, Ok)?;
@@ -191,7 +195,7 @@ impl WorkflowTest {
         let workflow = self.workflow.clone();
         let params = self.params.clone();
         let start = self.start;
-        TestEnvironment { workflow, params, services, index, behaviors, signals, start }.run(self.time_limit)
+        Ok(TestEnvironment { workflow, params, services, index, behaviors, signals, start })
     }
 
     /// Checks the names of nodes and outputs in the test, without running it.

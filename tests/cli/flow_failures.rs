@@ -45,8 +45,10 @@ fn node_stats(node: &Value, (input, item): (&str, Value), linked: Option<&str>) 
     let folder = Folder::with("flow.json", document.to_string());
     folder.write("in.jsonl", format!("{item}\n").repeat(3));
     let result = folder.kailash(&["flow", "run", "flow.json", "--json"]);
-    assert_eq!(result.code, 0, "{result:?}");
-    result.json()["nodes"].as_array().unwrap().iter().find(|node| node["node"] == "sink").unwrap().clone()
+    let json = result.json();
+    let stats = json["nodes"].as_array().unwrap().iter().find(|node| node["node"] == "sink").unwrap();
+    assert_eq!(result.code, if stats["failed"] == 3 { 1 } else { 0 }, "{result:?}");
+    stats.clone()
 }
 
 #[test]
@@ -116,4 +118,45 @@ connections:
     assert!(flow.0.wait().unwrap().success());
     let nodes = &serde_json::from_str::<Value>(&folder.read("out.json")).unwrap()["nodes"];
     assert_eq!((&nodes[1]["waiting"], &nodes[2]["waiting"]), (&json!(40), &json!(10)), "{nodes}");
+}
+
+#[test]
+fn node_that_fails_on_all_items_is_reported_once_and_fails_the_command() {
+    let document = r#"
+format: "2.0"
+name: shares
+nodes:
+  read: { type: JSONLinesReader, config: { file_path: in.jsonl } }
+  divide: { type: Expression, config: { expression: "6 / it" } }
+connections: [{ from: read.data, to: divide.it, stream: durable }]
+"#;
+    let folder = Folder::with("flow.yaml", document);
+    folder.write("in.jsonl", "0\n0\n");
+    let output = folder.kailash(&["flow", "run", "flow.yaml", "--json"]);
+    let json = output.json();
+    assert_eq!((output.code, &json["error"]["code"]), (1, &json!("flow.all_failed")), "{output:?}");
+    let node = &json["nodes"][1];
+    assert_eq!((&node["health"], &node["dead_letters"]), (&json!("failing"), &json!(2)), "{output:?}");
+    assert_eq!(output.err.matches("node `divide`").count(), 1, "{output:?}");
+    assert!(output.err.contains("kailash dlq list --flow shares"), "{output:?}");
+}
+
+#[test]
+fn stop_says_what_it_waits_for_and_gives_up_items_in_memory() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || listener.incoming().for_each(drop));
+    let document = json!({"format": "1.0", "nodes": {
+        "tick": {"type": "Timer", "config": {"every": 0.01, "count": 1}},
+        "put": {"type": "HTTPRequest", "config": {"url": url, "method": "PUT"}}},
+        "connections": [{"from": "tick.ticks", "to": "put.json_data", "stream": true}]});
+    let folder = Folder::with("flow.json", document.to_string());
+    let log = std::fs::File::create(folder.path("log")).unwrap();
+    let run = ["flow", "run", "flow.json"];
+    let mut flow = KillOnDrop(folder.command(&run).stdout(Stdio::null()).stderr(log).spawn().unwrap());
+    block_until("the retried failure is printed", || folder.read("log").contains("node `put`"));
+    signal(&flow.0, "-TERM");
+    assert_eq!(flow.0.wait().unwrap().code(), Some(1));
+    let log = folder.read("log");
+    assert!(log.contains("waiting for `put`") && log.contains("abandoned up to 1 item(s) of `put`"), "{log}");
 }

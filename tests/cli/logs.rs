@@ -82,7 +82,7 @@ mod unwritable {
         // The flow logs each item that fails.
         let flow = json!({"format": "1.0", "nodes": {
             "tick": {"type": "Timer", "config": {"every": 0.01, "count": 2}},
-            "divide": {"type": "Expression", "config": {"expression": "1 / 0"}}},
+            "divide": {"type": "Expression", "config": {"expression": "1 / (item.tick - 1)"}}},
             "connections": [{"from": "tick.ticks", "to": "divide.item", "stream": true}]});
         let folder = Folder::with("flow.json", flow.to_string());
         folder.write("add.json", crate::cli::support::ADD);

@@ -53,6 +53,7 @@ mod sdk_semantics;
 mod security;
 mod series;
 mod serve;
+mod short_form;
 mod signals;
 mod sink;
 mod stream_warnings;

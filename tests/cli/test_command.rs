@@ -148,3 +148,48 @@ fn real_nodes_resolve_paths_against_dir() {
     assert_eq!(output.code, 0, "{output:?}");
     assert!(folder.path("real.test.snap").exists());
 }
+
+const STANDSTILL: &str = r#"
+format: "2.0"
+name: standstill
+vars: { broker: "mqtt://127.0.0.1:1883", limit: 300 }
+nodes:
+  presses: { type: MQTTSubscribe, config: { broker: "{{ vars.broker }}", topics: plant/+/state } }
+  standing: { type: Alarm, from: presses, config: { key: topic, when: "payload == 'stopped'", for: "{{ vars.limit }}" } }
+  tell: { type: HTTPRequest, from: standing.raised, config: { url: "http://127.0.0.1:8000/notify", method: POST, json_data: { press: "{{ topic }}" } } }
+"#;
+
+/// Tests the flow with `cases`, in each of which press 1 stops after ten seconds.
+fn test_flow(cases: &[&str]) -> serde_json::Value {
+    let folder = Folder::with("standstill.yaml", format!("{STANDSTILL}links: durable\n"));
+    let items = "items: {presses: [{at: 10, item: {topic: p1, payload: stopped}}]}";
+    let case = |(index, case): (usize, &&str)| format!("  - {{name: c{index}, {items}, {case}}}\n");
+    let cases: String = cases.iter().enumerate().map(case).collect();
+    folder.write("standstill.test.yaml", format!("fakes: {{tell: {{}}}}\ncases:\n{cases}"));
+    folder.kailash(&["test", "--json"]).json()
+}
+
+#[test]
+fn flow_gets_timed_items_and_its_timers_fire_on_the_test_clock() {
+    let json = test_flow(&[
+        "until: 1h, expect: {items: {standing.raised: [{key: p1}]}, calls: {tell: [{json_data: {press: p1}}]}}",
+        "until: 1h, vars: {limit: 60}, expect: {times: {standing.raised: [70]}}",
+        "until: 5m, expect: {items: {standing.raised: []}}",
+        "until: 1h, failures: {tell: {kind: unavailable, times: 2}}, expect: {calls: {tell: 3}}",
+        "until: 1h, failures: {tell: {kind: unavailable, code: away}}, expect: {error: away}",
+    ]);
+    assert_eq!(json["passed"], 5, "{json}");
+}
+
+#[test]
+fn flow_case_fails_on_other_items_and_on_a_lost_item() {
+    let json = test_flow(&[
+        "until: 1h, expect: {items: {standing.raised: [{key: p2}]}}",
+        "until: 1h, failures: {tell: {message: no answer}}",
+        "until: 1h, expect: {items: {standing.rasied: []}}",
+    ]);
+    let problems = ["items of standing.raised: expected", "node `tell`: no answer", "`standing.raised`?"];
+    for (index, problem) in problems.into_iter().enumerate() {
+        assert!(json["cases"][index]["problems"].to_string().contains(problem), "{problem}: {json}");
+    }
+}

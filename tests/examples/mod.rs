@@ -9,6 +9,7 @@
 #[path = "../../examples/peak_service.rs"]
 #[expect(dead_code, reason = "its `main` runs in the compiled example")]
 mod peak_service;
+mod recipes;
 
 #[cfg(feature = "vision")]
 use std::process::Stdio;
@@ -29,12 +30,22 @@ fn examples() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("examples")
 }
 
-/// Runs the workflow of the example `name` in a temporary folder that contains only a link to the examples.
-fn run(name: &str, runtime: &str) -> (Value, tempfile::TempDir) {
+/// Returns a temporary folder with a link to the data of the examples, and an empty folder for the example `name`,
+/// because examples write beside their documents.
+fn folder_for(name: &str) -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("a folder");
-    std::os::unix::fs::symlink(examples(), folder.path().join("examples")).expect("a link to the examples");
+    std::os::unix::fs::symlink(examples().join("data"), folder.path().join("data")).expect("a link");
+    std::fs::create_dir(folder.path().join(name)).expect("a folder");
+    folder
+}
+
+/// Runs a copy of the workflow of the example `name`.
+fn run(name: &str, runtime: &str) -> (Value, tempfile::TempDir) {
+    let folder = folder_for(name);
+    let file = format!("{name}/workflow.yaml");
+    std::fs::copy(examples().join(&file), folder.path().join(&file)).expect("a copy");
     let output = Command::new(env!("CARGO_BIN_EXE_kailash"))
-        .args(["run", &format!("examples/{name}/workflow.yaml"), "--json", "--runtime", runtime])
+        .args(["run", &file, "--json", "--runtime", runtime])
         .current_dir(folder.path())
         .output()
         .expect("the command line runs");
@@ -56,7 +67,7 @@ fn assert_expected_results(name: &str) {
             }
         }
         for (file, lines) in expected["files"].as_object().into_iter().flatten() {
-            let text = std::fs::read_to_string(folder.path().join(file)).expect("an expected file");
+            let text = std::fs::read_to_string(folder.path().join(name).join(file)).expect("an expected file");
             assert_eq!(text.lines().count() as u64, lines.as_u64().expect("a number"), "{name}: {file}");
         }
     }
@@ -289,15 +300,13 @@ mod needs_vision {
     /// The gateway serves the latest frame while the flow runs, and the detections are written to disk.
     #[test]
     fn faces_flow_serves_frames_and_logs_detections() {
-        let folder = tempfile::tempdir().expect("a folder");
-        std::os::unix::fs::symlink(examples(), folder.path().join("examples"))
-            .expect("a link to the examples");
+        let folder = folder_for("faces");
         let port = reserve_address().port();
         let text = std::fs::read_to_string(examples().join("faces/flow.yaml")).expect("the example");
         let text = text.replace(":8090", &format!(":{port}")).replace("repeat: 0", "repeat: 1");
-        std::fs::write(folder.path().join("flow.yaml"), text).expect("a file");
+        std::fs::write(folder.path().join("faces/flow.yaml"), text).expect("a file");
         let flow = Command::new(env!("CARGO_BIN_EXE_kailash"))
-            .args(["flow", "run", "flow.yaml", "--json"])
+            .args(["flow", "run", "faces/flow.yaml", "--json"])
             .current_dir(folder.path())
             .stdout(Stdio::piped())
             .spawn()
@@ -322,7 +331,7 @@ mod needs_vision {
             (&actual["status"], &actual["results"]["video"]["frames_read"]),
             (&json!("ended"), &json!(63))
         );
-        let log = std::fs::read_to_string(folder.path().join("faces/00000001.jsonl")).expect("the log");
+        let log = std::fs::read_to_string(folder.path().join("faces/faces/00000001.jsonl")).expect("the log");
         assert_eq!(
             log.lines().count() as u64,
             actual["results"]["log"]["rows_written"].as_u64().expect("a number")

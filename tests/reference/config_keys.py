@@ -8,6 +8,8 @@ import rust
 FOLDERS = ("host/base/src/config", "nodes/kit/src/policy")
 # Stands for the name that the user gives to a table, as in `[schedules.NAME]`.
 PLACEHOLDER = "NAME"
+# The fields of `Config` that are no tables with fixed keys.
+WITHOUT_KEYS = ("overlapping_schedules", "vars")
 # `Config` stores this key outside its table, in `overlapping_schedules`.
 OVERLAP = rust.Member(
     "overlap",
@@ -30,7 +32,7 @@ class Schema:
         text = "\n".join(text for folder in FOLDERS for text in rust.sources(root / folder).values())
         self.items = rust.items(text)
         self.items["ScheduleSection"].members.append(OVERLAP)
-        sections = [member for member in self.items["Config"].members if member.name != "overlapping_schedules"]
+        sections = [member for member in self.items["Config"].members if member.name not in WITHOUT_KEYS]
         self.tables = [table for section in sections for table in self.walk(section.name, section)]
         self.paths = {f"{table.name}.{key.name}" for table in self.tables for key in table.keys}
         self.new_names = renamed_keys(text)

@@ -13,7 +13,10 @@ pub async fn run(path: &Path) -> Result<String, Box<dyn Error>> {
     let bytes = fs::read(path).map_err(|error| format!("cannot read {path:?}: {error}"))?;
     let text = String::from_utf8(bytes).map_err(|_| format!("cannot read {path:?}: save it as UTF-8"))?;
     let workflow = format::read(&text, Syntax::of_path(path))
-        .and_then(|document| WorkflowBuilder::from(document).build(&kailash::catalog()))
+        .and_then(|mut document| {
+            document.set_file(path);
+            WorkflowBuilder::from(document).build(&kailash::catalog())
+        })
         .map_err(|issues| explain(&issues, path))?;
     let (results, _run_id) = kailash::runtime()?.execute_async(&workflow, Params::new()).await?;
 

@@ -45,7 +45,7 @@ use kailash_host_runs::{
     runs::{RunHosts, RunMetrics, RunObservers, RunService, RunStorage, Runs},
     workflows::Workflows,
 };
-use kailash_nodes::{ops::NodeMetrics, policy::NodePolicy};
+use kailash_nodes::{logic::RunLauncherSlot, ops::NodeMetrics, policy::NodePolicy};
 use kailash_runtime::Settings;
 
 use super::Host;
@@ -74,10 +74,16 @@ impl Host {
         services: Services,
         cluster: Cluster,
     ) -> Result<Self> {
+        let launcher = RunLauncherSlot::default();
+        let services = services.overlaid(launcher.clone());
         let functions = FunctionsSetup::register(&mut registry);
         #[cfg(feature = "wasm")]
         services.get().into_iter().for_each(kailash_nodes::wasm::ModuleArtifacts::announce);
         NodePolicy::of(&services).guard(&mut registry, config.host.folder.as_deref())?;
+        // A program may have given the registry its own.
+        if !config.vars.is_empty() {
+            registry.set_vars(config.vars.clone());
+        }
         let keys = unusable.keys().clone();
         files::restrict_data_folder(&config.host.data);
         files::remove_abandoned_files(&config.host.data);
@@ -141,6 +147,7 @@ impl Host {
         let hosts = data_links.clone().map(|links| RunHosts::new(&profile, config.runs.runtime, links));
         let runs =
             Runs::new(runtime, storage, workflows.clone(), observers, &config.runs, clock.clone(), hosts);
+        launcher.fill(runs.downgrade());
         runs.recover(&config.host.data.join("journal"), &unusable).await?;
         #[cfg(feature = "sql")]
         let hub = Hub::open(&config, &services, &workflows, &runs, clock.clone()).await?;

@@ -84,8 +84,8 @@ impl Picture {
                 to,
                 input: draft.input.to_string(),
                 named: [
-                    is_informative_output(&draft.output, ports(from)),
-                    is_informative_input(&draft.input, ports(to)),
+                    !draft.output.is_empty() && is_informative_output(&draft.output, ports(from)),
+                    !draft.input.is_empty() && is_informative_input(&draft.input, ports(to)),
                 ],
                 back: draft.cycle.as_ref().map(describe_exit_condition),
                 stream: draft.stream.is_some(),

@@ -35,6 +35,37 @@ pub struct FlowOptions {
     /// microseconds since the item was created.
     #[serde(skip_serializing_if = "is_default")]
     pub trace: bool,
+    /// The limit of the node's dead letters: items of durable links on which it has failed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub dead_letters: DeadLetterLimit,
+}
+
+/// How many dead letters a node of a flow may have, and what happens then.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct DeadLetterLimit {
+    /// The maximum number of dead letters.
+    pub max: u32,
+    /// What happens to a further item that fails.
+    pub when_full: WhenFull,
+}
+
+impl Default for DeadLetterLimit {
+    fn default() -> Self {
+        Self { max: 10_000, when_full: WhenFull::Wait }
+    }
+}
+
+/// What a node does with a failed item when its dead letters are at their limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum WhenFull {
+    /// It waits until a dead letter is removed or sent again. Nothing is lost.
+    Wait,
+    /// It drops the item.
+    Drop,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -56,7 +87,8 @@ pub enum Join {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OnError {
-    /// The item is dropped and counted, unless the workflow stops at its first failure.
+    /// The item is counted and dropped, or becomes a dead letter if its link is durable. A workflow may stop at its
+    /// first failure instead.
     #[default]
     Continue,
     /// Like `continue`, and the item is also emitted on the output `error`, together with the error.

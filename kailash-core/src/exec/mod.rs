@@ -10,6 +10,7 @@ mod lease;
 mod options;
 mod priority;
 mod run_log;
+mod steady_time;
 
 #[doc(hidden)]
 pub use backoff::RetryDelays;
@@ -17,11 +18,12 @@ pub use backoff::{Backoff, Jitter, RetryPolicy};
 pub use blob::{BlobRef, BlobStore, MemoryBlobStore};
 pub use breaker::{Admitted, Breaker, BreakerPolicy, BreakerState};
 pub use clock::{Clock, ManualClock, Monotonic, SystemClock, Timestamp};
-pub use flow::{Distinct, FlowOptions, Join, OnError};
+pub use flow::{DeadLetterLimit, Distinct, FlowOptions, Join, OnError, WhenFull};
 pub use lease::{Grant, Lease, MemoryLease, Token};
 pub use options::{FailurePolicy, NodeOptions, capability_queue, check_queue};
 pub use priority::{Priority, PriorityScheduler};
 pub use run_log::{Entry, MemoryRunLog, RunLog, TAKEN_OVER, check_record};
+pub use steady_time::{ClockReading, SteadyTime};
 
 #[doc(hidden)]
 pub use crate::deprecated::exec::*;

@@ -62,7 +62,10 @@ use self::{
     program::LazyProgram,
     undefined::{FailedEvaluation, Symptom},
 };
-pub(crate) use self::{undefined::available_names, url::has_unescaped_value};
+pub(crate) use self::{
+    undefined::available_names,
+    url::{encode_url_part, has_unescaped_value},
+};
 use crate::{Error, ErrorKind, MAX_DEPTH, Map, Result, Text, Value, validate::Issue};
 
 #[doc(hidden)]

@@ -53,6 +53,15 @@ fn is_escaped(expr: &Expr<'_>, is_in_query: bool) -> bool {
     }
 }
 
+/// Percent-encodes all but the unreserved characters of RFC 3986, which suits a path segment and a part of a query.
+pub(crate) fn encode_url_part(text: &str) -> String {
+    let encode = |byte: u8| match byte {
+        b'-' | b'.' | b'_' | b'~' | b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' => char::from(byte).to_string(),
+        _ => format!("%{byte:02X}"),
+    };
+    text.bytes().map(encode).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -160,7 +160,7 @@ fn read_stream(
 }
 
 /// Returns the canonical form of a link.
-fn encode_stream(link: Link) -> Value {
+pub(super) fn encode_stream(link: Link) -> Value {
     match link {
         Link { qos: Qos::Reliable, capacity: None } => true.into(),
         Link { qos, capacity: None } => crate::to_value(&qos).unwrap_or_default(),
@@ -169,7 +169,7 @@ fn encode_stream(link: Link) -> Value {
 }
 
 /// Decodes a `stream` field. Returns `None` if it is invalid.
-fn decode_stream(original: &Value) -> Option<Option<Link>> {
+pub(super) fn decode_stream(original: &Value) -> Option<Option<Link>> {
     match original {
         Value::Bool(false) | Value::Null => Some(None),
         Value::Bool(true) => Some(Some(Link::default())),
@@ -276,8 +276,8 @@ pub(super) fn write(
     nodes: &[NodeDraft],
 ) -> Result<Value> {
     let ids = NodeIds::new(nodes);
-    let numbered =
-        connections.iter().enumerate().filter(|(_, connection)| spec.strict || !is_added(&connection.extra));
+    let listed = connections.iter().enumerate().filter(|(_, connection)| !connection.is_in_node());
+    let numbered = listed.filter(|(_, connection)| spec.strict || !is_added(&connection.extra));
     let written = numbered.map(|(index, connection)| {
         write_connection(connection, spec, &ids).map_err(|error| error.at(format!("connections[{index}]")))
     });

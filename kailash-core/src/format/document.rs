@@ -1,19 +1,19 @@
 //! Reads and writes the top level of a document, and detects its dialect.
 
 use super::{
-    FORMAT, MAX_CONNECTIONS, MAX_NODES, connections,
+    MAX_CONNECTIONS, MAX_NODES, SHORT_FORMAT, connections,
     dialects::DialectSpec,
     extra::{self, LevelWriter, PreservedFields},
     inputs,
     issue_collector::{DocumentLocation, IssueCollector},
     nodes, outputs, place,
     raw::{RawDocument, RawSection},
-    signature, typed,
+    signature, typed, vars,
 };
 use crate::{
     FormatVersion, Map, Result, Text, Value, to_value,
     validate::{Issue, Issues},
-    workflow::{Dialect, Document},
+    workflow::{ConnectionDraft, Dialect, Document},
 };
 
 /// The descriptive fields of the native dialect, which do not affect the workflow.
@@ -55,6 +55,7 @@ fn read_fields(
     let at = DocumentLocation::Top;
     let mut preserved = PreservedFields::default();
     let mut format = None;
+    let mut short_fields = Map::new();
     let mut name = None;
     let mut extra = None;
     for (field, value) in raw.fields {
@@ -89,6 +90,7 @@ fn read_fields(
                 }
             }
             inputs::INPUTS | outputs::OUTPUTS | place::PLACE => signature::reject_unversioned(&field, issues),
+            vars::VARS | "links" | "folder" if spec.strict => drop(short_fields.insert(field, value)),
             "on_failure" | "timeout_ms" if value.is_null() => preserved.record(field, value),
             "on_failure" if value.as_str().is_some() => {
                 document.on_failure = typed::deserialize(&value, at, "on_failure", issues);
@@ -112,11 +114,13 @@ fn read_fields(
     if let Some(format) = format {
         read_format(format, document, &mut preserved, issues);
     }
+    read_short_fields(short_fields, document, issues);
     document.name = read_name(name, spec, &mut preserved, issues);
+    let mut in_nodes = Vec::new();
     match raw.nodes {
         None | Some(RawSection::Other(Value::Null)) => issues.missing_field(at, "nodes"),
         Some(nodes) if check_count(&nodes, "nodes", MAX_NODES, issues) => {
-            nodes::read(nodes, spec, document, issues);
+            in_nodes = nodes::read(nodes, spec, document, issues);
         }
         Some(_) => {}
     }
@@ -133,6 +137,15 @@ fn read_fields(
             }
         }
     }
+    document.connections.extend(in_nodes);
+    if document.connections.len() > MAX_CONNECTIONS {
+        issues.add(
+            at,
+            "nodes",
+            "document.limit",
+            format!("a document may have {MAX_CONNECTIONS} connections at most"),
+        );
+    }
     let names = preserved.add_extra(extra, at, None, spec.document_fields, issues);
     document.extra = preserved.into_extra();
     if !names.is_empty() && issues.is_empty() {
@@ -141,9 +154,30 @@ fn read_fields(
     Ok(())
 }
 
+/// Reads the top-level fields that only the short form has.
+fn read_short_fields(fields: Map, document: &mut Document, issues: &mut IssueCollector) {
+    let at = DocumentLocation::Top;
+    for (field, value) in fields {
+        match field.as_str() {
+            _ if !document.short_form => signature::reject_short_field(at, &field, issues),
+            vars::VARS => document.vars = vars::read(value, issues),
+            "folder" => document.folder = typed::text(value, at, &field, issues),
+            _ => match connections::decode_stream(&value) {
+                Some(link @ Some(_)) => document.links = link,
+                _ => issues.wrong_shape(
+                    at,
+                    &field,
+                    "`durable`, `reliable`, `balanced`, `realtime` or a map",
+                    &value,
+                ),
+            },
+        }
+    }
+}
+
 fn read_format(
     value: Value,
-    document: &Document,
+    document: &mut Document,
     preserved: &mut PreservedFields,
     issues: &mut IssueCollector,
 ) {
@@ -151,7 +185,10 @@ fn read_format(
         issues.wrong_shape(DocumentLocation::Top, "format", "text such as \"1.0\", in quotes", &value);
         return;
     };
-    match text.parse().and_then(|version| FORMAT.check(version).map(|()| version)) {
+    let version = text.parse().and_then(|version| SHORT_FORMAT.check(version).map(|()| version));
+    // A newer document gets one issue for its version, not one for each field.
+    document.short_form = version.as_ref().map_or(true, |version| version.major == SHORT_FORMAT.major);
+    match version {
         Ok(_) if **text == *signature::required_format(document).to_string() => {}
         Ok(version) => {
             signature::check_format(version, document, issues);
@@ -205,7 +242,7 @@ pub fn write(document: &Document, dialect: Dialect) -> Result<Value> {
     let mut out = LevelWriter::new(&document.extra);
     if spec.strict {
         let needed = signature::required_format(document);
-        let readable = |version: FormatVersion| FORMAT.check(version).is_ok() && version >= needed;
+        let readable = |version: FormatVersion| version.major <= needed.major && version >= needed;
         let version = |original: &Value| original.as_str().and_then(|text| text.parse().ok());
         out.field("format", Some(needed.to_string().into()), false, |original| {
             version(original).is_some_and(readable)
@@ -233,6 +270,15 @@ pub fn write(document: &Document, dialect: Dialect) -> Result<Value> {
     out.field(outputs::OUTPUTS, canonical, false, |original| {
         declared.is_some() && outputs::decode(original).as_ref() == declared
     });
+    if !document.vars.is_empty() {
+        out.insert(vars::VARS, vars::write(&document.vars)?);
+    }
+    if let Some(link) = document.links {
+        out.insert("links", if link.capacity.is_none() { to_value(&link.qos)? } else { to_value(&link)? });
+    }
+    if let Some(folder) = &document.folder {
+        out.insert("folder", folder.clone());
+    }
     let on_failure = document.on_failure.as_ref();
     out.field("on_failure", on_failure.map(to_value).transpose()?, false, |original| {
         (original.is_null() || original.as_str().is_some())
@@ -243,7 +289,7 @@ pub fn write(document: &Document, dialect: Dialect) -> Result<Value> {
         timeout.is_none() && original.is_null()
     });
     out.insert("nodes", nodes::write(document, spec)?);
-    let is_empty = document.connections.is_empty();
+    let is_empty = document.connections.iter().all(ConnectionDraft::is_in_node);
     let canonical = connections::write(&document.connections, spec, &document.nodes)?;
     let canonical = (spec.writes_defaults || !is_empty).then_some(canonical);
     out.field("connections", canonical, is_empty, |original| {

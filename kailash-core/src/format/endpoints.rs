@@ -74,6 +74,14 @@ fn parse_shorthand(endpoint: &str, side: EndpointSide, ids: &NodeIds<'_>) -> End
     if !endpoint.contains('.') || ids.contains(endpoint) {
         return (endpoint.into(), side.port().1.into());
     }
+    split_source(endpoint, ids)
+}
+
+/// Splits a node from its port, which is empty if there is none. The longest matching id is the node.
+pub(super) fn split_source(endpoint: &str, ids: &NodeIds<'_>) -> Endpoint {
+    if !endpoint.contains('.') || ids.contains(endpoint) {
+        return (endpoint.into(), Text::default());
+    }
     // No id is longer than `MAX_ID`, which bounds the number of lookups per endpoint.
     let mut dots = endpoint.rmatch_indices('.').map(|(dot, _)| dot).filter(|dot| *dot <= MAX_ID_BYTES);
     let dot = dots

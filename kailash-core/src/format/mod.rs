@@ -32,8 +32,10 @@ mod raw_de;
 mod redaction;
 mod schema;
 mod signature;
+mod sources;
 mod text;
 mod typed;
+mod vars;
 #[cfg(feature = "yaml")]
 mod yaml_digits;
 
@@ -49,3 +51,6 @@ use crate::FormatVersion;
 /// The version of the native format that this release writes, unless a document needs a later one: `inputs`, `outputs`
 /// and `place` need 1.1.
 pub const FORMAT: FormatVersion = FormatVersion::new(1, 0);
+
+/// The version of the short form, and the newest that this release reads.
+pub const SHORT_FORMAT: FormatVersion = FormatVersion::new(2, 0);

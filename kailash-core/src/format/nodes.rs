@@ -6,32 +6,38 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
     dialects::DialectSpec,
+    endpoints::NodeIds,
     extra::{self, HIDDEN_CONFIG, LevelWriter, PreservedFields},
     issue_collector::{DocumentLocation, IssueCollector},
     raw::{RawEntry, RawSection},
-    redaction, typed,
+    redaction, signature, sources, typed,
 };
 use crate::{
     Error, Map, Result, Text, Value,
     import::{restore_sdk_config, sdk_type},
     to_value,
-    workflow::{Document, NodeDraft},
+    workflow::{ConnectionDraft, Document, NodeDraft},
 };
 
 /// The mark of a builder node whose config is called `parameters`.
 const PARAMETERS: &str = "parameters";
 
-/// Reads all nodes.
+/// Reads all nodes. Returns the connections that they name.
 pub(super) fn read(
     nodes: RawSection,
     spec: &DialectSpec,
     document: &mut Document,
     issues: &mut IssueCollector,
-) {
+) -> Vec<ConnectionDraft> {
     document.nodes.reserve_exact(nodes.len());
+    let mut short_fields = Vec::new();
     let mut read =
         |at: DocumentLocation<'_>, key: Option<&Text>, node| match read_node(node, at, key, spec, issues) {
-            Ok(node) => document.nodes.extend(node),
+            Ok(Some((node, fields))) => {
+                short_fields.extend((!fields.is_empty()).then_some((document.nodes.len(), fields)));
+                document.nodes.push(node);
+            }
+            Ok(None) => {}
             Err(error) => issues.push(at, "", crate::validate::Issue::from_error(&error)),
         };
     match nodes {
@@ -50,16 +56,44 @@ pub(super) fn read(
             issues.wrong_shape(DocumentLocation::Top, "nodes", "a map by id or a list", &other);
         }
     }
+    read_short_fields(short_fields, document, issues)
 }
 
-/// Reads a node; `key` is its id if the nodes are a map.
+/// Reads the fields that only the short form has, by the index of their node. They may name any other node.
+fn read_short_fields(
+    mut fields: Vec<(usize, Map)>,
+    document: &mut Document,
+    issues: &mut IssueCollector,
+) -> Vec<ConnectionDraft> {
+    let ids = NodeIds::new(&document.nodes);
+    let mut connections = Vec::new();
+    let mut answers = Vec::new();
+    for (index, fields) in &mut fields {
+        let id = &document.nodes[*index].id;
+        let at = if document.nodes_as_list {
+            DocumentLocation::NodeIndex(*index)
+        } else {
+            DocumentLocation::Node(id)
+        };
+        if !document.short_form {
+            fields.keys().for_each(|field| signature::reject_short_field(at, field, issues));
+            continue;
+        }
+        answers.extend(fields.remove("into").map(|into| (*index, typed::text(into, at, "into", issues))));
+        connections.extend(sources::read(id, std::mem::take(fields), &ids, at, issues));
+    }
+    answers.into_iter().for_each(|(index, into)| document.nodes[index].into = into);
+    connections
+}
+
+/// Reads a node, and returns it with its fields of the short form. `key` is its id if the nodes are a map.
 fn read_node(
     node: RawEntry,
     at: DocumentLocation<'_>,
     key: Option<&Text>,
     spec: &DialectSpec,
     issues: &mut IssueCollector,
-) -> Result<Option<NodeDraft>> {
+) -> Result<Option<(NodeDraft, Map)>> {
     let fields = match node {
         RawEntry::Fields(fields) => fields,
         RawEntry::Other(other) => {
@@ -73,6 +107,7 @@ fn read_node(
     let mut type_name = None;
     let mut config = None;
     let mut parameters = None;
+    let mut short_fields = Map::new();
     let mut extra = None;
     for (field, value) in fields {
         match &*field {
@@ -101,6 +136,9 @@ fn read_node(
                 preserved.record(field, value);
             }
             "extra" if spec.strict => extra = Some(value),
+            name if spec.strict && sources::NODE_FIELDS.contains(&name) => {
+                short_fields.insert(field, value);
+            }
             _ => preserved.add_unknown((field, value), at, spec, spec.node_fields, issues),
         }
     }
@@ -117,9 +155,9 @@ fn read_node(
     let names = preserved.add_extra(extra, at, Some(&draft.id), spec.node_fields, issues);
     draft.extra = preserved.into_extra();
     if !names.is_empty() {
-        extra::check_misplaced(&names, write_node(&draft, key.is_none(), spec), at, issues)?;
+        extra::check_misplaced(&names, write_node(&draft, None, key.is_none(), spec), at, issues)?;
     }
-    Ok(Some(draft))
+    Ok(Some((draft, short_fields)))
 }
 
 /// Reads a string option of a node, such as its queue or capability.
@@ -235,8 +273,10 @@ fn encode_policy<T: Serialize>(policy: Option<&T>) -> Result<Option<Value>> {
 /// Writes all nodes.
 pub(super) fn write(document: &Document, spec: &DialectSpec) -> Result<Value> {
     let as_list = document.nodes_as_list && !spec.is_export();
+    let sources = sources::write(document)?;
     let write = |node: &NodeDraft| {
-        write_node(node, as_list, spec).map_err(|error| error.at(format!("nodes.{}", node.id)))
+        write_node(node, sources.get(&node.id), as_list, spec)
+            .map_err(|error| error.at(format!("nodes.{}", node.id)))
     };
     if as_list {
         return document.nodes.iter().map(write).collect::<Result<Vec<_>>>().map(Value::list);
@@ -252,7 +292,7 @@ pub(super) fn write(document: &Document, spec: &DialectSpec) -> Result<Value> {
     extra::untagged_map(nodes)
 }
 
-fn write_node(node: &NodeDraft, as_list: bool, spec: &DialectSpec) -> Result<Value> {
+fn write_node(node: &NodeDraft, sources: Option<&Map>, as_list: bool, spec: &DialectSpec) -> Result<Value> {
     let mut out = LevelWriter::new(&node.extra);
     if as_list {
         out.insert(spec.id_field, node.id.clone());
@@ -264,7 +304,11 @@ fn write_node(node: &NodeDraft, as_list: bool, spec: &DialectSpec) -> Result<Val
     }
     let type_name = if spec.strict { node.type_name.clone() } else { sdk_type(node) };
     out.insert(spec.type_field, type_name);
+    out.map.extend(sources.cloned().unwrap_or_default());
     write_config(&mut out, node, spec)?;
+    if let Some(into) = &node.into {
+        out.insert("into", into.clone());
+    }
     let options = &node.options;
     let is_equivalent =
         |original: &Value| typed::decode(original).is_some_and(|retry| retry == options.retry);

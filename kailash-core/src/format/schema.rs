@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schemars::{JsonSchema, SchemaGenerator, generate::SchemaSettings};
 use serde::{Deserialize, Serialize};
 
-use super::{inputs::InputForm, outputs::OutputForm};
+use super::{inputs::InputForm, outputs::OutputForm, vars::VarForm};
 use crate::{
     Text,
     exec::{BreakerPolicy, FailurePolicy, FlowOptions, Priority, RetryPolicy},
@@ -54,6 +54,12 @@ struct WorkflowForm {
     /// The rules by which a cluster places the nodes of a flow, by node id or `*` for all nodes. `{}` places them without
     /// rules. In a cluster, runs obey the hard rules. Needs format 1.1.
     place: Option<BTreeMap<String, Option<PlaceRules>>>,
+    /// The values that a deployment gives, by name. Configs read them as `{{ vars.NAME }}`. Needs format 2.0.
+    vars: Option<BTreeMap<String, VarOrDefaultForm>>,
+    /// The link of each connection that states none; durable by default. Needs format 2.0.
+    links: Option<StreamForm>,
+    /// The folder at which relative paths start, itself relative to that of the document. Needs format 2.0.
+    folder: Option<String>,
     /// The effect of a failed node on the rest of a run.
     on_failure: Option<FailurePolicy>,
     /// The timeout of a run, in milliseconds.
@@ -90,8 +96,16 @@ struct NodeForm {
     /// The name of the node type, such as `CSVReader`.
     #[schemars(rename = "type")]
     type_name: String,
+    /// The nodes whose items this node takes: `node`, `node.output`, a list, or a map by input. Needs format 2.0.
+    from: Option<SourcesForm>,
+    /// The kind of the links in `from`. Needs format 2.0.
+    stream: Option<StreamForm>,
+    /// The nodes that must end before this one starts. Needs format 2.0.
+    after: Option<SourcesForm>,
     /// The parameters of the node.
     config: Option<JsonObject>,
+    /// The field of the item that receives the answer; the node then emits that item. Needs format 2.0.
+    into: Option<String>,
     /// The retry policy for failed attempts.
     retry: Option<RetryPolicy>,
     /// The circuit breaker, which stops calling the node while it keeps failing.
@@ -112,6 +126,30 @@ struct NodeForm {
     /// Fields of other dialects, preserved for converting back.
     #[schemars(default)]
     extra: JsonObject,
+}
+
+/// A var, or only its default.
+#[derive(JsonSchema)]
+#[schemars(untagged)]
+#[expect(dead_code, reason = "only its schema is used")]
+#[schemars(rename = "Var")]
+enum VarOrDefaultForm {
+    Declaration(Box<VarForm>),
+    Text(Option<String>),
+    Number(f64),
+    Flag(bool),
+    List(Vec<JsonValue>),
+}
+
+/// One node, several, or several by input.
+#[derive(JsonSchema)]
+#[schemars(untagged)]
+#[expect(dead_code, reason = "only its schema is used")]
+#[schemars(rename = "Sources")]
+enum SourcesForm {
+    One(String),
+    Several(Vec<SourcesForm>),
+    ByInput(BTreeMap<String, SourcesForm>),
 }
 
 /// A connection.

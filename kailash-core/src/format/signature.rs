@@ -4,7 +4,7 @@
 //! author allows, and run nodes on hosts that the rules exclude.
 
 use super::{
-    FORMAT,
+    FORMAT, SHORT_FORMAT,
     inputs::{INPUTS, MIN_INPUTS_FORMAT},
     issue_collector::{DocumentLocation, IssueCollector},
     outputs::OUTPUTS,
@@ -24,7 +24,21 @@ fn declared_field(document: &Document) -> Option<&'static str> {
 
 /// Returns the version of the native format that `document` needs.
 pub(super) fn required_format(document: &Document) -> FormatVersion {
-    if declared_field(document).is_some() { MIN_INPUTS_FORMAT } else { FORMAT }
+    match declared_field(document) {
+        _ if document.short_form => SHORT_FORMAT,
+        Some(_) => MIN_INPUTS_FORMAT,
+        None => FORMAT,
+    }
+}
+
+/// Rejects `field` of the short form in a document of format 1.
+pub(super) fn reject_short_field(at: DocumentLocation<'_>, field: &str, issues: &mut IssueCollector) {
+    let issue = Issue::error("document.format", format!("`{field}` needs format {SHORT_FORMAT}"));
+    issues.push(
+        at,
+        field,
+        issue.hint("`kailash convert FILE --to short` rewrites the document in that format"),
+    );
 }
 
 /// Rejects `field` in a dialect without a version.
@@ -36,6 +50,10 @@ pub(super) fn reject_unversioned(field: &str, issues: &mut IssueCollector) {
 
 /// Checks that `document` can be written in a dialect without a version.
 pub(super) fn check_unversioned(document: &Document) -> Result<()> {
+    if document.short_form {
+        let message = format!("only the native format can hold a document of format {SHORT_FORMAT}");
+        return Err(Error::invalid("document.format", message).at("format").with_hint("convert `--to own`"));
+    }
     let Some(field) = declared_field(document) else { return Ok(()) };
     Err(Error::invalid("document.format", format!("only the native format can hold `{field}`"))
         .at(field)

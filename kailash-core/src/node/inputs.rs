@@ -34,6 +34,11 @@ impl Inputs {
         self.values[index] = Some(value);
     }
 
+    /// Drops the inputs after the first `count`.
+    pub(crate) fn truncate(&mut self, count: usize) {
+        self.values.truncate(count);
+    }
+
     /// Sets the run parameters that a node with open inputs receives by name.
     pub fn set_extra(&mut self, extra: Arc<[(Text, Value)]>) {
         self.extra = Some(extra);

@@ -10,6 +10,7 @@ mod scope;
 mod spec;
 mod state;
 mod stream;
+mod timers;
 mod types;
 mod warmup;
 
@@ -23,9 +24,13 @@ pub use scope::{Feed, OnItemError, Repeat, Scope, Tap};
 pub use spec::{Effect, Input, Output, Ports, Requirement, Spec};
 pub use state::StageState;
 pub use stream::{Backpressure, Emit, Progress, Source, SourceFactory, Stage, StageFactory};
+pub use timers::Timers;
 pub(crate) use types::SharedNode;
 pub use types::{BuildContext, Configured, NodeType, Setup};
 pub use warmup::Warmup;
 
+#[doc(hidden)]
+pub use crate::computed::INNER_NODE;
+pub use crate::computed::TextSyntax;
 #[doc(hidden)]
 pub use crate::deprecated::node::*;

@@ -63,6 +63,12 @@ impl Input {
         self.streams = true;
         self
     }
+
+    /// Returns whether the input takes all items, as a list or as a stream.
+    #[must_use]
+    pub fn takes_items(&self) -> bool {
+        self.streams && self.kind == Kind::List
+    }
 }
 
 /// An output of a node.

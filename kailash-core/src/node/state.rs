@@ -59,6 +59,12 @@ impl StageState {
         self.entries.is_empty()
     }
 
+    /// Discards the record of changes, for a flow that does not save them.
+    #[doc(hidden)]
+    pub fn forget_changes(&mut self) {
+        self.changed.clear();
+    }
+
     /// Returns the entries that changed since the last call. Removed entries have the value `None`.
     pub fn take_changes(&mut self) -> Vec<(Text, Option<Value>)> {
         let entries = &self.entries;

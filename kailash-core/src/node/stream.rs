@@ -7,6 +7,8 @@
 //! ```
 //! A batch is a list of items, or [`Columns`] if both ends support them.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 
 use super::{Context, Inputs, Item, Outputs, StageState};
@@ -176,6 +178,20 @@ pub trait Stage: Send {
     /// # Errors
     /// A state from which the stage cannot continue. It fails the flow.
     async fn resume(&mut self, _cx: &Context) -> Result<()> {
+        Ok(())
+    }
+
+    /// Returns how long the runtime should wait for a batch before it calls [`Stage::wake`], if at all. It asks after
+    /// each call. See [`Timers`](super::Timers).
+    fn next_wake(&mut self, _cx: &Context) -> Option<Duration> {
+        None
+    }
+
+    /// Does the work that is due. Its items and state changes are checkpointed like those of a batch.
+    ///
+    /// # Errors
+    /// Any processing failure. It fails the run or the flow.
+    async fn wake(&mut self, _cx: &Context, _out: &mut dyn Emit) -> Result<()> {
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
-use super::{Body, Effect, Ports, Scope, Spec};
+use super::{Body, Effect, Ports, Scope, Spec, TextSyntax};
 use crate::{
     Map, Registry, Result, Services, Text,
     expr::{Expr, Variable},
@@ -71,6 +71,12 @@ pub trait NodeType: DeserializeOwned + JsonSchema + Send + Sync + 'static {
     #[must_use]
     fn code_inputs() -> &'static [&'static str] {
         &[]
+    }
+
+    /// Returns the syntax of the text in `parameter`, which decides how a document of format 2.0 puts values into it.
+    #[must_use]
+    fn syntax(parameter: &str) -> TextSyntax {
+        TextSyntax::of_name(parameter)
     }
 }
 

@@ -10,9 +10,22 @@ pub trait NodeGuard: Send + Sync {
     /// before the type parses the config.
     fn check(&self, spec: &Spec, config: &Map) -> Vec<Issue>;
 
+    /// Like [`check`](Self::check), for a document whose relative paths start at `folder`.
+    fn check_in(&self, spec: &Spec, config: &Map, _folder: &Path) -> Vec<Issue> {
+        self.check(spec, config)
+    }
+
     /// Checks that a node type may read the file at `path` while it is being configured.
     ///
     /// # Errors
     /// The reason why access is denied.
     fn check_file(&self, path: &Path) -> Result<()>;
+
+    /// Checks that a document may read a var from the environment variable `name`.
+    ///
+    /// # Errors
+    /// The reason why access is denied.
+    fn check_environment(&self, _name: &str) -> Result<()> {
+        Ok(())
+    }
 }

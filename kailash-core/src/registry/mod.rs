@@ -13,7 +13,7 @@ pub use registered::{NodeConfig, RegisteredType};
 pub use suggest::nearest;
 
 use crate::{
-    Error, ErrorKind, Result,
+    Error, ErrorKind, Map, Result, Value,
     node::{Body, BuildContext, NodeType, Spec},
 };
 
@@ -32,6 +32,7 @@ pub struct Registry {
     names: HashMap<String, usize>,
     announced: HashMap<&'static str, String>,
     guards: Vec<Arc<dyn NodeGuard>>,
+    vars: Map,
 }
 
 impl Registry {
@@ -47,6 +48,16 @@ impl Registry {
     /// Kind `Conflict`, code `registry.duplicate`, if a name is already registered.
     pub fn register<T: NodeType>(&mut self) -> Result<()> {
         self.add(&Arc::new(RegisteredType::of::<T>()))
+    }
+
+    /// Registers a built-in type that earlier releases lacked. A program's own type of the same name replaces it,
+    /// whichever is registered first.
+    ///
+    /// # Errors
+    /// The errors of [`Registry::register`].
+    #[doc(hidden)]
+    pub fn register_replaceable<T: NodeType>(&mut self) -> Result<()> {
+        self.add(&Arc::new(RegisteredType::of::<T>().replaceable()))
     }
 
     /// Registers a type without static parameters. `build` creates its body, once per plan.
@@ -87,10 +98,30 @@ impl Registry {
         self.guards.iter().try_for_each(|guard| guard.check_file(path))
     }
 
+    pub(crate) fn check_environment(&self, name: &str) -> Result<()> {
+        self.guards.iter().try_for_each(|guard| guard.check_environment(name))
+    }
+
+    /// Sets the values for the `vars` of all documents that are built from now on. The environment overrides them.
+    pub fn set_vars(&mut self, values: Map) {
+        self.vars = values;
+    }
+
+    pub(crate) fn var(&self, name: &str) -> Option<&Value> {
+        self.vars.get(name)
+    }
+
     fn add(&mut self, registered: &Arc<RegisteredType>) -> Result<()> {
         let spec = registered.spec();
         let names = || [spec.name].into_iter().chain(spec.aliases.iter().copied());
-        if let Some(duplicate) = names().find(|name| self.names.contains_key(canonical_name(name))) {
+        let existing = |name: &str| self.names.get(canonical_name(name)).map(|index| &self.types[*index]);
+        if registered.is_replaceable() && existing(spec.name).is_some_and(|other| !other.is_replaceable()) {
+            return Ok(());
+        }
+        let is_taken = |name: &&str| {
+            existing(name).is_some_and(|other| registered.is_replaceable() || !other.is_replaceable())
+        };
+        if let Some(duplicate) = names().find(is_taken) {
             let message = format!("node type `{duplicate}` is registered twice");
             return Err(Error::new(ErrorKind::Conflict, "registry.duplicate", message));
         }
@@ -137,7 +168,11 @@ impl Registry {
     /// Returns all types, sorted by category and name.
     #[must_use]
     pub fn types(&self) -> Vec<&Arc<RegisteredType>> {
-        let mut types: Vec<_> = self.types.iter().collect();
+        let is_current = |(index, registered): &(usize, &Arc<RegisteredType>)| {
+            self.names.get(canonical_name(registered.spec().name)) == Some(index)
+        };
+        let mut types: Vec<_> =
+            self.types.iter().enumerate().filter(is_current).map(|(_, registered)| registered).collect();
         types.sort_by_key(|t| (t.spec().category, t.spec().name));
         types
     }

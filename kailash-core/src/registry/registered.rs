@@ -16,8 +16,12 @@ use super::{
 };
 use crate::{
     Error, Map, Text, Value,
+    computed::ComputedInputs,
     import::SdkNode,
-    node::{Body, BuildContext, Configured, Effect, Input, NodeType, Ports, Scope, Setup, SharedNode, Spec},
+    node::{
+        Body, BuildContext, Configured, Effect, Input, NodeType, Ports, Scope, Setup, SharedNode, Spec,
+        TextSyntax,
+    },
     validate::{Issue, Nesting},
 };
 
@@ -36,6 +40,11 @@ pub struct NodeConfig {
     pub inputs: Vec<Option<Value>>,
     /// Warnings about the config.
     pub warnings: Vec<Issue>,
+    /// The config that the type has parsed, if the document is in the short form.
+    pub(crate) constants: Option<Arc<Map>>,
+    pub(crate) computed: Option<Arc<ComputedInputs>>,
+    /// Whether `node` holds a body that computes its inputs already.
+    pub(crate) is_built: bool,
 }
 
 type ConfigureFn = fn(&RegisteredType, &Map, &Registry, &Nesting) -> Result<NodeConfig, Vec<Issue>>;
@@ -56,6 +65,8 @@ pub struct RegisteredType {
     code_inputs: &'static [&'static str],
     /// The Rust types of a function node.
     function_types: FunctionTypes,
+    syntax: fn(&str) -> TextSyntax,
+    is_replaceable: bool,
 }
 
 /// A node type that consists only of a function that builds its body.
@@ -84,6 +95,8 @@ impl RegisteredType {
             body_only_node: None,
             overrides: T::overrides(),
             code_inputs: T::code_inputs(),
+            syntax: T::syntax,
+            is_replaceable: false,
             function_types: FunctionTypes::default(),
         }
     }
@@ -97,7 +110,7 @@ impl RegisteredType {
     }
 
     /// Creates a type without static parameters, whose nodes all share `node`.
-    pub(super) fn from_node(spec: Spec, node: SharedNode) -> Self {
+    pub(crate) fn from_node(spec: Spec, node: SharedNode) -> Self {
         Self {
             spec,
             schema: OnceLock::new(),
@@ -108,6 +121,8 @@ impl RegisteredType {
             body_only_node: Some(node),
             overrides: &[],
             code_inputs: &[],
+            syntax: TextSyntax::of_name,
+            is_replaceable: false,
             function_types: FunctionTypes::default(),
         }
     }
@@ -123,6 +138,24 @@ impl RegisteredType {
     /// Returns whether both are functions, and the inputs of this one are the fields of the struct that `other` returns.
     pub(crate) fn takes_fields_of(&self, other: &Self) -> bool {
         self.function_types.argument.is_some() && self.function_types.argument == other.function_types.result
+    }
+
+    pub(super) fn replaceable(self) -> Self {
+        Self { is_replaceable: true, ..self }
+    }
+
+    pub(super) fn is_replaceable(&self) -> bool {
+        self.is_replaceable
+    }
+
+    /// Returns the syntax of the text in `parameter`.
+    pub(crate) fn syntax(&self, parameter: &str) -> TextSyntax {
+        if self.code_inputs.contains(&parameter) { TextSyntax::Verbatim } else { (self.syntax)(parameter) }
+    }
+
+    /// Returns whether `name` is a static parameter.
+    pub(crate) fn is_static(&self, name: &str) -> bool {
+        self.schema()["properties"].get(name).is_some_and(|property| property.get("x-input").is_none())
     }
 
     pub(super) fn spec_mut(&mut self) -> &mut Spec {
@@ -184,8 +217,9 @@ impl RegisteredType {
         registry: &Registry,
         nesting: &Nesting,
     ) -> Result<NodeConfig, Vec<Issue>> {
+        let folder = nesting.resolve("");
         let rejections: Vec<Issue> =
-            registry.guards.iter().flat_map(|guard| guard.check(&self.spec, config)).collect();
+            registry.guards.iter().flat_map(|guard| guard.check_in(&self.spec, config, &folder)).collect();
         if !rejections.is_empty() {
             return Err(rejections);
         }
@@ -211,10 +245,7 @@ fn configure_body_only(
     let mut issues = field_issues::<EmptyConfig>(registered, fields.collect());
     let inputs = ports.inputs.iter().map(|input| input_value(input, config, &mut issues)).collect();
     let node = registered.body_only_node.clone().filter(|_| issues.is_empty()).ok_or(issues)?;
-    let ports = ports.clone();
-    let effect = registered.spec.effect;
-    let honours_key = registered.spec.honours_key;
-    Ok(NodeConfig { node, ports, effect, honours_key, inputs, warnings: Vec::new() })
+    Ok(NodeConfig::new(node, ports.clone(), &registered.spec, inputs))
 }
 
 fn configure<T: NodeType>(
@@ -247,7 +278,12 @@ fn configure<T: NodeType>(
         issues.retain(|issue| issue.code != "input.out_of_reach");
         return Err(issues);
     }
-    Ok(NodeConfig { node: Arc::new(node), ports, effect, honours_key, inputs, warnings: issues })
+    Ok(NodeConfig {
+        effect,
+        honours_key,
+        warnings: issues,
+        ..NodeConfig::new(Arc::new(node), ports, &registered.spec, inputs)
+    })
 }
 
 /// Returns all reasons why `fields` do not deserialize to a `T`. This is a separate pass, because tracking the path
@@ -350,7 +386,21 @@ impl std::fmt::Debug for NodeConfig {
 }
 
 impl NodeConfig {
-    /// Builds the body of the node.
+    pub(crate) fn new(node: SharedNode, ports: Ports, spec: &Spec, inputs: Vec<Option<Value>>) -> Self {
+        Self {
+            node,
+            ports,
+            effect: spec.effect,
+            honours_key: spec.honours_key,
+            inputs,
+            warnings: Vec::new(),
+            constants: None,
+            computed: None,
+            is_built: false,
+        }
+    }
+
+    /// Builds the body of the node's type. [`Node::build`](crate::workflow::Node::build) adds the computed inputs.
     ///
     /// # Errors
     /// The errors of [`NodeType::build`].

@@ -33,6 +33,14 @@ impl Services {
         self.get().ok_or_else(|| missing_service(name))
     }
 
+    /// Returns these services with `handle` added, or in place of the handle of its type.
+    #[must_use]
+    pub fn overlaid<T: Send + Sync + 'static>(&self, handle: T) -> Self {
+        let mut handles = HashMap::clone(&self.0);
+        handles.insert(TypeId::of::<T>(), Arc::new(handle));
+        Self(Arc::new(handles))
+    }
+
     /// Checks that the service of `requirement` is present.
     ///
     /// # Errors

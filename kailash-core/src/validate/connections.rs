@@ -13,7 +13,7 @@ use crate::{
     expr::Expr,
     import::sets_order,
     nearest,
-    workflow::{ConnectionDraft, Cycle, CycleDraft, CycleLimits, Edge, Node, Qos},
+    workflow::{ConnectionDraft, ConnectionField, Cycle, CycleDraft, CycleLimits, Edge, Node},
 };
 
 impl Validator<'_> {
@@ -32,7 +32,7 @@ impl Validator<'_> {
                 }
                 Ok(None) => {}
                 Err(issues) => {
-                    let location = format!("connections[{index}]");
+                    let location = document.connection_place(index);
                     self.issues.extend(issues.into_iter().map(|issue| issue.at(location.clone())));
                 }
             }
@@ -69,7 +69,8 @@ impl Validator<'_> {
         input: usize,
     ) {
         let ports = target.map(|target| &target.config.ports);
-        if ports.is_some_and(|ports| input >= ports.inputs.len() && !ports.open_inputs) {
+        if !draft.is_in_node() && ports.is_some_and(|ports| input >= ports.inputs.len() && !ports.open_inputs)
+        {
             let message =
                 format!("`{}` has no input `{}`: the connection only sets the order", draft.to, draft.input);
             self.issues.push(Issue::warning("connection.order", message).at(format!("connections[{index}]")));
@@ -97,12 +98,13 @@ impl Validator<'_> {
         let (Some(Some(source)), Some(Some(target))) = (nodes.get(from), nodes.get(to)) else {
             return Ok(None);
         };
-        if draft.output.is_empty() || draft.input.is_empty() {
+        let is_unnamed = draft.input.is_empty();
+        if draft.output.is_empty() || is_unnamed {
             self.inferred.push((index, default_ports::complete(draft, source, target, named)?));
             draft = &self.inferred[self.inferred.len() - 1].1;
         }
         let source_port = nodes[from].as_ref().map(|source| resolve_output(source, draft));
-        let target_port = nodes[to].as_mut().map(|target| resolve_input(target, draft));
+        let target_port = nodes[to].as_mut().map(|target| resolve_input(target, draft, is_unnamed));
         let (output, path, input) = match (source_port, target_port) {
             (Some(Ok((output, path))), Some(Ok(input))) => (output, path, input),
             (source_port, target_port) => {
@@ -111,12 +113,18 @@ impl Validator<'_> {
             }
         };
         let (Some(source), Some(target)) = (&nodes[from], &nodes[to]) else { return Ok(None) };
-        // A node that is called for each item of a stream delivers the list of its results.
+        // A node that is called for each item delivers the list of its results, and `from` may carry items.
         let collects_items = |issue: &Issue| {
+            let is_stream =
+                || connections.iter().any(|other| other.to == draft.from && other.stream.is_some());
+            let output = &source.config.ports.outputs[output];
             issue.code == "connection.kind"
-                && source.config.ports.outputs[output].streams
-                && target.config.ports.inputs[input].kind == Kind::List
-                && connections.iter().any(|other| other.to == draft.from && other.stream.is_some())
+                && match target.config.ports.inputs[input].kind {
+                    Kind::List => {
+                        draft.is_in_node() || source.item_input().is_some() || output.streams && is_stream()
+                    }
+                    _ => draft.is_in_node() && output.streams,
+                }
         };
         match check_compatible(source, output, path.is_some(), target, input, draft) {
             Err(issue) if !collects_items(&issue) => return Err(vec![issue]),
@@ -249,23 +257,10 @@ fn check_compatible(
         };
     };
     link.validate().map_err(|error| Issue::from_error(&error))?;
-    let reject = |message: String| Err(Issue::error("connection.stream", message));
-    if has_path || draft.cycle.is_some() {
-        return reject("a stream connection cannot have a dot path or close a cycle".to_owned());
-    }
-    if link.qos != Qos::Reliable {
-        // Only flows have such links, and every node of a flow accepts items.
-        return Ok(());
-    }
-    let non_streaming = match input_port {
-        _ if !output_port.streams => Some((&draft.from, &draft.output)),
-        Some(input_port) if !input_port.streams => Some((&draft.to, &draft.input)),
-        _ => None,
-    };
-    match non_streaming {
+    // In a flow every link fits every port. A run checks its streams when it is planned.
+    match draft.cycle {
+        Some(_) => Err(Issue::error("connection.stream", "a stream connection cannot close a cycle")),
         None => Ok(()),
-        Some((node, port)) => reject(format!("`{node}.{port}` does not stream"))
-            .map_err(|issue| issue.hint("`kailash nodes NAME` shows which ports stream")),
     }
 }
 
@@ -298,11 +293,14 @@ fn resolve_output(source: &Node, draft: &ConnectionDraft) -> Result<(usize, Opti
     Err(Issue::error("connection.output.unknown", message).hint(format!("it has: {}", names.join(", "))))
 }
 
-fn resolve_input(target: &mut Node, draft: &ConnectionDraft) -> Result<usize, Issue> {
+/// `is_inferred` tells that the connection leaves its input out.
+fn resolve_input(target: &mut Node, draft: &ConnectionDraft, is_inferred: bool) -> Result<usize, Issue> {
     if let Some(input) = target.inputs.iter().position(|name| *name == draft.input) {
         return Ok(input);
     }
-    if target.config.ports.open_inputs && !draft.input.is_empty() {
+    // A node that reads neither its item nor `after` is only triggered by it.
+    let is_trigger = is_inferred || draft.field == ConnectionField::After;
+    if is_trigger || target.config.ports.open_inputs && !draft.input.is_empty() {
         target.inputs.push(draft.input.clone());
         return Ok(target.inputs.len() - 1);
     }

@@ -4,9 +4,11 @@ use std::collections::HashSet;
 
 use super::Issue;
 use crate::{
-    Text,
-    node::{Input, Ports},
-    workflow::{ConnectionDraft, Document, Node},
+    Kind, NodeConfig, Text,
+    computed::ITEM,
+    exec::OnError,
+    node::{Input, Output, Ports},
+    workflow::{ConnectionDraft, ConnectionField, Document, Node},
 };
 
 impl Ports {
@@ -14,8 +16,63 @@ impl Ports {
     /// streams, such as the rows of a reader beside their count.
     #[must_use]
     pub fn default_output(&self) -> Option<usize> {
-        let (first, others) = self.outputs.split_first()?;
-        (others.is_empty() || first.streams && !others.iter().any(|output| output.streams)).then_some(0)
+        default_among(&self.outputs)
+    }
+}
+
+fn default_among(outputs: &[Output]) -> Option<usize> {
+    let (first, others) = outputs.split_first()?;
+    (others.is_empty() || first.streams && !others.iter().any(|output| output.streams)).then_some(0)
+}
+
+impl NodeConfig {
+    /// Among the inputs that neither the config sets nor `is_set` names: the only one, the only required one, or the only
+    /// one of those that streams.
+    ///
+    /// # Errors
+    /// The inputs among which the rule cannot choose.
+    pub(crate) fn default_input(&self, is_set: impl Fn(&str) -> bool) -> Result<&Input, Vec<&Input>> {
+        let inputs = self.ports.inputs.iter().zip(&self.inputs);
+        let mut free: Vec<&Input> = inputs
+            .filter(|(input, value)| value.is_none() && !is_set(&input.name))
+            .map(|(input, _)| input)
+            .collect();
+        if free.iter().any(|input| input.required) {
+            free.retain(|input| input.required);
+        }
+        only(free.iter().copied())
+            .or_else(|| only(free.iter().copied().filter(|input| input.streams)))
+            .ok_or(free)
+    }
+}
+
+impl Node {
+    /// Like [`Ports::default_output`], without the output that `on_error` adds.
+    pub(crate) fn default_output(&self) -> Option<usize> {
+        let outputs = &self.config.ports.outputs;
+        let has_errors = self.options.flow.as_ref().is_some_and(|flow| flow.on_error == OnError::Output);
+        default_among(&outputs[..outputs.len() - usize::from(has_errors)])
+    }
+
+    /// Returns the input that `from` feeds if it names none. A node that needs no data is triggered through `item`.
+    ///
+    /// # Errors
+    /// The required inputs, if there are several.
+    pub(crate) fn source_input(&self, is_set: impl Fn(&str) -> bool) -> Result<Text, Vec<&Input>> {
+        let is_computed = |name: &str| {
+            let computed = self.config.computed.as_ref().zip(self.config.ports.input(name));
+            computed.is_some_and(|(computed, input)| computed.computes(input))
+        };
+        match self.config.default_input(|name| is_set(name) || is_computed(name)) {
+            _ if self.item_input().is_some() => Ok(ITEM.into()),
+            Ok(input)
+                if input.required || !self.is_computed() && (input.streams || input.kind == Kind::Any) =>
+            {
+                Ok(input.name.clone())
+            }
+            Err(candidates) if candidates.iter().any(|input| input.required) => Err(candidates),
+            _ => Ok(ITEM.into()),
+        }
     }
 }
 
@@ -45,24 +102,48 @@ pub(super) fn complete(
     target: &Node,
     named: &NamedInputs<'_>,
 ) -> Result<ConnectionDraft, Vec<Issue>> {
-    let output = if draft.output.is_empty() { default_output(source) } else { Ok(draft.output.clone()) };
-    let input =
-        if draft.input.is_empty() { default_input(source, target, named) } else { Ok(draft.input.clone()) };
+    let output = match draft.field {
+        ConnectionField::After => Ok(ending_output(source)),
+        _ if draft.output.is_empty() => default_output(source, draft.field),
+        _ => Ok(draft.output.clone()),
+    };
+    let input = if draft.input.is_empty() {
+        default_input(source, target, named, draft.field)
+    } else {
+        Ok(draft.input.clone())
+    };
     match (output, input) {
         (Ok(output), Ok(input)) => Ok(ConnectionDraft { output, input, ..draft.clone() }),
         (output, input) => Err(output.err().into_iter().chain(input.err()).collect()),
     }
 }
 
-fn default_output(node: &Node) -> Result<Text, Issue> {
-    let ports = &node.config.ports;
-    let output = ports.default_output().map(|index| ports.outputs[index].name.clone());
-    output.ok_or_else(|| unnamed_port(node, "output", ports.outputs.iter().map(|output| &output.name)))
+/// Returns an output that has a value when `node` ends, if possible one for which no items are collected.
+fn ending_output(node: &Node) -> Text {
+    let outputs = &node.config.ports.outputs;
+    let last = outputs.iter().find(|output| !output.streams && node.item_input().is_none());
+    last.or(outputs.first()).map(|output| output.name.clone()).unwrap_or_default()
 }
 
-/// Among the inputs that neither the config nor a named connection sets: the only one, the only required one, or the
-/// only one of those that streams.
-fn default_input(source: &Node, node: &Node, named: &NamedInputs<'_>) -> Result<Text, Issue> {
+fn default_output(node: &Node, field: ConnectionField) -> Result<Text, Issue> {
+    let ports = &node.config.ports;
+    let output = node.default_output().map(|index| ports.outputs[index].name.clone());
+    output.ok_or_else(|| {
+        let mut issue = unnamed_port(node, "output", ports.outputs.iter().map(|output| &output.name));
+        if field == ConnectionField::From && !ports.outputs.iter().any(|output| output.streams) {
+            issue.hint =
+                issue.hint.map(|hint| format!("{hint}; or give `{}` an `into`, to keep its item", node.id));
+        }
+        issue
+    })
+}
+
+fn default_input(
+    source: &Node,
+    node: &Node,
+    named: &NamedInputs<'_>,
+    field: ConnectionField,
+) -> Result<Text, Issue> {
     // A field that accepts any value would silently receive the whole struct.
     if node.registered.takes_fields_of(&source.registered) {
         let message =
@@ -71,17 +152,16 @@ fn default_input(source: &Node, node: &Node, named: &NamedInputs<'_>) -> Result<
             Issue::error("connection.form", message).hint("take it as a whole: `|AsItem(x): AsItem<T>|`")
         );
     }
-    let inputs = node.config.ports.inputs.iter().zip(&node.config.inputs);
-    let free = inputs.filter(|(input, value)| value.is_none() && !named.0.contains(&(&node.id, &input.name)));
-    let free = free.map(|(input, _)| input);
-    let any_required = free.clone().any(|input| input.required);
-    let candidates = free.filter(|input| input.required || !any_required);
-    let input = only(candidates.clone()).or_else(|| only(candidates.clone().filter(|input| input.streams)));
-    input.ok_or_else(|| unnamed_port(node, "input", candidates.map(|input| &input.name)))
+    let is_set = |input: &str| named.0.contains(&(&node.id, input));
+    let input = match field == ConnectionField::From || node.is_computed() {
+        true => node.source_input(is_set),
+        false => node.config.default_input(is_set).map(|input| input.name.clone()),
+    };
+    input.map_err(|candidates| unnamed_port(node, "input", candidates.iter().map(|input| &input.name)))
 }
 
-fn only<'p>(mut inputs: impl Iterator<Item = &'p Input>) -> Option<Text> {
-    inputs.next().filter(|_| inputs.next().is_none()).map(|input| input.name.clone())
+fn only<'p>(mut inputs: impl Iterator<Item = &'p Input>) -> Option<&'p Input> {
+    inputs.next().filter(|_| inputs.next().is_none())
 }
 
 fn unnamed_port<'p>(node: &Node, side: &str, names: impl Iterator<Item = &'p Text>) -> Issue {

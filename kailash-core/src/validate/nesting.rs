@@ -1,8 +1,16 @@
-//! Limits on the depth and the total size of nested workflows.
+//! What a nested workflow inherits from the enclosing ones, and the limits on their depth and total size.
 
-use std::{cell::Cell, rc::Rc};
+use std::{
+    cell::Cell,
+    path::{Path, PathBuf},
+    rc::Rc,
+};
 
 use super::Issue;
+use crate::{
+    Registry,
+    workflow::{Document, Vars},
+};
 
 /// The maximum nesting depth of workflows, and of cycles.
 pub(super) const MAX_DEPTH: usize = 16;
@@ -16,11 +24,20 @@ const MAX_NESTED_SIZE: usize = 100_000;
 pub struct Nesting {
     depth: usize,
     budget: Rc<Cell<usize>>,
+    pub(super) vars: Rc<Vars>,
+    is_short_form: bool,
+    folder: Rc<Path>,
 }
 
 impl Default for Nesting {
     fn default() -> Self {
-        Self { depth: 0, budget: Rc::new(Cell::new(MAX_NESTED_SIZE)) }
+        Self {
+            depth: 0,
+            budget: Rc::new(Cell::new(MAX_NESTED_SIZE)),
+            vars: Rc::default(),
+            is_short_form: false,
+            folder: Path::new("").into(),
+        }
     }
 }
 
@@ -28,7 +45,31 @@ impl Nesting {
     /// Returns the nesting level one deeper, which shares the same budget.
     #[must_use]
     pub fn inner(&self) -> Self {
-        Self { depth: self.depth + 1, budget: Rc::clone(&self.budget) }
+        Self { depth: self.depth + 1, ..self.clone() }
+    }
+
+    /// Returns this level as the nodes of `document` see it. Adds an issue for each of its vars without a valid value.
+    pub(super) fn within(&self, document: &Document, registry: &Registry, issues: &mut Vec<Issue>) -> Self {
+        let mut level = Self { is_short_form: document.short_form, ..self.clone() };
+        if !document.vars.is_empty() {
+            level.vars = Rc::new(self.vars.with(&document.vars, registry, issues));
+        }
+        if let Some(folder) = document.folder_service() {
+            level.folder = self.folder.join(folder.0).into();
+        }
+        level
+    }
+
+    /// Returns whether the document at this level is in the short form, as a nested one without a format then is.
+    #[must_use]
+    pub fn is_short_form(&self) -> bool {
+        self.is_short_form
+    }
+
+    /// Resolves a `path` in the document at this level.
+    #[must_use]
+    pub fn resolve(&self, path: &str) -> PathBuf {
+        self.folder.join(path)
     }
 
     /// Returns the number of enclosing workflows.

@@ -4,11 +4,13 @@ use std::{collections::HashMap, sync::Arc};
 
 use super::{Issue, Issues, Nesting, cycles};
 use crate::{
-    Registry, Text,
+    NodeConfig, RegisteredType, Registry, Text,
+    computed::{ComputedInputs, ExpandedConfig, IncomingNames},
     exec::OnError,
     import::translate,
     workflow::{
-        ConnectionDraft, Cycle, Dialect, Document, Edge, Node, VariableSources, Workflow, place_errors,
+        ConnectionDraft, Cycle, Dialect, Document, Edge, Node, NodeDraft, VariableSources, Workflow,
+        place_errors,
     },
 };
 
@@ -33,7 +35,15 @@ pub(crate) fn validate(
     external_inputs: &[(Text, Text)],
 ) -> Result<Workflow, Issues> {
     nesting.enter(document.nodes.len()).map_err(|issue| Issues(vec![issue]))?;
-    let issues = translate_dialect(document, registry);
+    let mut issues = translate_dialect(document, registry);
+    if !document.short_form && document.needs_short_form() {
+        let issue = Issue::error(
+            "document.format",
+            "`from`, `after`, `into`, `vars`, `links` and `folder` need format 2.0",
+        );
+        return Err(Issues(vec![issue.hint("set `short_form` of the document")]));
+    }
+    let nesting = &nesting.within(document, registry, &mut issues);
     let mut validator = Validator {
         document,
         issues,
@@ -43,7 +53,7 @@ pub(crate) fn validate(
         suggestions_left: MAX_SUGGESTIONS,
         inferred: Vec::new(),
     };
-    let mut nodes = validator.configure_nodes(registry, nesting);
+    let mut nodes = validator.configure_nodes(registry, nesting, external_inputs);
     for (id, input) in external_inputs {
         let node = validator.positions.get(id.as_str()).and_then(|index| nodes.get_mut(*index)?.as_mut());
         if let Some(node) = node.filter(|node| node.config.ports.open_inputs && !node.inputs.contains(input))
@@ -74,13 +84,14 @@ pub(crate) fn validate(
     let inputs = validator.check_inputs(&mut nodes, &edges);
     let outputs = validator.check_outputs(&nodes, &edges);
     validator.check_place(nesting);
-    let Validator { mut issues, cycles, inferred, .. } = validator;
+    let Validator { mut issues, cycles, mut inferred, .. } = validator;
     issues.sort_by_key(|issue| !issue.is_error());
     issues.truncate(MAX_ISSUES);
     if issues.iter().any(Issue::is_error) {
         return Err(Issues(issues));
     }
-    // Journals store the document, so it names every port.
+    // Journals store the document, so its `connections` name every port.
+    inferred.retain(|(_, connection)| !connection.is_in_node());
     if !inferred.is_empty() {
         let connections = &mut Arc::make_mut(document).connections;
         inferred.into_iter().for_each(|(index, connection)| connections[index] = connection);
@@ -91,12 +102,49 @@ pub(crate) fn validate(
         let sources = VariableSources::new(document, &nodes, &edges, inputs.as_deref());
         issues.extend(sources.warnings(is_nested));
     }
-    Ok(Workflow::new(Arc::clone(document), (nodes, edges, cycles), inputs, outputs, issues))
+    Ok(Workflow::new(Arc::clone(document), (nodes, edges, cycles), inputs, outputs, issues)
+        .with_vars(&nesting.vars))
 }
 
 /// Translates `document` to the native dialect. Returns issues for what cannot be translated.
 fn translate_dialect(document: &mut Arc<Document>, registry: &Registry) -> Vec<Issue> {
     if document.dialect == Dialect::Own { Vec::new() } else { translate(Arc::make_mut(document), registry) }
+}
+
+/// Returns what arrives at each node of a document in the short form, by id.
+fn incoming_names<'d>(
+    document: &'d Document,
+    external: &'d [(Text, Text)],
+) -> HashMap<&'d str, IncomingNames<'d>> {
+    let mut incoming: HashMap<&str, IncomingNames<'_>> = HashMap::new();
+    if !document.short_form {
+        return incoming;
+    }
+    let connected = document.connections.iter().map(|connection| (&connection.to, &connection.input));
+    let declared = document.inputs.iter().flatten().flat_map(|input| &input.to).chain(external);
+    for (node, input) in connected.chain(declared.map(|(node, input)| (node, input))) {
+        let names = incoming.entry(node).or_default();
+        match input.as_str() {
+            "" => names.has_unnamed = true,
+            input => names.named.push(input),
+        }
+    }
+    incoming
+}
+
+/// Configures a node of the short form from its expanded config.
+fn configure_short(
+    draft: &NodeDraft,
+    registered: &RegisteredType,
+    registry: &Registry,
+    nesting: &Nesting,
+    incoming: &IncomingNames<'_>,
+) -> Result<NodeConfig, Vec<Issue>> {
+    let expanded = ExpandedConfig::new(&draft.config, registered, &nesting.vars)?;
+    let mut config = registered.configure(&expanded.constants, registry, nesting)?;
+    ComputedInputs::attach(&mut config, expanded, draft.into.as_ref(), incoming)
+        .map_err(|issue| vec![issue])?;
+    Ok(config)
 }
 
 pub(super) struct Validator<'d> {
@@ -114,8 +162,14 @@ pub(super) struct Validator<'d> {
 
 impl<'d> Validator<'d> {
     /// Configures all nodes, in document order. A node with an invalid type or config is `None`.
-    fn configure_nodes(&mut self, registry: &Registry, nesting: &Nesting) -> Vec<Option<Node>> {
+    fn configure_nodes(
+        &mut self,
+        registry: &Registry,
+        nesting: &Nesting,
+        external_inputs: &[(Text, Text)],
+    ) -> Vec<Option<Node>> {
         let document = self.document;
+        let incoming = incoming_names(document, external_inputs);
         self.positions.reserve(document.nodes.len());
         (0..)
             .zip(&document.nodes)
@@ -131,12 +185,18 @@ impl<'d> Validator<'d> {
                         Issue::error("node.id.duplicate", format!("duplicate node id `{}`", draft.id));
                     self.issues.push(issue.in_node(&draft.id, &document.node_place(index)));
                 }
-                self.configure_node(index, registry, nesting)
+                self.configure_node(index, registry, nesting, incoming.get(draft.id.as_str()))
             })
             .collect()
     }
 
-    fn configure_node(&mut self, index: usize, registry: &Registry, nesting: &Nesting) -> Option<Node> {
+    fn configure_node(
+        &mut self,
+        index: usize,
+        registry: &Registry,
+        nesting: &Nesting,
+        incoming: Option<&IncomingNames<'_>>,
+    ) -> Option<Node> {
         let draft = &self.document.nodes[index];
         let location = || self.document.node_place(index);
         let registered = match registry.get(&draft.type_name) {
@@ -149,7 +209,17 @@ impl<'d> Validator<'d> {
         if let Err(error) = draft.options.validate() {
             self.issues.push(Issue::from_error(&error).in_node(&draft.id, &location()));
         }
-        match registered.configure(&draft.config, registry, nesting) {
+        let configured = match self.document.short_form {
+            true => configure_short(
+                draft,
+                registered,
+                registry,
+                nesting,
+                incoming.unwrap_or(&IncomingNames::default()),
+            ),
+            false => registered.configure(&draft.config, registry, nesting),
+        };
+        match configured {
             Ok(mut config) => {
                 if draft.options.flow.as_ref().is_some_and(|flow| flow.on_error == OnError::Output)
                     && let Err(error) = config.ports.add_error_output()
@@ -205,7 +275,7 @@ impl<'d> Validator<'d> {
             let count =
                 &mut connection_counts[first_input[edge.to] + edge.input][usize::from(edge.cycle.is_some())];
             *count += 1;
-            if *count == 2 && edge.stream.is_none() {
+            if *count == 2 && edge.stream.is_none() && !self.document.short_form {
                 let Some(node) = &nodes[edge.to] else { continue };
                 let message = format!(
                     "input `{}` has several connections; the last one that carries a value wins",

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::{
-    ConnectionDraft, CycleDraft, Document, InputDraft, Link, NodeDraft, OutputDraft, PlaceRules, Workflow,
+    AFTER, ConnectionDraft, ConnectionField, CycleDraft, Document, InputDraft, Link, NodeDraft, OutputDraft,
+    PlaceRules, VarDraft, Workflow,
 };
 use crate::{
     Map, Registry, Text, Value,
@@ -89,6 +90,8 @@ impl WorkflowBuilder {
         let document = self.document_mut();
         document.nodes.extend(other.document.nodes.iter().cloned());
         document.connections.extend(other.document.connections.iter().cloned());
+        document.short_form |= other.document.short_form;
+        document.vars.extend(other.document.vars.iter().cloned());
         if let Some(section) = &other.document.place {
             let ids = other.document.nodes.iter().map(|node| &node.id);
             let rules = ids.map(|id| (id.clone(), PlaceRules::of_node(section, id)));
@@ -134,6 +137,74 @@ impl WorkflowBuilder {
         let (from, output) = split_end(from);
         let (to, input) = split_end(to);
         self.add_connection(from, output, to, input)
+    }
+
+    /// Uses the short form, in which configs compute values between `{{` and `}}`, and links are durable by default.
+    /// The methods that only this form has imply it.
+    ///
+    /// ```
+    /// # use kailash_core::{WorkflowBuilder, value, workflow::{InputType, VarDraft}};
+    /// let mut builder = WorkflowBuilder::new("prices");
+    /// builder.var(VarDraft::new("shop", InputType::String).with_default("http://127.0.0.1:8000"));
+    /// builder.add_node("CSVReader", "orders", value!({"file_path": "orders.csv"}));
+    /// builder.add_node("RESTClient", "price", value!({"base_url": "{{ vars.shop }}", "resource": "prices/{{ article }}"}));
+    /// builder.source("orders").answer_into("price");
+    /// assert!(builder.document().short_form);
+    /// ```
+    pub fn short_form(&mut self) -> &mut Self {
+        self.document_mut().short_form = true;
+        self
+    }
+
+    /// Declares a var, which configs read as `{{ vars.NAME }}`.
+    pub fn var(&mut self, var: VarDraft) -> &mut Self {
+        self.short_form().document_mut().vars.push(var);
+        self
+    }
+
+    /// Sets the link of each connection that states none, as `links` does.
+    pub fn default_link(&mut self, link: impl Into<Link>) -> &mut Self {
+        self.short_form().document_mut().links = Some(link.into());
+        self
+    }
+
+    /// Gives the most recently added node the items of `source`, a node with or without its output, as `from` does.
+    pub fn source(&mut self, source: &str) -> &mut Self {
+        self.connect_last(source, Text::default(), ConnectionField::From)
+    }
+
+    /// Like [`WorkflowBuilder::source`], for the input or variable `input`.
+    pub fn source_of(&mut self, input: impl Into<Text>, source: &str) -> &mut Self {
+        self.connect_last(source, input.into(), ConnectionField::From)
+    }
+
+    /// Starts the most recently added node only after `node` has ended.
+    pub fn after(&mut self, node: &str) -> &mut Self {
+        self.connect_last(node, AFTER.into(), ConnectionField::After)
+    }
+
+    /// Makes the most recently added node emit its item with the answer in `field`, as `into` does.
+    pub fn answer_into(&mut self, field: impl Into<Text>) -> &mut Self {
+        if let Some(node) = self.short_form().document_mut().nodes.last_mut() {
+            node.into = Some(field.into());
+        }
+        self
+    }
+
+    fn connect_last(&mut self, source: &str, input: Text, field: ConnectionField) -> &mut Self {
+        let document = self.short_form().document_mut();
+        let (from, output) = source.split_once('.').unwrap_or((source, ""));
+        let to = document.nodes.last().map(|node| node.id.clone()).unwrap_or_default();
+        let connection = ConnectionDraft {
+            from: from.into(),
+            output: output.into(),
+            to,
+            input,
+            field,
+            ..ConnectionDraft::default()
+        };
+        document.connections.push(connection);
+        self
     }
 
     /// Marks the most recently added connection as the back edge of a cycle. Its target runs again with the output of

@@ -1,10 +1,16 @@
 //! The document model: an unvalidated, lossless representation of a workflow as it was written.
 
-use super::{InputDraft, Link, OutputDraft, PlaceSection};
+use std::path::{Path, PathBuf};
+
+use super::{InputDraft, Link, OutputDraft, PlaceSection, VarDraft};
 use crate::{
-    Map, Text, Value,
+    Error, Map, Result, Text, Value,
     exec::{FailurePolicy, NodeOptions},
+    nearest, path_text,
 };
+
+/// The field of a node that names the nodes to wait for, and the input at which their connections end.
+pub(crate) const AFTER: &str = "after";
 
 /// The document format that a workflow was read from, and is written back to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -25,6 +31,15 @@ pub struct Document {
     pub dialect: Dialect,
     /// Whether the document writes `nodes` as a list instead of a map by id.
     pub nodes_as_list: bool,
+    /// Whether the document is in the short form, format 2.0. Its configs then compute values between `{{` and `}}`, and
+    /// its links are durable by default.
+    pub short_form: bool,
+    /// The values that a deployment gives, in the short form.
+    pub vars: Vec<VarDraft>,
+    /// The link of each connection that states none, in a flow of the short form.
+    pub links: Option<Link>,
+    /// The folder at which relative paths start, in the short form. It is itself relative to that of the runtime.
+    pub folder: Option<Text>,
     /// The name of the workflow.
     pub name: Text,
     /// Default run parameters: `{node: {name: value}}` or `{name: value}`.
@@ -59,6 +74,8 @@ pub struct NodeDraft {
     pub config: Map,
     /// The execution options.
     pub options: NodeOptions,
+    /// The field of the item that receives the node's answer, in the short form. The node then emits that item.
+    pub into: Option<Text>,
     /// All other fields, such as the position on a canvas.
     pub extra: Map,
 }
@@ -78,9 +95,37 @@ pub struct ConnectionDraft {
     pub cycle: Option<CycleDraft>,
     /// The link settings, if the connection carries a stream instead of a single value.
     pub stream: Option<Link>,
+    /// Where the document names the connection.
+    pub field: ConnectionField,
     /// All other fields.
     pub extra: Map,
 }
+
+/// The field of a document that names a connection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ConnectionField {
+    /// `connections` of the document.
+    #[default]
+    Connections,
+    /// `from` of the target. It carries the items of its source, and may leave out both ports.
+    From,
+    /// `after` of the target. It only sets the order.
+    After,
+}
+
+impl ConnectionDraft {
+    /// Returns whether the target node names the connection, as only the short form allows.
+    #[must_use]
+    pub fn is_in_node(&self) -> bool {
+        self.field != ConnectionField::Connections
+    }
+}
+
+/// The service through which a runtime tells the nodes of a workflow its [`Document::folder`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct DocumentFolder(pub PathBuf);
 
 /// The settings of a cycle, as written on its back edge.
 #[derive(Clone, Debug, PartialEq)]
@@ -126,6 +171,59 @@ impl Document {
             Some(node) if !self.nodes_as_list => format!("nodes.{}", node.id),
             _ => format!("nodes[{index}]"),
         }
+    }
+
+    /// Returns the location of connection `index` in the document, such as `connections[2]` or `nodes.filter.from`.
+    #[must_use]
+    pub fn connection_place(&self, index: usize) -> String {
+        let in_node = self.connections.get(index).filter(|connection| connection.is_in_node());
+        let place = in_node.and_then(|connection| {
+            let node = self.nodes.iter().position(|node| node.id == connection.to)?;
+            let field = if connection.field == ConnectionField::After { AFTER } else { "from" };
+            Some(format!("{}.{field}", self.node_place(node)))
+        });
+        place.unwrap_or_else(|| format!("connections[{index}]"))
+    }
+
+    /// Returns whether the document has anything that needs the short form.
+    pub(crate) fn needs_short_form(&self) -> bool {
+        !self.vars.is_empty()
+            || self.links.is_some()
+            || self.folder.is_some()
+            || self.nodes.iter().any(|node| node.into.is_some())
+            || self.connections.iter().any(ConnectionDraft::is_in_node)
+    }
+
+    /// Records that the document was read from `file`. In the short form, its relative paths then start beside it.
+    pub fn set_file(&mut self, file: &Path) {
+        if self.short_form {
+            let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
+            let mut folder = file.parent().map(Path::to_owned).unwrap_or_default();
+            folder.extend(self.folder_service().map(|own| own.0));
+            self.folder = Some(path_text::encode(&folder).as_ref().into());
+        }
+    }
+
+    /// Returns the service for the nodes of this document, if it has a folder.
+    #[must_use]
+    pub fn folder_service(&self) -> Option<DocumentFolder> {
+        self.folder.as_ref().map(|folder| DocumentFolder(path_text::decode(folder)))
+    }
+
+    /// Fixes the value of the var `name`. `value` gets its declaration, to [parse](VarDraft::parse) a text with.
+    ///
+    /// # Errors
+    /// Code `var.unknown`.
+    pub fn set_var(&mut self, name: &str, value: impl FnOnce(&VarDraft) -> Value) -> Result<()> {
+        let Some(var) = self.vars.iter_mut().find(|var| var.name == name) else {
+            let error = Error::invalid("var.unknown", format!("the document has no var `{name}`"));
+            return Err(match nearest(name, self.vars.iter().map(|var| var.name.as_str())) {
+                Some(suggestion) => error.with_hint(format!("did you mean `{suggestion}`?")),
+                None => error.with_hint("declare it under `vars`, in a document with `format: \"2.0\"`"),
+            });
+        };
+        var.value = Some(value(var));
+        Ok(())
     }
 
     /// Returns whether the document was translated from one of the Kailash SDK for Python.

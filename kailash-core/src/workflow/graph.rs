@@ -9,9 +9,10 @@ use std::{
     },
 };
 
-use super::{DeclaredInput, DeclaredOutput, Dialect, Document, Link};
+use super::{DeclaredInput, DeclaredOutput, Dialect, Document, Link, Vars};
 use crate::{
-    NodeConfig, Path, RegisteredType, Text, exec::NodeOptions, expr::Expr, format::write, validate::Issue,
+    Map, NodeConfig, Path, RegisteredType, Text, exec::NodeOptions, expr::Expr, format::write,
+    validate::Issue,
 };
 
 /// A validated workflow that is ready to run. Clones share the same data.
@@ -37,6 +38,7 @@ struct WorkflowInner {
     inputs: Option<Vec<DeclaredInput>>,
     outputs: Option<Vec<DeclaredOutput>>,
     warnings: Vec<Issue>,
+    vars: OnceLock<Vars>,
     fingerprint: OnceLock<u128>,
 }
 
@@ -107,6 +109,7 @@ impl Workflow {
             inputs,
             outputs,
             warnings,
+            vars: OnceLock::new(),
             fingerprint: OnceLock::new(),
         }))
     }
@@ -145,6 +148,32 @@ impl Workflow {
     #[must_use]
     pub fn document(&self) -> &Document {
         &self.0.document
+    }
+
+    /// Returns the config of the node at `index` as its type has parsed it: with the values of vars, and without the
+    /// inputs that are computed from the item.
+    #[must_use]
+    pub fn config_of(&self, index: usize) -> &Map {
+        self.0.nodes[index]
+            .config
+            .constants
+            .as_deref()
+            .unwrap_or_else(|| &self.0.document.nodes[index].config)
+    }
+
+    pub(crate) fn with_vars(self, vars: &Vars) -> Self {
+        self.0.vars.get_or_init(|| vars.clone());
+        self
+    }
+
+    /// Returns the document with each var fixed at its value, for a process that lacks the deployment's sources.
+    #[must_use]
+    pub fn document_with_vars(&self) -> Document {
+        let mut document = self.document().clone();
+        for var in &mut document.vars {
+            var.value = self.0.vars.get().and_then(|vars| vars.get(&var.name)).cloned();
+        }
+        document
     }
 
     /// Returns the nodes, in document order.

@@ -7,6 +7,7 @@ mod document;
 mod graph;
 mod input_schema;
 mod inputs;
+mod items;
 mod link;
 mod open_inputs;
 mod output_schema;
@@ -17,11 +18,16 @@ mod place_combination;
 mod place_spellings;
 mod place_validation;
 mod result_kinds;
+mod shorten;
 mod variables;
+mod vars;
 
 pub use builder::WorkflowBuilder;
 pub use cycle_limits::CycleLimits;
-pub use document::{ConnectionDraft, CycleDraft, Dialect, Document, NodeDraft};
+pub(crate) use document::AFTER;
+pub use document::{
+    ConnectionDraft, ConnectionField, CycleDraft, Dialect, Document, DocumentFolder, NodeDraft,
+};
 pub use graph::{Cycle, Edge, Node, Workflow};
 pub use inputs::{DeclaredInput, InputDraft, InputType};
 pub use link::{Link, Qos};
@@ -37,3 +43,5 @@ pub use place_validation::validate_place;
 pub(crate) use result_kinds::ResultKinds;
 pub use variables::UnconnectedVariable;
 pub(crate) use variables::VariableSources;
+pub(crate) use vars::Vars;
+pub use vars::{VAR_MISSING, VarDraft};

@@ -72,7 +72,10 @@ impl<'w> OpenInputs<'w> {
         {
             return None;
         }
-        if self.config_value(node, name).is_some() && !target.is_static(name) {
+        let is_computed = input
+            .zip(target.config.computed.as_ref())
+            .is_some_and(|(input, computed)| computed.computes(input));
+        if is_computed || self.config_value(node, name).is_some() && !target.is_static(name) {
             return Some(Closed::Configured);
         }
         // Code accesses these variables by name, and an input of the same name would override them.
@@ -103,8 +106,8 @@ impl<'w> OpenInputs<'w> {
 
     /// Returns the non-null value of `name` in the config of a node.
     fn config_value(&self, node: usize, name: &str) -> Option<&Value> {
-        let draft = self.workflow.document().nodes.get(node)?;
-        draft.config.get(name).filter(|value| !value.is_null())
+        let written = self.workflow.document().nodes.get(node)?.config.get(name);
+        self.workflow.config_of(node).get(name).or(written).filter(|value| !value.is_null())
     }
 }
 
@@ -136,7 +139,6 @@ impl Node {
 
     /// Returns whether `name` is a static parameter of the node's type.
     fn is_static(&self, name: &str) -> bool {
-        let property = self.registered.schema()["properties"].get(name);
-        property.is_some_and(|property| property.get("x-input").is_none())
+        self.registered.is_static(name)
     }
 }

@@ -34,7 +34,8 @@ impl ResultKinds {
             return None;
         }
         // The result is the list of all items or one final value. Only the body of the node determines which.
-        let is_unknown = self.consumers.contains(&index) && port.kind != Kind::List;
+        let is_unknown =
+            (self.consumers.contains(&index) || node.item_input().is_some()) && port.kind != Kind::List;
         Some(if is_unknown { Kind::Any } else { port.kind })
     }
 }

@@ -172,6 +172,7 @@ fn flow() -> impl Strategy<Value = FlowOptions> {
             on_error,
             distinct,
             trace,
+            ..FlowOptions::default()
         },
     )
 }
@@ -182,6 +183,7 @@ fn node() -> impl Strategy<Value = NodeDraft> {
         type_name,
         config,
         options,
+        into: None,
         extra,
     })
 }
@@ -214,6 +216,7 @@ fn connection() -> impl Strategy<Value = ConnectionDraft> {
             cycle,
             stream,
             extra,
+            ..ConnectionDraft::default()
         },
     )
 }
@@ -300,6 +303,7 @@ pub(crate) fn document(dialect: Dialect) -> impl Strategy<Value = Document> {
                 nodes,
                 connections,
                 extra,
+                ..Document::default()
             }
         },
     )

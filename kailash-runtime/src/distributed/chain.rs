@@ -102,7 +102,7 @@ impl NodeChains {
             let node = &nodes[index];
             let config = &node.config;
             let options = &node.options;
-            let host_local = node.registered.spec().stays || config.ports.open_inputs;
+            let host_local = node.registered.spec().stays || config.ports.open_inputs || node.is_computed();
             config.effect == Effect::Pure
                 && options.is_default()
                 && !host_local
@@ -123,7 +123,7 @@ impl NodeChains {
         while chain.len() < MAX_CHAIN_LENGTH
             && let Some(ChainSuccessor { node, from }) = &self.0[last]
         {
-            let definition = NodeDefinition::from_node(workflow, *node)?.encode()?;
+            let definition = NodeDefinition::from_node(workflow, *node).encode()?;
             let id = workflow.nodes()[*node].id.clone();
             chain.push(ChainedNode { node: id, definition, from: from.clone(), node_index: *node });
             last = *node;

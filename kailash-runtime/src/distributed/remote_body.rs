@@ -118,7 +118,7 @@ impl Inner {
     /// Returns the part that all tasks of this node share. No nodes are chained to a node with side effects.
     fn template(&self) -> Result<TaskTemplate> {
         let build = || {
-            let definition = NodeDefinition::from_node(&self.workflow, self.node)?.encode()?;
+            let definition = NodeDefinition::from_node(&self.workflow, self.node).encode()?;
             let is_pure = self.workflow.nodes()[self.node].config.effect == Effect::Pure;
             let chains = self.chains.get_or_init(|| NodeChains::new(&self.workflow));
             let chain = if is_pure { chains.chain_after(&self.workflow, self.node)? } else { Vec::new() };

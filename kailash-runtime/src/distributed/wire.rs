@@ -113,17 +113,13 @@ pub(super) fn markers_key(reply_to: &str) -> String {
 
 impl NodeDefinition {
     /// Returns the definition of the node at index `node` of `workflow`.
-    pub(super) fn from_node(workflow: &Workflow, node: usize) -> Result<Self> {
+    pub(super) fn from_node(workflow: &Workflow, node: usize) -> Self {
         let planned = &workflow.nodes()[node];
-        let draft = workflow.document().nodes.get(node);
-        let config = draft
-            .ok_or_else(|| Error::internal("the node is missing from the workflow document"))?
-            .config
-            .clone();
+        let config = workflow.config_of(node).clone();
         let spec = planned.registered.spec();
         let node = planned.id.clone();
         let inputs = planned.inputs.clone();
-        Ok(Self { type_name: spec.name.into(), version: spec.version, node, config, inputs })
+        Self { type_name: spec.name.into(), version: spec.version, node, config, inputs }
     }
 
     pub(super) fn encode(&self) -> Result<Bytes> {

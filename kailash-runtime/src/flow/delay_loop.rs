@@ -3,7 +3,7 @@
 //! It holds each item until it is due and accepts others meanwhile.
 //!
 //! ```text
-//! link ──> call ──suspends──> [ DelayQueue ] ──due──> call again ──> link
+//! link ──> call ──suspends──> [ HeldItems ] ──due──> call again ──> link
 //! ```
 //! With durable links, both receiving and releasing items are checkpointed. After a crash, an item is therefore in
 //! exactly one of the incoming link, the queue and the outgoing link.
@@ -14,15 +14,13 @@ use kailash_core::{
     Error, Result,
     node::{Item, Outputs, Wake},
 };
-use tokio::time::{Instant, sleep_until};
 
 use super::{
     adapted_body::AdaptedBody,
     batch_sizer::BatchSizer,
-    delay_queue::{DelayQueue, DelayedItem},
     durable::CheckpointWriter,
-    input_join::InputJoiner,
-    node_task::{NodeExit, NodeTask},
+    held_items::{DelayedItem, HeldItems},
+    node_task::{NodeExit, NodeTask, elapsed},
     scope::FlowPhase,
 };
 use crate::run::report_deferred_warning;
@@ -34,8 +32,8 @@ impl NodeTask {
         let flow = Arc::clone(&self.flow);
         let plan = adapted.plan;
         let mut queue =
-            DelayQueue::restore(self.checkpoints.as_mut().map(CheckpointWriter::state), flow.clock.now())?;
-        let mut joiner = (plan.ports.len() > 1).then(|| InputJoiner::new(&plan.ports, plan.flow.join));
+            HeldItems::restore(self.checkpoints.as_mut().map(CheckpointWriter::state), &*flow.clock)?;
+        let mut joiner = self.open_joiner()?;
         let is_durable = self.checkpoints.is_some();
         self.inbox.reload.set_allowed(is_durable && joiner.is_none());
         // Replicas preserve the order only if each finishes an item before it receives the next one.
@@ -46,19 +44,19 @@ impl NodeTask {
         let is_pausing = loop {
             // A pausing node releases no more items. It saves all that still arrive for the next start.
             let is_pausing = self.is_pausing();
-            let deadline = queue.next_deadline().filter(|_| !is_pausing);
-            if !has_input && deadline.is_none() {
+            let wait = queue.until_next(&*flow.clock).filter(|_| !is_pausing);
+            if !has_input && wait.is_none() {
                 break is_pausing;
             }
-            self.inbox.holds_items = deadline.is_some();
-            let is_full = deadline.is_some() && (is_serial || queue.is_full());
+            self.inbox.holds_items = wait.is_some();
+            let is_full = wait.is_some() && (is_serial || queue.is_full());
             tokio::select! {
                 biased;
                 () = flow.wait_for_phase(FlowPhase::Stopping), if is_durable && !is_pausing => continue,
-                () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
+                () = elapsed(wait) => {
                     sizer.start_batch();
                     for _ in 0..self.limit_to_capacity(sizer.size) {
-                        let Some(delayed) = queue.pop_due() else { break };
+                        let Some(delayed) = queue.pop_due(&*flow.clock) else { break };
                         self.next_call(None);
                         self.call_or_hold(adapted, delayed, true, &mut queue, &mut outputs).await?;
                     }
@@ -70,8 +68,7 @@ impl NodeTask {
                     };
                     sizer.start_batch();
                     for item in items {
-                        let (joined, dropped) = joiner.as_mut().map_or((None, 0), |joiner| joiner.add(port, &item));
-                        self.errors.counters.record_dropped(dropped);
+                        let joined = self.join(joiner.as_mut(), port, &item).await?;
                         if joiner.is_none() || joined.is_some() {
                             let delayed = DelayedItem { item, joined };
                             self.call_or_hold(adapted, delayed, false, &mut queue, &mut outputs).await?;
@@ -89,7 +86,7 @@ impl NodeTask {
                 self.flush().await?;
             }
         };
-        self.errors.counters.record_dropped(joiner.map_or(0, |joiner| joiner.incomplete()));
+        self.close_joiner(joiner);
         report_deferred_warning(&self.cx);
         Ok(if is_pausing {
             NodeExit::Paused(Outputs::default())
@@ -104,12 +101,12 @@ impl NodeTask {
         adapted: &AdaptedBody<'_>,
         delayed: DelayedItem,
         is_due: bool,
-        queue: &mut DelayQueue,
+        queue: &mut HeldItems,
         outputs: &mut [Vec<Item>],
     ) -> Result<()> {
         match self.call_item(adapted, (&delayed.item, delayed.joined.as_deref()), is_due, outputs).await? {
             None => Ok(()),
-            Some(Wake::At(due)) => queue.push(delayed, due, self.flow.clock.now()),
+            Some(Wake::At(due)) => queue.push(delayed, due, &*self.flow.clock),
             Some(Wake::Signal(_) | Wake::Either { .. }) => {
                 let error = Error::invalid(
                     "flow.stage",

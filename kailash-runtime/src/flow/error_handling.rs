@@ -48,6 +48,14 @@ impl ErrorHandler {
         }
         if self.fail_fast { Err(error.clone()) } else { Ok(()) }
     }
+
+    /// Records that `attempt` of an item has failed with `error`, and that it is retried.
+    pub(super) fn record_retry(&self, attempt: u32, error: &Error) {
+        self.counters.record_failed(0, error);
+        if attempt.is_power_of_two() {
+            tracing::warn!(node = %self.node, attempt, %error, "flow node retries an item");
+        }
+    }
 }
 
 /// Returns the delay before an item is retried after `attempt` (from 1) failed with `error`, or `None` to drop the

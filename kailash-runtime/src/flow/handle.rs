@@ -18,7 +18,7 @@ use super::{
     reload::NodeReloader,
     remote::{LinkServer, LinkTransport, serve, when_woken},
     scope::{FlowPhase, FlowScope},
-    stats::{ItemAges, NodeCounters, NodeStats},
+    stats::{ItemAges, NodeCounters, NodeHealth, NodeStats},
     wiring::LinkGauge,
 };
 
@@ -195,6 +195,12 @@ impl FlowControl {
     #[must_use]
     pub fn ages(&self) -> Vec<ItemAges> {
         self.counters.iter().map(|(_, counters)| counters.ages()).collect()
+    }
+
+    /// Returns the health of each local node, in workflow order.
+    #[must_use]
+    pub fn health(&self) -> Vec<NodeHealth> {
+        self.counters.iter().map(|(_, counters)| counters.health()).collect()
     }
 
     /// Serves a link to the process at the other end of `transport` until it disconnects. This also works after the

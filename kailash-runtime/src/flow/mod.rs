@@ -15,12 +15,13 @@ mod batch_sizer;
 mod codec;
 mod completion;
 mod cycle_termination;
+mod dead_letters;
 mod dedup;
 mod delay_loop;
-mod delay_queue;
 mod durable;
 mod error_handling;
 mod handle;
+mod held_items;
 mod inbox;
 mod input_join;
 #[cfg(feature = "isolated")]
@@ -44,6 +45,7 @@ mod warmup;
 mod wiring;
 
 pub use completion::FlowCompletion;
+pub use dead_letters::{DeadLetters, FailedItem};
 pub use handle::{Flow, FlowControl, FlowFolder};
 #[cfg(feature = "isolated")]
 pub use isolated::{FlowPart, IsolatedControl, IsolatedFlow, IsolatedRuntime};
@@ -54,4 +56,4 @@ pub use remote::{LinkTransport, PeerConnector};
 #[cfg(feature = "redis")]
 pub use remote::{RedisListener, RedisSockets};
 pub use runtime::FlowRuntime;
-pub use stats::{ItemAges, NodeStats};
+pub use stats::{ItemAges, NodeHealth, NodeStats};

@@ -1,6 +1,7 @@
 //! The task that runs one replica of a node: it receives, processes and emits items until its inputs end.
 //!
 //! ```text
+//! setup     called once; all other nodes wait for it
 //! source    pull ──> pull ──> ... until the flow stops            on error: reopened, unless it would repeat its items
 //! stage     process(items) ──> process(items) ──> ... ──> finish  on error: reopened, unless it would lose state
 //! adapted   call(item) ──> call(item) ──> ...                     on error: the item is retried or dropped
@@ -25,6 +26,7 @@ use tokio::task::coop::consume_budget;
 use super::{
     adapted_body::AdaptedBody,
     batch_sizer::MAX_BATCH_ITEMS,
+    dead_letters::RESEND_INTERVAL,
     dedup::Deduplicator,
     durable::CheckpointWriter,
     error_handling::{ErrorHandler, reopen_delay},
@@ -106,7 +108,13 @@ impl NodeTask {
             while self.recv(MAX_BATCH_ITEMS).await?.is_some() {}
             return Ok(outputs);
         }
-        let exit = match self.run_with_reloads().await {
+        let step = self.plan.setup_step;
+        self.flow.wait_for_setup(step).await;
+        let exit = self.run_with_reloads().await;
+        if exit.is_ok() && step.is_some() {
+            self.flow.finished_setup_steps.send_modify(|count| *count += 1);
+        }
+        let exit = match exit {
             Err(error) if error.code() == DEFERRED_CODE => {
                 self.flow.is_resumable.store(true, Relaxed);
                 return Ok(Outputs::default());
@@ -192,6 +200,9 @@ impl NodeTask {
         loop {
             consume_budget().await;
             let limit = self.limit_to_capacity(max);
+            if let Some(batch) = self.next_resent().await? {
+                return Ok(Some(batch));
+            }
             let batch = if self.inbox.drains_on_stop() {
                 self.inbox.recv(limit).await?
             } else {
@@ -203,9 +214,13 @@ impl NodeTask {
                         continue;
                     }
                     batch = self.inbox.recv(limit) => batch?,
+                    () = elapsed(self.outbox.dead_letters.as_ref().map(|_| RESEND_INTERVAL)) => continue,
                 }
             };
             let Some(mut batch) = batch else { return Ok(None) };
+            if let Some(letters) = &mut self.outbox.dead_letters {
+                letters.input = batch.origin.map(|_| batch.input);
+            }
             let now = self.flow.clock.now();
             self.errors.counters.record_received(&batch.items, batch.dropped, now);
             if let Some(dedup) = &self.dedup {
@@ -252,6 +267,9 @@ impl NodeTask {
     /// Commits a checkpoint without waiting for the disk. Does nothing for a node without durable links.
     pub(super) fn commit(&mut self, final_outputs: Option<&Outputs>) -> Result<()> {
         let Some(checkpoints) = &mut self.checkpoints else { return Ok(()) };
+        if let Some(letters) = &mut self.outbox.dead_letters {
+            checkpoints.record_changes(Some(&mut letters.state));
+        }
         let errors = &self.errors;
         checkpoints.commit(
             self.inbox.durable_links(),
@@ -335,6 +353,15 @@ const DEFERRED_CODE: &str = "flow.left";
 
 pub(super) fn deferred() -> Error {
     Error::new(ErrorKind::Cancelled, DEFERRED_CODE, "the flow is stopping")
+}
+
+/// Waits for `wait`, or forever. Unlike a timer, a wait of zero ends without a turn of the executor.
+pub(super) async fn elapsed(wait: Option<Duration>) {
+    match wait {
+        Some(Duration::ZERO) => consume_budget().await,
+        Some(wait) => tokio::time::sleep(wait).await,
+        None => std::future::pending().await,
+    }
 }
 
 /// Converts a panic of `future` into an error.

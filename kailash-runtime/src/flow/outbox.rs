@@ -4,14 +4,18 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use kailash_core::{
-    Error, Map, Path, Result, Value,
+    Error, Map, Path, Result, Text, Value,
     exec::Clock,
     node::{Emit, Item, Origin},
 };
 
 use super::{
-    error_handling::ErrorHandler, memory_link::LinkProducer, replica_order::OrderTicket, scope::FlowScope,
+    dead_letters::DeadLetterWriter, error_handling::ErrorHandler, memory_link::LinkProducer,
+    replica_order::OrderTicket, scope::FlowScope,
 };
+
+/// Sees the items that a node emits. The arguments are its id, the index of the output, and the items.
+pub(crate) type ItemObserver = dyn Fn(&Text, usize, &[Item]) + Send + Sync;
 
 /// An in-memory link from an output to a downstream node.
 pub(super) struct OutputLink {
@@ -40,6 +44,11 @@ pub(super) struct Outbox {
     pub(super) ticket: Option<Arc<OrderTicket>>,
     /// The node's flow, if a failed item can stay in its link.
     pub(super) holding_flow: Option<Arc<FlowScope>>,
+    /// Set for a node with durable links, in a flow that has a folder for them.
+    pub(super) dead_letters: Option<DeadLetterWriter>,
+    /// For each output, whether its lists are split into items.
+    pub(super) split_outputs: Vec<bool>,
+    pub(super) observer: Option<Arc<ItemObserver>>,
 }
 
 impl Outbox {
@@ -66,6 +75,9 @@ impl Outbox {
             error_port: None,
             ticket: None,
             holding_flow: None,
+            dead_letters: None,
+            split_outputs: Vec::new(),
+            observer: None,
         }
     }
 
@@ -114,8 +126,57 @@ impl Outbox {
         self.send(port, vec![item.with_value(report)]).await
     }
 
+    /// Gives up an item: it leaves by the error output, becomes a dead letter, or is dropped. `joined` holds the values
+    /// of all inputs if there are several.
+    ///
+    /// # Errors
+    /// `error`, if it must fail the flow; code `flow.left` if the flow stops while the item has to wait.
+    pub(super) async fn fail(
+        &mut self,
+        item: Item,
+        joined: Option<&[(usize, Value)]>,
+        error: Error,
+    ) -> Result<()> {
+        if let Some(flow) = &self.holding_flow {
+            flow.wait_to_drop(&self.errors.counters, &error).await?;
+        }
+        let is_handled = self.error_port.is_some_and(|port| self.is_linked(port));
+        if let Some(letters) = self.dead_letters.as_mut().filter(|_| !is_handled && !self.errors.fail_fast) {
+            letters.store(&item, joined, &error).await?;
+        }
+        self.errors.record_failure(1, &error).map_err(|error| error.with_item(&item.value))?;
+        if is_handled {
+            self.errors.counters.record_handled();
+        }
+        self.send_error(item, &error).await
+    }
+
+    /// Emits the `outputs` of one call, by port. They count as one item, or as many as the longest holds.
+    pub(super) async fn emit_call(&mut self, outputs: &mut [Vec<Item>]) -> Result<()> {
+        outputs.iter_mut().enumerate().for_each(|(port, items)| self.split(port, items));
+        self.errors.counters.record_emitted(outputs.iter().map(Vec::len).max().unwrap_or(0));
+        for (port, items) in outputs.iter_mut().enumerate().filter(|(_, items)| !items.is_empty()) {
+            self.send(port, std::mem::take(items)).await?;
+        }
+        Ok(())
+    }
+
+    /// Replaces each list with its elements, if the links of `port` take those.
+    fn split(&self, port: usize, items: &mut Vec<Item>) {
+        if self.split_outputs.get(port) == Some(&true) {
+            let elements = |item: &Item| {
+                let values = item.value.as_list().unwrap_or(std::slice::from_ref(&item.value));
+                values.iter().map(|value| item.with_value(value.clone())).collect::<Vec<_>>()
+            };
+            *items = items.iter().flat_map(elements).collect();
+        }
+    }
+
     /// Sends items over all links of `port`.
     async fn send(&mut self, port: usize, mut items: Vec<Item>) -> Result<()> {
+        if let Some(observe) = &self.observer {
+            observe(&self.errors.node, port, &items);
+        }
         if let Some(ticket) = &self.ticket {
             ticket.wait_until_first().await;
         }
@@ -138,14 +199,11 @@ impl Outbox {
 #[async_trait]
 impl Emit for Outbox {
     async fn leave_out(&mut self, item: Item, error: Error) -> Result<()> {
-        if let Some(flow) = &self.holding_flow {
-            flow.wait_to_drop(&self.errors.counters, &error).await?;
-        }
-        self.errors.record_failure(1, &error).map_err(|error| error.with_item(&item.value))?;
-        self.send_error(item, &error).await
+        self.fail(item, None, error).await
     }
 
-    async fn emit(&mut self, port: usize, items: Vec<Item>) -> Result<()> {
+    async fn emit(&mut self, port: usize, mut items: Vec<Item>) -> Result<()> {
+        self.split(port, &mut items);
         if items.is_empty() {
             return Ok(());
         }

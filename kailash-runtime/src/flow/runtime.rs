@@ -9,23 +9,25 @@ use std::{
 use futures_util::future::join_all;
 use kailash_core::{
     Error, Result, RunId, Services, Text, Workflow,
-    exec::{Clock, SystemClock},
+    exec::{Clock, Monotonic, SystemClock, Timestamp},
     validate::Issues,
     workflow::{Params, Qos},
 };
 use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
 use super::{
+    dead_letters::DeadLetters,
     durable::{CheckpointStore, LedgerStore},
     handle::{Flow, FlowControl, FlowFolder},
     item_hold::ItemHold,
+    outbox::ItemObserver,
     remote::PeerConnector,
     scope::{FlowPhase, FlowScope},
     thread_placement::{run_bounded, spawn_on_thread},
     wiring::{self, FlowWiring},
 };
 use crate::{
-    plan::{FlowPlan, colocation_groups},
+    plan::{BodyInterceptor, FlowEnvironment, FlowPlan, colocation_groups},
     run::WarningLog,
 };
 
@@ -60,6 +62,21 @@ pub struct FlowRuntime {
     /// Whether the flow ended before this start.
     has_ended: bool,
     part: Option<LocalPart>,
+    dead_letters: Option<DeadLetters>,
+    test_hooks: Option<(Arc<BodyInterceptor>, Arc<ItemObserver>)>,
+}
+
+/// The system's clock, with the monotonic time that the executor's timers follow.
+struct ExecutorClock(SystemClock, tokio::time::Instant);
+
+impl Clock for ExecutorClock {
+    fn now(&self) -> Timestamp {
+        self.0.now()
+    }
+
+    fn monotonic(&self) -> Monotonic {
+        Monotonic::default().after(self.1.elapsed())
+    }
 }
 
 /// The nodes that run in this process, and the connector to the other nodes.
@@ -85,16 +102,37 @@ impl FlowRuntime {
     pub fn new(services: Services) -> Self {
         Self {
             services,
-            clock: Arc::new(SystemClock::default()),
+            clock: Arc::new(ExecutorClock(SystemClock::default(), tokio::time::Instant::now())),
             folder: None,
             retains_ledgers: false,
             has_ended: false,
             part: None,
+            dead_letters: None,
+            test_hooks: None,
         }
     }
 
+    /// Creates the runtime of `kailash::testing`, whose nodes all run on the current executor. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_tests(
+        services: Services,
+        clock: Arc<dyn Clock>,
+        bodies: Arc<BodyInterceptor>,
+        observer: Arc<ItemObserver>,
+    ) -> Self {
+        Self { clock, test_hooks: Some((bodies, observer)), ..Self::new(services) }
+    }
+
+    /// Stores dead letters in `letters` instead of the flow's [folder](Self::in_folder). A part that can move has none.
+    #[must_use]
+    pub fn with_dead_letters(mut self, letters: DeadLetters) -> Self {
+        self.dead_letters = Some(letters);
+        self
+    }
+
     /// Stores the durable links of one workflow in `folder`. A flow that is restarted there resumes where it stopped.
-    /// After the flow has ended, only a lock file remains.
+    /// After the flow has ended, only a lock file and its [dead letters](DeadLetters) remain.
     #[must_use]
     pub fn in_folder(mut self, folder: impl Into<PathBuf>) -> Self {
         self.folder = Some(folder.into());
@@ -165,6 +203,16 @@ impl FlowRuntime {
         Ok(self.ledger_folder(&plan).map(drop)?)
     }
 
+    /// Returns the nodes of `workflow` that have a link in memory, whose waiting items a cancellation loses.
+    ///
+    /// # Errors
+    /// As [`FlowRuntime::check`].
+    pub fn nodes_with_memory_links(&self, workflow: &Workflow, params: &Params) -> Result<Vec<Text>, Issues> {
+        let plan = FlowPlan::new(workflow, self.environment(), params, |_| false)?;
+        let in_memory = plan.links.iter().filter(|link| link.link.qos != Qos::Durable);
+        Ok(in_memory.map(|link| plan.members[link.to].id.clone()).collect())
+    }
+
     /// Applies `workflow` to a running flow that has the same links. Each changed node finishes its current batch and
     /// restarts with its saved state. Items on links stay there.
     ///
@@ -224,6 +272,12 @@ impl FlowRuntime {
             durable_id,
             is_movable,
             hold: self.folder.as_deref().map(ItemHold::in_folder),
+            dead_letters: self
+                .dead_letters
+                .clone()
+                .or_else(|| self.folder.as_deref().map(DeadLetters::in_folder)),
+            observer: self.test_hooks.as_ref().map(|(_, observer)| Arc::clone(observer)),
+            finished_setup_steps: watch::Sender::new(0),
             origins: Mutex::default(),
             fingerprint,
             names: plan
@@ -232,7 +286,11 @@ impl FlowRuntime {
                 .flat_map(|node| (0..node.replicas).map(|index| node.name(index)))
                 .collect(),
             has_ended: self.has_ended,
-            is_local: plan.members.iter().map(|member| self.is_local(&member.id)).collect(),
+            is_local: plan
+                .members
+                .iter()
+                .map(|member| member.setup_step.is_some() || self.is_local(&member.id))
+                .collect(),
             is_standalone: self.part.as_ref().is_some_and(|part| part.is_standalone),
             plan,
             clock,
@@ -259,7 +317,7 @@ impl FlowRuntime {
             let name = scope.names[task.slot].clone();
             if let Some(cost) = task.cost.clone() {
                 tasks.spawn(async move { (index, name.clone(), run_bounded(name, task, cost).await) });
-            } else if members[index].has_thread {
+            } else if members[index].has_thread && self.test_hooks.is_none() {
                 let result = spawn_on_thread(&name, task.run())?;
                 tasks.spawn(async move { (index, name, result.await) });
             } else {
@@ -287,8 +345,9 @@ impl FlowRuntime {
         self.retains_ledgers
     }
 
-    pub(super) fn services(&self) -> &Services {
-        &self.services
+    pub(super) fn environment(&self) -> FlowEnvironment<'_> {
+        let interceptor = self.test_hooks.as_ref().map(|(bodies, _)| &**bodies);
+        FlowEnvironment { services: &self.services, has_storage: self.folder.is_some(), interceptor }
     }
 
     /// Whether `node` runs in this process.
@@ -297,7 +356,7 @@ impl FlowRuntime {
     }
 
     fn plan(&self, workflow: &Workflow, params: &Params) -> Result<FlowPlan, Issues> {
-        FlowPlan::new(workflow, &self.services, params, |node| self.is_local(node))
+        FlowPlan::new(workflow, self.environment(), params, |node| self.is_local(node))
     }
 
     /// Describes the durable links and, for a standalone part, its nodes, because the folder holds only their ledgers.

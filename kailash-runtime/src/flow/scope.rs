@@ -15,7 +15,7 @@ use kailash_core::{
 };
 use tokio::{runtime::Handle, sync::watch};
 
-use super::{inbox::DurableOrigin, item_hold::ItemHold};
+use super::{dead_letters::DeadLetters, inbox::DurableOrigin, item_hold::ItemHold, outbox::ItemObserver};
 use crate::{
     plan::{FlowLink, FlowPlan},
     run::WarningLog,
@@ -56,6 +56,10 @@ pub(super) struct FlowScope {
     pub(super) is_movable: bool,
     /// `None` for a flow without a folder.
     pub(super) hold: Option<ItemHold>,
+    pub(super) dead_letters: Option<DeadLetters>,
+    /// Set in a test, which also keeps all nodes on its executor.
+    pub(super) observer: Option<Arc<ItemObserver>>,
+    pub(super) finished_setup_steps: watch::Sender<usize>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) phase: watch::Sender<FlowPhase>,
     /// Whether any node has work left for the next start.
@@ -121,6 +125,14 @@ impl FlowScope {
             std::future::pending::<()>().await;
         }
         self.wait_for_phase(FlowPhase::Stopping).await;
+    }
+
+    /// Waits until the setup steps before `step` have ended, or all of them for any other node.
+    pub(super) async fn wait_for_setup(&self, step: Option<usize>) {
+        let count =
+            step.unwrap_or_else(|| self.plan.members.iter().filter(|node| node.setup_step.is_some()).count());
+        // This cannot fail, because `self` owns the sender.
+        drop(self.finished_setup_steps.subscribe().wait_for(|finished| *finished >= count).await);
     }
 
     /// Waits until the flow has reached `phase`.

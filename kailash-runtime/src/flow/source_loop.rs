@@ -57,6 +57,9 @@ impl NodeTask {
             let emitted_before = self.errors.counters.emitted();
             let error = match self.pull_until_exit(&mut *source, &mut attempt).await? {
                 PullExit::Exhausted => {
+                    if attempt > 0 {
+                        self.errors.counters.record_success();
+                    }
                     return catch_panic(source.finish(&self.cx)).await.map(NodeExit::Finished);
                 }
                 PullExit::Stopped => return catch_panic(source.finish(&self.cx)).await.map(NodeExit::Paused),
@@ -98,7 +101,9 @@ impl NodeTask {
             if progress == Progress::End {
                 return Ok(PullExit::Exhausted);
             }
-            *attempt = 0;
+            if std::mem::take(attempt) > 0 {
+                self.errors.counters.record_success();
+            }
             consume_budget().await;
         }
         Ok(PullExit::Stopped)
@@ -115,6 +120,9 @@ struct SourceEmitter<'m> {
 #[async_trait]
 impl Emit for SourceEmitter<'_> {
     async fn emit(&mut self, port: usize, items: Vec<Item>) -> Result<()> {
+        if !items.is_empty() {
+            self.errors.counters.record_success();
+        }
         self.outbox.emit(port, items).await
     }
 

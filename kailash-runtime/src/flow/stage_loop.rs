@@ -4,15 +4,14 @@ use std::{collections::VecDeque, time::Instant};
 
 use kailash_core::{
     Error, ErrorKind, Result, Value,
-    node::{Emit, Item, Outputs, Stage, StageFactory, Wake},
+    node::{Emit, Item, Outputs, Stage, StageFactory, StageState, Wake},
 };
 
 use super::{
     adapted_body::AdaptedBody,
     batch_sizer::{BatchSizer, TARGET_BATCH_TIME},
     error_handling::item_retry_delay,
-    input_join::InputJoiner,
-    node_task::{NodeExit, NodeTask, catch_panic},
+    node_task::{NodeExit, NodeTask, catch_panic, elapsed},
 };
 use crate::{plan::FlowMember, run::report_deferred_warning};
 
@@ -30,8 +29,9 @@ impl NodeTask {
         self.flush().await?;
         let competes = plan.competes() && !self.inbox.has_durable_links();
         let mut sizer = if competes { BatchSizer::ADAPTIVE } else { BatchSizer::MAX };
-        while let Some((port, items)) = self.recv(sizer.size).await? {
+        while let Some((port, items)) = self.recv_or_wake(&mut *stage, sizer.size).await? {
             sizer.start_batch();
+            let failed_after = self.errors.counters.failed() + items.len() as u64;
             if self.can_roll_back(&mut *stage) {
                 if let Err(error) = self.try_process(&mut *stage, port, items.clone()).await {
                     self.recover(&mut stage, (plan, factory), (port, items), error).await?;
@@ -40,6 +40,10 @@ impl NodeTask {
                 self.cx.check()?;
                 catch_panic(stage.process(port, items, &self.cx, &mut self.outbox)).await?;
             }
+            if self.errors.counters.failed() < failed_after {
+                self.errors.counters.record_success();
+            }
+            self.record_state(&mut *stage);
             sizer.finish_batch();
             self.checkpoint().await?;
             if plan.has_effects {
@@ -56,6 +60,36 @@ impl NodeTask {
                 catch_panic(stage.finish(&self.cx, &mut self.outbox)).await.map(NodeExit::Paused)
             }
             (false, _) => catch_panic(stage.finish(&self.cx, &mut self.outbox)).await.map(NodeExit::Finished),
+        }
+    }
+
+    /// Waits for the next batch, and wakes `stage` whenever it asks for that meanwhile.
+    async fn recv_or_wake(
+        &mut self,
+        stage: &mut dyn Stage,
+        max: usize,
+    ) -> Result<Option<(usize, Vec<Item>)>> {
+        loop {
+            // A pausing node saves its timers for the next start.
+            let Some(wait) = stage.next_wake(&self.cx).filter(|_| !self.is_pausing()) else {
+                return self.recv(max).await;
+            };
+            tokio::select! {
+                biased;
+                () = elapsed(Some(wait)) => {}
+                batch = self.recv(max) => return batch,
+            }
+            catch_panic(stage.wake(&self.cx, &mut self.outbox)).await?;
+            self.record_state(stage);
+            self.checkpoint().await?;
+        }
+    }
+
+    /// Hands the changes of a stage's state to the next checkpoint. Without checkpoints they would pile up.
+    fn record_state(&mut self, stage: &mut dyn Stage) {
+        match &mut self.checkpoints {
+            Some(checkpoints) => checkpoints.record_changes(stage.state()),
+            None => stage.state().into_iter().for_each(StageState::forget_changes),
         }
     }
 
@@ -113,7 +147,10 @@ impl NodeTask {
                 return Err(error);
             }
             match item_retry_delay(&error, attempt, plan.options.retry.as_ref(), self.jitter(attempt)) {
-                Some(delay) => self.wait_to_retry(delay).await?,
+                Some(delay) => {
+                    self.errors.record_retry(attempt, &error);
+                    self.wait_to_retry(delay).await?;
+                }
                 None => {
                     let mut batch = remaining.pop_front().unwrap_or_default();
                     if batch.len() == 1
@@ -158,21 +195,16 @@ impl NodeTask {
             false if !adapted.plan.competes() => BatchSizer::MAX,
             _ => BatchSizer::ADAPTIVE,
         };
-        let ports = &adapted.plan.ports;
-        let mut joiner = (ports.len() > 1).then(|| InputJoiner::new(ports, adapted.plan.flow.join));
+        let mut joiner = self.open_joiner()?;
         self.inbox.reload.set_allowed(joiner.is_none());
         while let Some((port, items)) = self.recv(sizer.size).await? {
             sizer.start_batch();
             let mut started = Instant::now();
             for item in items {
-                let joined = match joiner.as_mut().map(|joiner| joiner.add(port, &item)) {
-                    Some((joined, dropped)) => {
-                        self.errors.counters.record_dropped(dropped);
-                        let Some(joined) = joined else { continue };
-                        Some(joined)
-                    }
-                    None => None,
-                };
+                let joined = self.join(joiner.as_mut(), port, &item).await?;
+                if joiner.is_some() && joined.is_none() {
+                    continue;
+                }
                 self.call_item(adapted, (&item, joined.as_deref()), false, &mut emitted).await?;
                 if self.checkpoints.is_some()
                     && !is_atomic
@@ -189,7 +221,7 @@ impl NodeTask {
                 self.flush().await?;
             }
         }
-        self.errors.counters.record_dropped(joiner.map_or(0, |joiner| joiner.incomplete()));
+        self.close_joiner(joiner);
         report_deferred_warning(&self.cx);
         let no_outputs = Outputs::default();
         Ok(if self.is_pausing() { NodeExit::Paused(no_outputs) } else { NodeExit::Finished(no_outputs) })
@@ -209,22 +241,24 @@ impl NodeTask {
             // A body that computes or blocks never yields, so the task would not notice by itself that the flow was cancelled.
             self.cx.check()?;
             let error = match catch_panic(adapted.call(item, joined, is_due, &self.cx, outputs)).await {
-                Ok(wake) => break wake,
+                Ok(wake) => {
+                    self.errors.counters.record_success();
+                    break wake;
+                }
                 Err(error) if error.kind() == ErrorKind::Cancelled => return Err(error),
                 Err(error) => error,
             };
             attempt += 1;
             let retry = adapted.plan.options.retry.as_ref();
             let Some(delay) = item_retry_delay(&error, attempt, retry, self.jitter(attempt)) else {
-                self.outbox.leave_out(item.clone(), error).await?;
+                self.outbox.fail(item.clone(), joined, error).await?;
                 break None;
             };
+            self.errors.record_retry(attempt, &error);
             self.wait_to_retry(delay).await?;
         };
         // Emit now, because the next item may be slow.
-        for (port, items) in outputs.iter_mut().enumerate().filter(|(_, items)| !items.is_empty()) {
-            self.outbox.emit(port, std::mem::take(items)).await?;
-        }
+        self.outbox.emit_call(outputs).await?;
         Ok(wake)
     }
 }

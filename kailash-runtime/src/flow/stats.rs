@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Mutex,
-        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -44,6 +44,20 @@ impl NodeStats {
     }
 }
 
+/// Whether a node of a flow does its work, and what has become of the items on which it failed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct NodeHealth {
+    /// Whether its latest attempt has failed, with [`NodeStats::error`]. An item that leaves by `error` is no failure.
+    pub is_failing: bool,
+    /// The number of failed items that left by the output `error`.
+    pub handled: u64,
+    /// The number of its dead letters.
+    pub dead_letters: u64,
+    /// Whether it waits, because its dead letters are at their limit.
+    pub is_blocked: bool,
+}
+
 /// The live counters of one node, shared by its replicas.
 #[derive(Default)]
 pub(super) struct NodeCounters {
@@ -54,6 +68,10 @@ pub(super) struct NodeCounters {
     ages: AgeHistogram,
     error: Mutex<Option<Error>>,
     running_replicas: AtomicUsize,
+    is_failing: AtomicBool,
+    handled: AtomicU64,
+    pub(super) dead_letters: AtomicU64,
+    pub(super) is_blocked: AtomicBool,
 }
 
 impl NodeCounters {
@@ -83,7 +101,34 @@ impl NodeCounters {
     /// Counts failed items and stores their error. Returns the new total.
     pub(super) fn record_failed(&self, items: usize, error: &Error) -> u64 {
         *self.error.locked() = Some(error.clone());
+        self.is_failing.store(true, Relaxed);
         self.failed.fetch_add(items as u64, Relaxed) + items as u64
+    }
+
+    pub(super) fn failed(&self) -> u64 {
+        self.failed.load(Relaxed)
+    }
+
+    pub(super) fn record_success(&self) {
+        // Replicas would contend for the cache line if each item wrote it.
+        if self.is_failing.load(Relaxed) {
+            self.is_failing.store(false, Relaxed);
+        }
+    }
+
+    /// Records that the last failed item has left by the output `error`.
+    pub(super) fn record_handled(&self) {
+        self.handled.fetch_add(1, Relaxed);
+        self.record_success();
+    }
+
+    pub(super) fn health(&self) -> NodeHealth {
+        NodeHealth {
+            is_failing: self.is_failing.load(Relaxed),
+            handled: self.handled.load(Relaxed),
+            dead_letters: self.dead_letters.load(Relaxed),
+            is_blocked: self.is_blocked.load(Relaxed),
+        }
     }
 
     /// Records how many replicas have started.

@@ -25,7 +25,7 @@ impl FlowRuntime {
         workflow: &Workflow,
         params: &Params,
     ) -> Result<Vec<WarmupReport>, Issues> {
-        let members = FlowPlan::new(workflow, self.services(), params, |_| true)?.members;
+        let members = FlowPlan::new(workflow, self.environment(), params, |_| true)?.members;
         let mut warmups: Vec<_> = members.iter().filter_map(|member| member.warmup.clone()).collect();
         warmups.retain(|warmup| warmup.is_long());
         let scope = WarmupScope { clock: Arc::new(SystemClock::default()), tokio: Handle::current() };

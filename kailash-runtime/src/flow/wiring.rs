@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 
 use super::{
     cycle_termination::{CycleMember, CycleTermination},
+    dead_letters::DeadLetterWriter,
     dedup::Deduplicator,
     durable::{
         CheckpointStore, CheckpointWriter, DurableLinkId, ItemFilter, LedgerIndex, LedgerReplica,
@@ -135,7 +136,8 @@ impl FlowWiring {
         let order = plan.flow.in_order.then(Arc::default);
         let error_port = (plan.flow.on_error == OnError::Output).then(|| plan.outputs.len() - 1);
         let mut reloads = Vec::new();
-        for (slot, ReplicaEndpoints { checkpoints, inputs, outputs }) in slots.into_iter().zip(replicas) {
+        for (replica, (slot, endpoints)) in slots.into_iter().zip(replicas).enumerate() {
+            let ReplicaEndpoints { checkpoints, inputs, outputs } = endpoints;
             let run: Arc<dyn RunScope> = Arc::clone(flow) as _;
             let unit = UnitKey { frame: 0, node: flow.node_key(slot, 0) };
             let ticket = order.as_ref().map(|order| Arc::new(OrderTicket::new(order)));
@@ -151,6 +153,12 @@ impl FlowWiring {
             outbox.ticket = ticket;
             let drops_failed = error_port.is_none() && !errors.fail_fast;
             outbox.holding_flow = (drops_failed && inbox.has_only_durable_links()).then(|| Arc::clone(flow));
+            outbox.dead_letters =
+                checkpoints.as_ref().filter(|_| inbox.has_durable_links()).and_then(|checkpoints| {
+                    DeadLetterWriter::new(flow, index, replica, &errors.counters, checkpoints)
+                });
+            outbox.split_outputs.clone_from(&plan.split_outputs);
+            outbox.observer.clone_from(&flow.observer);
             self.nodes.push(NodeTask {
                 flow: Arc::clone(flow),
                 node_index: index,
@@ -161,7 +169,7 @@ impl FlowWiring {
                 outbox,
                 errors: Arc::clone(errors),
                 calls: 0,
-                cost: plan.is_bounded().then(Arc::default),
+                cost: (plan.is_bounded() && flow.observer.is_none()).then(Arc::default),
                 checkpoints,
                 dedup: dedup.clone(),
             });
@@ -279,7 +287,8 @@ impl FlowWiring {
                 };
                 self.gauges.push((link.to, gauge));
                 let key = plan.members[link.to].partition_by.clone();
-                let filter = ItemFilter { output, key, replicas: count, replica: downstream };
+                let filter =
+                    ItemFilter { output, path: link.path.clone(), key, replicas: count, replica: downstream };
                 let durable = |(_, link): &&(usize, InputLink)| matches!(link, InputLink::Durable(_));
                 let link_position = replica.inputs.iter().filter(durable).count() + 1;
                 let subscription =
@@ -351,7 +360,8 @@ fn open_checkpoints(
     let plan = &flow.plan;
     let member = &flow.plan.members[index];
     match store {
-        Some(store) if flow.is_movable || has_ledger(plan, index) => {
+        // A setup step runs at each start.
+        Some(store) if member.setup_step.is_none() && (flow.is_movable || has_ledger(plan, index)) => {
             let inputs = if is_source(plan, index) { member.inputs_debug() } else { String::new() };
             store.open_checkpoints(&member.name(replica), member.outputs.len(), &inputs).map(Some)
         }

@@ -7,9 +7,9 @@ use std::{
 
 use kailash_core::{
     Error, Result, Services, Text, Value, Workflow,
-    node::{Body, BuildContext, Feed, Repeat, Scope, Tap, Warmup},
+    node::{Body, Feed, INNER_NODE, OnItemError, Repeat, Scope, Tap, Warmup},
     validate::{Issue, Issues},
-    workflow::Node,
+    workflow::{ConnectionField, DocumentFolder, Node},
 };
 
 use super::{
@@ -48,7 +48,7 @@ impl Plan {
             return Err(Issues(missing));
         }
         let mut compiler = PlanCompiler {
-            services,
+            services: services.clone(),
             remote,
             interceptor,
             enclosing: Vec::new(),
@@ -146,7 +146,8 @@ fn unused_param_issues(node: &Node, named: &[(Text, Value)]) -> Vec<Issue> {
 
 /// A plan under construction.
 pub(super) struct PlanCompiler<'s> {
-    services: &'s Services,
+    /// The services of the workflow being compiled.
+    services: Services,
     pub(super) remote: Option<&'s dyn RemoteExecution>,
     interceptor: Option<&'s BodyInterceptor>,
     /// The ids of the nodes that hold the workflow being compiled, outermost first.
@@ -171,12 +172,20 @@ impl PlanCompiler<'_> {
     ) -> Result<(u32, ExtraParams)> {
         let scope_index = reserve_scope(&mut self.scopes);
         let nodes = workflow.nodes();
+        let own_services = services_of(workflow, &self.services);
+        let outer_services = std::mem::replace(&mut self.services, own_services);
+        let is_repeated = workflow.nodes_called_for_each();
         let mut bodies = Vec::with_capacity(nodes.len());
-        for node in nodes {
-            let body = self.body_of(node)?;
+        for (index, node) in nodes.iter().enumerate() {
+            let mut body = self.body_of(node)?;
             // Warming up a body locally is useless if it runs remotely.
             if self.remote.is_none() {
                 self.warmups.extend(body.ready.clone());
+            }
+            if let Some(items) = node.item_input().filter(|_| is_repeated[index]) {
+                check_only_first_output(workflow, index)?;
+                let repeat = Repeat::ForEach { items, max_concurrency: 1, on_error: OnItemError::Fail };
+                body = Body::scope(node.alone(body, node.options.clone(), repeat));
             }
             bodies.push(Some(body));
             self.versions.record(node.registered.spec());
@@ -200,19 +209,22 @@ impl PlanCompiler<'_> {
         let outermost = scope_index == 0;
         let feeds = feeds.collect();
         let whole_outputs = whole_outputs(workflow, taps);
-        let mut source = WorkflowSource { workflow, bodies, input_offsets, outermost, feeds, whole_outputs };
+        let mut source =
+            WorkflowSource { workflow, bodies, input_offsets, outermost, feeds, whole_outputs, is_repeated };
         let all: Vec<usize> = (0..nodes.len()).collect();
         let scoped_edges: Vec<ScopedEdge> =
             (0..workflow.edges().len()).map(|edge| (edge, EdgeRole::Forward)).collect();
         let scope = self.compile_scope(&mut source, &all, &scoped_edges)?;
         self.scopes[scope_index as usize] = scope;
+        self.services = outer_services;
         Ok((scope_index, extra))
     }
 
     fn body_of(&self, node: &Node) -> Result<Body> {
-        let build = || build_body(node, self.services);
-        let Some(intercept) = self.interceptor else { return build() };
-        let path: Vec<Text> = self.enclosing.iter().chain([&node.id]).cloned().collect();
+        let build = || build_body(node, &self.services);
+        let Some(intercept) = self.interceptor.filter(|_| !node.is_internal()) else { return build() };
+        let enclosing = self.enclosing.iter().filter(|id| *id != INNER_NODE);
+        let path: Vec<Text> = enclosing.chain([&node.id]).cloned().collect();
         intercept(&path, &build)
     }
 
@@ -270,13 +282,36 @@ fn whole_outputs(workflow: &Workflow, taps: &[Tap]) -> HashSet<(usize, usize)> {
     connected.map(|edge| (edge.from, edge.output)).chain(tapped).collect()
 }
 
+/// Rejects a connection from another output than the first, which is all that a node called for each element collects.
+fn check_only_first_output(workflow: &Workflow, index: usize) -> Result<()> {
+    let mut edges = workflow.edges_with_fields().filter(|(_, field)| *field != ConnectionField::After);
+    if edges.all(|(edge, _)| edge.from != index || edge.output == 0) {
+        return Ok(());
+    }
+    let error = Error::invalid(
+        "connection.form",
+        "it is called for each item of a list, and collects only its first output",
+    );
+    Err(error
+        .at(node_location(&workflow.nodes()[index]))
+        .with_hint("give it an `into`, which keeps all outputs in the item"))
+}
+
+/// Returns the services for the nodes of `workflow`: `services`, with the folder of its document.
+pub(super) fn services_of(workflow: &Workflow, services: &Services) -> Services {
+    let Some(mut folder) = workflow.document().folder_service() else { return services.clone() };
+    if let Some(outer) = services.get::<DocumentFolder>() {
+        folder.0 = outer.0.join(folder.0);
+    }
+    services.overlaid(folder)
+}
+
 /// Builds the body of `node`.
 pub(super) fn build_body(node: &Node, services: &Services) -> Result<Body> {
     for requirement in &node.registered.spec().requires {
         services.check(requirement).map_err(|error| error.at(node_location(node)))?;
     }
-    let cx = BuildContext { services, node: &node.id, inputs: &node.inputs };
-    node.config.build(&cx).map_err(|error| {
+    node.build(services).map_err(|error| {
         let location = error
             .place()
             .map_or_else(|| node_location(node), |inner| format!("{}, {inner}", node_location(node)));

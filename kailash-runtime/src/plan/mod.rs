@@ -27,7 +27,7 @@ mod variables;
 mod versions;
 
 pub(crate) use bind::BoundParams;
-pub(crate) use flow::{FlowLink, FlowMember, FlowPlan, colocation_groups};
+pub(crate) use flow::{FlowEnvironment, FlowLink, FlowMember, FlowPlan, colocation_groups};
 pub(crate) use intercept::BodyInterceptor;
 pub use model::Plan;
 pub(crate) use model::{

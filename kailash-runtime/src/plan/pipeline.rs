@@ -1,7 +1,7 @@
 //! Plans a pipeline: nodes that are joined by stream connections and run as one unit.
 
 use kailash_core::{
-    Error, Result,
+    Error, Result, Workflow,
     exec::OnError,
     node::{StreamAdapter, Streaming, Whole},
     workflow::{Edge, Node, Qos},
@@ -37,6 +37,7 @@ pub(super) fn plan(
             }
             None => return reject("it has a non-stream connection from a node in the same pipeline"),
         }
+        check_ports(workflow, edge)?;
         let required = target.config.ports.inputs.get(edge.input).is_some_and(|input| input.required);
         links.push(PipelineLink { from, output: edge.output, to, input: edge.input, required });
     }
@@ -65,6 +66,21 @@ pub(super) fn plan(
     }
     let order = topological_order(nodes.len(), &links);
     Ok(PipelinePlan { members, links, order })
+}
+
+/// Checks that both ends of a stream connection stream, which only a run requires.
+fn check_ports(workflow: &Workflow, edge: &Edge) -> Result<()> {
+    let source = &workflow.nodes()[edge.from];
+    let target = &workflow.nodes()[edge.to];
+    let output = &source.config.ports.outputs[edge.output];
+    let message = match target.config.ports.inputs.get(edge.input) {
+        _ if edge.path.is_some() => "in a run, a stream connection cannot have a dot path".to_owned(),
+        _ if !output.streams => format!("`{}.{}` does not stream in a run", source.id, output.name),
+        Some(input) if !input.streams => format!("`{}.{}` does not stream in a run", target.id, input.name),
+        _ => return Ok(()),
+    };
+    Err(stream_error(target, &message)
+        .with_hint("remove `stream`, or run the document with `kailash flow run`"))
 }
 
 /// Selects the stream form of `node`, which is member `index` of a pipeline.

@@ -35,6 +35,8 @@ pub(super) struct WorkflowSource<'w> {
     pub(super) feeds: HashMap<(usize, usize), u32>,
     /// The outputs, as (node, output), that are read as a whole value.
     pub(super) whole_outputs: HashSet<(usize, usize)>,
+    /// For each node, whether its body is a scope that calls it for each element of a list, with its options.
+    pub(super) is_repeated: Vec<bool>,
 }
 
 /// The role of a connection in a scope.
@@ -154,13 +156,17 @@ impl PlanCompiler<'_> {
                 let work = match (whole, remote) {
                     (Some(Whole::Compute(_) | Whole::Future(_)), Some(remote)) => {
                         self.remote_nodes.push(RemoteNode::from_node(definition));
-                        UnitWork::Remote(remote.remote_body(source.workflow, *node))
+                        UnitWork::Remote(
+                            definition.with_computed_inputs(remote.remote_body(source.workflow, *node)),
+                        )
                     }
                     (Some(Whole::Inline(body)), _) => UnitWork::Inline(body),
                     (Some(Whole::Compute(body)), _) => UnitWork::Compute(body),
                     (Some(Whole::Future(body)), _) => UnitWork::Future(body),
                     (Some(Whole::Scope(scope)), _) => {
-                        reject_options(definition, "a node that holds a workflow")?;
+                        if !source.is_repeated[*node] {
+                            reject_options(definition, "a node that holds a workflow")?;
+                        }
                         self.compile_nested(&definition.id, &scope)?
                     }
                     (None, _) => {
@@ -171,7 +177,8 @@ impl PlanCompiler<'_> {
                     }
                 };
                 // Only units with options retain their inputs, which a suspension needs.
-                let needs_policies = suspends || !definition.options.is_default();
+                let needs_policies =
+                    suspends || !definition.options.is_default() && !source.is_repeated[*node];
                 options = needs_policies.then(|| Box::new(definition.options.clone()));
                 work
             }

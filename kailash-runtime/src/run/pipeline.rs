@@ -141,7 +141,17 @@ async fn run_member(
         }
         StreamForm::Native(Streaming::Stage(factory)) => {
             let mut stage = factory.open(inputs, cx)?;
-            while let Some((port, batch)) = receiver.recv().await {
+            loop {
+                let wait = stage.next_wake(cx);
+                let delivery = tokio::select! {
+                    biased;
+                    () = tokio::time::sleep(wait.unwrap_or_default()), if wait.is_some() => {
+                        stage.wake(cx, emitter).await?;
+                        continue;
+                    }
+                    delivery = receiver.recv() => delivery,
+                };
+                let Some((port, batch)) = delivery else { break };
                 cx.check()?;
                 match batch {
                     LinkBatch::Items(items) => stage.process(port, items, cx, emitter).await?,

@@ -1,8 +1,9 @@
-//! Node types for files, tables and lists ([`data`]), and for timing, counting and logging in flows ([`stream`]).
+//! Node types for files, tables and lists ([`data`]), and for time, state and logging in flows ([`stream`]).
 //!
 //! All tables are parsed by [`data::table`], so CSV files and workbooks follow one set of rules.
 
 pub mod data;
+mod keyed;
 pub mod stream;
 
 use kailash_core::{Registry, Result};

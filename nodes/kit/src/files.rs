@@ -24,9 +24,15 @@ pub const COMPOUND_FILE_MAGIC: &[u8] = &[0xd0, 0xcf, 0x11, 0xe0];
 pub struct WorkDir(pub PathBuf);
 
 impl WorkDir {
-    /// Returns the host's working directory for nodes.
-    pub(crate) fn of(cx: &BuildContext<'_>) -> Self {
-        cx.services.get::<Self>().cloned().unwrap_or_default()
+    /// Returns the folder at which the paths of a node start: that of its document, or else the host's.
+    #[must_use]
+    pub fn of(cx: &BuildContext<'_>) -> Self {
+        let Self(host) = cx.services.get::<Self>().cloned().unwrap_or_default();
+        Self(
+            cx.services
+                .get::<kailash_core::workflow::DocumentFolder>()
+                .map_or_else(|| host.clone(), |folder| host.join(&folder.0)),
+        )
     }
 
     /// Resolves a `path` from a document. An absolute path is unchanged. Bytes that are not UTF-8 are encoded with

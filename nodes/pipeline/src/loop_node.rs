@@ -2,7 +2,7 @@
 
 use kailash_core::{
     Error, Kind, Map, Result, Text, WorkflowBuilder,
-    node::{Body, BuildContext, Feed, Input, NodeType, Output, Repeat, Scope, Setup, Spec, Tap},
+    node::{Body, BuildContext, Feed, Input, NodeType, Output, Repeat, Scope, Setup, Spec, Tap, TextSyntax},
     validate::Issue,
     workflow::{Document, NodeDraft},
 };
@@ -38,6 +38,13 @@ impl NodeType for PipelineLoop {
                     "The `kind`, `code`, `message` and `node` of the failure.",
                 ),
             ])
+    }
+
+    fn syntax(parameter: &str) -> TextSyntax {
+        match parameter {
+            "for_each" => TextSyntax::Verbatim,
+            _ => TextSyntax::of_name(parameter),
+        }
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

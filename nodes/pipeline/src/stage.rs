@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use kailash_core::{
     Error, Kind, Map, Result, Text, Value,
-    node::{Body, BuildContext, Context, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec},
+    node::{
+        Body, BuildContext, Context, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec, TextSyntax,
+    },
     validate::Issue,
 };
 use schemars::JsonSchema;
@@ -76,6 +78,13 @@ impl NodeType for PipelineStage {
             ])
             .open_inputs()
             .host_local()
+    }
+
+    fn syntax(parameter: &str) -> TextSyntax {
+        match parameter {
+            "settings" | "inputs" | "llm_settings" | "context" => TextSyntax::Verbatim,
+            _ => TextSyntax::of_name(parameter),
+        }
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

@@ -63,6 +63,8 @@ pub struct AsyncPythonCode {
     /// write the map `_context`, which is initialized from the inputs with the prefix `_context_`.
     #[serde(default)]
     shared_context: bool,
+    #[serde(skip)]
+    is_short_form: bool,
 }
 
 fn default_timeout() -> f64 {
@@ -80,6 +82,7 @@ impl NodeType for AsyncPythonCode {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        self.is_short_form = setup.nesting.is_short_form();
         setup.effect = self.sandbox_mode.effect();
         script::set_outputs(self.outputs.as_deref(), setup);
         time_limit(Some(self.timeout), setup);
@@ -109,6 +112,7 @@ impl NodeType for AsyncPythonCode {
             context: self.shared_context,
             fixed_data: false,
             objects: self.pass_objects,
+            folder: self.sandbox_mode.folder(self.is_short_form, cx),
         };
         Script { code, mode: Mode::AsyncExec, sandbox: self.sandbox_mode, timeout, environment }.body(cx)
     }

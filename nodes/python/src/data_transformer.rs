@@ -39,6 +39,8 @@ pub struct DataTransformer {
     /// The timeout of one execution, in seconds. Defaults to the timeout of the host's Python pool, 30.
     #[serde(default)]
     timeout: Option<f64>,
+    #[serde(skip)]
+    is_short_form: bool,
 }
 
 impl NodeType for DataTransformer {
@@ -51,6 +53,7 @@ impl NodeType for DataTransformer {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        self.is_short_form = setup.nesting.is_short_form();
         setup.effect = self.sandbox_mode.effect();
         time_limit(self.timeout, setup);
         match self.transformations.iter().position(|source| source.trim().is_empty()) {
@@ -72,7 +75,8 @@ impl NodeType for DataTransformer {
         let timeout = self.timeout.and_then(|seconds| std::time::Duration::try_from_secs_f64(seconds).ok());
         let variables = self.variables.clone();
         let fixed_data = self.fixed_data;
-        let environment = ScriptEnvironment { variables, fixed_data, ..ScriptEnvironment::default() };
+        let folder = self.sandbox_mode.folder(self.is_short_form, cx);
+        let environment = ScriptEnvironment { variables, fixed_data, folder, ..ScriptEnvironment::default() };
         Script { code: code.into(), mode: Mode::Transform, sandbox: self.sandbox_mode, timeout, environment }
             .body(cx)
     }

@@ -1,5 +1,7 @@
 //! The environment of a script: extra variables, feature flags and output variables.
 
+use std::path::PathBuf;
+
 use kailash_core::{Map, Value, node::Outputs, value};
 
 /// The input name that carries the environment to the worker. It is not a valid variable name.
@@ -20,6 +22,8 @@ pub struct ScriptEnvironment {
     pub(crate) fixed_data: bool,
     /// Whether data frames, NaN, infinities and maps with numeric keys reach other Python code unchanged.
     pub(crate) objects: bool,
+    /// The absolute working folder, if it is not the root.
+    pub(crate) folder: Option<PathBuf>,
 }
 
 impl ScriptEnvironment {
@@ -38,6 +42,10 @@ impl ScriptEnvironment {
         }
         if let Some(outputs) = &self.outputs {
             settings.insert("outputs", outputs.iter().map(|name| value!(name.as_str())).collect::<Value>());
+        }
+        if let Some(folder) = &self.folder {
+            let bytes = || Value::bytes(folder.as_os_str().as_encoded_bytes().to_vec());
+            settings.insert("folder", folder.to_str().map_or_else(bytes, Value::from));
         }
         // The worker expects this setting to come last.
         if self.objects {

@@ -84,6 +84,8 @@ pub struct PythonCode {
     #[serde(default)]
     #[schemars(skip)]
     output_schema: Option<Json>,
+    #[serde(skip)]
+    is_short_form: bool,
 }
 
 impl PythonCode {
@@ -109,6 +111,7 @@ impl NodeType for PythonCode {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        self.is_short_form = setup.nesting.is_short_form();
         setup.effect = self.sandbox_mode.effect();
         script::set_outputs(self.outputs.as_deref(), setup);
         time_limit(self.timeout, setup);
@@ -139,6 +142,7 @@ impl NodeType for PythonCode {
             context: self.shared_context,
             fixed_data: false,
             objects: self.pass_objects,
+            folder: self.sandbox_mode.folder(self.is_short_form, cx),
         };
         Script { code, mode: Mode::Exec, sandbox: self.sandbox_mode, timeout, environment }.body(cx)
     }

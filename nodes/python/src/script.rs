@@ -1,13 +1,18 @@
 //! Shared code of the Python nodes: builds pool calls and converts their replies and errors.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use kailash_core::{
     Error, ErrorKind, Kind, Map, Result, Retry, Services, Text, Value,
     node::{Body, BuildContext, Context, Effect, Inputs, Output, Setup, Spec},
     validate::Issue,
+    workflow::DocumentFolder,
 };
-use kailash_nodes_kit::{policy::NodePolicy, variables};
+use kailash_nodes_kit::{files::WorkDir, policy::NodePolicy, variables};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -47,6 +52,15 @@ impl SandboxMode {
             Self::Restricted => Effect::Pure,
             Self::Trusted => Effect::Effectful,
         }
+    }
+
+    /// Returns the working folder of trusted code, unless its document keeps the root, as format 1 does.
+    pub(crate) fn folder(self, is_short_form: bool, cx: &BuildContext<'_>) -> Option<PathBuf> {
+        let has_folder = is_short_form || cx.services.get::<DocumentFolder>().is_some();
+        if self == Self::Restricted || !has_folder {
+            return None;
+        }
+        std::path::absolute(Path::new(".").join(WorkDir::of(cx).0)).ok()
     }
 
     fn sandbox(self) -> Sandbox {

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use kailash_core::{
     Error, Kind, Map, Result, Text, Value, from_value,
     import::SdkNode,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
+    node::{
+        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec,
+        TextSyntax,
+    },
 };
 use kailash_nodes_kit::{output_form::OutputForm, policy::FileAccess, seconds::seconds};
 use schemars::JsonSchema;
@@ -177,6 +180,10 @@ impl NodeType for AsyncSqlDatabase {
 
     fn sdk(_: &str) -> SdkNode {
         sdk_config::async_database()
+    }
+
+    fn syntax(parameter: &str) -> TextSyntax {
+        if parameter == "query" { TextSyntax::Sql { parameters: "params" } } else { TextSyntax::Plain }
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

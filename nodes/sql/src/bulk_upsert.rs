@@ -136,7 +136,13 @@ impl NodeType for SqlBulkUpsert {
                 writer.complete(&cx).await.map(Into::into)
             }
         };
-        let stage = move |_: Inputs, _: &Context| {
+        let stage = move |_: Inputs, cx: &Context| {
+            if cx.is_behind_durable_link() {
+                return Ok(
+                    Box::new(CommittedBatches { settings: Arc::clone(&staged), written: 0, batches: 0 })
+                        as Box<dyn Stage>,
+                );
+            }
             Ok(Box::new(UpsertWriter::new(Arc::clone(&staged))) as Box<dyn Stage>)
         };
         Ok(shared.pools.with_warmup(&shared.pool_config, Body::future(write_list).with_stage(stage)))
@@ -286,5 +292,33 @@ impl Stage for UpsertWriter {
 
     async fn finish(&mut self, cx: &Context, _: &mut dyn Emit) -> Result<Outputs> {
         self.complete(cx).await
+    }
+}
+
+/// Commits each batch of a durable link before the link lets go of it.
+struct CommittedBatches {
+    settings: Arc<UpsertSettings>,
+    written: u64,
+    batches: u64,
+}
+
+#[async_trait]
+impl Stage for CommittedBatches {
+    async fn process(&mut self, _: usize, rows: Vec<Item>, cx: &Context, _: &mut dyn Emit) -> Result<()> {
+        let mut writer = UpsertWriter::new(Arc::clone(&self.settings));
+        // In one transaction, so that a batch which fails can be repeated row by row.
+        writer.write(&Item::values(rows), cx).await?;
+        writer.complete(cx).await?;
+        self.written += writer.written;
+        self.batches += writer.batches;
+        Ok(())
+    }
+
+    fn keeps_state(&self) -> bool {
+        false
+    }
+
+    async fn finish(&mut self, _: &Context, _: &mut dyn Emit) -> Result<Outputs> {
+        Ok([Some(self.written.into()), Some(self.batches.into())].into_iter().collect())
     }
 }

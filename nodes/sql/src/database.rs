@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kailash_core::{
     Kind, Result,
     import::SdkNode,
-    node::{Body, BuildContext, Context, Effect, Input, NodeType, Output, Setup, Spec},
+    node::{Body, BuildContext, Context, Effect, Input, NodeType, Output, Setup, Spec, TextSyntax},
     validate::Issue,
 };
 use kailash_nodes_kit::{
@@ -116,6 +116,10 @@ impl NodeType for SqlDatabase {
 
     fn sdk(_: &str) -> SdkNode {
         sdk_config::database()
+    }
+
+    fn syntax(parameter: &str) -> TextSyntax {
+        if parameter == "query" { TextSyntax::Sql { parameters: "parameters" } } else { TextSyntax::Plain }
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

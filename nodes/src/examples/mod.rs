@@ -13,13 +13,13 @@ macro_rules! embed {
 /// Type names with their documents, grouped by the Cargo feature that provides the types.
 const EXAMPLES: &[&[(&str, &str)]] = &[
     embed! {
-        Aggregate AsyncPythonCode AuditLog BatchProcessor CSVReader CSVWriter Cache ConvergenceChecker
-        ConvergenceReport Counter DataTransformer Delay DirectoryReader DocumentProcessor Expression FileDiscovery
-        FileReader FileSearch FileWriter Filter ForEach Fuse HealthCheck HierarchicalChunker JSONLinesLog
-        JSONLinesReader JSONLinesWriter JSONReader JSONWriter Join Map Merge MetricsCollector
-        MultiCriteriaConvergence PythonCode Reject SDKAuditLog SDKBatchProcessor SDKCache SDKHealthCheck
-        SDKMetricsCollector SDKSagaCoordinator SagaCoordinator SignalWait Sort Switch Template TextReader
-        TextSplitter TextWriter Timer Window Workflow
+        Aggregate Alarm AsyncPythonCode AuditLog Batch BatchProcessor CSVReader CSVWriter Cache Changes
+        ConvergenceChecker ConvergenceReport Counter DataTransformer Delay DirectoryReader DocumentProcessor
+        Expression FileDiscovery FileReader FileSearch FileWriter Filter ForEach Fuse HealthCheck
+        HierarchicalChunker JSONLinesLog JSONLinesReader JSONLinesWriter JSONReader JSONWriter Join Lookup Map Merge
+        MetricsCollector MultiCriteriaConvergence PythonCode Reject Rules SDKAuditLog SDKBatchProcessor SDKCache
+        SDKHealthCheck SDKMetricsCollector SDKSagaCoordinator SagaCoordinator SignalWait Sort Split StartRun State
+        Switch Template TextReader TextSplitter TextWriter Throttle Timer Window Workflow
     },
     #[cfg(feature = "edge")]
     embed! {

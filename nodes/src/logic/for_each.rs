@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use kailash_core::{
     Error, Kind, Result, Value,
-    node::{Body, BuildContext, Input, NodeType, OnItemError, Output, Ports, Repeat, Scope, Setup, Spec},
+    node::{
+        Body, BuildContext, Input, NodeType, OnItemError, Output, Ports, Repeat, Scope, Setup, Spec,
+        TextSyntax,
+    },
     validate::Issue,
 };
 use schemars::JsonSchema;
@@ -70,6 +73,10 @@ impl NodeType for ForEach {
             Kind::List,
             "The result of the workflow for each item, in item order.",
         )])
+    }
+
+    fn syntax(parameter: &str) -> TextSyntax {
+        nested::syntax(parameter)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

@@ -8,6 +8,7 @@ mod merge;
 mod nested;
 mod reject;
 mod saga;
+mod start_run;
 mod switch;
 mod workflow;
 
@@ -18,6 +19,8 @@ use kailash_core::{Registry, Result};
 pub use merge::Merge;
 pub use reject::Reject;
 pub use saga::SagaCoordinator;
+#[doc(hidden)]
+pub use start_run::{RunLauncher, RunLauncherSlot, started_workflows};
 pub use switch::Switch;
 pub use workflow::Workflow;
 
@@ -32,6 +35,7 @@ pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<Merge>()?;
     registry.register::<Reject>()?;
     registry.register::<SagaCoordinator>()?;
+    registry.register_replaceable::<start_run::StartRun>()?;
     registry.register::<Switch>()?;
     registry.register::<Workflow>()
 }

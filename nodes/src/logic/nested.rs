@@ -10,7 +10,7 @@ use kailash_core::{
     Error, Kind, Path, Text, Value, Workflow, WorkflowBuilder,
     format::{self, Syntax},
     nearest,
-    node::{Effect, Feed, Input, Output, Setup, Tap},
+    node::{Effect, Feed, Input, Output, Setup, Tap, TextSyntax},
     validate::{Issue, Issues},
     workflow::{DeclaredOutput, Dialect, Document, InputDraft, InputType, Node, Params},
 };
@@ -32,13 +32,14 @@ pub(super) fn load_document(
     let read = match (inline, file) {
         // The enclosing document determines the defaults.
         (Some(inline), None) => {
-            format::document_of(&without_unversioned_outputs(inline, setup)).map(|mut inner| {
+            format::document_of(&with_enclosing_format(inline, setup)).map(|mut inner| {
                 inner.dialect = Dialect::Own;
                 inner
             })
         }
         (None, Some(file)) => {
-            setup.registry.check_file(file.as_ref()).map_err(Issues::from).and_then(|()| read_file(file))
+            let path = setup.nesting.resolve(file);
+            setup.registry.check_file(&path).map_err(Issues::from).and_then(|()| read_file(&path))
         }
         _ => {
             let message = "exactly one of `workflow` and `workflow_file` is needed";
@@ -47,6 +48,20 @@ pub(super) fn load_document(
         }
     };
     read.map_err(|issues| report(issues.0, file, setup)).ok()
+}
+
+/// Returns the syntax of a parameter of a node whose author names its inputs. A `code` is then data, such as a zip code.
+pub(super) fn syntax(parameter: &str) -> TextSyntax {
+    if parameter == "code" { TextSyntax::Plain } else { TextSyntax::of_name(parameter) }
+}
+
+/// Gives an inline document without a `format` that of an enclosing one in the short form.
+fn with_enclosing_format(inline: &Value, setup: &mut Setup<'_>) -> Value {
+    let fields =
+        inline.as_map().filter(|fields| setup.nesting.is_short_form() && !fields.contains_key("format"));
+    let Some(mut fields) = fields.cloned() else { return without_unversioned_outputs(inline, setup) };
+    fields.insert("format", format::SHORT_FORMAT.to_string());
+    fields.into()
 }
 
 /// Removes `outputs` from an inline document without a `format`, with a warning. It is not an error, because release
@@ -63,13 +78,15 @@ fn without_unversioned_outputs(inline: &Value, setup: &mut Setup<'_>) -> Value {
     fields.into()
 }
 
-fn read_file(path: &str) -> Result<Document, Issues> {
-    let failed = |error| Error::io(path.as_ref(), error);
+fn read_file(path: &std::path::Path) -> Result<Document, Issues> {
+    let failed = |error| Error::io(path, error);
     let mut text = String::new();
     // Read one byte more than the limit, regardless of the size that the file reports.
     let max_bytes = format::MAX_TEXT as u64 + 1;
     File::open(path).and_then(|file| file.take(max_bytes).read_to_string(&mut text)).map_err(failed)?;
-    format::read(&text, Syntax::of_path(path.as_ref()))
+    let mut document = format::read(&text, Syntax::of_path(path))?;
+    document.set_file(path);
+    Ok(document)
 }
 
 /// Validates the inner document and reports errors and warnings to `setup`. `fed` lists the inputs that the outer node

@@ -6,7 +6,9 @@ use kailash_core::{
     Error, Kind, Result, Text,
     data_warnings::reporting,
     expr::{Expr, Template, Variable},
-    node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter},
+    node::{
+        Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter, TextSyntax,
+    },
     validate::Issue,
 };
 use kailash_nodes_kit::variables;
@@ -62,6 +64,14 @@ impl NodeType for Reject {
             .outputs(
                 [Output::new("result", Kind::Any, "The unchanged `item`; null without one.").streaming()],
             )
+    }
+
+    fn syntax(parameter: &str) -> TextSyntax {
+        match parameter {
+            "when" => TextSyntax::Expression,
+            "message" => TextSyntax::Template,
+            _ => TextSyntax::of_name(parameter),
+        }
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

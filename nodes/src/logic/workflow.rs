@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kailash_core::{
     Error, Kind, Result, Value,
-    node::{Body, BuildContext, NodeType, Output, Ports, Repeat, Scope, Setup, Spec, Tap},
+    node::{Body, BuildContext, NodeType, Output, Ports, Repeat, Scope, Setup, Spec, Tap, TextSyntax},
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -51,6 +51,10 @@ impl NodeType for Workflow {
         Spec::new("Workflow", "logic", "Runs a workflow as one node of another workflow.")
             .outputs([results_output()])
             .config_ports()
+    }
+
+    fn syntax(parameter: &str) -> TextSyntax {
+        nested::syntax(parameter)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

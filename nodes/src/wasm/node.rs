@@ -7,7 +7,7 @@ use kailash_core::{
     Error, ErrorKind, Kind, Result, Text, Value,
     node::{
         Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
-        Stage, StreamAdapter,
+        Stage, StreamAdapter, TextSyntax,
     },
 };
 use kailash_functions::{FunctionSpec, Grants};
@@ -139,6 +139,13 @@ impl NodeType for WebAssembly {
         Spec::new("WebAssembly", "code", "Calls a WebAssembly module in a sandbox, with limits and grants.")
             .inputs([Input::optional("data", Kind::Any, DATA).streaming()])
             .outputs([Output::new("result", Kind::Any, RESULT).streaming()])
+    }
+
+    fn syntax(parameter: &str) -> TextSyntax {
+        match parameter {
+            "wat" => TextSyntax::Verbatim,
+            _ => TextSyntax::of_name(parameter),
+        }
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

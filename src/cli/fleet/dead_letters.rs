@@ -1,4 +1,4 @@
-//! `kailash dlq`: manages dead letters, the tasks during which too many workers were lost.
+//! `kailash dlq`: manages dead letters, the tasks during which too many workers were lost, and the failed items of flows.
 
 use std::{
     io::{self, Write},
@@ -9,26 +9,34 @@ use anyhow::Result;
 use clap::Subcommand;
 use kailash_runtime::{DeadLetter, Fleet};
 
-use super::{BrokerCommand, print_json, print_message};
-use crate::cli::term::{TermPainter, sanitize};
+use super::{BrokerCommand, flow_letters::FlowOptions, print_json, print_message};
+use crate::cli::{
+    refusal::Refusal,
+    term::{TermPainter, sanitize},
+};
 
 const ABOUT: &str = "\
 A task moves to the dead-letter queue after three workers were lost while running it. Its run is notified at
 once (error `task.poison`) and fails or continues without it. `retry` executes the node again for its side
-effect only; its outputs reach no run. To execute the rest of the workflow too, start a new run.";
+effect only; its outputs reach no run. To execute the rest of the workflow too, start a new run.
 
-/// List, show, retry and drop tasks in the dead-letter queue
+With --flow or --keep, the commands work on the items on which a node of that flow has failed, and `retry`
+and `drop` also take `all` as the id.";
+
+/// List, show, edit, retry and drop dead letters: failed items of flows, and tasks of workers
 #[derive(Debug, clap::Args)]
 #[command(after_help = ABOUT)]
 pub(in crate::cli) struct Args {
     #[command(flatten)]
     broker: BrokerCommand,
+    #[command(flatten)]
+    flow: FlowOptions,
     #[command(subcommand)]
     command: DlqCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum DlqCommand {
+pub(super) enum DlqCommand {
     /// List the dead letters, oldest first
     List,
     /// Show one, with the config and inputs of its node (may contain confidential data)
@@ -36,7 +44,14 @@ enum DlqCommand {
         /// Id of the dead letter
         id: String,
     },
-    /// Move a dead letter back to its queue
+    /// Replace the item of a dead letter of a flow
+    Edit {
+        /// Id of the dead letter
+        id: String,
+        /// The new item, as JSON
+        item: String,
+    },
+    /// Move a dead letter back to its queue, or send it to its node again
     Retry {
         /// Id of the dead letter
         id: String,
@@ -49,8 +64,16 @@ enum DlqCommand {
 }
 
 /// Runs the command.
-pub(in crate::cli) fn main(Args { broker, command }: &Args) -> Result<ExitCode> {
+pub(in crate::cli) fn main(Args { broker, flow, command }: &Args) -> Result<ExitCode> {
+    if let Some(letters) = flow.open()? {
+        return letters.run(command, broker);
+    }
     match command {
+        DlqCommand::Edit { .. } => {
+            let error =
+                kailash_core::Error::invalid("dead_letter.item", "only the item of a flow can be edited");
+            Err(Refusal::from(error.with_hint("name the flow with --flow NAME")).into())
+        }
         DlqCommand::List => {
             broker.print_list(&broker.execute(fetch_all)?, "the dead-letter queue is empty", write_list)
         }

@@ -1,6 +1,7 @@
 //! Commands that inspect the distributed state in Redis: `kailash workers`, `kailash queues` and `kailash dlq`.
 
 mod dead_letters;
+mod flow_letters;
 mod queues;
 mod workers;
 

@@ -5,21 +5,44 @@ use std::{
     sync::Arc,
 };
 
-use kailash_core::{Error, Map, Result, Workflow, node::BoxFuture, validate::Issues, workflow::Params};
+use kailash_core::{Error, Map, Result, Text, Workflow, node::BoxFuture, validate::Issues, workflow::Params};
 use kailash_nodes::{TemporaryFolder, policy::NodePolicy};
-use kailash_runtime::{FlowPart, FlowRuntime, IsolatedRuntime, NodeStats};
+use kailash_runtime::{FlowPart, FlowRuntime, IsolatedRuntime, NodeHealth, NodeStats};
 
 use crate::cli::load::confined_nodes;
 
+/// Waits for the end of a flow, and returns its results.
+pub(super) type FlowEnd = BoxFuture<'static, Result<Map>>;
+
 /// The handles of a running flow.
 pub(super) struct RunningFlow {
-    pub(super) finished: BoxFuture<'static, Result<Map>>,
     /// Returns the statistics of the nodes.
-    pub(super) stats: Arc<dyn Fn() -> Vec<NodeStats> + Send + Sync>,
+    pub(super) stats: Box<dyn Fn() -> Vec<NodeStats>>,
+    /// Returns the health of the nodes, in the same order.
+    pub(super) health: Box<dyn Fn() -> Vec<NodeHealth>>,
     /// Stops the sources.
     pub(super) stop: Arc<dyn Fn() + Send + Sync>,
+    /// Abandons all work in progress.
+    pub(super) cancel: Box<dyn Fn()>,
     /// Returns whether every node finished on its own, so that nothing is left for another start.
     pub(super) has_ended: Box<dyn Fn() -> bool>,
+    /// The nodes whose items a cancellation loses.
+    pub(super) memory_linked: Vec<Text>,
+}
+
+/// Collects the handles of `$flow`. The two kinds of flows have the same methods, but no common trait.
+macro_rules! handles {
+    ($flow:ident, $memory_linked:expr) => {{
+        let [stats, health, stop, cancel, ended] = [(); 5].map(|()| $flow.control());
+        RunningFlow {
+            stats: Box::new(move || stats.stats()),
+            health: Box::new(move || health.health()),
+            stop: Arc::new(move || stop.stop()),
+            cancel: Box::new(move || cancel.cancel()),
+            has_ended: Box::new(move || ended.has_ended()),
+            memory_linked: $memory_linked,
+        }
+    }};
 }
 
 impl RunningFlow {
@@ -28,15 +51,11 @@ impl RunningFlow {
         runtime: &FlowRuntime,
         workflow: &Workflow,
         params: &Params,
-    ) -> Result<Self, Issues> {
+    ) -> Result<(Self, FlowEnd), Issues> {
         let flow = runtime.start(workflow, params)?;
-        let stats_control = flow.control();
-        let stop_control = flow.control();
-        let stats = Arc::new(move || stats_control.stats());
-        let stop = Arc::new(move || stop_control.stop());
-        let control = flow.control();
-        let has_ended = Box::new(move || control.has_ended());
-        Ok(Self { finished: Box::pin(flow.wait()), stats, stop, has_ended })
+        let handles = handles!(flow, runtime.nodes_with_memory_links(workflow, params)?);
+        let end: FlowEnd = Box::pin(flow.wait());
+        Ok((handles, end))
     }
 
     /// Starts a flow with one process per node. The processes inherit the verbosity of this one.
@@ -45,7 +64,7 @@ impl RunningFlow {
         workflow: &Workflow,
         params: &Params,
         verbose: u8,
-    ) -> Result<Self, Issues> {
+    ) -> Result<(Self, FlowEnd), Issues> {
         let sockets = TemporaryFolder::new_in(&std::env::temp_dir())?;
         let program = std::env::current_exe().map_err(|error| Error::internal(error.to_string()))?;
         let command = move || {
@@ -55,19 +74,15 @@ impl RunningFlow {
             command.args((0..verbose).map(|_| "-v"));
             command
         };
+        let memory_linked = runtime.nodes_with_memory_links(workflow, params);
         let flow = IsolatedRuntime::new(runtime, command).start(workflow, params, sockets.path())?;
-        let stats_control = flow.control();
-        let stop_control = flow.control();
-        let stats = Arc::new(move || stats_control.stats());
-        let stop = Arc::new(move || stop_control.stop());
-        let control = flow.control();
-        let has_ended = Box::new(move || control.has_ended());
-        let finished = Box::pin(async move {
+        let handles = handles!(flow, memory_linked?);
+        let end: FlowEnd = Box::pin(async move {
             let result = flow.wait().await;
             drop(sockets);
             result
         });
-        Ok(Self { finished, stats, stop, has_ended })
+        Ok((handles, end))
     }
 }
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use kailash_runtime::NodeStats;
+use kailash_runtime::{NodeHealth, NodeStats};
 
 use super::table;
 use crate::cli::term::{TermPainter, width};
@@ -35,8 +35,19 @@ impl LiveTable {
 
     /// Redraws the table, below `heading` unless that is empty.
     pub(super) fn show(&mut self, current: Vec<NodeStats>, heading: &str) {
-        let mut lines =
-            table::lines(&current, &self.previous, self.updated_at.elapsed(), TermPainter::stderr(), width());
+        self.show_with_health(current, &[], heading);
+    }
+
+    /// Hides the table while `print` writes to stderr.
+    pub(super) fn suspend<T>(&self, print: impl FnOnce() -> T) -> T {
+        self.bar.suspend(print)
+    }
+
+    /// Like [`Self::show`], with the `health` of each node.
+    pub(super) fn show_with_health(&mut self, current: Vec<NodeStats>, health: &[NodeHealth], heading: &str) {
+        let elapsed = self.updated_at.elapsed();
+        let paint = TermPainter::stderr();
+        let mut lines = table::with_health(&current, health, &self.previous, elapsed, paint, Some(width()));
         if !heading.is_empty() {
             lines.insert(0, heading.to_owned());
         }

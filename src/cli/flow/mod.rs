@@ -10,11 +10,15 @@ mod launch;
 mod live;
 mod run;
 mod table;
+mod watch;
 
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Subcommand;
+
+#[cfg(feature = "redis")]
+pub(super) use self::run::state_dir_of;
 
 /// Run workflows as continuous streams: all nodes run concurrently, and every connection is a link
 #[derive(Debug, clap::Args)]
@@ -33,7 +37,7 @@ enum FlowCommand {
     Stop(host::FlowArgs),
     /// Start a flow on a host, stopping it first if it is running
     Restart(host::FlowArgs),
-    /// Stop a flow on a host and delete it, including all items in its durable links
+    /// Stop a flow on a host and delete it, including its dead letters and all items in its durable links
     Remove(host::FlowArgs),
     /// Show the log of a flow on a host
     Logs(host::FlowArgs),

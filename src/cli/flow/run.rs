@@ -5,32 +5,40 @@ use std::{
     io::Write,
     path::{Path, PathBuf},
     process::ExitCode,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant},
 };
 
 use crate::json::Lenient;
 use anyhow::{Context, Result};
 use kailash_core::{
-    Error, Map, Value, Workflow, expr::UNKNOWN_NAME, node::BoxFuture, validate::Issues, workflow::Params,
+    Error, Value, Workflow,
+    expr::UNKNOWN_NAME,
+    validate::Issues,
+    workflow::{Document, Params},
 };
 use kailash_nodes::policy::NodePolicy;
-use kailash_runtime::{FlowCompletion, FlowRuntime, NodeStats};
+use kailash_runtime::{FlowCompletion, FlowRuntime, NodeHealth, NodeStats};
 use serde_json::json;
 
 use super::{
     IsolationMode,
     launch::RunningFlow,
-    live::{LiveTable, REFRESH_INTERVAL},
+    live::REFRESH_INTERVAL,
     table,
+    watch::{FlowOutcome, watch, write_error},
 };
 use crate::cli::{
     entry::exit_with,
     load::WorkflowArgs,
     refusal::Refusal,
-    run::{print_warnings, report_refusal, write_given_values},
+    run::{print_warnings, report_refusal},
     signals,
     source::SourceText,
-    term::{TermPainter, err, one_line, out, sanitize, width},
+    term::{TermPainter, err, one_line, out, width},
 };
 
 const EXAMPLES: &str = "\
@@ -43,8 +51,9 @@ Examples:
 (every item), `balanced` (the newest items), `realtime` (only the newest item).
 
 Ctrl-C, SIGTERM or SIGHUP stops the sources; items in flight are delivered or stay on disk for the next start.
-A second Ctrl-C exits immediately.
-Exit status: 0 ended or stopped, 1 failed, 2 refused before anything started.";
+After five seconds without progress, it gives up the items in memory. A second Ctrl-C exits immediately.
+Exit status: 0 ended or stopped; 1 failed, a node failed on all of its items, or items were given up; 2 refused
+before anything started.";
 
 /// Run a flow until its sources end or it is stopped
 #[derive(Debug, clap::Args)]
@@ -52,7 +61,7 @@ Exit status: 0 ended or stopped, 1 failed, 2 refused before anything started.";
 pub(super) struct Args {
     #[command(flatten)]
     workflow: WorkflowArgs,
-    /// Folder that stores the durable links [default: `kailash-flows/NAME`]
+    /// Folder that stores the durable links [default: `kailash-flows/NAME`, beside a document of format 2.0]
     #[arg(long, value_name = "FOLDER")]
     keep: Option<PathBuf>,
     /// Run each node in its own process, which is restarted if it dies
@@ -68,8 +77,9 @@ pub(super) struct Args {
 
 /// Runs the command.
 pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
+    let start_dir = std::env::current_dir().unwrap_or_default();
     let prepared = args.workflow.prepare(|document| {
-        let state_dir = args.keep.clone().unwrap_or_else(|| default_state_dir(&document.name));
+        let state_dir = args.keep.clone().unwrap_or_else(|| default_state_dir(document));
         // Resolve against the current directory, before `--dir` changes it.
         std::path::absolute(&state_dir).map_err(|error| Refusal::from(Error::io(&state_dir, error)))
     });
@@ -85,7 +95,7 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
             if !args.quiet {
                 print_warnings(workflow.warnings().iter().filter(|warning| warning.code == UNKNOWN_NAME))?;
             }
-            match execute(args, verbose, source, (&workflow, &params), &state_dir)? {
+            match execute(args, verbose, source, (&workflow, &params), &state_dir, &start_dir)? {
                 Ok(code) => return Ok(code),
                 Err(refused) => refused,
             }
@@ -101,6 +111,7 @@ fn execute(
     source: SourceText,
     (workflow, params): (&Workflow, &Params),
     state_dir: &Path,
+    start_dir: &Path,
 ) -> Result<Result<ExitCode, Refusal>> {
     match FlowCompletion::find(state_dir, workflow, params) {
         Ok(None) => {}
@@ -111,8 +122,9 @@ fn execute(
                     "the flow had ended when its last process was killed; these are its results"
                 )?;
             }
-            let printed = report(args, &Ok(completion.results().clone()), &[], Duration::ZERO);
-            return exit_after(&completion, printed).map(Ok);
+            let outcome = FlowOutcome::from_record(completion.results().clone());
+            let printed = report(args, &outcome, &[], &[], Duration::ZERO);
+            return exit_after(&completion, printed, outcome.error.is_some().into()).map(Ok);
         }
         Err(error) => return Ok(Err(Refusal::in_source(source, error.into()))),
     }
@@ -130,103 +142,109 @@ fn execute(
             }
         })
     };
-    let RunningFlow { finished, stats, stop, has_ended } = match flow {
+    let (flow, finished) = match flow {
         Ok(flow) => flow,
         Err(issues) => return Ok(Err(Refusal::in_source(source, issues))),
     };
-    signals.on_cancel(move || stop());
-    let result = executor.block_on(wait_with_progress(finished, &*stats, !args.quiet && !args.json));
+    let is_stopping = Arc::new(AtomicBool::new(false));
+    let stop = Arc::clone(&flow.stop);
+    let signalled = Arc::clone(&is_stopping);
+    signals.on_cancel(move || {
+        signalled.store(true, Ordering::Relaxed);
+        stop();
+    });
+    let mut outcome = executor.block_on(watch(&flow, finished, &is_stopping, !args.quiet && !args.json))?;
     let elapsed = started.elapsed();
     let mut completion = None;
-    let result = result.and_then(|results| {
-        if has_ended() {
-            completion = FlowCompletion::record(state_dir, workflow, params, &results)?;
+    if outcome.has_ended {
+        match FlowCompletion::record(state_dir, workflow, params, &outcome.to_record()) {
+            Ok(recorded) => completion = recorded,
+            Err(error) => outcome.error = Some(error),
         }
-        Ok(results)
-    });
-    let printed = report(args, &result, &stats(), elapsed);
+    }
+    let health = (flow.health)();
+    let printed = report(args, &outcome, &(flow.stats)(), &health, elapsed);
+    print_dead_letters(&health, state_dir, start_dir)?;
     executor.shutdown_timeout(REFRESH_INTERVAL);
+    let status = u8::from(outcome.error.is_some());
     match completion {
-        Some(completion) => exit_after(&completion, printed).map(Ok),
-        None => {
-            exit_with(printed, if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }).map(Ok)
-        }
+        Some(completion) => exit_after(&completion, printed, status).map(Ok),
+        None => exit_with(printed, ExitCode::from(status)).map(Ok),
     }
 }
 
-/// Acknowledges the end of a flow whose results were `printed`, and exits. Returns only errors.
-fn exit_after(completion: &FlowCompletion, printed: Result<()>) -> Result<ExitCode> {
+/// Acknowledges the end of a flow whose results were `printed`, and exits with `status`. Returns only errors.
+fn exit_after(completion: &FlowCompletion, printed: Result<()>, status: u8) -> Result<ExitCode> {
     exit_with(printed, ExitCode::SUCCESS)?;
     completion.acknowledge()?;
     // Skip destructors to exit promptly. A process killed from here on appears to have failed, yet its next start is
     // from scratch.
-    std::process::exit(0)
+    std::process::exit(status.into())
 }
 
 fn report(
     args: &Args,
-    result: &kailash_core::Result<Map>,
+    outcome: &FlowOutcome,
     stats: &[NodeStats],
+    health: &[NodeHealth],
     elapsed: Duration,
 ) -> Result<()> {
-    if args.json { print_json(result, stats, elapsed) } else { print(result, stats, elapsed) }
+    if args.json {
+        print_json(outcome, stats, health, elapsed)
+    } else {
+        print(outcome, stats, health, elapsed)
+    }
 }
 
 /// Returns the default folder for the durable links of a workflow.
-fn default_state_dir(name: &str) -> PathBuf {
-    let c = |c: char| if c.is_alphanumeric() || matches!(c, '-' | '_') { c } else { '_' };
-    let name: String = name.chars().take(100).map(c).collect();
-    PathBuf::from("kailash-flows").join(if name.is_empty() { "flow" } else { &name })
+fn default_state_dir(document: &Document) -> PathBuf {
+    let base = document.folder_service().filter(|_| document.short_form).map(|folder| folder.0);
+    base.unwrap_or_default().join(state_dir_of(&document.name))
 }
 
-/// Waits for the flow to end. Shows live statistics meanwhile if `show_progress` is set and stderr is a terminal.
-async fn wait_with_progress(
-    mut finished: BoxFuture<'static, kailash_core::Result<Map>>,
-    stats: &(dyn Fn() -> Vec<NodeStats> + Send + Sync),
-    show_progress: bool,
-) -> kailash_core::Result<Map> {
-    let mut live = LiveTable::new().filter(|_| show_progress);
-    loop {
-        tokio::select! {
-            result = &mut finished => return result,
-            () = tokio::time::sleep(REFRESH_INTERVAL), if live.is_some() => {}
-        }
-        if let Some(live) = &mut live {
-            live.show(stats(), "");
-        }
+/// Returns the default folder of the flow `name`, relative to its document or the current folder.
+pub(in crate::cli) fn state_dir_of(name: &str) -> PathBuf {
+    let harmless = |c: char| if c.is_alphanumeric() || matches!(c, '-' | '_') { c } else { '_' };
+    let name: String = name.chars().take(100).map(harmless).collect();
+    Path::new("kailash-flows").join(if name.is_empty() { "flow" } else { &name })
+}
+
+/// Prints the number of dead letters, and the command that lists them in `start_dir`.
+fn print_dead_letters(health: &[NodeHealth], state_dir: &Path, start_dir: &Path) -> std::io::Result<()> {
+    let count: u64 = health.iter().map(|node| node.dead_letters).sum();
+    if count == 0 {
+        return Ok(());
     }
+    let label = TermPainter::stderr().yellow("note");
+    let is_default = state_dir.parent() == Some(start_dir.join("kailash-flows").as_path());
+    let option = match state_dir.file_name().filter(|_| is_default) {
+        Some(name) => format!("--flow {}", name.to_string_lossy()),
+        None => format!("--keep {}", state_dir.display()),
+    };
+    writeln!(err(), "{label}: the flow has {count} dead letter(s); see `kailash dlq list {option}`")
 }
 
 /// Prints the statistics table, the results, and the error that ended the flow, if any.
-fn print(result: &kailash_core::Result<Map>, stats: &[NodeStats], elapsed: Duration) -> Result<()> {
+fn print(outcome: &FlowOutcome, stats: &[NodeStats], health: &[NodeHealth], elapsed: Duration) -> Result<()> {
     let mut out = out();
-    for line in table::lines(stats, &[], elapsed, TermPainter::stdout(), width()) {
+    for line in table::with_health(stats, health, &[], elapsed, TermPainter::stdout(), None) {
         writeln!(out, "{line}")?;
     }
-    for (node, outputs) in result.iter().flatten() {
+    for (node, outputs) in outcome.results.iter() {
         let text = serde_json::to_string(&Lenient(outputs, &Cell::new(0)))?;
         writeln!(out, "{}", one_line(&format!("{node}: {text}"), width()))?;
     }
     out.flush()?;
-    result.as_ref().map_or_else(print_error, |_| Ok(()))?;
-    Ok(())
-}
-
-fn print_error(error: &Error) -> std::io::Result<()> {
-    let mut err = err();
-    let paint = TermPainter::stderr();
-    let place = error.place().map(|place| format!("{place}: ")).unwrap_or_default();
-    let text = format!("{place}{}", error.message());
-    writeln!(err, "{}: {}", paint.red(format!("error[{}]", error.code())), sanitize(&text))?;
-    write_given_values(&mut err, paint, error)?;
-    match error.hint() {
-        Some(hint) => writeln!(err, "   {} {}: {}", paint.cyan("="), paint.green("help"), sanitize(hint)),
-        None => Ok(()),
-    }
+    Ok(outcome.error.iter().try_for_each(|error| write_error(&mut err(), error))?)
 }
 
 /// Prints one object: `{status, results, nodes, error?, duration_ms}`.
-fn print_json(result: &kailash_core::Result<Map>, stats: &[NodeStats], elapsed: Duration) -> Result<()> {
+fn print_json(
+    outcome: &FlowOutcome,
+    stats: &[NodeStats],
+    health: &[NodeHealth],
+    elapsed: Duration,
+) -> Result<()> {
     let error_json = |error: &Error| {
         let mut json = json!({"kind": error.kind().as_str(), "code": error.code(),
         "message": error.message(), "place": error.place()});
@@ -235,19 +253,20 @@ fn print_json(result: &kailash_core::Result<Map>, stats: &[NodeStats], elapsed: 
         }
         json
     };
-    let nodes = stats.iter().map(|node| {
+    let nodes = stats.iter().zip(health).map(|(node, health)| {
         json!({
             "node": node.node, "taken": node.taken, "given": node.given, "missed": node.missed,
             "failed": node.failed, "waiting": node.waiting,
+            "health": table::health_name(health), "dead_letters": health.dead_letters,
             "age_ms": node.age.map(|age| age.as_secs_f64() * 1e3), "error": node.error.as_ref().map(error_json),
         })
     });
-    let results = Value::from(result.as_ref().ok().cloned().unwrap_or_default());
+    let results = Value::from(outcome.results.clone());
     let output = json!({
-        "status": if result.is_ok() { "ended" } else { "failed" },
+        "status": if outcome.error.is_none() { "ended" } else { "failed" },
         "results": serde_json::to_value(Lenient(&results, &Cell::new(0)))?,
         "nodes": nodes.collect::<Vec<_>>(),
-        "error": result.as_ref().err().map(error_json),
+        "error": outcome.error.as_ref().map(error_json),
         "duration_ms": (elapsed.as_secs_f64() * 1e6).round() / 1e3,
     });
     let mut out = out();

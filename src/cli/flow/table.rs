@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use kailash_runtime::NodeStats;
+use kailash_runtime::{NodeHealth, NodeStats};
 
 use crate::cli::term::{TermPainter, columns, one_line, padded, sanitize};
 
 /// The column headers.
-const HEADERS: [&str; 8] =
-    ["node", "received", "/s", "emitted", "dropped", "failed", "waiting", "age p50 / p99"];
+const HEADERS: [&str; 10] =
+    ["node", "received", "/s", "emitted", "dropped", "failed", "waiting", "dead", "health", "age p50 / p99"];
 
 /// Returns the lines of a one-off table, without rates.
 pub(super) fn totals(current: &[NodeStats], paint: TermPainter, width: usize) -> Vec<String> {
@@ -23,11 +23,31 @@ pub(super) fn lines(
     paint: TermPainter,
     width: usize,
 ) -> Vec<String> {
+    with_health(current, &[], previous, elapsed, paint, Some(width))
+}
+
+/// Returns the word for the health of a node.
+pub(super) fn health_name(health: &NodeHealth) -> &'static str {
+    if health.is_failing || health.is_blocked { "failing" } else { "ok" }
+}
+
+/// Like [`lines`], with columns for `health` unless that is empty. Without a `width`, errors are not cut.
+pub(super) fn with_health(
+    current: &[NodeStats],
+    health: &[NodeHealth],
+    previous: &[NodeStats],
+    elapsed: Duration,
+    paint: TermPainter,
+    width: Option<usize>,
+) -> Vec<String> {
     let id_width = current.iter().map(|node| columns(&node.node)).max().unwrap_or(0).clamp(4, 28);
-    let row = |cells: &[String; 8]| {
-        let [node, received, rate, emitted, dropped, failed, waiting, age] = cells;
+    let row = |cells: &[String; 10]| {
+        let [node, received, rate, emitted, dropped, failed, waiting, dead, state, age] = cells;
+        let health = if health.is_empty() { String::new() } else { format!(" {dead:>5}  {state:7}") };
         let node = padded(node, id_width);
-        format!("{node} {received:>11} {rate:>9} {emitted:>11} {dropped:>9} {failed:>7} {waiting:>8}  {age}")
+        format!(
+            "{node} {received:>11} {rate:>9} {emitted:>11} {dropped:>9} {failed:>7} {waiting:>8}{health}  {age}"
+        )
     };
     let mut lines = vec![paint.dim(row(&HEADERS.map(str::to_owned)).trim_end())];
     for (index, node) in current.iter().enumerate() {
@@ -49,12 +69,15 @@ pub(super) fn lines(
             node.missed.to_string(),
             node.failed.to_string(),
             node.waiting.to_string(),
+            health.get(index).map(|health| health.dead_letters.to_string()).unwrap_or_default(),
+            health.get(index).map(health_name).unwrap_or_default().to_owned(),
             age,
         ]);
         lines.push(if node.ended { paint.dim(line) } else { line });
         if let Some(error) = node.error.as_ref().filter(|_| node.failed > 0 || !node.ended) {
-            let text = format!("{}: {}", error.code(), error.message());
-            lines.push(paint.red(sanitize(&one_line(&format!("{:id_width$} {text}", ""), width))));
+            let text = format!("{:id_width$} {}: {}", "", error.code(), error.message());
+            let text = width.map_or_else(|| sanitize(&text).into_owned(), |width| one_line(&text, width));
+            lines.push(paint.red(text));
         }
     }
     lines

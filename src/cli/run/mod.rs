@@ -34,6 +34,7 @@ use super::{
     load::WorkflowArgs,
     refusal::Refusal,
     source::SourceText,
+    warning::warn,
 };
 
 const EXAMPLES: &str = "\
@@ -41,6 +42,7 @@ Examples:
   kailash run flow.yaml
   kailash run flow.yaml --inputs           list its inputs
   kailash run flow.yaml --param read.file_path=today.csv --param limit=10
+  kailash run flow.yaml --var limit=80     set one of its vars
   kailash run flow.yaml --params values.json --runtime parallel
   kailash run flow.yaml --runtime distributed --redis redis://10.0.0.5    on workers: `kailash worker`
   kailash run flow.yaml --json | jq .results
@@ -107,7 +109,17 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let refused = match prepare(args) {
         Ok((source, workflow, request)) => {
             match execute_and_report(&args.options, source, &workflow, request)? {
-                Ok(code) => return Ok(code),
+                Ok(code) => {
+                    if code != ExitCode::SUCCESS
+                        && !args.options.json
+                        && !args.options.events
+                        && let Some(hint) = args.workflow.folder_hint(workflow.document())
+                    {
+                        // A closed stderr must not change the exit status.
+                        drop(warn(&hint));
+                    }
+                    return Ok(code);
+                }
                 Err(refusal) => refusal,
             }
         }

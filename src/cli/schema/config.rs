@@ -18,6 +18,9 @@ use super::{
 /// The text that a number input accepts.
 const NUMERIC_TEXT: &str = r"^\s*[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?\s*$";
 
+/// The start of a computed value.
+const TAG: &str = r"\{\{";
+
 /// Returns the parameters that a config must set: those that are required and are not inputs.
 pub(super) fn required_parameters(registered: &RegisteredType) -> Vec<&str> {
     let required = registered.schema()["required"].as_array().into_iter().flatten().filter_map(Json::as_str);
@@ -87,20 +90,63 @@ fn allow_packed_array(property: &mut Json) {
 }
 
 fn allow_null(property: &mut Json) {
-    let restricts = |keyword: &&str| property.get(*keyword).is_some();
-    if ["enum", "const", "oneOf", "anyOf", "$ref"].iter().any(restricts) {
-        let mut wrapper = json!({});
-        // Editors look for these beside the key, not in its alternatives.
-        for keyword in ["description", "default"] {
-            if let Some(value) = property.as_object_mut().and_then(|keywords| keywords.remove(keyword)) {
-                wrapper[keyword] = value;
-            }
-        }
-        wrapper["anyOf"] = json!([property.take(), {"type": "null"}]);
-        *property = wrapper;
+    if has_alternatives(property) {
+        add_alternative(property, &json!({"type": "null"}));
     } else {
         allow_type(property, "null");
     }
+}
+
+/// Accepts text with a tag for each value in `config`, at any depth, because the short form computes it.
+pub(super) fn allow_tags(config: &mut Json) {
+    visit_all(config, &mut |schema| {
+        for (keyword, value) in schema.as_object_mut().into_iter().flatten() {
+            match (keyword.as_str(), value) {
+                ("properties", Json::Object(by_name)) => by_name.values_mut().for_each(allow_tag),
+                ("items" | "additionalProperties", value) => allow_tag(value),
+                _ => {}
+            }
+        }
+    });
+}
+
+fn allow_tag(value: &mut Json) {
+    // A constant selects a variant, and only an unknown parameter must be null.
+    if value.get("const").is_some() || value["type"] == "null" {
+        return;
+    }
+    let tag = json!({"type": "string", "pattern": TAG});
+    let types = &value["type"];
+    let accepts_text = types.is_null()
+        || *types == "string"
+        || types.as_array().is_some_and(|all| all.contains(&json!("string")));
+    if let Some(Json::Array(alternatives)) = value.get_mut("anyOf") {
+        alternatives.push(tag);
+    } else if has_alternatives(value) {
+        add_alternative(value, &tag);
+    } else if let Some(Json::String(pattern)) = value.get_mut("pattern") {
+        *pattern = format!("{pattern}|{TAG}");
+    } else if !accepts_text {
+        allow_type(value, "string");
+        value["pattern"] = json!(TAG);
+        value["patternErrorMessage"] = json!("Text is accepted here only with a `{{ }}` tag, in format 2.0.");
+    }
+}
+
+fn has_alternatives(schema: &Json) -> bool {
+    ["enum", "const", "oneOf", "anyOf", "$ref"].iter().any(|keyword| schema.get(*keyword).is_some())
+}
+
+fn add_alternative(property: &mut Json, alternative: &Json) {
+    let mut wrapper = json!({});
+    // Editors look for these beside the key, not in its alternatives.
+    for keyword in ["description", "default", "doNotSuggest"] {
+        if let Some(value) = property.as_object_mut().and_then(|keywords| keywords.remove(keyword)) {
+            wrapper[keyword] = value;
+        }
+    }
+    wrapper["anyOf"] = json!([property.take(), alternative]);
+    *property = wrapper;
 }
 
 /// Adds `name` to the types that `schema` accepts. A schema without `type` accepts it already.

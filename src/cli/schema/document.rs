@@ -68,6 +68,7 @@ fn config_schema(registered: &RegisteredType, location: &str) -> Json {
             append(nested, "allOf", reference(definition));
         }
     }
+    config::allow_tags(&mut schema);
     schema
 }
 

@@ -3,14 +3,18 @@
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use kailash_core::{
-    Error, ErrorKind, Map, Value, Workflow, exec::Timestamp, format::keep_digits, validate::Issue,
+    Error, ErrorKind, Map, Value, Workflow,
+    exec::Timestamp,
+    format::keep_digits,
+    validate::Issue,
+    workflow::{Document, Qos},
 };
 use kailash_nodes::data::table::DateFormat;
 use serde::Deserialize;
 use serde_saphyr::{MessageFormatter, UserMessageFormatter};
 
 use super::expectation::CaseExpectation;
-use crate::testing::{WorkflowTest, render::DURATION_UNITS};
+use crate::testing::{WorkflowTest, flow_test::FlowScript, render::DURATION_UNITS};
 
 /// A file of cases.
 #[derive(Deserialize)]
@@ -18,6 +22,9 @@ use crate::testing::{WorkflowTest, render::DURATION_UNITS};
 pub(super) struct CasesFile {
     /// The document, relative to this file.
     pub(super) workflow: Option<PathBuf>,
+    /// The vars of all cases.
+    #[serde(default)]
+    vars: Map,
     /// The fakes of all cases.
     #[serde(default)]
     fakes: Map,
@@ -25,13 +32,18 @@ pub(super) struct CasesFile {
     pub(super) cases: Vec<TestCase>,
 }
 
-/// One run and what is expected of it.
+/// One run or flow, and what is expected of it.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct TestCase {
     pub(super) name: String,
     #[serde(default)]
     inputs: Map,
+    #[serde(default)]
+    vars: Map,
+    /// The items of the sources, by node. This or `until` makes the case a flow.
+    items: Option<BTreeMap<String, Vec<CaseItem>>>,
+    until: Option<CaseDuration>,
     #[serde(default)]
     fakes: Map,
     #[serde(default)]
@@ -46,6 +58,17 @@ pub(super) struct TestCase {
     pub(super) expect: CaseExpectation,
     #[serde(default)]
     pub(super) snapshot: bool,
+}
+
+/// The test of a case, with the items of its sources if it is a flow.
+pub(super) type CaseTest = (WorkflowTest, Option<FlowScript>);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct CaseItem {
+    /// The time since the start; that of the previous item by default.
+    at: Option<CaseDuration>,
+    item: Value,
 }
 
 #[derive(Deserialize)]
@@ -126,14 +149,35 @@ impl CasesFile {
         Ok(file)
     }
 
-    /// Returns the test of each case, or the first mistake of each.
-    pub(super) fn tests(&self, workflow: &Workflow) -> Result<Vec<WorkflowTest>, Vec<Issue>> {
-        let shared = with_fakes(WorkflowTest::new(workflow), &self.fakes, "fakes");
-        let shared = shared.map_err(|error| vec![Issue::from_error(&error)])?;
+    /// Returns `document` with the vars of case `index`. A flow gets links in memory instead of durable ones.
+    pub(super) fn document_for(&self, index: usize, document: &Document) -> Result<Document, Error> {
+        let case = &self.cases[index];
+        let mut document = document.clone();
+        for (vars, place) in [(&self.vars, "vars".to_owned()), (&case.vars, format!("cases[{index}].vars"))] {
+            for (name, value) in vars.iter() {
+                document
+                    .set_var(name, |_| value.clone())
+                    .map_err(|error| error.at(format!("{place}.{name}")))?;
+            }
+        }
+        let stated = document.connections.iter_mut().filter_map(|connection| connection.stream.as_mut());
+        for link in
+            stated.chain(&mut document.links).filter(|link| case.is_flow() && link.qos == Qos::Durable)
+        {
+            link.qos = Qos::Reliable;
+        }
+        Ok(document)
+    }
+
+    /// Returns the test of each case, or the first mistake of each. Each case has its own one of `workflows`.
+    pub(super) fn tests(&self, workflows: &[Workflow]) -> Result<Vec<CaseTest>, Vec<Issue>> {
         let mut tests = Vec::new();
         let mut issues = Vec::new();
-        for (index, case) in self.cases.iter().enumerate() {
-            match case.extend(shared.clone(), &format!("cases[{index}]")) {
+        for (index, (case, workflow)) in self.cases.iter().zip(workflows).enumerate() {
+            let shared = with_fakes(WorkflowTest::new(workflow), &self.fakes, "fakes");
+            let shared = shared.map_err(|error| vec![Issue::from_error(&error)])?;
+            let place = format!("cases[{index}]");
+            match case.extend(shared, &place).and_then(|test| Ok((test, case.script(workflow, &place)?))) {
                 Ok(test) => tests.push(test),
                 Err(error) => issues.push(Issue::from_error(&error)),
             }
@@ -143,6 +187,39 @@ impl CasesFile {
 }
 
 impl TestCase {
+    fn is_flow(&self) -> bool {
+        self.items.is_some() || self.until.is_some()
+    }
+
+    /// Returns the items of the sources if the case, which is at `place` in its file, is a flow.
+    fn script(&self, workflow: &Workflow, place: &str) -> Result<Option<FlowScript>, Error> {
+        if !self.is_flow() {
+            if self.expect.is_only_for_flows() {
+                let error = file_error("only a flow has `items` and `times` to expect");
+                return Err(error
+                    .at(format!("{place}.expect"))
+                    .with_hint("give the case `items` or `until`"));
+            }
+            return Ok(None);
+        }
+        if self.snapshot || !self.signals.is_empty() || self.expect.is_only_for_runs() {
+            let error = file_error("a flow has no `signals`, `snapshot`, `values`, `skipped` or `elapsed`");
+            return Err(error.at(place).with_hint("expect `items`, `times` or `calls`"));
+        }
+        let mut script = FlowScript::new(self.until.unwrap_or_default().0);
+        for (node, items) in self.items.iter().flatten() {
+            let mut at = CaseDuration::default();
+            let timed = items.iter().map(|item| {
+                at = item.at.unwrap_or(at);
+                (at.0, item.item.clone())
+            });
+            script
+                .add(workflow, node, timed.collect())
+                .map_err(|error| error.at(format!("{place}.items.{node}")))?;
+        }
+        Ok(Some(script))
+    }
+
     /// Adds this case, which is at `place` in its file, to `test`.
     fn extend(&self, test: WorkflowTest, place: &str) -> Result<WorkflowTest, Error> {
         let mut test = with_fakes(test, &self.fakes, &format!("{place}.fakes"))?;

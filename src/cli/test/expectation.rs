@@ -9,6 +9,7 @@ use serde::Deserialize;
 use super::{cases::CaseDuration, diff::diff};
 use crate::testing::{
     TestRun,
+    flow_test::FlowTestRun,
     render::{YamlText, duration_text, inline, sorted_json},
 };
 
@@ -28,6 +29,10 @@ pub(super) struct CaseExpectation {
     skipped: Option<Vec<String>>,
     calls: BTreeMap<String, ExpectedCalls>,
     elapsed: Option<CaseDuration>,
+    /// In a flow, all items by `node.output`. A map needs only some of its fields.
+    items: BTreeMap<String, Vec<Value>>,
+    /// In a flow, the times of all items by `node.output`.
+    times: BTreeMap<String, Vec<CaseDuration>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -91,13 +96,7 @@ impl CaseExpectation {
                 &sorted(run.results().skipped().map(Text::as_str)),
             ));
         }
-        for (node, expected) in &self.calls {
-            let subject = format!("calls of {node}");
-            found.extend(match run.try_calls(node) {
-                Ok(calls) => calls_mismatch(&subject, expected, calls),
-                Err(error) => Some(format!("{subject}: {}", explain(&error))),
-            });
-        }
+        found.extend(self.calls_mismatches(|node| run.try_calls(node)));
         if let Some(expected) = self.elapsed {
             let expected = duration_text(expected.0);
             let actual = duration_text(run.elapsed());
@@ -106,8 +105,59 @@ impl CaseExpectation {
         found
     }
 
+    /// Describes each way in which the `outcome` of a flow differs from what is expected.
+    pub(super) fn flow_mismatches(&self, outcome: Result<FlowTestRun, Issues>) -> Vec<String> {
+        let run = match outcome {
+            Ok(run) => run,
+            Err(issues) => return self.mismatches(&Err(issues)),
+        };
+        let status = if run.errors.is_empty() { ExpectedStatus::Completed } else { ExpectedStatus::Failed };
+        let codes: Vec<&str> = run.errors.iter().map(Error::code).collect();
+        let cause: String = run.errors.iter().flat_map(|error| ["\n".to_owned(), explain(error)]).collect();
+        let mut found: Vec<String> = self.compare_status(status, &codes, &cause).into_iter().collect();
+        for (place, expected) in &self.items {
+            let subject = format!("items of {place}");
+            found.extend(match run.items(place) {
+                Ok(items) => items_mismatch(&subject, expected, items.iter().map(|(_, item)| item)),
+                Err(error) => Some(format!("{subject}: {}", explain(&error))),
+            });
+        }
+        for (place, expected) in &self.times {
+            let subject = format!("times of {place}");
+            let expected: Value = expected.iter().map(|at| Value::from(duration_text(at.0))).collect();
+            found.extend(match run.items(place) {
+                Ok(items) => {
+                    let actual: Value = items.iter().map(|(at, _)| Value::from(duration_text(*at))).collect();
+                    value_mismatch(&subject, &expected, &actual)
+                }
+                Err(error) => Some(format!("{subject}: {}", explain(&error))),
+            });
+        }
+        found.extend(self.calls_mismatches(|node| run.calls(node)));
+        found
+    }
+
+    fn calls_mismatches(&self, calls_of: impl Fn(&str) -> Result<Vec<Map>, Error>) -> Vec<String> {
+        let mismatches = self.calls.iter().filter_map(|(node, expected)| {
+            let subject = format!("calls of {node}");
+            match calls_of(node) {
+                Ok(calls) => calls_mismatch(&subject, expected, calls),
+                Err(error) => Some(format!("{subject}: {}", explain(&error))),
+            }
+        });
+        mismatches.collect()
+    }
+
+    pub(super) fn is_only_for_runs(&self) -> bool {
+        !self.values.is_empty() || self.skipped.is_some() || self.elapsed.is_some()
+    }
+
+    pub(super) fn is_only_for_flows(&self) -> bool {
+        !self.items.is_empty() || !self.times.is_empty()
+    }
+
     fn needs_run(&self) -> bool {
-        !self.values.is_empty() || self.skipped.is_some() || !self.calls.is_empty() || self.elapsed.is_some()
+        self.is_only_for_runs() || self.is_only_for_flows() || !self.calls.is_empty()
     }
 
     fn status_mismatch(&self, outcome: &Result<TestRun, Issues>) -> Option<String> {
@@ -124,6 +174,10 @@ impl CaseExpectation {
                 (ExpectedStatus::Failed, run.error().map(codes_of).unwrap_or_default(), cause)
             }
         };
+        self.compare_status(actual, &codes, &cause)
+    }
+
+    fn compare_status(&self, actual: ExpectedStatus, codes: &[&str], cause: &str) -> Option<String> {
         let implied = if self.error.is_some() { ExpectedStatus::Failed } else { ExpectedStatus::Completed };
         let expected = self.status.unwrap_or(implied);
         if actual != expected {
@@ -158,6 +212,22 @@ fn calls_mismatch(subject: &str, expected: &ExpectedCalls, mut calls: Vec<Map>) 
             value_mismatch(subject, &list(expected.clone()), &list(calls))
         }
     }
+}
+
+fn items_mismatch<'v>(
+    subject: &str,
+    expected: &[Value],
+    items: impl Iterator<Item = &'v Value>,
+) -> Option<String> {
+    let actual = items.enumerate().map(|(index, item)| {
+        let Some((fields, expected)) = item.as_map().zip(expected.get(index).and_then(Value::as_map)) else {
+            return item.clone();
+        };
+        let mut fields = fields.clone();
+        fields.retain(|name, _| expected.contains_key(name));
+        Value::from(fields)
+    });
+    value_mismatch(subject, &Value::list(expected.to_vec()), &actual.collect::<Value>())
 }
 
 fn value_mismatch(subject: &str, expected: &Value, actual: &Value) -> Option<String> {

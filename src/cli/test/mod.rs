@@ -32,6 +32,10 @@ A file of cases:
       inputs: {read.file_path: orders.csv}
       fakes: {rate: {result: 0.2}}
       expect: {values: {total.result: 120}}
+    - name: a flow raises the alarm
+      items: {presses: [{at: 0, item: {payload: stopped}}]}
+      until: 10m
+      expect: {items: {standing.raised: [{seconds: 300}]}}
 
 Nodes without a fake run their real code, with all their side effects.
 Exit status: 0 all cases passed, 1 a case failed, 2 refused before any case ran.";
@@ -73,7 +77,9 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
 
 /// Reads the files relative to the current directory, then changes to `--dir` and checks every case.
 fn prepare(args: &Args) -> Result<Vec<TestSuite>, Refusal> {
-    let files = discovery::find(&args.files)?.iter().map(SuiteFiles::read).collect::<Result<Vec<_>, _>>()?;
+    let paths = discovery::find(&args.files)?;
+    let files = paths.iter().map(|path| SuiteFiles::read(path, args.dir.is_some()));
+    let files = files.collect::<Result<Vec<_>, _>>()?;
     if let Some(dir) = &args.dir {
         change_dir(dir)?;
     }

@@ -1,18 +1,15 @@
 //! The cases of one file: reads them, checks them against their workflow, and runs them.
 
-use kailash_core::{validate::Issues, workflow::Document};
+use kailash_core::{WorkflowBuilder, validate::Issues, workflow::Document};
 
 use super::{
-    cases::{CasesFile, TestCase},
+    cases::{CaseTest, CasesFile, TestCase},
     discovery::CasesPath,
     expectation::explain,
     report::{CaseResult, TestReport},
     snapshot_file::SnapshotFile,
 };
-use crate::{
-    cli::{load, refusal::Refusal, source::SourceText},
-    testing::WorkflowTest,
-};
+use crate::cli::{load, refusal::Refusal, source::SourceText};
 
 /// The contents of a file of cases, its document and its snapshots.
 pub(super) struct SuiteFiles {
@@ -23,13 +20,18 @@ pub(super) struct SuiteFiles {
 }
 
 impl SuiteFiles {
-    pub(super) fn read(path: &CasesPath) -> Result<Self, Refusal> {
+    /// Reads the files. With `has_dir`, paths start at the working folder, also in the short form.
+    pub(super) fn read(path: &CasesPath, has_dir: bool) -> Result<Self, Refusal> {
         let source = SourceText::read(&path.cases)?;
         let cases = match CasesFile::parse(&source.text) {
             Ok(cases) => cases,
             Err(error) => return Err(Refusal::in_source(source, error.into())),
         };
-        let document = load::document(&path.document(cases.workflow.as_deref())?)?;
+        let file = path.document(cases.workflow.as_deref())?;
+        let mut document = load::local_document(&file)?;
+        if has_dir {
+            document.1.folder = None;
+        }
         Ok(Self { source, cases, document, snapshots: SnapshotFile::read(&path.cases)? })
     }
 }
@@ -37,7 +39,7 @@ impl SuiteFiles {
 /// Cases that are ready to run.
 pub(super) struct TestSuite {
     file: String,
-    cases: Vec<(TestCase, WorkflowTest)>,
+    cases: Vec<(TestCase, CaseTest)>,
     snapshots: SnapshotFile,
 }
 
@@ -45,8 +47,19 @@ impl TestSuite {
     /// Builds the workflow, and checks the names that the cases use.
     pub(super) fn build(files: SuiteFiles) -> Result<Self, Refusal> {
         let SuiteFiles { source, cases, document: (text, document), snapshots } = files;
-        let (_, workflow) = load::workflow(text, document)?;
-        match cases.tests(&workflow) {
+        let registry = load::registry();
+        let mut workflows = Vec::new();
+        for index in 0..cases.cases.len() {
+            let document = match cases.document_for(index, &document) {
+                Ok(document) => document,
+                Err(error) => return Err(Refusal::in_source(source, error.into())),
+            };
+            match WorkflowBuilder::from(document).build(&registry) {
+                Ok(workflow) => workflows.push(workflow),
+                Err(issues) => return Err(Refusal::in_source(text, issues)),
+            }
+        }
+        match cases.tests(&workflows) {
             Ok(tests) => {
                 Ok(Self { file: source.name, cases: cases.cases.into_iter().zip(tests).collect(), snapshots })
             }
@@ -67,8 +80,18 @@ impl TestSuite {
         report: &mut TestReport,
     ) -> anyhow::Result<()> {
         let Self { file, cases, mut snapshots } = self;
-        for (case, test) in cases.iter().filter(|(case, _)| case.name.contains(filter.unwrap_or_default())) {
+        for (case, (test, script)) in
+            cases.iter().filter(|(case, _)| case.name.contains(filter.unwrap_or_default()))
+        {
             let mut result = CaseResult::new(&file, &case.name);
+            if let Some(script) = script {
+                result.problems = match test.run_flow(script) {
+                    Ok(outcome) => case.expect.flow_mismatches(outcome),
+                    Err(error) => vec![explain(&error)],
+                };
+                report.add(result);
+                continue;
+            }
             match test.run_or_refuse() {
                 Err(error) => result.problems.push(explain(&error)),
                 Ok(outcome) => {

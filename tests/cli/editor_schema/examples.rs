@@ -9,7 +9,7 @@ use crate::cli::support::{CommandOutput, Folder};
 
 const RESULTS: &str = include_str!("results.tsv");
 
-/// The types whose examples have tests of their own, here, in `servers` or in `tests/serve/edge_nodes`, instead of a
+/// The types whose examples have tests of their own, here, in `servers` or in `tests/serve`, instead of a
 /// row in `results.tsv`.
 const TESTED_SEPARATELY: &[&str] = &[
     "EdgeMigration",
@@ -19,6 +19,7 @@ const TESTED_SEPARATELY: &[&str] = &[
     "HTTPReply",
     "HTTPRequests",
     "MJPEGCamera",
+    "StartRun",
     "VideoReader",
 ];
 

@@ -160,6 +160,39 @@ def stages(root):
     return {"kind": "stages", "ticks": ticks, "keys": keys, "size": size}
 
 
+def keyed(root):
+    """A short document whose nodes hold state by key, timers and half-written files, and a dead letter."""
+    work, ticks = root / "work", 300
+    by_key = {"key": "tick % 3", "time": "1767225600 + tick"}
+    stateful = {
+        "changes": ("changes", node("Changes", **by_key, value="tick // 50")),
+        "sums": ("states", node("State", **by_key, initial=0, update="state + tick")),
+        "some": ("passed", node("Throttle", **by_key, every=70, last=True)),
+        "alarms": ("raised", node("Alarm", **by_key, when="tick > 10", **{"for": 200})),
+        "rules": ("raised", node("Rules", **by_key, match="key", value="tick", table=[{"rule": "high", "key": 1, "limit": 10, "for": 200}])),
+        "windows": ("windows", node("Window", **by_key, length=250, metrics={"sum": {"op": "sum", "field": "tick"}})),
+        "batches": ("batches", node("Batch", size=250)),
+    }
+    nodes = {"clock": node("Timer", every=0.01, count=ticks), "ticks": node("Map", expression="{'tick': tick}") | {"from": "clock"}}
+    nodes |= {name: config | {"from": "ticks"} for name, (_, config) in stateful.items()}
+    pairs = node("Fuse", streams=["a", "b"], key={"a": "tick + 150", "b": "tick"}, time=by_key["time"], within=200)
+    nodes["pairs"] = pairs | {"from": {"a": "ticks", "b": "ticks"}}
+    nodes["joined"] = node("Expression", expression="{'sum': a.tick + b.state}") | {"from": {"a": "ticks", "b": "sums"}}
+    outputs = {name: output for name, (output, _) in stateful.items()} | {"pairs": "groups", "joined": "result"}
+    nodes |= {f"write-{name}": node("JSONLinesWriter", file_path=f"{name}.jsonl") | {"from": f"{name}.{output}"} for name, output in outputs.items()}
+    nodes["table"] = node("CSVWriter", file_path="shares.csv", columns={"share": "600 // (tick - 7)"}) | {"from": "ticks"}
+    flow = {"format": "2.0", "name": "keyed", "nodes": nodes}
+    with tempfile.TemporaryDirectory() as whole:
+        (Path(whole) / "flow.json").write_text(json.dumps(flow))
+        kailash(PROGRAM, "flow", "run", "flow.json", "--keep", "links", "--json", cwd=whole)
+        files = {name: (Path(whole) / name).read_text() for name in ["shares.csv", *(f"{name}.jsonl" for name in outputs)]}
+    assert all(files.values()), files
+    joined = work / "joined.jsonl"
+    killed_flow(root, flow, lambda: joined.exists() and joined.read_text().count("\n") > 80)
+    assert joined.read_text().count("\n") < 150, "the timers may have fired"
+    return {"kind": "keyed", "files": files}
+
+
 def placed(root):
     """Three hosts with a placed flow that has moved once, and the local store that the ignored test `write_frozen_store` writes to DESIRED_STORE."""
     ticks, local = 600, {"hosts": ["edge-1"], "standbys": 0}
@@ -295,7 +328,7 @@ def formats_of(name):
     return {format: number for format, number, sets in rows if f"`{name}`" in sets}
 
 
-SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages, "signature-0.2": signature, "placed-0.2": placed, "data-0.2": edge_data,
+SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages, "keyed-0.2": keyed, "signature-0.2": signature, "placed-0.2": placed, "data-0.2": edge_data,
         "devices-0.2": devices, "functions-0.2": functions, "recovery-0.2": recovery, "restored-0.2": restored}
 for name in sys.argv[2:] or SETS:
     with tempfile.TemporaryDirectory() as folder:

@@ -1,5 +1,6 @@
 //! Handlers for flows, the streaming workflows that the host or its cluster keeps running.
 
+mod dead_letters;
 mod response;
 
 use std::collections::BTreeMap;
@@ -16,12 +17,13 @@ use kailash_host::lifecycle::Host;
 use kailash_host_base::keys::Scope::{Manage, Read};
 use kailash_host_fleet::placement::{PartState, PlacedFlow};
 use kailash_host_runs::flows::{FlowState, Isolate, NodePlacement, PROTOCOL, RemoteNodes, SECRET_HEADER};
-use kailash_runtime::task;
+use kailash_runtime::{NodeHealth, task};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
-pub use self::response::{FlowList, FlowOverview, FlowResponse};
+pub use self::dead_letters::{FlowLetter, FlowLetterList};
+pub use self::response::{FlowHealth, FlowList, FlowOverview, FlowResponse};
 pub use self::response::{FlowNote, PartResponse};
 use crate::{
     access::Visibility::ByWorkflow,
@@ -40,7 +42,7 @@ use crate::{
 pub(crate) const TOPIC: Topic = Topic {
     name: "flows",
     description: "Streaming workflows that the host keeps running.",
-    routes: &[routes],
+    routes: &[routes, dead_letters::routes],
 };
 
 fn routes() -> Vec<Route> {
@@ -64,10 +66,13 @@ fn routes() -> Vec<Route> {
                 .error(409, DEPLOY_CONFLICT)
         }),
         Route::delete("/flows/{name}", remove).access(Manage, ByWorkflow).describe(|api| {
-            api.named("removeFlow", "Stop a flow and delete it, including the items in its durable links")
-                .with(flow_in_path)
-                .returns_empty(204, "The flow was deleted.")
-                .error(409, ROLLED_OUT)
+            api.named(
+                "removeFlow",
+                "Stop a flow and delete it, with its dead letters and the items in its links",
+            )
+            .with(flow_in_path)
+            .returns_empty(204, "The flow was deleted.")
+            .error(409, ROLLED_OUT)
         }),
         Route::get("/flows/{name}/links", links).open().describe(|api| {
             api.named("openLinks", "Open the links of a flow to another host")
@@ -138,24 +143,27 @@ struct FlowReport {
     flow: FlowState,
     /// `None` for a flow of this host.
     parts: Option<Vec<PartState>>,
+    health: BTreeMap<Text, NodeHealth>,
 }
 
-impl From<FlowState> for FlowReport {
-    fn from(flow: FlowState) -> Self {
-        Self { flow, parts: None }
+impl FlowReport {
+    fn local(host: &Host, flow: FlowState) -> Self {
+        // The flow may have been removed in the meantime.
+        let health = host.flows.health(&flow.name).unwrap_or_default();
+        Self { flow, parts: None, health }
     }
 }
 
 impl From<PlacedFlow> for FlowReport {
     fn from(placed: PlacedFlow) -> Self {
-        Self { flow: placed.flow, parts: Some(placed.parts) }
+        Self { flow: placed.flow, parts: Some(placed.parts), health: placed.health }
     }
 }
 
 async fn list(caller: Caller, State(app): State<App>) -> Result<Response, Problem> {
     let placed = app.0.host.placement.flows().await.into_iter().map(FlowReport::from);
-    let mut reports: Vec<_> =
-        app.0.host.flows.all().into_iter().map(FlowReport::from).chain(placed).collect();
+    let local = app.0.host.flows.all().into_iter().map(|flow| FlowReport::local(&app.0.host, flow));
+    let mut reports: Vec<_> = local.chain(placed).collect();
     reports.retain(|report| caller.can_see_workflow(&report.flow.name));
     reports.sort_by(|a, b| a.flow.name.cmp(&b.flow.name));
     let flows = reports.into_iter().map(|report| FlowOverview::of(&redact(report, &caller))).collect();
@@ -170,7 +178,7 @@ async fn get(
     let host = &app.0.host;
     let report = match is_placed(host, &name) {
         true => host.placement.flow(&name).await?.into(),
-        false => host.flows.get(&name)?.into(),
+        false => FlowReport::local(host, host.flows.get(&name)?),
     };
     flow_response(&redact(report, &caller))
 }
@@ -190,7 +198,8 @@ async fn deploy(
             return Err(placement_conflict(format!("the cluster places the flow `{name}`"), hint));
         }
         let placement = NodePlacement { elsewhere: RemoteNodes { hosts, secret }, isolate };
-        return flow_response(&host.flows.deploy(&name, Some(version), parameters, placement).await?.into());
+        let flow = host.flows.deploy(&name, Some(version), parameters, placement).await?;
+        return flow_response(&FlowReport::local(host, flow));
     }
     if !hosts.is_empty() || isolate.is_some() {
         let message = format!("the cluster places the flow `{name}`, so it cannot have `hosts` or `isolate`");
@@ -207,7 +216,7 @@ async fn stop(State(app): State<App>, PathParams(name): PathParams<String>) -> R
     let host = &app.0.host;
     flow_response(&match is_placed(host, &name) {
         true => host.placement.stop(&name).await?.into(),
-        false => host.flows.stop(&name).await?.into(),
+        false => FlowReport::local(host, host.flows.stop(&name).await?),
     })
 }
 
@@ -215,7 +224,7 @@ async fn restart(State(app): State<App>, PathParams(name): PathParams<String>) -
     let host = &app.0.host;
     flow_response(&match is_placed(host, &name) {
         true => host.placement.restart(&name).await?.into(),
-        false => host.flows.restart(&name).await?.into(),
+        false => FlowReport::local(host, host.flows.restart(&name).await?),
     })
 }
 

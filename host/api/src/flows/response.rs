@@ -4,7 +4,8 @@ use std::{cell::Cell, collections::BTreeMap, time::Duration};
 
 use kailash_core::{Error, Text, exec::Timestamp, json::Lenient};
 use kailash_host_fleet::placement::PartState;
-use kailash_runtime::NodeStats;
+use kailash_host_runs::flows::FlowStatus;
+use kailash_runtime::{NodeHealth, NodeStats};
 use schemars::{JsonSchema, Schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -20,6 +21,28 @@ pub struct FlowList {
     pub flows: Vec<FlowOverview>,
 }
 
+/// Whether a flow or a node does its work.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum FlowHealth {
+    /// Nothing fails.
+    #[default]
+    Ok,
+    /// The latest attempt of a node has failed, or the whole flow has.
+    Failing,
+}
+
+impl FlowHealth {
+    fn failing_if(is_failing: bool) -> Self {
+        if is_failing { Self::Failing } else { Self::Ok }
+    }
+}
+
+fn is_failing(health: &NodeHealth) -> bool {
+    health.is_failing || health.is_blocked
+}
+
 /// The summary of a flow.
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[schemars(title = "FlowGlance")]
@@ -33,6 +56,14 @@ pub struct FlowOverview {
     /// The status.
     #[schemars(extend("enum" = ["running", "ended", "stopped", "failed"]))]
     pub status: String,
+    /// `failing` if one of its nodes is, or if its status is `failed`.
+    #[serde(default)]
+    pub health: FlowHealth,
+    /// The first failing node, with its error.
+    pub failure: Option<String>,
+    /// The number of dead letters, as its nodes last counted them.
+    #[serde(default)]
+    pub dead_letters: u64,
     /// When the flow entered this status.
     pub since: Timestamp,
     /// The number of restarts after a failure.
@@ -54,11 +85,19 @@ pub struct FlowOverview {
 }
 
 impl FlowOverview {
-    pub(super) fn of(FlowReport { flow, parts }: &FlowReport) -> Self {
+    pub(super) fn of(FlowReport { flow, parts, health }: &FlowReport) -> Self {
+        let failing = flow.nodes.iter().find(|node| health.get(&node.node).is_some_and(is_failing));
+        let failure = failing.map(|NodeStats { node, error, .. }| match error {
+            Some(error) => format!("node `{node}` is failing: {error}"),
+            None => format!("node `{node}` is failing"),
+        });
         Self {
             name: flow.name.clone(),
             version: flow.version,
             status: flow.standing.as_str().to_owned(),
+            health: FlowHealth::failing_if(failing.is_some() || flow.standing == FlowStatus::Failed),
+            failure,
+            dead_letters: health.values().map(|node| node.dead_letters).sum(),
             since: flow.since,
             restarts: flow.restarts,
             note: flow.notes.last().map(|note| note.what.clone()),
@@ -89,10 +128,11 @@ pub struct FlowResponse {
 impl FlowResponse {
     pub(super) fn of(report: &FlowReport) -> Self {
         let flow = &report.flow;
+        let node = |stats: &NodeStats| FlowNodeResponse::of(stats, report.health.get(&stats.node));
         Self {
             overview: FlowOverview { hosts: Some(flow.hosts.clone()), ..FlowOverview::of(report) },
             results: json!(Lenient(&flow.results.clone().into(), &Cell::new(0))),
-            nodes: flow.nodes.iter().map(FlowNodeResponse::of).collect(),
+            nodes: flow.nodes.iter().map(node).collect(),
             notes: flow.notes.iter().map(|note| FlowNote { at: note.at, what: note.what.clone() }).collect(),
         }
     }
@@ -184,14 +224,37 @@ pub struct FlowNodeResponse {
     ended: bool,
     /// The last error of the node.
     pub error: Option<String>,
+    /// `failing` if its latest attempt has failed. An item that leaves by `error` is no failure.
+    #[serde(default)]
+    health: FlowHealth,
+    /// The number of its dead letters.
+    #[serde(default)]
+    dead_letters: u64,
+    /// Whether it waits, because its dead letters are at their limit.
+    #[serde(default)]
+    blocked: bool,
 }
 
 impl FlowNodeResponse {
-    fn of(stats: &NodeStats) -> Self {
+    fn of(stats: &NodeStats, health: Option<&NodeHealth>) -> Self {
         let NodeStats { node, taken, given, failed, missed, waiting, age, error, ended } = stats.clone();
         let [age_p50_ms, age_p99_ms] = age.map(|age| age.as_secs_f64() * 1e3);
         let error = error.as_ref().map(ToString::to_string);
-        Self { node, taken, given, missed, failed, waiting, age_p50_ms, age_p99_ms, ended, error }
+        Self {
+            node,
+            taken,
+            given,
+            missed,
+            failed,
+            waiting,
+            age_p50_ms,
+            age_p99_ms,
+            ended,
+            error,
+            health: FlowHealth::failing_if(health.is_some_and(is_failing)),
+            dead_letters: health.map_or(0, |health| health.dead_letters),
+            blocked: health.is_some_and(|health| health.is_blocked),
+        }
     }
 }
 

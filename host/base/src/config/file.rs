@@ -83,6 +83,8 @@ config_file! {
     monitor: MonitorSection,
     resources: ResourcesSection,
     telemetry: TelemetrySection,
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    vars: Map,
 }
 
 fn split(tables: BTreeMap<String, ScheduleTable>) -> (BTreeMap<String, ScheduleSection>, BTreeSet<String>) {

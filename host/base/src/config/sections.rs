@@ -6,7 +6,7 @@ use std::{
     path::PathBuf,
 };
 
-use kailash_core::{path_text, workflow::Coordinates};
+use kailash_core::{Map, path_text, workflow::Coordinates};
 use kailash_nodes::{SecretRef, policy::PolicySettings};
 use serde::{Deserialize, Serialize};
 
@@ -69,6 +69,8 @@ pub struct Config {
     pub resources: ResourcesSection,
     /// Logs, traces and metrics export.
     pub telemetry: TelemetrySection,
+    /// The values for the `vars` of all documents on this host, by name.
+    pub vars: Map,
     /// Cron schedules, by name. If several hosts of a cluster have the same schedule, each run starts only once.
     pub schedules: BTreeMap<String, ScheduleSection>,
     /// The names of the schedules with `overlap = true`, which start a run even if an earlier one has not ended. Other

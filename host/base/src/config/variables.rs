@@ -9,6 +9,9 @@ use super::Config;
 /// The prefix of config variables in the environment. `__` separates sections and keys.
 const PREFIX: &str = "KAILASH_";
 
+/// The prefix of the variables that set the vars of documents.
+const VAR_PREFIX: &str = "KAILASH_VAR_";
+
 /// The variables that commands read, without the prefix. They may resemble a key.
 const COMMAND_VARIABLES: [&str; 6] = ["CONFIG", "JOURNAL", "KEY", "REDIS", "REDIS_PREFIX", "URL"];
 
@@ -17,7 +20,7 @@ const MAX_MISTAKES: usize = 2;
 
 /// Returns the sections and the key that a variable sets, or `None` if it is not a config variable.
 pub(super) fn variable_path(name: &str) -> Option<Vec<String>> {
-    let key = name.strip_prefix(PREFIX).filter(|key| key.contains("__"))?;
+    let key = name.strip_prefix(PREFIX).filter(|key| key.contains("__") && !name.starts_with(VAR_PREFIX))?;
     Some(key.split("__").map(str::to_lowercase).collect())
 }
 
@@ -58,6 +61,7 @@ impl Config {
                 name.strip_prefix(PREFIX).is_some_and(|rest| COMMAND_VARIABLES.contains(&rest));
             if is_secret
                 || is_for_commands
+                || name.starts_with(VAR_PREFIX)
                 || variable_path(&name).is_some()
                 || is_from_kubernetes(&name, &value)
             {
@@ -157,6 +161,7 @@ mod tests {
             ("KAILSH_RUNS__MAX_RUNNING", "x", Some("`KAILASH_RUNS__MAX_RUNNING`")),
             ("KAILASH_CONFIG", "x", None),
             ("KAILASH_KEY", "x", None),
+            ("KAILASH_VAR_HTTP__LISTEN", "x", None),
             ("HTTP_LISTEN", "x", None),
         ] {
             let warnings = config.misspelt_variables([(name.to_owned(), value.to_owned())]);

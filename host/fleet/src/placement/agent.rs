@@ -61,7 +61,7 @@ impl Agent {
         let planner = MigrationPlanner::new(&cluster);
         let parts = Arc::new(LocalParts {
             cluster: Arc::clone(&cluster),
-            builder: Arc::new(FlowBuilder::new(host.workflows, host.services)),
+            builder: Arc::new(FlowBuilder::new(host.workflows, host.services, data.join("placed-letters"))),
             folder: data.join("placed"),
             transfers: Arc::clone(&transfers),
             lease: lease.held.subscribe(),

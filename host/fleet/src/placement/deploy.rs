@@ -136,7 +136,7 @@ impl Placement {
         .await
     }
 
-    /// Deletes a placed flow, with its state and the items in its links.
+    /// Deletes a placed flow, with its state, the items in its links and its dead letters.
     ///
     /// # Errors
     /// As [`Placement::stop`].

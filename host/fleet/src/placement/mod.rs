@@ -47,6 +47,7 @@ use kailash_edge::{
 };
 use kailash_host_base::config::Config;
 use kailash_host_runs::{cluster::Cluster, flows::Flows, runs::Runs, workflows::Workflows};
+use kailash_runtime::DeadLetters;
 
 pub(crate) use self::function_streams::FunctionServer;
 pub(crate) use self::rollout_links::{RolloutLinks, RolloutReporter};
@@ -126,6 +127,16 @@ impl Placement {
     #[must_use]
     pub fn has_flow(&self, name: &str) -> bool {
         self.0.agent.as_ref().is_some_and(|agent| agent.cluster.view().flows.contains_key(name))
+    }
+
+    /// Returns the dead letters of the placed flow `name` on this host: the items on which its nodes failed here.
+    ///
+    /// # Errors
+    /// Kind `Missing`, code `flow.unknown`; code `place.no_cluster`.
+    pub fn dead_letters(&self, name: &str) -> Result<DeadLetters> {
+        let agent = self.0.agent()?;
+        deploy::find_flow(&agent.cluster.view(), name)?;
+        Ok(DeadLetters::in_folder(&agent.parts.builder.letters_folder(name)))
     }
 }
 

@@ -1,5 +1,7 @@
 //! The requests with which a host opens a stream to another. Variant and field names are on the wire.
 
+use std::collections::BTreeMap;
+
 use kailash_core::{Map, Text};
 use kailash_edge::orchestration::{Failure, PartId, Workload};
 use serde::{Deserialize, Serialize};
@@ -53,6 +55,9 @@ pub(super) struct PartReport {
     pub(super) results: Map,
     /// The recent events, each with its time in microseconds since 1970.
     pub(super) log: Vec<(i64, String)>,
+    /// The health of the nodes. Earlier releases send none.
+    #[serde(default)]
+    pub(super) health: BTreeMap<Text, kailash_runtime::NodeHealth>,
 }
 
 /// What the nodes of a part do.

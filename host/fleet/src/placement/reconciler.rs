@@ -48,6 +48,12 @@ impl Reconciler for PartReconciler {
             remove_copies_except(folder.clone(), involved.iter().map(|id| copy_folder(folder, id)).collect())
                 .await;
         }
+        let has_lost_flow = cluster.view().flows.keys().any(|name| !view.flows.contains_key(name));
+        if (previous.is_none() || has_lost_flow) && !view.has_unreadable_flows {
+            let builder = &self.parts.builder;
+            let needed = view.flows.keys().map(|name| builder.letters_folder(name)).collect();
+            remove_copies_except(builder.letters.clone(), needed).await;
+        }
         cluster.views.send_if_modified(|current| *std::mem::replace(current, Arc::clone(&view)) != *view);
         for id in involved {
             if self.parts.get(id).is_none() {
@@ -68,7 +74,7 @@ pub(super) async fn follow_desired_state(
     reconcile(&cluster.store, &mut reconciler, &cluster.wakeup).await
 }
 
-/// Deletes the copies that were given up while this host was down.
+/// Deletes the copies that were given up while this host was down, or the dead letters of removed flows.
 async fn remove_copies_except(folder: PathBuf, needed: BTreeSet<PathBuf>) {
     let removed = task::blocking(move || {
         let copies = std::fs::read_dir(&folder).into_iter().flatten().flatten().map(|entry| entry.path());
@@ -78,7 +84,7 @@ async fn remove_copies_except(folder: PathBuf, needed: BTreeSet<PathBuf>) {
         tracing::warn!(
             target: "kailash::host::placement::reconciler",
             %error,
-            "cannot delete a copy of a part that has moved"
+            "cannot delete the files of a part that has moved or was removed"
         );
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use kailash_core::{Error, Text};
 use kailash_edge::orchestration::CopyState;
 use kailash_host_runs::flows::FlowState;
+use kailash_runtime::NodeHealth;
 
 /// A snapshot of a flow whose nodes the cluster places.
 #[derive(Clone, Debug)]
@@ -14,6 +15,8 @@ pub struct PlacedFlow {
     pub flow: FlowState,
     /// The parts, ordered by name.
     pub parts: Vec<PartState>,
+    /// The health of the nodes whose hosts have answered, by their ids.
+    pub health: BTreeMap<Text, NodeHealth>,
 }
 
 /// A snapshot of a part: one node, or the nodes of a cycle.

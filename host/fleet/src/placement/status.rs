@@ -72,6 +72,7 @@ fn describe(view: &ClusterView, name: &Text, flow: &FlowSpec, reports: &HostRepo
     let mut hosts = BTreeMap::new();
     let mut nodes = Vec::new();
     let mut results = Map::new();
+    let mut health = BTreeMap::new();
     let mut restarts = 0;
     let mut parts = Vec::new();
     let mut unplaced = None;
@@ -108,6 +109,7 @@ fn describe(view: &ClusterView, name: &Text, flow: &FlowSpec, reports: &HostRepo
         if let Some(report) = report {
             nodes.extend(report.nodes.iter().cloned().map(Into::into));
             results.extend(report.results.iter().map(|(node, outputs)| (node.clone(), outputs.clone())));
+            health.extend(report.health.clone());
             restarts += report.restarts;
         }
         hosts.extend(
@@ -142,7 +144,7 @@ fn describe(view: &ClusterView, name: &Text, flow: &FlowSpec, reports: &HostRepo
         nodes,
         notes,
     };
-    PlacedFlow { flow, parts }
+    PlacedFlow { flow, parts, health }
 }
 
 fn overall_status(flow: &FlowSpec, parts: &[PartState]) -> FlowStatus {

@@ -120,7 +120,7 @@ impl Flows {
         .await
     }
 
-    /// Stops a flow and deletes it, with all items in its durable links.
+    /// Stops a flow and deletes it, with all items in its durable links and its dead letters.
     ///
     /// # Errors
     /// As [`Flows::stop`]; code `workflow.rolled_out` for a flow that a rollout assigns to this host.

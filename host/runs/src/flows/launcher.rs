@@ -10,7 +10,9 @@ use kailash_core::{
     Error, ErrorKind, Map, Result, Retry, Workflow, node::BoxFuture, validate::Issues, workflow::Params,
 };
 use kailash_nodes::policy::NodePolicy;
-use kailash_runtime::{FlowControl, FlowRuntime, IsolatedControl, IsolatedRuntime, ItemAges, NodeStats};
+use kailash_runtime::{
+    FlowControl, FlowRuntime, IsolatedControl, IsolatedRuntime, ItemAges, NodeHealth, NodeStats,
+};
 
 /// The settings for spawning node processes.
 #[derive(Clone)]
@@ -117,6 +119,13 @@ impl LaunchedFlow {
         match self {
             Self::InProcess(flow) => flow.stats(),
             Self::Isolated(flow) => flow.stats(),
+        }
+    }
+
+    pub(super) fn health(&self) -> Vec<NodeHealth> {
+        match self {
+            Self::InProcess(flow) => flow.health(),
+            Self::Isolated(flow) => flow.health(),
         }
     }
 

@@ -36,7 +36,7 @@ use kailash_host_base::{
     config::{Config, DistributedSection},
     unusable_files::UnusableFiles,
 };
-use kailash_runtime::{FlowControl, task};
+use kailash_runtime::{DeadLetters, FlowControl, NodeHealth, task};
 
 pub(crate) use self::stats::{MAX_NODES, WeakFlows};
 use self::{
@@ -50,7 +50,7 @@ pub use self::{
     rollout::{FlowCounts, SavedState},
     sampler::FlowSampler,
     state::{FlowLogEntry, FlowState, FlowStatus},
-    stats::{FlowStats, accumulate},
+    stats::{FlowStats, accumulate, forget_past_blocks},
     store::Isolate,
 };
 use crate::workflows::{DeployedVersion, Version, Workflows};
@@ -161,6 +161,22 @@ impl Flows {
     /// Kind `Missing`, code `flow.unknown`.
     pub fn get(&self, name: &str) -> Result<FlowState> {
         Ok(self.find(name)?.state())
+    }
+
+    /// Returns the current or last health of the nodes of flow `name` on this host, by their ids.
+    ///
+    /// # Errors
+    /// As [`Flows::get`].
+    pub fn health(&self, name: &str) -> Result<BTreeMap<Text, NodeHealth>> {
+        Ok(self.find(name)?.health())
+    }
+
+    /// Returns the dead letters of flow `name` on this host.
+    ///
+    /// # Errors
+    /// As [`Flows::get`].
+    pub fn dead_letters(&self, name: &str) -> Result<DeadLetters> {
+        self.find(name).map(|_| DeadLetters::in_folder(&self.0.store.links(name)))
     }
 
     /// Stops every flow, and cancels those that take longer than `stop_timeout`. They resume at the next start of the

@@ -3,7 +3,8 @@
 //! The error rate uses additive smoothing, with a prior of [`PRIOR_ITEMS`] items at the last reported rate. A single
 //! failure therefore raises no alert, but a few consecutive failures do, even if items are rare.
 //!
-//! An idle node is not reported. A node that receives none of its waiting items is.
+//! An idle node is not reported. A node that receives none of its waiting items is. One that waits for room for a
+//! dead letter has the error rate 1.
 
 use std::{
     collections::BTreeMap,
@@ -15,7 +16,7 @@ use kailash_edge::monitor::{LOCAL, Measurement, MetricType, Monitoring};
 
 use super::{
     Flows,
-    stats::{FlowStats, MAX_NODES},
+    stats::{FlowStats, MAX_NODES, is_blocked},
 };
 
 /// The weight of the previous error rate, in items. One failure in this many is below the lowest threshold of
@@ -61,7 +62,7 @@ impl FlowSampler {
                 last = NodeSample::default();
             }
             let received = (node.taken - last.received) as f64;
-            if received > 0.0 || (flow.is_running && node.waiting > 0) {
+            if received > 0.0 || is_blocked(node) || (flow.is_running && node.waiting > 0) {
                 let failed = (node.failed - last.failed) as f64;
                 // Some failed items may have been received before the last sample.
                 let error_rate =
@@ -69,7 +70,7 @@ impl FlowSampler {
                 last = NodeSample { received: node.taken, failed: node.failed, error_rate };
                 let values = [
                     (MetricType::Throughput.name(), received / elapsed.as_secs_f64()),
-                    (MetricType::ErrorRate.name(), error_rate),
+                    (MetricType::ErrorRate.name(), if is_blocked(node) { 1.0 } else { error_rate }),
                     ("flow_waiting", node.waiting as f64),
                 ];
                 record_node(
@@ -136,6 +137,10 @@ mod tests {
                 error: None,
                 ended: false,
             };
+            self.sample_node(node)
+        }
+
+        fn sample_node(&mut self, node: NodeStats) -> (Option<f64>, Option<Severity>) {
             let flow = FlowStats { name: "line".into(), is_running: true, restarts: 0, nodes: vec![node] };
             self.0.record(&[flow], Duration::from_secs(10), &self.1);
             let series = Selector { metric: Some("throughput"), ..Selector::default() };
@@ -155,6 +160,22 @@ mod tests {
         assert_eq!(harness.sample(2, 2).1, Some(Severity::Warning));
         assert_eq!(harness.sample(100, 100).1, Some(Severity::Critical));
         assert_eq!(harness.sample(10_000, 100).1, None);
+    }
+
+    #[test]
+    fn node_whose_dead_letters_are_full_raises_an_alert() {
+        let node = NodeStats {
+            node: "scale".into(),
+            taken: 0,
+            given: 0,
+            failed: 0,
+            missed: 0,
+            waiting: 0,
+            age: [Duration::ZERO; 2],
+            error: Some(kailash_core::Error::invalid("flow.dead_letters", "full")),
+            ended: false,
+        };
+        assert_eq!(SamplerHarness::new().sample_node(node).1, Some(Severity::Critical));
     }
 
     #[test]

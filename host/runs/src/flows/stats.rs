@@ -1,9 +1,12 @@
 //! Accumulates flow statistics across restarts, and gives the metrics and the monitor a weak handle to them.
 
-use std::sync::{Arc, Weak};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+};
 
 use kailash_core::{SyncBox, Text, locks::MutexExt};
-use kailash_runtime::NodeStats;
+use kailash_runtime::{NodeHealth, NodeStats};
 
 use super::{Flows, Inner};
 
@@ -33,6 +36,21 @@ pub fn accumulate(mut nodes: Vec<NodeStats>, previous: &[NodeStats]) -> Vec<Node
         node.failed += previous.failed;
     }
     nodes
+}
+
+/// Returns whether a node of [`FlowStats`] waits for room for a dead letter.
+pub(super) fn is_blocked(node: &NodeStats) -> bool {
+    node.error.as_ref().is_some_and(|error| error.code() == "flow.dead_letters")
+}
+
+/// Removes the error of each node that no longer waits for room for a dead letter, so that its alert ends.
+#[doc(hidden)]
+pub fn forget_past_blocks(nodes: &mut [NodeStats], health: &BTreeMap<Text, NodeHealth>) {
+    for node in nodes {
+        if is_blocked(node) && !health.get(&node.node).is_some_and(|health| health.is_blocked) {
+            node.error = None;
+        }
+    }
 }
 
 impl Flows {

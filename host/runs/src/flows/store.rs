@@ -1,4 +1,4 @@
-//! Stores flows on disk: the deployment in `NAME/flow.json`, and the durable links in `NAME/links/`.
+//! Stores flows on disk: the deployment in `NAME/flow.json`, and the durable links and dead letters in `NAME/links/`.
 
 use std::{
     fs, io,
@@ -13,6 +13,9 @@ use kailash_host_base::{
 use serde::{Deserialize, Serialize};
 
 use super::peers::RemoteNodes;
+
+/// The folder of [`kailash_runtime::DeadLetters`] among the links.
+const DEAD_LETTERS: &str = "dead-letters";
 
 /// The state to which the host restores a flow at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -154,7 +157,7 @@ impl FlowStore {
         if is_multi_host { Ok(()) } else { self.remove_links(name) }
     }
 
-    /// Returns whether a flow has ledgers, which hold its saved state and the items in its durable links.
+    /// Returns whether a flow has ledgers, which hold its saved state and the items in its durable links, or dead letters.
     pub(super) fn has_ledgers(&self, name: &str) -> Result<bool> {
         let links = self.links(name);
         match fs::read_dir(&links) {
@@ -164,10 +167,20 @@ impl FlowStore {
         }
     }
 
-    /// Deletes the durable links of a flow that does not run.
+    /// Deletes the durable links of a flow that does not run. Its dead letters remain.
     pub(super) fn remove_links(&self, name: &str) -> Result<()> {
         let links = self.links(name);
-        match fs::remove_dir_all(&links) {
+        let remove_entry = |entry: io::Result<fs::DirEntry>| match entry?.path() {
+            path if path.ends_with(DEAD_LETTERS) => Ok(()),
+            path if path.is_dir() => fs::remove_dir_all(path),
+            path => fs::remove_file(path),
+        };
+        let removed = if links.join(DEAD_LETTERS).exists() {
+            fs::read_dir(&links).and_then(|mut entries| entries.try_for_each(remove_entry))
+        } else {
+            fs::remove_dir_all(&links)
+        };
+        match removed {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::io(&links, error)),
             _ => Ok(()),
         }

@@ -1,7 +1,7 @@
 //! Supervises one flow: restarts it with backoff after a failure, until it ends or is stopped.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -14,7 +14,7 @@ use kailash_core::{
     workflow::Params,
 };
 use kailash_host_base::supervisor::RestartBackoff;
-use kailash_runtime::{FlowControl, ItemAges, NodeStats, task};
+use kailash_runtime::{FlowControl, ItemAges, NodeHealth, NodeStats, task};
 use tokio::{sync::watch, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 
@@ -22,7 +22,7 @@ use super::{
     launcher::{FlowLauncher, LaunchedFlow},
     peers::HostPeers,
     state::{FlowLogEntry, FlowState, FlowStatus},
-    stats::{FlowStats, accumulate},
+    stats::{FlowStats, accumulate, forget_past_blocks},
     store::{Deployment, DesiredState, FlowStore},
 };
 
@@ -72,6 +72,11 @@ struct FlowProgress {
 impl FlowProgress {
     fn nodes(&self) -> Vec<NodeStats> {
         self.control.as_ref().map(LaunchedFlow::stats).unwrap_or_default()
+    }
+
+    fn health(&self) -> BTreeMap<Text, NodeHealth> {
+        let health = self.control.iter().flat_map(LaunchedFlow::health);
+        self.nodes().into_iter().map(|stats| stats.node).zip(health).collect()
     }
 
     /// Appends a log entry, and evicts the oldest one at the limit.
@@ -359,11 +364,16 @@ impl SupervisedFlow {
         }
     }
 
+    pub(super) fn health(&self) -> BTreeMap<Text, NodeHealth> {
+        self.progress.locked().health()
+    }
+
     /// Returns the statistics for the metrics.
     pub(super) fn stats(&self) -> FlowStats {
         let progress = self.progress.locked();
         let is_running = progress.status == FlowStatus::Running;
-        let nodes = accumulate(progress.nodes(), &progress.previous_stats);
+        let mut nodes = accumulate(progress.nodes(), &progress.previous_stats);
+        forget_past_blocks(&mut nodes, &progress.health());
         FlowStats { name: self.name.clone(), is_running, restarts: progress.restarts, nodes }
     }
 

@@ -60,6 +60,7 @@ mod drain;
 mod label;
 mod local_journal;
 mod metrics;
+mod node_launcher;
 mod origin;
 mod outcome;
 mod place;

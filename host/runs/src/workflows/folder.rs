@@ -60,6 +60,7 @@ fn documents_by_name(folder: &Path, unusable: &UnusableFiles) -> BTreeMap<Text, 
     for file in files.into_iter().filter(is_document) {
         match store::read_document(&file) {
             Ok(mut document) => {
+                document.set_file(&file);
                 if document.name.is_empty() {
                     document.name = file.file_stem().unwrap_or_default().to_string_lossy().as_ref().into();
                 }

@@ -87,7 +87,10 @@ impl Node {
     /// Returns the inputs that the node reads by name, such as the free variables of an `Expression`.
     #[must_use]
     pub fn variables(&self) -> &[Variable] {
-        self.config.node.variables()
+        self.config
+            .computed
+            .as_ref()
+            .map_or_else(|| self.config.node.variables(), |computed| &computed.variables)
     }
 
     fn input_index(&self, name: &str) -> Option<usize> {

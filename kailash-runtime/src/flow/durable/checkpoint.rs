@@ -175,6 +175,11 @@ impl CheckpointWriter {
         self.stage_state.take().unwrap_or_else(copy)
     }
 
+    /// Returns one entry of that state.
+    pub(in crate::flow) fn entry(&self, key: &str) -> Option<&Value> {
+        self.state.get(key)
+    }
+
     /// Removes the state, so that it can be freed elsewhere. No checkpoint may follow.
     pub(in crate::flow) fn take_state(&mut self) -> impl Send + 'static {
         std::mem::take(&mut self.state)
@@ -353,7 +358,7 @@ mod tests {
             let wakeup = Arc::new(Notify::new());
             let mut link = {
                 let source = LedgerSource::local(producer.ledger(), (1, 1000), offset, &wakeup).unwrap();
-                let filter = ItemFilter { output: 1, key: None, replicas: 1, replica: 0 };
+                let filter = ItemFilter { output: 1, path: None, key: None, replicas: 1, replica: 0 };
                 LedgerSubscription::new(LINK_ID("x"), source, (filter, 1000), 1)
             };
             for step in 0..200_i64 {

@@ -7,6 +7,8 @@ use crate::flow::partitioning::partition_of;
 /// Selects the items for one replica of a node. It is deterministic, so a redelivered item reaches the same replica.
 pub(in crate::flow) struct ItemFilter {
     pub(in crate::flow) output: usize,
+    /// The part of each value that the link carries. An item without it is left out.
+    pub(in crate::flow) path: Option<Path>,
     /// The partition key. Without it, items are assigned round-robin.
     pub(in crate::flow) key: Option<Path>,
     pub(in crate::flow) replicas: usize,
@@ -17,6 +19,14 @@ pub(in crate::flow) struct ItemFilter {
 impl ItemFilter {
     /// Returns `item` if it belongs to this replica. `position` is the item's position on the link.
     pub(super) fn select(&self, item: &Item, position: u64) -> Option<Item> {
+        let part = self
+            .path
+            .as_ref()
+            .map(|path| path.resolve(&item.value))
+            .transpose()
+            .ok()?
+            .map(|part| item.with_value(part));
+        let item = part.as_ref().unwrap_or(item);
         let replica = match &self.key {
             _ if self.replicas == 1 => 0,
             Some(key) => partition_of(key, &item.value, self.replicas),

@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::ipc::{
-    ChildEvent, EncodedParams, NODE_VAR, ParentCommand, SOCKET_FOLDER_VAR, control_socket_name,
+    ChildEvent, EncodedParams, NODE_VAR, NodeReport, ParentCommand, SOCKET_FOLDER_VAR, control_socket_name,
 };
 use crate::{
     flow::{
@@ -121,8 +121,8 @@ async fn send_events(flow: Flow, events: &mut (impl AsyncWrite + Unpin)) -> Erro
             result = &mut ended => Some(result),
             _ = ticker.tick() => None,
         };
-        for stats in control.stats().into_iter().zip(control.ages()) {
-            if let Err(error) = write(events, &ChildEvent::Stats(stats.into()), &[]).await {
+        for report in NodeReport::all(&control) {
+            if let Err(error) = write(events, &ChildEvent::Stats(Box::new(report)), &[]).await {
                 return error;
             }
         }

@@ -6,7 +6,7 @@ use kailash_core::{Map, Text, Value, workflow::Params};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    flow::{ItemAges, NodeStats},
+    flow::{FlowControl, ItemAges, NodeHealth, NodeStats},
     journal::StoredError,
 };
 
@@ -73,7 +73,7 @@ impl From<EncodedParams> for Params {
 #[derive(Serialize, Deserialize)]
 pub(super) enum ChildEvent {
     #[serde(rename = "Stands")]
-    Stats(NodeReport),
+    Stats(Box<NodeReport>),
     /// The child's nodes have ended with these results. `is_finished` is true if no work remains for another start.
     Ended {
         results: Map,
@@ -84,7 +84,7 @@ pub(super) enum ChildEvent {
     Failed(StoredError),
 }
 
-/// The serializable form of [`NodeStats`] and [`ItemAges`].
+/// The serializable form of [`NodeStats`], with the ages and the health of the node.
 #[derive(Serialize, Deserialize)]
 pub(super) struct NodeReport {
     node: Text,
@@ -97,33 +97,24 @@ pub(super) struct NodeReport {
     error: Option<StoredError>,
     ended: bool,
     #[serde(default)]
-    ages: ItemAges,
+    pub(super) ages: ItemAges,
+    #[serde(default)]
+    pub(super) health: NodeHealth,
 }
 
-impl From<(NodeStats, ItemAges)> for NodeReport {
-    fn from((stats, ages): (NodeStats, ItemAges)) -> Self {
-        let NodeStats { node, taken, given, failed, missed, waiting, age, error, ended } = stats;
-        let error = error.as_ref().map(StoredError::from);
-        Self { node, taken, given, failed, missed, waiting, age, error, ended, ages }
+impl NodeReport {
+    /// Returns a report for each local node of `flow`.
+    pub(super) fn all(flow: &FlowControl) -> impl Iterator<Item = Self> + use<> {
+        flow.stats().into_iter().zip(flow.ages()).zip(flow.health()).map(|((stats, ages), health)| {
+            let NodeStats { node, taken, given, failed, missed, waiting, age, error, ended } = stats;
+            let error = error.as_ref().map(StoredError::from);
+            Self { node, taken, given, failed, missed, waiting, age, error, ended, ages, health }
+        })
     }
-}
 
-impl From<NodeReport> for (NodeStats, ItemAges) {
-    fn from(report: NodeReport) -> Self {
-        let NodeReport { node, taken, given, failed, missed, waiting, age, error, ended, ages } = report;
-        (
-            NodeStats {
-                node,
-                taken,
-                given,
-                failed,
-                missed,
-                waiting,
-                age,
-                error: error.map(Into::into),
-                ended,
-            },
-            ages,
-        )
+    pub(super) fn stats(&self) -> NodeStats {
+        let Self { taken, given, failed, missed, waiting, age, ended, .. } = *self;
+        let error = self.error.clone().map(Into::into);
+        NodeStats { node: self.node.clone(), taken, given, failed, missed, waiting, age, error, ended }
     }
 }

@@ -10,6 +10,7 @@ use tokio::{
 
 use super::{
     child_process::{STATS_INTERVAL, serve_links},
+    ipc::NodeReport,
     runtime::{IsolatedPhase, SupervisorState},
 };
 use crate::flow::{Flow, FlowRuntime};
@@ -46,8 +47,7 @@ impl LocalNodes {
     pub(super) async fn run(self, shared: Arc<SupervisorState>) -> Result<()> {
         let Self { lead, flow, listeners } = self;
         let control = flow.control();
-        let report =
-            || control.stats().into_iter().zip(control.ages()).for_each(|node| shared.update_stats(node));
+        let report = || NodeReport::all(&control).for_each(|node| shared.update_stats(node));
         let run_nodes = async {
             let mut ended = std::pin::pin!(flow.wait());
             let mut ticker = interval(STATS_INTERVAL);

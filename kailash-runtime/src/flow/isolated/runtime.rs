@@ -15,9 +15,13 @@ use kailash_core::{
 };
 use tokio::{sync::watch, task::JoinSet};
 
-use super::{ipc::ParentCommand, local_nodes::LocalNodes, supervisor::supervise};
+use super::{
+    ipc::{NodeReport, ParentCommand},
+    local_nodes::LocalNodes,
+    supervisor::supervise,
+};
 use crate::{
-    flow::{FlowFolder, FlowRuntime, ItemAges, NodeStats, SocketFolder, node_task::cancelled},
+    flow::{FlowFolder, FlowRuntime, ItemAges, NodeHealth, NodeStats, SocketFolder, node_task::cancelled},
     plan::colocation_groups,
 };
 
@@ -68,12 +72,13 @@ impl IsolatedRuntime {
             lead: nodes[*lead].id.clone(),
             stats: NodeStats::new(node.id.clone()),
             ages: ItemAges::default(),
+            health: NodeHealth::default(),
             outcome: None,
         });
         let shared = Arc::new(SupervisorState {
             command: Arc::clone(&self.command),
             sockets: SocketFolder::new(sockets),
-            document: write(workflow.document(), Dialect::Own)?,
+            document: write(&workflow.document_with_vars(), Dialect::Own)?,
             params: params.clone(),
             folder,
             nodes: Mutex::new(states.collect()),
@@ -124,6 +129,7 @@ struct IsolatedNodeState {
     lead: Text,
     stats: NodeStats,
     ages: ItemAges,
+    health: NodeHealth,
     /// Its final outputs, and whether it finished rather than paused.
     outcome: Option<(Map, bool)>,
 }
@@ -147,10 +153,12 @@ impl SupervisorState {
         ParentCommand::Start { document, params: (&self.params).into(), folder }
     }
 
-    pub(super) fn update_stats(&self, (stats, ages): (NodeStats, ItemAges)) {
+    pub(super) fn update_stats(&self, report: NodeReport) {
+        let stats = report.stats();
         if let Some(node) = self.nodes.locked().iter_mut().find(|node| node.stats.node == stats.node) {
             node.stats = stats;
-            node.ages = ages;
+            node.ages = report.ages;
+            node.health = report.health;
         }
     }
 
@@ -245,6 +253,12 @@ impl IsolatedControl {
     #[must_use]
     pub fn stats(&self) -> Vec<NodeStats> {
         self.0.nodes.locked().iter().map(|node| node.stats.clone()).collect()
+    }
+
+    /// Returns the last reported health of each node, in workflow order.
+    #[must_use]
+    pub fn health(&self) -> Vec<NodeHealth> {
+        self.0.nodes.locked().iter().map(|node| node.health.clone()).collect()
     }
 
     /// Returns the last reported ages of the items that each node has received, in workflow order.

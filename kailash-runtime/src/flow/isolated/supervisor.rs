@@ -110,7 +110,7 @@ async fn receive_events(
 ) -> ChildExit {
     loop {
         match read(events).await {
-            Ok((ChildEvent::Stats(report), _)) => flow.update_stats(report.into()),
+            Ok((ChildEvent::Stats(report), _)) => flow.update_stats(*report),
             Ok((ChildEvent::Ended { results, is_finished }, _)) => {
                 flow.record_ended(node, results, is_finished);
             }

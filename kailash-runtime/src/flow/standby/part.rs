@@ -7,7 +7,7 @@ use kailash_core::{RunId, Text, Workflow, validate::Issues, workflow::Params};
 use super::Primary;
 use crate::{
     flow::{Flow, FlowRuntime, PeerConnector, durable::hash_of, runtime::Launch},
-    plan::FlowPlan,
+    plan::{FlowEnvironment, FlowPlan},
 };
 
 /// The nodes of a flow that run together and can move to another host. It is planned once, so that a takeover only has to
@@ -29,7 +29,8 @@ impl FlowRuntime {
         params: &Params,
         nodes: &[Text],
     ) -> Result<MovablePart, Issues> {
-        let plan = FlowPlan::new(workflow, self.services(), params, |node| nodes.contains(node))?;
+        let environment = FlowEnvironment { has_storage: true, ..self.environment() };
+        let plan = FlowPlan::new(workflow, environment, params, |node| nodes.contains(node))?;
         Ok(MovablePart { runtime: self.clone(), plan, nodes: nodes.to_vec() })
     }
 }

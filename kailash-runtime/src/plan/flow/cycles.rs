@@ -2,26 +2,11 @@
 
 use kailash_core::{
     Result, Text, Workflow,
-    workflow::{Cycle, CycleDraft, Edge, Link, Qos},
+    workflow::{Cycle, CycleDraft, Edge, Qos},
 };
 
 use super::node_error;
 use crate::plan::group::components;
-
-/// The default capacity, in items, of a link that closes a cycle.
-const BACK_EDGE_CAPACITY: u32 = 1 << 20;
-
-/// Returns the link settings of a connection. A link that closes a cycle gets a large capacity, because a node that
-/// blocked on it would deadlock.
-pub(super) fn link_settings(edge: &Edge) -> Link {
-    let link = edge.stream.unwrap_or_default();
-    match edge.cycle {
-        Some(_) if link.qos.waits() && link.capacity.is_none() => {
-            Link { capacity: Some(BACK_EDGE_CAPACITY), ..link }
-        }
-        _ => link,
-    }
-}
 
 /// Returns, for each node, the first node of its cycle or the node itself. Nodes with the same entry run in the same
 /// process.

@@ -3,21 +3,22 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use kailash_core::{
-    Kind, Map, Path, Result, Text, Value, Workflow,
+    Kind, Map, Path, Result, Text, Value,
     exec::{FlowOptions, NodeOptions},
     node::{Body, Effect, Inputs, StreamAdapter, Streaming, Warmup, Whole},
-    workflow::{Edge, Qos},
+    workflow::Qos,
 };
 
-use super::{join::validate_join, node_error};
+use super::{FlowGraph, FlowLink, links::split_outputs, node_error, once};
 use crate::plan::{bind::ExtraParams, model::StreamForm, positions::position};
 
 /// A node of a flow.
 pub(crate) struct FlowMember {
     pub(crate) id: Text,
-    /// The type name and config as written in the document.
+    /// The type name, and the config with and without the values of vars.
     type_name: Text,
-    config: Map,
+    configs: [Map; 2],
+    into: Option<Text>,
     /// How the node processes items; `None` if it runs in another process.
     pub(crate) form: Option<StreamForm>,
     pub(crate) warmup: Option<Arc<Warmup>>,
@@ -33,6 +34,10 @@ pub(crate) struct FlowMember {
     pub(crate) has_thread: bool,
     /// The cycle that the node belongs to, if any. All nodes of a cycle have the same number.
     pub(crate) cycle: Option<usize>,
+    /// Its position among the setup steps, which run one after the other before all other nodes.
+    pub(crate) setup_step: Option<usize>,
+    /// For each output, whether its lists are split into items.
+    pub(crate) split_outputs: Vec<bool>,
     /// The inputs that have links.
     pub(crate) ports: Vec<usize>,
     /// The number of replicas, and the path of the item field that selects a replica.
@@ -61,7 +66,8 @@ impl FlowMember {
 
     /// Returns whether `other` has the same type, config, options and inputs.
     pub(crate) fn same_behavior(&self, other: &Self) -> bool {
-        (&self.type_name, &self.config, &self.options) == (&other.type_name, &other.config, &other.options)
+        (&self.type_name, &self.configs, &self.into) == (&other.type_name, &other.configs, &other.into)
+            && self.options == other.options
             && self.inputs == other.inputs
     }
 
@@ -78,121 +84,146 @@ impl FlowMember {
             let names = (node.input_names.clone(), node.outputs.clone());
             (node.id.clone(), node.has_thread, node.is_bounded(), node.cycle, ports, names)
         };
-        topology(self) == topology(other) && self.flow == other.flow
+        topology(self) == topology(other)
+            && self.flow == other.flow
+            && (self.setup_step.is_none() || self.same_behavior(other))
     }
 }
 
-/// Plans the node at `index`. `values` holds the values of its inputs.
-///
-/// # Errors
-/// The node is not valid in a flow.
-pub(super) fn plan_member(
-    workflow: &Workflow,
-    (index, cycles): (usize, &[Option<usize>]),
-    body: Option<Body>,
-    values: &[Option<Value>],
-    extra: &ExtraParams,
-) -> Result<FlowMember> {
-    let node = &workflow.nodes()[index];
-    let mut inputs: Inputs = values.iter().cloned().collect();
-    if let Some(extra) = extra.as_ref().and_then(|extra| extra.get(&position(index))) {
-        inputs.set_extra(Arc::clone(extra));
+impl FlowGraph<'_> {
+    /// Plans the node at `index`. `values` holds the values of its inputs.
+    ///
+    /// # Errors
+    /// The node is not valid in a flow.
+    pub(super) fn plan_member(
+        &self,
+        index: usize,
+        body: Option<Body>,
+        setup_step: Option<usize>,
+        values: &[Option<Value>],
+        extra: &ExtraParams,
+    ) -> Result<FlowMember> {
+        let workflow = self.workflow;
+        let node = &workflow.nodes()[index];
+        let draft = &workflow.document().nodes[index];
+        let mut inputs: Inputs = values.iter().cloned().collect();
+        if let Some(extra) = extra.as_ref().and_then(|extra| extra.get(&position(index))) {
+            inputs.set_extra(Arc::clone(extra));
+        }
+        let blocks = body.as_ref().is_some_and(|body| body.blocks);
+        let suspends = body.as_ref().is_some_and(|body| body.suspends);
+        let warmup = body.as_ref().and_then(|body| body.ready.clone());
+        let form = body.map(|body| self.stream_form(index, body, setup_step.is_some())).transpose()?;
+        let ports: Vec<usize> =
+            self.incoming(index).map(|link| link.input).collect::<BTreeSet<_>>().into_iter().collect();
+        let flow = node.options.flow.clone().unwrap_or_default();
+        Ok(FlowMember {
+            replicas: self.replica_count(index, &flow, &ports)?,
+            setup_step,
+            split_outputs: split_outputs(workflow, index, &self.links)?,
+            ports,
+            cycle: self.cycles[index],
+            partition_by: flow.partition_by.as_ref().map(|key| Path::parse(key)),
+            id: node.id.clone(),
+            type_name: draft.type_name.clone(),
+            configs: [workflow.config_of(index).clone(), draft.config.clone()],
+            into: draft.into.clone(),
+            has_thread: blocks || matches!(form, Some(StreamForm::Adapted { body: Whole::Compute(_), .. })),
+            form,
+            warmup,
+            inputs,
+            options: node.options.clone(),
+            flow,
+            has_effects: node.config.effect != Effect::Pure,
+            suspends,
+            input_names: node.inputs.clone(),
+            outputs: node.config.ports.outputs.iter().map(|output| output.name.clone()).collect(),
+        })
     }
-    let blocks = body.as_ref().is_some_and(|body| body.blocks);
-    let suspends = body.as_ref().is_some_and(|body| body.suspends);
-    let warmup = body.as_ref().and_then(|body| body.ready.clone());
-    let form = body.map(|body| stream_form(workflow, (index, cycles), body)).transpose()?;
-    let ports = linked_inputs(workflow, index);
-    let flow = node.options.flow.clone().unwrap_or_default();
-    Ok(FlowMember {
-        replicas: replica_count(workflow, index, &flow, &ports)?,
-        ports,
-        cycle: cycles[index],
-        partition_by: flow.partition_by.as_ref().map(|key| Path::parse(key)),
-        id: node.id.clone(),
-        type_name: workflow.document().nodes[index].type_name.clone(),
-        config: workflow.document().nodes[index].config.clone(),
-        has_thread: blocks || matches!(form, Some(StreamForm::Adapted { body: Whole::Compute(_), .. })),
-        form,
-        warmup,
-        inputs,
-        options: node.options.clone(),
-        flow,
-        has_effects: node.config.effect != Effect::Pure,
-        suspends,
-        input_names: node.inputs.clone(),
-        outputs: node.config.ports.outputs.iter().map(|output| output.name.clone()).collect(),
-    })
-}
 
-/// Returns the number of replicas of the node at `index`, whose linked inputs are `ports`.
-fn replica_count(workflow: &Workflow, index: usize, flow: &FlowOptions, ports: &[usize]) -> Result<usize> {
-    let node = &workflow.nodes()[index];
-    let count = flow.replicas.unwrap_or(1) as usize;
-    if count > 1 && ports.is_empty() {
-        let message = "a source cannot have replicas: each replica would emit all items";
-        return Err(node_error(node, "flow.replicas", message));
+    /// Returns the number of replicas of the node at `index`, whose linked inputs are `ports`.
+    fn replica_count(&self, index: usize, flow: &FlowOptions, ports: &[usize]) -> Result<usize> {
+        let node = &self.workflow.nodes()[index];
+        let count = flow.replicas.unwrap_or(1) as usize;
+        if count > 1 && ports.is_empty() {
+            let message = "a source cannot have replicas: each replica would emit all items";
+            return Err(node_error(node, "flow.replicas", message));
+        }
+        if count > 1 && ports.len() > 1 && flow.partition_by.is_none() {
+            let message = "items of several inputs that must be joined would reach different replicas";
+            let error = node_error(node, "flow.replicas", message);
+            return Err(error.with_hint("set `partition_by` to the key that these items share"));
+        }
+        let is_durable =
+            |link: &FlowLink| (link.from == index || link.to == index) && link.link.qos == Qos::Durable;
+        if flow.in_order && self.links.iter().any(is_durable) {
+            let message = "replicas on durable links each have their own ledger and no common order";
+            return Err(
+                node_error(node, "flow.order", message).with_hint("make the links to and from it `reliable`")
+            );
+        }
+        Ok(count)
     }
-    if count > 1 && ports.len() > 1 && flow.partition_by.is_none() {
-        let message = "items of several inputs that must be joined would reach different replicas";
-        let error = node_error(node, "flow.replicas", message);
-        return Err(error.with_hint("set `partition_by` to the key that these items share"));
-    }
-    let is_durable = |edge: &Edge| {
-        (edge.from == index || edge.to == index) && edge.stream.is_some_and(|link| link.qos == Qos::Durable)
-    };
-    if flow.in_order && workflow.edges().iter().any(is_durable) {
-        let message = "replicas on durable links each have their own ledger and no common order";
-        return Err(node_error(node, "flow.order", message));
-    }
-    Ok(count)
-}
 
-/// Selects the stream form of the node at `index`.
-fn stream_form(
-    workflow: &Workflow,
-    (index, cycles): (usize, &[Option<usize>]),
-    body: Body,
-) -> Result<StreamForm> {
-    let node = &workflow.nodes()[index];
-    let reject = |code, message: &str| Err(node_error(node, code, message));
-    let links: Vec<&Edge> = workflow.edges().iter().filter(|edge| edge.to == index).collect();
-    let is_streamed = |edge: &&Edge| {
-        edge.stream.is_some() && node.config.ports.inputs.get(edge.input).is_some_and(|input| input.streams)
-    };
-    let streamed_count = links.iter().filter(|edge| is_streamed(edge)).count();
-    match (body.streaming, body.whole, links.first()) {
-        (Some(source @ Streaming::Source(_)), _, None) => {
-            let emits_list = |edge: &&Edge| {
-                edge.from == index
-                    && edge.stream.is_none()
-                    && node.config.ports.outputs[edge.output].kind == Kind::List
-            };
-            if workflow.edges().iter().any(|edge| emits_list(&edge)) {
-                let error = node_error(node, "flow.list", "it would emit all its items at once, as a list");
-                return Err(error.with_hint("make it a stream connection: `stream: true`"));
+    /// Selects the stream form of the node at `index`.
+    fn stream_form(&self, index: usize, body: Body, is_setup: bool) -> Result<StreamForm> {
+        let node = &self.workflow.nodes()[index];
+        let ports = &node.config.ports;
+        let incoming: Vec<&FlowLink> = self.incoming(index).collect();
+        let is_streamed = |link: &&&FlowLink| {
+            link.is_stream && ports.inputs.get(link.input).is_some_and(|input| input.streams)
+        };
+        let streamed_count = incoming.iter().filter(is_streamed).count();
+        // A stage computes its inputs once, so one that appends would never move on to the next day's file.
+        let is_called_for_each =
+            node.is_computed() && node.config.effect == Effect::Effectful && body.whole.is_some();
+        match (body.streaming, body.whole, incoming.first()) {
+            (_, Some(whole), None) if is_setup => Ok(StreamForm::Native(once::source_of(whole))),
+            (Some(source @ Streaming::Source(_)), _, None) => {
+                let emits_list = |link: &FlowLink| {
+                    link.from == index && !link.is_stream && ports.outputs[link.output].kind == Kind::List
+                };
+                if self.links.iter().any(emits_list) {
+                    let error =
+                        node_error(node, "flow.list", "it would emit all its items at once, as a list");
+                    return Err(error.with_hint("make it a stream connection: `stream: true`"));
+                }
+                Ok(StreamForm::Native(source))
             }
-            Ok(StreamForm::Native(source))
-        }
-        (_, _, None) => reject("flow.source", "it has no incoming link and is not a source"),
-        (Some(stage @ Streaming::Stage(_)), ..) if streamed_count == links.len() => {
-            Ok(StreamForm::Native(stage))
-        }
-        (_, None | Some(Whole::Scope(_)), _) => reject("flow.stage", "it cannot process items"),
-        (_, Some(body_whole), Some(first)) => {
-            let is_joined = links.iter().any(|edge| edge.input != first.input);
-            if is_joined {
-                validate_join(workflow, (index, cycles), &links)?;
+            (_, Some(whole), None) if self.workflow.document().short_form => {
+                Ok(StreamForm::Native(once::source_of(whole)))
             }
-            let adapter =
-                body.lift.filter(|_| streamed_count > 0 && !is_joined).unwrap_or(StreamAdapter::PerItem);
-            Ok(StreamForm::Adapted { body: body_whole, adapter, port: first.input })
+            (_, _, None) => {
+                Err(node_error(node, "flow.source", "it has no incoming link and is not a source"))
+            }
+            (Some(stage @ Streaming::Stage(_)), ..)
+                if streamed_count == incoming.len() && !is_called_for_each =>
+            {
+                Ok(StreamForm::Native(stage))
+            }
+            (Some(Streaming::Source(_)), None, _) => {
+                Err(node_error(node, "flow.stage", "it is a source, and cannot process items")
+                    .with_hint("remove its link"))
+            }
+            (_, None, _) => {
+                let error = node_error(
+                    node,
+                    "flow.stage",
+                    "it cannot process items at this input, or as whole values",
+                );
+                Err(error.with_hint("link only its streaming input, with `stream: true` or by `from`"))
+            }
+            (_, Some(whole), Some(first)) => {
+                let is_joined = incoming.iter().any(|link| link.input != first.input);
+                if is_joined {
+                    self.validate_join(index, &incoming)?;
+                }
+                let takes_items = ports.inputs.get(first.input).is_some_and(|input| input.takes_items());
+                let lift = body.lift.or(takes_items.then_some(StreamAdapter::PerBatch));
+                let adapter =
+                    lift.filter(|_| streamed_count > 0 && !is_joined).unwrap_or(StreamAdapter::PerItem);
+                Ok(StreamForm::Adapted { body: whole, adapter, port: first.input })
+            }
         }
     }
-}
-
-/// Returns the inputs of the node at `index` that have links.
-fn linked_inputs(workflow: &Workflow, index: usize) -> Vec<usize> {
-    let ports = workflow.edges().iter().filter(|edge| edge.to == index).map(|edge| edge.input);
-    ports.collect::<BTreeSet<_>>().into_iter().collect()
 }

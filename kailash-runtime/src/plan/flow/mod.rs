@@ -1,6 +1,7 @@
 //! Plans a workflow as a flow, in which every connection is a link and every node processes items.
 //!
 //! ```text
+//! no link at all                     a setup step, called once before the first item
 //! no incoming link                   a source
 //! streams into streaming inputs      a stage, if the node has that form
 //! links into one input               its whole-value form, called for each item
@@ -10,25 +11,27 @@
 
 mod cycles;
 mod join;
+mod links;
 mod member;
+mod nested;
+mod once;
 
 use std::sync::Arc;
 
 use kailash_core::{
-    Error, Path, Result, Services, Text, Workflow,
+    Error, Result, Services, Text, Workflow,
     exec::FailurePolicy,
+    node::{Body, Whole},
     validate::Issues,
-    workflow::{Link, Node, Params},
+    workflow::{Node, Params},
 };
 
-pub(crate) use self::{cycles::colocation_groups, member::FlowMember};
-use self::{
-    cycles::{cycle_membership, link_settings},
-    member::plan_member,
-};
+use self::cycles::cycle_membership;
+pub(crate) use self::{cycles::colocation_groups, links::FlowLink, member::FlowMember};
 use super::{
+    BodyInterceptor,
     bind::{bind_params, missing_inputs},
-    compile::{build_body, default_inputs, missing_services, unsupplied_inputs},
+    compile::{build_body, default_inputs, missing_services, services_of, unsupplied_inputs},
     positions::position,
     scope::node_location,
 };
@@ -42,34 +45,69 @@ pub(crate) struct FlowPlan {
     pub(crate) on_failure: Option<FailurePolicy>,
 }
 
-/// A connection of a flow.
-#[derive(Clone, PartialEq)]
-pub(crate) struct FlowLink {
-    pub(crate) from: usize,
-    pub(crate) output: usize,
-    pub(crate) path: Option<Path>,
-    pub(crate) to: usize,
-    pub(crate) input: usize,
-    pub(crate) link: Link,
+/// What a runtime gives to the plans of its flows.
+#[derive(Clone, Copy)]
+pub(crate) struct FlowEnvironment<'r> {
+    pub(crate) services: &'r Services,
+    /// Whether links can be durable, which is their default in the short form.
+    pub(crate) has_storage: bool,
+    pub(crate) interceptor: Option<&'r BodyInterceptor>,
+}
+
+impl FlowEnvironment<'_> {
+    fn body_of(&self, node: &Node) -> Result<Body> {
+        let build = || build_body(node, self.services);
+        let body = self
+            .interceptor
+            .map_or_else(build, |intercept| intercept(std::slice::from_ref(&node.id), &build))?;
+        if matches!(body.whole, Some(Whole::Scope(_))) {
+            nested::as_call(node, body, self.services)
+        } else {
+            Ok(body)
+        }
+    }
+}
+
+/// A workflow with its links, from which the members are planned.
+struct FlowGraph<'w> {
+    workflow: &'w Workflow,
+    links: Vec<FlowLink>,
+    /// The cycle that each node belongs to.
+    cycles: Vec<Option<usize>>,
+}
+
+impl FlowGraph<'_> {
+    fn incoming(&self, index: usize) -> impl Iterator<Item = &FlowLink> {
+        self.links.iter().filter(move |link| link.to == index)
+    }
 }
 
 impl FlowPlan {
-    /// Plans `workflow` and builds the bodies of its local nodes with `services`.
+    /// Plans `workflow` and builds the bodies of its local nodes. In the short form, setup steps are local to every
+    /// process.
     ///
     /// # Errors
     /// Every missing service, invalid parameter and missing input. Otherwise, a body that cannot be built or a node
     /// that is not valid in a flow.
     pub(crate) fn new(
         workflow: &Workflow,
-        services: &Services,
+        environment: FlowEnvironment<'_>,
         params: &Params,
         is_local: impl Fn(&Text) -> bool,
     ) -> Result<Self, Issues> {
-        let missing = missing_services(workflow, services, &is_local);
+        let services = &services_of(workflow, environment.services);
+        let environment = FlowEnvironment { services, ..environment };
+        let missing =
+            missing_services(workflow, services, &|node| environment.interceptor.is_none() && is_local(node));
         if !missing.is_empty() {
             return Err(Issues(missing));
         }
         let cycles = cycle_membership(workflow, &is_local)?;
+        let graph = FlowGraph {
+            workflow,
+            links: links::links_of(workflow, &cycles, environment.has_storage)?,
+            cycles,
+        };
         let mut values = Vec::new();
         let mut input_offsets = Vec::new();
         for node in workflow.nodes() {
@@ -82,22 +120,22 @@ impl FlowPlan {
         if !issues.is_empty() {
             return Err(Issues(issues));
         }
-        let members = workflow.nodes().iter().enumerate().map(|(index, node)| {
+        let mut setup = once::setup_order(workflow, &graph.links)?;
+        let is_everywhere = |index: usize| workflow.document().short_form && setup.contains(&index);
+        let bodies = workflow.nodes().iter().enumerate().map(|(index, node)| {
+            (is_local(&node.id) || is_everywhere(index)).then(|| environment.body_of(node)).transpose()
+        });
+        let bodies = bodies.collect::<Result<Vec<_>>>()?;
+        setup.retain(|index| bodies[*index].as_ref().is_some_and(|body| body.whole.is_some()));
+        let members = bodies.into_iter().enumerate().map(|(index, body)| {
             let first = input_offsets[index] as usize;
-            let inputs = &values[first..first + node.inputs.len()];
-            let body = is_local(&node.id).then(|| build_body(node, services)).transpose()?;
-            plan_member(workflow, (index, &cycles), body, inputs, &extra).map(Arc::new)
+            let inputs = &values[first..first + workflow.nodes()[index].inputs.len()];
+            graph
+                .plan_member(index, body, setup.iter().position(|step| *step == index), inputs, &extra)
+                .map(Arc::new)
         });
-        let links = workflow.edges().iter().map(|edge| FlowLink {
-            from: edge.from,
-            output: edge.output,
-            path: edge.path.clone(),
-            to: edge.to,
-            input: edge.input,
-            link: link_settings(edge),
-        });
-        let on_failure = workflow.document().on_failure;
-        Ok(Self { members: members.collect::<Result<_>>()?, links: links.collect(), on_failure })
+        let members = members.collect::<Result<_>>()?;
+        Ok(Self { members, links: graph.links, on_failure: workflow.document().on_failure })
     }
 
     /// Returns whether the nodes of `other` can replace these nodes without any change to the links.

@@ -1,10 +1,12 @@
 //! Data nodes: file readers and writers, and list operations such as filter, map, sort and aggregate.
 
+pub(crate) mod columns;
 mod csv;
 #[cfg(test)]
 mod damage_tests;
 mod directory;
 mod encoding;
+mod growing_file;
 mod invalid_line;
 mod json;
 mod lines;

@@ -182,6 +182,21 @@ pub(super) trait RowWriter: Send + Sized + 'static {
     }
 }
 
+/// Writes nothing if there is no writer.
+impl<W: RowWriter> RowWriter for Option<W> {
+    fn write_row(&mut self, row: &Value) -> Result<()> {
+        self.as_mut().map_or(Ok(()), |writer| writer.write_row(row))
+    }
+
+    fn finish(self) -> Result<u64> {
+        self.map_or(Ok(0), W::finish)
+    }
+
+    fn write_columns(&mut self, columns: &Columns, rows: &[u32]) -> Result<()> {
+        self.as_mut().map_or(Ok(()), |writer| writer.write_columns(columns, rows))
+    }
+}
+
 type OpenFn<T> = Box<dyn FnOnce() -> Result<T> + Send>;
 
 /// A blocking resource that is opened on first use and dropped on its first failure.
@@ -316,6 +331,6 @@ pub(super) async fn write_rows<S: RowWriter>(
     Ok(writer_outputs(&file_path, rows.await?).into())
 }
 
-fn writer_outputs(file_path: &Text, rows: u64) -> Outputs {
+pub(super) fn writer_outputs(file_path: &Text, rows: u64) -> Outputs {
     [Some(Value::Str(file_path.clone())), Some(Value::from(rows))].into_iter().collect()
 }

@@ -1,9 +1,20 @@
-//! Stream nodes for flows: a timer, a counter, time-based joins of streams, and rotating log files.
+//! Stream nodes for flows: a timer, state and time by key, tables, joins of streams, and rotating log files.
 
+mod alarm;
+mod batch;
+mod changes;
 mod counter;
 mod cut_lines;
 mod fuse;
 mod lines_log;
+mod live_table;
+mod lookup;
+mod rules;
+mod split;
+mod state;
+#[cfg(test)]
+mod tests;
+mod throttle;
 mod timer;
 
 pub use counter::Counter;
@@ -20,5 +31,13 @@ pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<Timer>()?;
     registry.register::<Counter>()?;
     registry.register::<Fuse>()?;
+    registry.register_replaceable::<alarm::Alarm>()?;
+    registry.register_replaceable::<batch::Batch>()?;
+    registry.register_replaceable::<changes::Changes>()?;
+    registry.register_replaceable::<lookup::Lookup>()?;
+    registry.register_replaceable::<rules::Rules>()?;
+    registry.register_replaceable::<split::Split>()?;
+    registry.register_replaceable::<state::KeyState>()?;
+    registry.register_replaceable::<throttle::Throttle>()?;
     registry.register::<JsonLinesLog>()
 }

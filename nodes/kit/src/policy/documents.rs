@@ -129,8 +129,8 @@ impl NodeGuard for DocumentGuard {
     fn check(&self, spec: &Spec, config: &Map) -> Vec<Issue> {
         // The parts that a saga is compiled to exist only inside SagaCoordinator.
         let is_listed = |types: &HashSet<_>| types.contains(spec.name) || spec.name.starts_with("saga:");
-        // It moves and deletes the data of all hosts, which no list of paths describes.
-        let needs_listing = spec.name == "EdgeMigration";
+        // No list of paths describes what they reach: the data of all hosts, and the workflows of this one.
+        let needs_listing = matches!(spec.name, "EdgeMigration" | "StartRun");
         if !self.types.as_ref().map_or(!needs_listing, is_listed) {
             let message = format!("the node type `{}` is not listed in `nodes.types`", spec.name);
             return vec![Issue::from_error(&denied("policy.type", message)).at("type")];
@@ -156,8 +156,18 @@ impl NodeGuard for DocumentGuard {
         issues
     }
 
+    fn check_in(&self, spec: &Spec, config: &Map, folder: &Path) -> Vec<Issue> {
+        let files =
+            FileAccess { dir: WorkDir(self.files.dir.0.join(folder)), policy: self.files.policy.clone() };
+        Self { files, types: self.types.clone() }.check(spec, config)
+    }
+
     fn check_file(&self, path: &Path) -> Result<()> {
         self.files.policy.check_read(path)
+    }
+
+    fn check_environment(&self, name: &str) -> Result<()> {
+        self.files.policy.check_secret(&SecretRef::Env(name.to_owned()))
     }
 }
 

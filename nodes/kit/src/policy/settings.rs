@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::python_settings::PythonSettings;
 
 /// The resources that nodes may access. Everything that is not listed is denied, except that an omitted `types` allows
-/// all node types but `EdgeMigration`.
+/// all node types but `EdgeMigration` and `StartRun`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -35,7 +35,7 @@ pub struct PolicySettings {
     pub proxy: Option<String>,
     /// Addresses that nodes may listen on.
     pub listen: Vec<SocketAddr>,
-    /// The node types that documents may use; all but `EdgeMigration` if omitted.
+    /// The node types that documents may use; all but `EdgeMigration` and `StartRun` if omitted.
     pub types: Option<Vec<String>>,
     /// Whether Python code may run outside the sandbox, where no other `nodes` setting restricts it.
     pub trusted_python: bool,

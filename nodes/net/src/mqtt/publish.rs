@@ -7,7 +7,7 @@ use kailash_core::{
     Kind, Result, Value,
     node::{
         Body, BuildContext, Context, Effect, Input, Inputs, Item, NodeType, Outcome, Output, Outputs, Setup,
-        Spec, Stage,
+        Spec, Stage, TextSyntax,
     },
     validate::Issue,
 };
@@ -197,6 +197,10 @@ impl NodeType for MqttPublish {
             let defaults = stage.defaults(&inputs)?;
             Ok(Box::new(PublishStage::new(Arc::clone(&stage), defaults)) as Box<dyn Stage>)
         }))
+    }
+
+    fn syntax(parameter: &str) -> TextSyntax {
+        if parameter == "messages" { TextSyntax::Entries } else { TextSyntax::of_name(parameter) }
     }
 
     fn overrides() -> &'static [(&'static str, &'static [&'static str])] {

@@ -6,6 +6,7 @@ use kailash_core::{
     Error, Kind, Result, Value,
     node::{
         Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Setup, Source, Spec,
+        TextSyntax,
     },
     validate::Issue,
 };
@@ -177,6 +178,13 @@ impl NodeType for MqttSubscribe {
                 Output::new("skipped", Kind::Int, "The number of messages skipped because of an invalid payload."),
             ])
             .effect(Effect::Idempotent)
+    }
+
+    fn syntax(parameter: &str) -> TextSyntax {
+        match parameter {
+            "topics" => TextSyntax::Levels,
+            _ => TextSyntax::of_name(parameter),
+        }
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

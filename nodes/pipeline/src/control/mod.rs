@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use kailash_core::{
     Kind, Map, Result, Text, Value,
-    node::{Body, BuildContext, Context, Inputs, NodeType, Outcome, Output, Setup, Spec},
+    node::{Body, BuildContext, Context, Inputs, NodeType, Outcome, Output, Setup, Spec, TextSyntax},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -142,6 +142,13 @@ impl NodeType for PipelineControl {
         ])
         .open_inputs()
         .host_local()
+    }
+
+    fn syntax(parameter: &str) -> TextSyntax {
+        match parameter {
+            "settings" | "context" => TextSyntax::Verbatim,
+            _ => TextSyntax::of_name(parameter),
+        }
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

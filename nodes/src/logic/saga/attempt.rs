@@ -2,7 +2,9 @@
 
 use kailash_core::{
     Error, Kind, Result, Text, Workflow, WorkflowBuilder,
-    node::{Body, BuildContext, Feed, Input, NodeType, Output, Ports, Repeat, Scope, Setup, Spec, Tap},
+    node::{
+        Body, BuildContext, Feed, Input, NodeType, Output, Ports, Repeat, Scope, Setup, Spec, Tap, TextSyntax,
+    },
     to_value,
     validate::Issue,
     value,
@@ -136,11 +138,16 @@ impl NodeType for AttemptNode {
         Spec::new("saga:attempt", "logic", "An action or a compensation of a saga.").config_ports()
     }
 
+    fn syntax(_: &str) -> TextSyntax {
+        TextSyntax::Verbatim
+    }
+
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         let node = Text::from(&self.name);
         let fed: Vec<_> = self.fed.iter().map(|name| (node.clone(), Text::from(name))).collect();
         let nesting = setup.nesting.inner();
-        let built = WorkflowBuilder::from(self.document()).build_inner(setup.registry, &nesting, &fed);
+        let document = Document { short_form: nesting.is_short_form(), ..self.document() };
+        let built = WorkflowBuilder::from(document).build_inner(setup.registry, &nesting, &fed);
         let workflow = match built {
             Ok(workflow) => workflow,
             Err(issues) => {

@@ -3,8 +3,9 @@
 use kailash_core::{
     Error, Kind, Registry, Result, Value, Workflow, WorkflowBuilder,
     import::SdkNode,
-    node::{Body, BuildContext, Feed, Input, NodeType, Ports, Repeat, Scope, Setup, Spec, Tap},
+    node::{Body, BuildContext, Feed, Input, NodeType, Ports, Repeat, Scope, Setup, Spec, Tap, TextSyntax},
     validate::Issue,
+    workflow::Document,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -77,6 +78,11 @@ impl NodeType for SagaCoordinator {
         .config_ports()
     }
 
+    fn syntax(parameter: &str) -> TextSyntax {
+        // The node of each action expands its own config, by the syntax of its type.
+        if parameter == "steps" { TextSyntax::Verbatim } else { nested::syntax(parameter) }
+    }
+
     fn sdk(_: &str) -> SdkNode {
         SdkNode::new().rewrite(crate::sdk::saga_coordinator)
     }
@@ -119,7 +125,8 @@ impl NodeType for SagaCoordinator {
 /// Validates the workflow of the saga. Reports errors and warnings to `setup`, at their locations in the config.
 fn build(draft: &SagaDraft, setup: &mut Setup<'_>) -> Result<Option<Workflow>> {
     let registry = with_internal_types(setup.registry)?;
-    let builder = WorkflowBuilder::from(draft.document.clone());
+    let short_form = setup.nesting.is_short_form();
+    let builder = WorkflowBuilder::from(Document { short_form, ..draft.document.clone() });
     let (workflow, issues) = match builder.build_inner(&registry, &setup.nesting.inner(), &[]) {
         Ok(workflow) => {
             let warnings = workflow.warnings().to_vec();

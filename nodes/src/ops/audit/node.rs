@@ -7,6 +7,7 @@ use kailash_core::{
     import::SdkNode,
     node::{
         Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
+        TextSyntax,
     },
 };
 use kailash_nodes_kit::{operation, policy::FileAccess};
@@ -107,6 +108,13 @@ impl NodeType for AuditLog {
         ])
         .effect(Effect::Effectful);
         Spec { honours_key: true, ..spec }
+    }
+
+    fn syntax(parameter: &str) -> TextSyntax {
+        match parameter {
+            "resource" => TextSyntax::Plain,
+            _ => TextSyntax::of_name(parameter),
+        }
     }
 
     fn sdk(_: &str) -> SdkNode {

@@ -7,7 +7,7 @@ mod parts;
 use std::{io::Write, process::ExitCode};
 
 use anyhow::Result;
-use kailash_host_api::flows::{FlowList, FlowNote, FlowOverview, FlowResponse};
+use kailash_host_api::flows::{FlowHealth, FlowList, FlowNote, FlowOverview, FlowResponse};
 use kailash_runtime::NodeStats;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
@@ -88,6 +88,19 @@ fn print_status(flow: &FlowOverview) -> std::io::Result<()> {
     parts::lines(flow).iter().try_for_each(|line| writeln!(err(), "{line}"))
 }
 
+/// Returns the status, or `failing` for a flow that runs with a failing node.
+fn shown_status(flow: &FlowOverview) -> &str {
+    if flow.status == "running" && flow.health == FlowHealth::Failing { "failing" } else { &flow.status }
+}
+
+/// Returns indented lines about the failing node and the dead letters of a flow, if it has any.
+fn health_lines(flow: &FlowOverview) -> impl Iterator<Item = String> + use<> {
+    let letters = (flow.dead_letters > 0).then(|| {
+        format!("dead letters: {}; see `kailash dlq list --flow {} --url URL`", flow.dead_letters, flow.name)
+    });
+    flow.failure.clone().into_iter().chain(letters).map(|line| format!("  {}", sanitize(&line)))
+}
+
 /// Runs `kailash flow list`.
 pub(super) fn list(args: &ListArgs) -> Result<ExitCode> {
     let client = args.host.client()?;
@@ -102,10 +115,10 @@ pub(super) fn list(args: &ListArgs) -> Result<ExitCode> {
     }
     let name_width = flows.iter().map(|flow| columns(&flow.name)).max().unwrap_or(0);
     for flow in flows.iter().filter(|_| !args.json) {
-        let status = format!("{:8}", sanitize(&flow.status));
-        let status = match flow.status.as_str() {
+        let status = format!("{:8}", sanitize(shown_status(flow)));
+        let status = match shown_status(flow) {
             "running" => paint.green(status),
-            "failed" => paint.red(status),
+            "failed" | "failing" => paint.red(status),
             _ => paint.dim(status),
         };
         let restarts =
@@ -119,7 +132,7 @@ pub(super) fn list(args: &ListArgs) -> Result<ExitCode> {
             paint.bold(name),
             one_line(&line, width().saturating_sub(name_width + 12))
         )?;
-        for line in parts::lines(flow) {
+        for line in health_lines(flow).chain(parts::lines(flow)) {
             writeln!(out, "{}", one_line(&line, width()))?;
         }
     }
@@ -167,7 +180,8 @@ pub(super) fn top(args: &FlowArgs) -> Result<ExitCode> {
             let flows = args.fetch(&clients).await.map_err(Refusal::from)?;
             let describe = |flow: &Option<FlowResponse>| match flow {
                 Some(FlowResponse { overview: glance, .. }) => {
-                    format!("{} since {}", sanitize(&glance.status), glance.since)
+                    let failing = if shown_status(glance) == "failing" { ", failing" } else { "" };
+                    format!("{} since {}{failing}", sanitize(&glance.status), glance.since)
                 }
                 None => "unreachable".to_owned(),
             };
@@ -175,7 +189,8 @@ pub(super) fn top(args: &FlowArgs) -> Result<ExitCode> {
             let mut heading = vec![format!("{}: {}", sanitize(&args.name), statuses.join(", "))];
             // Every member of a cluster reports the same parts.
             let hosts = flows.iter().flatten().take(1).flat_map(|flow| parts::lines(&flow.overview));
-            heading.extend(hosts.map(|line| one_line(&line, width())));
+            let health = flows.iter().flatten().flat_map(|flow| health_lines(&flow.overview));
+            heading.extend(health.chain(hosts).map(|line| one_line(&line, width())));
             let heading = heading.join("\n");
             let nodes: Vec<_> =
                 flows.into_iter().flatten().flat_map(|flow| flow.nodes).map(NodeStats::from).collect();

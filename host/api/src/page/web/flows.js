@@ -9,21 +9,24 @@ import { polledPage, redraw, size } from "./view.js";
 /** The directory is fetched less often, because it measures every host. */
 const HOSTS_MS = 10_000;
 const MIGRATIONS = 10;
-const STYLES = { ended: "good", in_sync: "good", starting: "busy", joining: "busy", pending: "wait" };
+const STYLES = { failing: "bad", ended: "good", in_sync: "good", starting: "busy", joining: "busy", pending: "wait" };
 
 const state = (name) => (STYLES[name] ? h(`span.badge.${STYLES[name]}`, name.replace("_", " ")) : badge(name));
+
+const shown = ({ status, health }) => (status === "running" && health === "failing" ? health : status);
 
 export const page = polledPage("/page/flows.css", listView, flowView);
 
 function listView(main, signal) {
   const list = h("section", { "aria-label": "Flows" });
-  const card = ({ name, version, status, hosts }) => h("li", h("a.card", { href: link(["flows", name]), "data-focus": name },
-    h("strong", name), state(status), h("p.quiet", `v${version} · `, hosts ? `placed on ${hosts.join(", ") || "no host"}` : "on this host")));
+  const card = ({ name, version, status, hosts, fault }) => h("li", h("a.card", { href: link(["flows", name]), "data-focus": name },
+    h("strong", name), state(status), h("p.quiet", `v${version} · `, hosts ? `placed on ${hosts.join(", ") || "no host"}` : "on this host"),
+    fault && h("p.fault", fault)));
   const show = redraw(list, (flows) => (flows.length > 0 ? h("ul.cards", flows.map(card))
     : h("p.sheet.empty", "No flow is deployed yet: run ", h("code", "kailash flow deploy FILE"), ".")));
   add(main, list);
-  return async () => show((await api("/flows", { signal })).flows.map(({ name, version, status, placed, hosts }) =>
-    ({ name, version, status, hosts: placed && [...new Set(Object.values(hosts))].sort() })));
+  return async () => show((await api("/flows", { signal })).flows.map(({ name, version, placed, hosts, ...flow }) =>
+    ({ name, version, status: shown(flow), fault: flow.failure, hosts: placed && [...new Set(Object.values(hosts))].sort() })));
 }
 
 function flowView(main, name, signal) {
@@ -71,9 +74,10 @@ function flowView(main, name, signal) {
 
   return async () => {
     const flow = await api(`/flows/${encodeURIComponent(name)}`, { signal });
-    showFacts({ status: flow.status, version: flow.version, since: flow.since });
-    for (const { node, taken, given, waiting, failed } of flow.nodes) {
-      fill(countsOf(node), `${taken} in · ${given} out`, waiting > 0 && ` · ${waiting} waiting`, failed > 0 && ` · ${failed} failed`);
+    showFacts({ status: shown(flow), version: flow.version, since: flow.since });
+    for (const { node, taken, given, waiting, failed, dead_letters, health, error } of flow.nodes) {
+      fill(countsOf(node), `${taken} in · ${given} out`, waiting > 0 && ` · ${waiting} waiting`, failed > 0 && ` · ${failed} failed`,
+        dead_letters > 0 && ` · ${dead_letters} dead letters`, health === "failing" && h("span.fault", ` · ${error ?? health}`));
     }
     const parts = flow.placed ? flow.parts.map(({ state_bytes, epoch, ...part }) => part) : fixedParts(flow);
     try {

@@ -1,6 +1,6 @@
 //! Plans the nodes of a part from the record of its flow.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, path::PathBuf};
 
 use kailash_core::{
     Error, Map, Result, Services, SyncBox, Text, Value, Workflow, format::document_of, workflow::Params,
@@ -8,7 +8,7 @@ use kailash_core::{
 use kailash_edge::orchestration::FlowSpec;
 use kailash_host_base::caller_params::{self, InputRights};
 use kailash_host_runs::{flows::invalid_flow, workflows::Workflows};
-use kailash_runtime::{FlowRuntime, standby::MovablePart};
+use kailash_runtime::{DeadLetters, FlowRuntime, standby::MovablePart};
 
 /// A part in one version of its flow.
 pub(super) struct PartDefinition {
@@ -48,11 +48,19 @@ impl PartDefinition {
 pub(in super::super) struct FlowBuilder {
     workflows: Workflows,
     runtime: SyncBox<FlowRuntime>,
+    /// The folder of the dead letters of all placed flows. They are not in the copies, which move and are deleted.
+    pub(in super::super) letters: PathBuf,
 }
 
 impl FlowBuilder {
-    pub(in super::super) fn new(workflows: &Workflows, services: &Services) -> Self {
-        Self { workflows: workflows.clone(), runtime: SyncBox::new(FlowRuntime::new(services.clone())) }
+    pub(in super::super) fn new(workflows: &Workflows, services: &Services, letters: PathBuf) -> Self {
+        let runtime = SyncBox::new(FlowRuntime::new(services.clone()));
+        Self { workflows: workflows.clone(), runtime, letters }
+    }
+
+    /// Returns the folder in which `flow` has its dead letters on this host.
+    pub(in super::super) fn letters_folder(&self, flow: &str) -> PathBuf {
+        self.letters.join(&blake3::hash(flow.as_bytes()).to_hex()[..16])
     }
 
     /// Builds a stored document and its parameters on this host.
@@ -71,6 +79,8 @@ impl FlowBuilder {
         params: &Params,
         nodes: &[Text],
     ) -> Result<MovablePart> {
-        self.runtime.plan_part(workflow, params, nodes).map_err(|issues| invalid_flow(&issues.into()))
+        let letters = DeadLetters::in_folder(&self.letters_folder(workflow.name()));
+        let runtime = FlowRuntime::clone(&self.runtime).with_dead_letters(letters);
+        runtime.plan_part(workflow, params, nodes).map_err(|issues| invalid_flow(&issues.into()))
     }
 }

@@ -147,7 +147,12 @@ impl PartHandle {
         let snapshot = self.snapshot.borrow();
         let activity = snapshot.activity.clone();
         let results = snapshot.results.clone();
-        PartReport { id, activity, restarts: snapshot.restarts, state_bytes, nodes, results, log }
+        let health = snapshot
+            .control
+            .iter()
+            .flat_map(|control| control.stats().into_iter().map(|stats| stats.node).zip(control.health()))
+            .collect();
+        PartReport { id, activity, restarts: snapshot.restarts, state_bytes, nodes, results, log, health }
     }
 
     /// Stops the nodes and makes `to` the owner. Returns when the nodes were asked to stop.

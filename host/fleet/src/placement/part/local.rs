@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use kailash_core::{Error, ErrorKind, Result, SyncBox};
 use kailash_edge::orchestration::{ClusterView, PartId};
-use kailash_host_runs::flows::FlowStats;
+use kailash_host_runs::flows::{FlowStats, forget_past_blocks};
 use tokio::{sync::watch, time::timeout};
 
 use super::{
@@ -105,7 +105,10 @@ impl LocalParts {
             });
             flow.is_running |= report.activity == PartActivity::Running;
             flow.restarts += report.restarts;
-            flow.nodes.extend(report.nodes.into_iter().map(Into::into));
+            let mut nodes: Vec<kailash_runtime::NodeStats> =
+                report.nodes.into_iter().map(Into::into).collect();
+            forget_past_blocks(&mut nodes, &report.health);
+            flow.nodes.extend(nodes);
         }
         flows.into_values().collect()
     }

@@ -8,6 +8,7 @@ mod reader;
 mod records;
 #[cfg(test)]
 mod round_trip;
+mod row_encoder;
 mod row_format;
 mod rows;
 mod table_file;

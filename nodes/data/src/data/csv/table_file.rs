@@ -215,9 +215,6 @@ impl RowWriter for CsvFileWriter {
         match (&shape, row) {
             (RowShape::Maps, Value::Map(map)) => self.write_map(map)?,
             (RowShape::Lists(count), Value::List(items)) => self.write_list(*count, items)?,
-            (RowShape::Maps, other) if self.rows == 0 => {
-                return Err(self.shape_error(other, "a map if `columns` is set"));
-            }
             (RowShape::Maps, other) => return Err(self.shape_error(other, "a map like the first row")),
             (RowShape::Lists(_), other) => return Err(self.shape_error(other, "a list like the first row")),
         }

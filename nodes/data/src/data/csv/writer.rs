@@ -3,34 +3,41 @@
 use std::path::PathBuf;
 
 use kailash_core::{
-    Kind, Result, Text,
+    Error, Kind, Result, Text,
     import::SdkNode,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Setup, Spec, Stage},
+    node::{
+        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Setup, Spec, Stage, TextSyntax,
+    },
 };
-use kailash_nodes_kit::policy::FileAccess;
+use kailash_nodes_kit::{files::create_parent_dirs, policy::FileAccess};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{
     dialect::parse_delimiter,
+    row_encoder::{CsvEncoder, NEW_COLUMN},
     row_format::{LineEnding, RowFormat},
     table_file::{CsvFileWriter, CsvWriteOptions, ExtraKeys},
 };
 use crate::data::{
+    columns::{self, ColumnsConfig},
     encoding::Encoding,
+    growing_file::GrowingFile,
     static_input,
-    stream::{BlockingHandle, FileStage, write_rows},
+    stream::{BlockingHandle, FileStage, write_rows, writer_outputs},
 };
 
 /// Writes a CSV file.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(in crate::data) struct CsvWriter {
-    /// The columns in their order, so that a file without rows has its header, too. Defaults to the keys of the first
-    /// row.
-    columns: Vec<String>,
-    /// How to handle keys that are not among the columns.
+    /// The columns in their order: a list of fields, or a map with an expression for each. A file without rows then has
+    /// its header, too. Defaults to the keys of the rows.
+    columns: Option<ColumnsConfig>,
+    /// How to handle keys that the first row or the existing file lacks.
     extra: ExtraKeys,
+    /// Whether a file that exists stays as it is. The node then writes no rows.
+    keep_existing: bool,
     /// The line ending to write.
     line_ending: LineEnding,
     /// Whether to create missing parent directories.
@@ -78,10 +85,19 @@ impl NodeType for CsvWriter {
         SdkNode::new().set("line_ending", "crlf").set("create_directories", true).ignored(&["columns"])
     }
 
+    fn syntax(parameter: &str) -> TextSyntax {
+        columns::syntax(parameter)
+    }
+
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         if self.append {
             setup.effect = Effect::Effectful;
         }
+        if self.append && self.keep_existing {
+            return Err(Error::invalid("config.invalid", "`append` and `keep_existing` exclude each other")
+                .at("append"));
+        }
+        ColumnsConfig::check(self.columns.as_ref(), setup)?;
         self.encoding()?;
         static_input::validate(setup, "delimiter", parse_delimiter)
     }
@@ -89,27 +105,67 @@ impl NodeType for CsvWriter {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let dir = FileAccess::of(cx);
         let this = self.clone();
-        let encoding = self.encoding()?;
         let stage_dir = dir.clone();
         let stage = this.clone();
         let write_all = move |mut inputs: Inputs, cx: Context| {
             let rows = inputs.list(DATA);
-            let request = this.request(inputs, &dir, encoding);
-            let columns = this.columns.clone();
+            let request = this.request(inputs, &dir);
             async move {
-                let (file_path, path, options) = request?;
-                let create = move || CsvFileWriter::create(&path, options)?.with_columns(&columns);
-                write_rows(create, rows?, file_path, &cx).await
+                let request = request?;
+                let rows = rows?;
+                let file_path = request.file_path.clone();
+                // Copying the file for each item of a flow would take ever longer.
+                if request.options.append && cx.flow_start().is_some() {
+                    let in_place = request.clone();
+                    let appended = rows.clone();
+                    match cx.blocking(move || in_place.growing_file()?.append(&appended, true)).await {
+                        Err(error) if error.code() == NEW_COLUMN => {}
+                        appended => {
+                            return appended.map(|_| writer_outputs(&file_path, rows.len() as u64).into());
+                        }
+                    }
+                }
+                write_rows(move || request.create(), rows, file_path, &cx).await
             }
         };
-        let stage = move |inputs: Inputs, _: &Context| {
-            let (file_path, path, options) = stage.request(inputs, &stage_dir, encoding)?;
-            let columns = stage.columns.clone();
-            let sink =
-                BlockingHandle::lazy(move || CsvFileWriter::create(&path, options)?.with_columns(&columns));
-            Ok(Box::new(FileStage { sink, file_path }) as Box<dyn Stage>)
+        let stage = move |inputs: Inputs, cx: &Context| {
+            let request = stage.request(inputs, &stage_dir)?;
+            let file_path = request.file_path.clone();
+            if cx.is_behind_durable_link() && !request.keeps_existing {
+                return Ok(request.growing_file()?.into_stage(file_path, !request.options.append));
+            }
+            Ok(Box::new(FileStage { sink: BlockingHandle::lazy(move || request.create()), file_path })
+                as Box<dyn Stage>)
         };
-        Ok(Body::future(write_all).with_stage(stage))
+        ColumnsConfig::apply(self.columns.as_ref(), Body::future(write_all).with_stage(stage))
+    }
+}
+
+/// One file to write.
+#[derive(Clone)]
+struct CsvRequest {
+    /// The path as configured.
+    file_path: Text,
+    path: PathBuf,
+    options: CsvWriteOptions,
+    columns: Vec<String>,
+    keeps_existing: bool,
+}
+
+impl CsvRequest {
+    /// Returns the writer, or `None` for a file that stays. Blocks.
+    fn create(&self) -> Result<Option<CsvFileWriter>> {
+        let is_kept = self.keeps_existing && self.path.exists();
+        (!is_kept)
+            .then(|| CsvFileWriter::create(&self.path, self.options)?.with_columns(&self.columns))
+            .transpose()
+    }
+
+    fn growing_file(&self) -> Result<GrowingFile<CsvEncoder>> {
+        if self.options.create_directories {
+            create_parent_dirs(&self.path)?;
+        }
+        Ok(GrowingFile::new(self.path.clone(), CsvEncoder::new(self.options, &self.columns)))
     }
 }
 
@@ -118,12 +174,7 @@ impl CsvWriter {
         self.encoding.as_deref().map_or(Ok(Encoding::UTF_8), str::parse)
     }
 
-    fn request(
-        &self,
-        mut inputs: Inputs,
-        dir: &FileAccess,
-        encoding: Encoding,
-    ) -> Result<(Text, PathBuf, CsvWriteOptions)> {
+    fn request(&self, mut inputs: Inputs, dir: &FileAccess) -> Result<CsvRequest> {
         let file_path = inputs.text(FILE_PATH)?;
         let rows = RowFormat {
             delimiter: parse_delimiter(&inputs.text(DELIMITER)?)?,
@@ -133,9 +184,11 @@ impl CsvWriter {
         };
         let headers = inputs.bool(HEADERS)?.unwrap_or(true);
         let Self { append, extra, create_directories, .. } = *self;
-        let options = CsvWriteOptions { headers, append, extra, encoding, rows, create_directories };
+        let options =
+            CsvWriteOptions { headers, append, extra, encoding: self.encoding()?, rows, create_directories };
         let path = dir.writable(&file_path)?;
-        Ok((file_path, path, options))
+        let columns = self.columns.as_ref().map(ColumnsConfig::names).unwrap_or_default();
+        Ok(CsvRequest { file_path, path, options, columns, keeps_existing: self.keep_existing })
     }
 }
 

@@ -7,26 +7,41 @@ use std::{
 
 use kailash_core::{
     Error, Kind, Result, Value,
-    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Spec, Stage},
+    node::{
+        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Setup, Spec, Stage, TextSyntax,
+    },
 };
 use kailash_nodes_kit::{atomic::AtomicFile, policy::FileAccess};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::writer::serialize_error;
-use crate::data::stream::{BlockingHandle, FileStage, RowWriter, write_rows};
+use crate::data::{
+    columns::{self, ColumnsConfig},
+    growing_file::{GrowingFile, RowEncoder},
+    stream::{BlockingHandle, FileStage, RowWriter, write_rows, writer_outputs},
+};
 
 /// Writes a JSON Lines file.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub(in crate::data) struct JsonLinesWriter {}
+pub(in crate::data) struct JsonLinesWriter {
+    /// The keys of each line in their order: a list of fields, or a map with an expression for each.
+    columns: Option<ColumnsConfig>,
+    /// Whether to append to the file in place instead of replacing it.
+    append: bool,
+}
 
 impl NodeType for JsonLinesWriter {
     fn spec() -> Spec {
         Spec::new("JSONLinesWriter", "data", "Writes values to a file, one JSON value per line.")
             .inputs([
                 Input::required("data", Kind::List, "The values, one per line.").streaming(),
-                Input::required("file_path", Kind::Text, "The file to write. It is replaced atomically."),
+                Input::required(
+                    "file_path",
+                    Kind::Text,
+                    "The file to write. It is replaced atomically, unless it grows.",
+                ),
             ])
             .outputs([
                 Output::new("file_path", Kind::Text, "The `file_path` input, unchanged."),
@@ -35,7 +50,19 @@ impl NodeType for JsonLinesWriter {
             .effect(Effect::Idempotent)
     }
 
+    fn syntax(parameter: &str) -> TextSyntax {
+        columns::syntax(parameter)
+    }
+
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        if self.append {
+            setup.effect = Effect::Effectful;
+        }
+        ColumnsConfig::check(self.columns.as_ref(), setup)
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let append = self.append;
         let dir = FileAccess::of(cx);
         let stage_dir = dir.clone();
         let write_all = move |mut inputs: Inputs, cx: Context| {
@@ -44,16 +71,40 @@ impl NodeType for JsonLinesWriter {
                 let rows = inputs.list(0)?;
                 let file_path = inputs.text(1)?;
                 let path = dir.writable(&file_path)?;
+                if append {
+                    let count = rows.len() as u64;
+                    cx.blocking(move || GrowingFile::new(path, JsonEncoder).append(&rows, true)).await?;
+                    return Ok(writer_outputs(&file_path, count).into());
+                }
                 write_rows(move || JsonRowWriter::create(&path), rows, file_path, &cx).await
             }
         };
-        let stage = move |mut inputs: Inputs, _: &Context| {
+        let stage = move |mut inputs: Inputs, cx: &Context| {
             let file_path = inputs.text(1)?;
             let path = stage_dir.writable(&file_path)?;
+            if append || cx.is_behind_durable_link() {
+                return Ok(GrowingFile::new(path, JsonEncoder).into_stage(file_path, !append));
+            }
             let sink = BlockingHandle::lazy(move || JsonRowWriter::create(&path));
             Ok(Box::new(FileStage { sink, file_path }) as Box<dyn Stage>)
         };
-        Ok(Body::future(write_all).with_stage(stage))
+        ColumnsConfig::apply(self.columns.as_ref(), Body::future(write_all).with_stage(stage))
+    }
+}
+
+struct JsonEncoder;
+
+impl RowEncoder for JsonEncoder {
+    fn start(&mut self, _: &Path, _: Option<&Value>, _: bool) -> Result<Vec<u8>> {
+        Ok(Vec::new())
+    }
+
+    fn encode(&mut self, row: &Value) -> Result<Vec<u8>> {
+        Ok((row.to_json()? + "\n").into_bytes())
+    }
+
+    fn line_end(&self) -> Vec<u8> {
+        b"\n".to_vec()
     }
 }
 

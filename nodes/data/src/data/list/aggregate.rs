@@ -18,7 +18,7 @@ use serde::Deserialize;
 
 use super::{
     group::{AggregatePlan, DurableAggregate, GroupTable},
-    metric::{MetricOp, Metrics},
+    metric::Metrics,
     total_rows::{self, TotalFinder},
 };
 
@@ -55,20 +55,7 @@ impl NodeType for AggregateNode {
     }
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
-        let invalid = |message: String| Err(Error::invalid("aggregate.metrics", message).at("metrics"));
-        if self.metrics.0.is_empty() {
-            return invalid("no metrics are defined".to_owned());
-        }
-        for (i, (name, metric)) in self.metrics.0.iter().enumerate() {
-            if metric.field.is_none() && metric.op != MetricOp::Count {
-                return invalid(format!("`{name}` needs a `field`"));
-            }
-            let is_group_field = self.group_by.iter().any(|field| *name == **field);
-            if is_group_field || self.metrics.0[..i].iter().any(|(other, _)| other == name) {
-                return invalid(format!("duplicate result name `{name}`"));
-            }
-        }
-        Ok(())
+        self.metrics.check(|name| self.group_by.iter().any(|field| field == name))
     }
 
     fn always_emits(&self, _: &str) -> bool {

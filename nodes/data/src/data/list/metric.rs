@@ -1,7 +1,10 @@
-//! The metrics of `Aggregate` and their constant-memory accumulators.
+//! The metrics of `Aggregate` and `Window`, and their accumulators. All but `list` need constant memory.
 //!
 //! Mean and standard deviation use Welford's method (B. P. Welford, Technometrics 4, 1962). Sums of doubles use
 //! Neumaier's compensation (A. Neumaier, ZAMM 54, 1974). Sums of integers are exact.
+
+mod by_time;
+mod stored;
 
 use std::fmt;
 
@@ -41,6 +44,8 @@ pub(super) enum MetricOp {
     Last,
     /// The sample standard deviation (divided by n - 1); null with fewer than two values.
     Std,
+    /// All values, or without a field all items, in the order of their arrival.
+    List,
 }
 
 /// A metric: an aggregate function and the field that it reads.
@@ -49,7 +54,7 @@ pub(super) enum MetricOp {
 pub(super) struct MetricConfig {
     /// The aggregate function.
     pub(super) op: MetricOp,
-    /// The field or dot path. Required except for `count`. Null, missing values and empty text are skipped.
+    /// The field or dot path. Required except for `count` and `list`. Null, missing values and empty text are skipped.
     #[serde(default)]
     pub(super) field: Option<String>,
 }
@@ -57,6 +62,25 @@ pub(super) struct MetricConfig {
 /// The metrics with their result names, in config order.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Metrics(pub(super) Vec<(Text, MetricConfig)>);
+
+impl Metrics {
+    /// Checks that there are metrics, each with its field and with a name that `is_taken` does not refuse.
+    pub(super) fn check(&self, is_taken: impl Fn(&str) -> bool) -> Result<()> {
+        let invalid = |message: String| Err(Error::invalid("aggregate.metrics", message).at("metrics"));
+        if self.0.is_empty() {
+            return invalid("no metrics are defined".to_owned());
+        }
+        for (i, (name, metric)) in self.0.iter().enumerate() {
+            if metric.field.is_none() && !matches!(metric.op, MetricOp::Count | MetricOp::List) {
+                return invalid(format!("`{name}` needs a `field`"));
+            }
+            if is_taken(name) || self.0[..i].iter().any(|(other, _)| other == name) {
+                return invalid(format!("duplicate result name `{name}`"));
+            }
+        }
+        Ok(())
+    }
+}
 
 impl<'de> Deserialize<'de> for Metrics {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -99,6 +123,8 @@ pub(super) enum Accumulator {
     Extreme { best: Option<Value>, is_max: bool },
     First(Option<Value>),
     Last(Option<Value>),
+    ByTime { value: Value, at: i64, is_last: bool },
+    List(Vec<Value>),
 }
 
 impl Accumulator {
@@ -114,14 +140,17 @@ impl Accumulator {
             MetricOp::Max => Self::Extreme { best: None, is_max: true },
             MetricOp::First => Self::First(None),
             MetricOp::Last => Self::Last(None),
+            MetricOp::List => Self::List(Vec::new()),
         }
     }
 
     /// Adds an item.
     pub(super) fn add(&mut self, field: Option<&Field>, item: &Value) -> Result<()> {
         let Some(field) = field else {
-            if let Self::Count(n) = self {
-                *n += 1;
+            match self {
+                Self::Count(n) => *n += 1,
+                Self::List(items) => items.push(item.clone()),
+                _ => {}
             }
             return Ok(());
         };
@@ -168,7 +197,7 @@ impl Accumulator {
 
     /// Adds `value`, which an item has in `field`.
     pub(super) fn add_value(&mut self, field: &Field, value: Value) -> Result<()> {
-        if value.is_null() || matches!(&value, Value::Str(text) if text.is_empty()) {
+        if is_empty(&value) {
             return Ok(());
         }
         match self {
@@ -186,6 +215,8 @@ impl Accumulator {
                 first.get_or_insert(value);
             }
             Self::Last(last) => *last = Some(value),
+            Self::ByTime { value: last, .. } => *last = value,
+            Self::List(values) => values.push(value),
         }
         Ok(())
     }
@@ -214,6 +245,8 @@ impl Accumulator {
             }
             Self::Extreme { best, .. } => best.into(),
             Self::First(value) | Self::Last(value) => value.into(),
+            Self::ByTime { value, .. } => value,
+            Self::List(values) => Value::list(values),
         }
     }
 }
@@ -221,6 +254,10 @@ impl Accumulator {
 #[inline]
 fn to_number(value: &Value) -> Option<Value> {
     as_number(value).filter(|number| !is_nan(number))
+}
+
+fn is_empty(value: &Value) -> bool {
+    value.is_null() || matches!(value, Value::Str(text) if text.is_empty())
 }
 
 fn is_nan(value: &Value) -> bool {

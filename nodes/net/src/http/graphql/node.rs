@@ -7,6 +7,7 @@ use kailash_core::{
     import::SdkNode,
     node::{
         Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Source, Spec,
+        TextSyntax,
     },
     validate::Issue,
 };
@@ -100,6 +101,14 @@ impl NodeType for GraphQl {
             ),
         ])
         .effect(Effect::Effectful)
+    }
+
+    fn syntax(parameter: &str) -> TextSyntax {
+        match parameter {
+            // Values belong in `variables`, where they cannot change the query.
+            "query" => TextSyntax::Verbatim,
+            _ => TextSyntax::of_name(parameter),
+        }
     }
 
     fn sdk(_: &str) -> SdkNode {

@@ -2,6 +2,7 @@
 import _ast
 import builtins
 import contextvars
+import os
 import sys
 
 EXEC, ASYNC_EXEC, TRANSFORM = 0, 1, 2
@@ -149,9 +150,14 @@ def run(mode, code, raw_inputs):
     keep_frames(environment.get("objects", False))
     own = sys.modules["__main__"]
     sys.setrecursionlimit(RECURSION_LIMIT)
+    folder = environment.get("folder")
+    if folder:
+        os.chdir(folder)
     try:
         return CONTEXT.copy().run(run_and_encode, mode, code, inputs, environment)
     finally:
+        if folder:
+            os.chdir("/")  # the next call may belong to another document
         used, sys.modules["__main__"] = sys.modules.get("__main__"), own
         if used is not own and type(used) is MODULE:
             used.__dict__.clear()

@@ -23,9 +23,10 @@ pub(in crate::data::list) struct PlanColumns<'a> {
 impl AggregatePlan {
     /// Returns the columns of the plan's fields, or `None` if a field is not a column.
     pub(in crate::data::list) fn columns<'a>(&'a self, columns: &'a Columns) -> Option<PlanColumns<'a>> {
-        let metric = |(_, field, _): &'a (Text, Option<Field>, Accumulator)| match field {
+        let metric = |(_, field, accumulator): &'a (Text, Option<Field>, Accumulator)| match field {
             Some(field) => field.column(columns).map(|column| Some((field, column))),
-            None => Some(None),
+            // A list of whole items needs them as items.
+            None => matches!(accumulator, Accumulator::Count(_)).then_some(None),
         };
         Some(PlanColumns {
             keys: self.group_by.iter().map(|field| field.column(columns)).collect::<Option<_>>()?,

@@ -43,7 +43,7 @@ impl DurableAggregate {
         let metrics = self.plan.metrics.iter().map(|(_, field, accumulator)| {
             Value::list(vec![
                 field.as_ref().map_or(Value::Null, |field| field.name().into()),
-                encode(accumulator),
+                accumulator.encode(),
             ])
         });
         Value::list(vec![
@@ -71,7 +71,7 @@ impl DurableAggregate {
         let [keys, accumulators] = stored.as_list()? else { return None };
         let accumulators = new_accumulators(&self.plan).into_iter().zip(accumulators.as_list()?);
         let accumulators =
-            accumulators.map(|(initial, stored)| decode(&initial, stored)).collect::<Option<_>>()?;
+            accumulators.map(|(initial, stored)| initial.decode(stored)).collect::<Option<_>>()?;
         Some(GroupState { keys: keys.as_list()?.to_vec(), accumulators })
     }
 }
@@ -113,7 +113,8 @@ impl Stage for DurableAggregate {
         }
         for position in changed {
             let GroupState { keys, accumulators } = &self.groups.groups[position];
-            let stored = vec![Value::list(keys.clone()), accumulators.iter().map(encode).collect()];
+            let stored =
+                vec![Value::list(keys.clone()), accumulators.iter().map(Accumulator::encode).collect()];
             self.state.set(group_key(position), Value::list(stored));
         }
         self.state.set(ITEMS_KEY, self.groups.items);
@@ -128,53 +129,6 @@ impl Stage for DurableAggregate {
     fn state(&mut self) -> Option<&mut StageState> {
         Some(&mut self.state)
     }
-}
-
-/// Encodes an accumulator as its operation followed by its fields. Doubles are stored as bits to preserve infinities
-/// and NaN.
-fn encode(accumulator: &Accumulator) -> Value {
-    let bits = |number: &f64| Value::from(number.to_bits());
-    Value::list(match accumulator {
-        Accumulator::Count(n) => vec!["count".into(), (*n).into()],
-        Accumulator::Sum { integer_sum, sum, correction } => {
-            let integer_sum = integer_sum.map_or(Value::Null, |integer_sum| integer_sum.to_string().into());
-            vec!["sum".into(), integer_sum, bits(sum), bits(correction)]
-        }
-        Accumulator::Moments { n, mean, squares, is_std } => {
-            vec![if *is_std { "std" } else { "mean" }.into(), (*n).into(), bits(mean), bits(squares)]
-        }
-        Accumulator::Extreme { best, is_max } => {
-            vec![if *is_max { "max" } else { "min" }.into(), best.clone().into()]
-        }
-        Accumulator::First(value) => vec!["first".into(), value.clone().into()],
-        Accumulator::Last(value) => vec!["last".into(), value.clone().into()],
-    })
-}
-
-/// Decodes the `stored` accumulator, which has the same operation as `initial`.
-fn decode(initial: &Accumulator, stored: &Value) -> Option<Accumulator> {
-    let double = |bits: &Value| bits.as_u64().map(f64::from_bits);
-    // Accumulators never hold null.
-    let non_null = |value: &Value| (!value.is_null()).then(|| value.clone());
-    Some(match (initial, stored.as_list()?) {
-        (Accumulator::Count(_), [_, n]) => Accumulator::Count(n.as_u64()?),
-        (Accumulator::Sum { .. }, [_, integer_sum, sum, correction]) => {
-            let integer_sum = integer_sum.as_str().map(str::parse).transpose().ok()?;
-            Accumulator::Sum { integer_sum, sum: double(sum)?, correction: double(correction)? }
-        }
-        (Accumulator::Moments { is_std, .. }, [_, n, mean, squares]) => Accumulator::Moments {
-            n: n.as_u64()?,
-            mean: double(mean)?,
-            squares: double(squares)?,
-            is_std: *is_std,
-        },
-        (Accumulator::Extreme { is_max, .. }, [_, best]) => {
-            Accumulator::Extreme { best: non_null(best), is_max: *is_max }
-        }
-        (Accumulator::First(_), [_, value]) => Accumulator::First(non_null(value)),
-        (Accumulator::Last(_), [_, value]) => Accumulator::Last(non_null(value)),
-        _ => return None,
-    })
 }
 
 #[cfg(test)]

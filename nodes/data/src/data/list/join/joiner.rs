@@ -93,6 +93,13 @@ impl HashJoiner {
         }
     }
 
+    /// Marks the right rows at `positions` as matched before a restart.
+    pub(super) fn mark_matched(&mut self, positions: impl Iterator<Item = usize>) {
+        for position in positions {
+            self.matched.get_mut(position).into_iter().for_each(|matched| *matched = true);
+        }
+    }
+
     /// Warns that no row has matched. `left` serves as the example.
     pub(super) fn warn_no_match(&self, plan: &JoinPlan, left: Option<&Value>, cx: &Context) {
         let Some((left, right)) = left.zip(self.table.rows.first()) else { return };

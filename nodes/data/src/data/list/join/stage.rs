@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use kailash_core::{
-    Result, Value,
-    node::{Context, Emit, Item, Outputs, Stage},
+    Error, Result, Value,
+    node::{Context, Emit, Item, Outputs, Stage, StageState},
 };
 
 use super::{
@@ -31,23 +31,49 @@ pub(super) struct JoinStage {
     example: Option<Value>,
     check: KeyCheck,
     rows: u64,
+    /// The right rows that have matched, and the first left row, once checkpoints save them for a full join.
+    state: StageState,
+    is_saved: bool,
 }
+
+/// The state keys: the number of right rows, the first left row, and the prefix of a matched right row's position.
+const RIGHT_KEY: &str = "right";
+const EXAMPLE_KEY: &str = "example";
+const MATCHED_PREFIX: &str = "matched/";
 
 impl JoinStage {
     pub(super) fn new(plan: Arc<JoinPlan>, right: Vec<Value>) -> Self {
         let check = KeyCheck::new(&plan.left);
-        Self { plan, right, joiner: None, example: None, check, rows: 0 }
+        Self {
+            plan,
+            right,
+            joiner: None,
+            example: None,
+            check,
+            rows: 0,
+            state: StageState::default(),
+            is_saved: false,
+        }
     }
 
     /// Creates the joiner. The rows in `first` determine the column names of the result.
     async fn open(&mut self, first: &[Item], cx: &Context) -> Result<HashJoiner> {
-        self.example = first.first().map(|item| item.value.clone());
+        self.example = self.state.get(EXAMPLE_KEY).or(first.first().map(|item| &item.value)).cloned();
+        if let Some(example) = self.example.as_ref().filter(|_| self.is_saved) {
+            self.state.set(EXAMPLE_KEY, example.clone());
+        }
         let mut left = ColumnSet::default();
-        first.iter().filter_map(|item| item.value.as_map()).for_each(|row| left.add(row));
+        let rows = self.example.iter().chain(first.iter().map(|item| &item.value));
+        rows.filter_map(Value::as_map).for_each(|row| left.add(row));
         let plan = Arc::clone(&self.plan);
         let right = std::mem::take(&mut self.right);
         let task_cx = cx.clone();
-        cx.blocking(move || HashJoiner::new(&plan, plan.build_table(right, &task_cx)?, left)).await
+        let mut joiner =
+            cx.blocking(move || HashJoiner::new(&plan, plan.build_table(right, &task_cx)?, left)).await?;
+        joiner.mark_matched(
+            self.state.iter().filter_map(|(key, _)| key.strip_prefix(MATCHED_PREFIX)?.parse().ok()),
+        );
+        Ok(joiner)
     }
 
     /// Logs one warning for a key column that no row has had so far.
@@ -81,6 +107,9 @@ impl Stage for JoinStage {
             self.rows += 1;
             self.warn_missing_key(&joiner, cx);
             let positions = joiner.find(&self.plan, &item.value);
+            for position in positions.iter().filter(|_| self.is_saved) {
+                self.state.set(format!("{MATCHED_PREFIX}{position}"), true);
+            }
             for positions in positions.chunks(MAX_BATCH_ROWS).chain(positions.is_empty().then_some(&[][..])) {
                 joiner.rows(self.plan.join_type, item.value.clone(), positions, |row| {
                     joined.push(item.with_value(row));
@@ -96,6 +125,23 @@ impl Stage for JoinStage {
 
     fn keeps_state(&self) -> bool {
         self.plan.join_type == JoinType::Full
+    }
+
+    fn state(&mut self) -> Option<&mut StageState> {
+        self.keeps_state().then_some(&mut self.state)
+    }
+
+    async fn resume(&mut self, _: &Context) -> Result<()> {
+        let count = Value::from(self.right.len());
+        if self.state.get(RIGHT_KEY).is_some_and(|stored| *stored != count) {
+            let error = Error::invalid("flow.state", "the stored matches belong to another table at `right`");
+            return Err(
+                error.with_hint("finish the flow with its previous settings, or remove it to start again")
+            );
+        }
+        self.state.set(RIGHT_KEY, count);
+        self.is_saved = true;
+        Ok(())
     }
 
     async fn finish(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Outputs> {

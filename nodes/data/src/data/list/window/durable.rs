@@ -107,11 +107,11 @@ impl Stage for DurableWindow {
 mod tests {
     use proptest::prelude::*;
 
-    use super::{super::WindowNode, *};
+    use super::{super::WindowCount, *};
     use crate::data::list::restarts::with_restarts;
 
     fn open(size: usize, step: usize) -> Box<dyn Stage> {
-        Box::new(DurableWindow::new(WindowBuffer::new(WindowNode { size, step: Some(step), partial: true })))
+        Box::new(DurableWindow::new(WindowBuffer::new(WindowCount { size, step, partial: true })))
     }
 
     fn numbers(count: i64) -> Vec<Value> {
@@ -136,7 +136,7 @@ mod tests {
     proptest! {
         #[test]
         fn restarts_do_not_change_windows(count in 0_i64..60, size in 1_usize..8, step in 1_usize..10, batch in 1_usize..9) {
-            let mut buffer = WindowBuffer::new(WindowNode { size, step: Some(step), partial: true });
+            let mut buffer = WindowBuffer::new(WindowCount { size, step, partial: true });
             let mut expected: Vec<_> = numbers(count).into_iter().filter_map(|item| buffer.push(item)).collect();
             expected.extend(buffer.partial_window());
             prop_assert_eq!(with_restarts(|_| open(size, step), &numbers(count), batch).unwrap().items, expected);

@@ -1,0 +1,109 @@
+//! Wraps the body of a node, so that each call first computes its inputs.
+
+use std::sync::Arc;
+
+use super::ComputedInputs;
+use crate::{
+    Error, Result, Value,
+    exec::Timestamp,
+    node::{Body, BoxFuture, Context, Inputs, Outcome, Restore, Run, RunAsync, Streaming, Whole},
+};
+
+impl ComputedInputs {
+    /// Wraps all forms of `body`, except a nested workflow. A node that works on items keeps only its whole-value form.
+    ///
+    /// # Errors
+    /// Code `config.per_item` if it has none.
+    pub(crate) fn wrap(self: &Arc<Self>, body: Body) -> Result<Body> {
+        let whole = body.whole.map(|whole| match whole {
+            Whole::Inline(run) => {
+                Whole::Inline(Arc::new(ComputedBody { inputs: Arc::clone(self), body: run }))
+            }
+            Whole::Compute(run) => {
+                Whole::Compute(Arc::new(ComputedBody { inputs: Arc::clone(self), body: run }))
+            }
+            Whole::Future(run) => Whole::Future(self.wrap_async(run)),
+            scope @ Whole::Scope(_) => scope,
+        });
+        if self.item.is_none() {
+            return Ok(Body {
+                whole,
+                streaming: body.streaming.map(|form| self.wrap_streaming(form)),
+                ..body
+            });
+        }
+        if whole.is_none() {
+            let message = "the node reads its inputs once, so it cannot compute them from each item";
+            return Err(Error::invalid("config.per_item", message)
+                .with_hint("remove `into` and the tags that read the item"));
+        }
+        Ok(Body { whole, streaming: None, lift: None, ..body })
+    }
+
+    pub(crate) fn wrap_async(self: &Arc<Self>, body: Arc<dyn RunAsync>) -> Arc<dyn RunAsync> {
+        Arc::new(ComputedBody { inputs: Arc::clone(self), body })
+    }
+
+    fn wrap_streaming(self: &Arc<Self>, form: Streaming) -> Streaming {
+        let computed = Arc::clone(self);
+        match form {
+            Streaming::Source(factory) => {
+                Streaming::Source(Arc::new(move |mut inputs: Inputs, cx: &Context| {
+                    computed.apply(&mut inputs, cx)?;
+                    factory.open(inputs, cx)
+                }))
+            }
+            Streaming::Stage(factory) => {
+                Streaming::Stage(Arc::new(move |mut inputs: Inputs, cx: &Context| {
+                    computed.apply(&mut inputs, cx)?;
+                    factory.open(inputs, cx)
+                }))
+            }
+        }
+    }
+
+    fn answer(&self, item: Value, outcome: Outcome) -> Outcome {
+        match (&self.answer, outcome) {
+            (Some(answer), Outcome::Done(outputs)) => answer.add_to(item, outputs).into(),
+            (_, outcome) => outcome,
+        }
+    }
+}
+
+struct ComputedBody<B: ?Sized> {
+    inputs: Arc<ComputedInputs>,
+    body: Arc<B>,
+}
+
+impl Run for ComputedBody<dyn Run> {
+    fn run(&self, mut inputs: Inputs, cx: &Context) -> Result<Outcome> {
+        let item = self.inputs.apply(&mut inputs, cx)?;
+        Ok(self.inputs.answer(item, self.body.run(inputs, cx)?))
+    }
+
+    fn restore(&self) -> Option<&dyn Restore> {
+        self.body.restore().map(|_| self as _)
+    }
+
+    fn is_bounded(&self) -> bool {
+        self.body.is_bounded()
+    }
+}
+
+impl Restore for ComputedBody<dyn Run> {
+    fn restore(&self, mut inputs: Inputs, at: Timestamp, cx: &Context) -> Result<()> {
+        self.inputs.apply(&mut inputs, cx)?;
+        self.body.restore().map_or(Ok(()), |body| body.restore(inputs, at, cx))
+    }
+}
+
+impl RunAsync for ComputedBody<dyn RunAsync> {
+    fn run(&self, mut inputs: Inputs, cx: Context) -> BoxFuture<'static, Result<Outcome>> {
+        let computed = Arc::clone(&self.inputs);
+        let call = computed.apply(&mut inputs, &cx).map(|item| (item, self.body.run(inputs, cx)));
+        Box::pin(async move {
+            let (item, call) = call?;
+            Ok(computed.answer(item, call.await?))
+        })
+    }
+}

@@ -1,0 +1,27 @@
+//! Values that a config of format 2.0 computes in place, between `{{` and `}}`.
+//!
+//! ```text
+//! config ──expand──┬─ tags that read only `vars` ──> their values, before the node type sees the config
+//!                  └─ tags that read the item ─────> ComputedInputs, evaluated before each call
+//!
+//! item ──> compute the inputs ──> the node's body ──> with `into`: the item with the answer
+//! ```
+
+mod body;
+mod config;
+mod inputs;
+mod scope;
+mod syntax;
+mod tags;
+#[cfg(test)]
+mod tests;
+mod value;
+
+pub(crate) use self::{
+    config::{ExpandedConfig, escape_config},
+    inputs::{ComputedInputs, IncomingNames},
+};
+pub use self::{scope::INNER_NODE, syntax::TextSyntax};
+
+/// The name of the whole item in expressions, and of the port that carries it.
+pub(crate) const ITEM: &str = "item";

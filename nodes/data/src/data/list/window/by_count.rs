@@ -1,0 +1,72 @@
+//! `Window` by count with a key or with metrics, such as the mean of each sensor's last ten values.
+
+use std::sync::Arc;
+
+use kailash_core::{Result, Value};
+use kailash_nodes_kit::field::Field;
+
+use super::{WindowBuffer, WindowCount, metrics::WindowMetrics};
+use crate::keyed::{self, Emitted, Event, Key, KeyReader, KeyedLogic};
+
+#[derive(Clone)]
+pub(super) struct CountWindows {
+    pub(super) count: WindowCount,
+    pub(super) key: KeyReader,
+    /// Without metrics, a window has its items.
+    pub(super) metrics: Option<Arc<WindowMetrics>>,
+}
+
+impl CountWindows {
+    /// Emits a `window` of `index` and `items` with its key and its metrics.
+    fn emit(&self, window: Value, key: &Key, out: &mut Emitted) {
+        let mut fields = self.key.fields(key);
+        fields.extend(window.into_map().unwrap_or_default());
+        if let Some(metrics) = &self.metrics {
+            let items = fields.remove("items").and_then(|items| items.into_list().ok()).unwrap_or_default();
+            let mut accumulators = metrics.empty();
+            // Each item was checked when it arrived, unless the metrics have changed since.
+            let added = (0..).zip(&items).filter_map(|(position, item)| {
+                metrics.add(&mut accumulators, &metrics.read(item).ok()?, position).ok()
+            });
+            added.for_each(drop);
+            fields.extend(metrics.results(accumulators));
+        }
+        out.push(0, fields);
+    }
+}
+
+impl KeyedLogic for CountWindows {
+    type State = WindowBuffer;
+
+    fn settings(&self) -> Value {
+        "count".into()
+    }
+
+    fn needs_time(&self) -> bool {
+        false
+    }
+
+    fn fields(&self) -> Vec<Field> {
+        self.metrics.iter().flat_map(|metrics| metrics.fields()).collect()
+    }
+
+    fn on_item(&self, slot: &mut Option<WindowBuffer>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
+        self.metrics.iter().try_for_each(|metrics| metrics.read(&event.item.value).map(drop))?;
+        let window = slot.get_or_insert_with(|| WindowBuffer::new(self.count)).push(event.item.value.clone());
+        window.into_iter().for_each(|window| self.emit(window, event.key, out));
+        Ok(())
+    }
+
+    fn on_end(&self, mut buffer: WindowBuffer, key: &Key, out: &mut Emitted) {
+        buffer.partial_window().into_iter().for_each(|window| self.emit(window, key, out));
+    }
+
+    fn encode(&self, buffer: &WindowBuffer) -> Result<Value> {
+        keyed::encode(&(&buffer.buffered, buffer.skip, buffer.seen, buffer.index))
+    }
+
+    fn decode(&self, stored: &Value) -> Option<WindowBuffer> {
+        let (buffered, skip, seen, index) = keyed::decode(stored)?;
+        Some(WindowBuffer { buffered, skip, seen, index, ..WindowBuffer::new(self.count) })
+    }
+}

@@ -1,0 +1,117 @@
+//! The decisions of a keyed node, apart from its storage and its clock.
+
+use async_trait::async_trait;
+use jiff::tz::TimeZone;
+use kailash_core::{
+    Map, Result, Value, from_value,
+    node::{Context, Item},
+    to_value,
+};
+use kailash_nodes_kit::field::Field;
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::{Key, Micros, time::time_value};
+
+/// The field that holds an item which is not a map.
+const VALUE_FIELD: &str = "value";
+
+/// An item with its place in time.
+#[derive(Clone, Copy)]
+pub(crate) struct Event<'e> {
+    pub(crate) item: &'e Item,
+    /// The input at which it arrived.
+    pub(crate) port: usize,
+    pub(crate) key: &'e Key,
+    pub(crate) time: Micros,
+    /// The time up to which timers have fired.
+    pub(crate) watermark: Micros,
+}
+
+/// What a node does with the state of one key. A `slot` of `None` is a key without state, which costs nothing.
+#[async_trait]
+pub(crate) trait KeyedLogic: Clone + Send + Sync + 'static {
+    type State: Send;
+
+    /// Returns what must be the same for stored states to mean the same.
+    fn settings(&self) -> Value;
+
+    /// Returns whether the results depend on time, so that a list needs the parameter `time`.
+    fn needs_time(&self) -> bool;
+
+    /// Returns the fields that items are expected to have.
+    fn fields(&self) -> Vec<Field> {
+        Vec::new()
+    }
+
+    /// Returns the name of output `port` if it takes items that the node could not use. Dropping those is reported.
+    fn leftover_output(&self, _port: usize) -> Option<&'static str> {
+        None
+    }
+
+    /// Returns the states of the keys that exist before their first item.
+    fn initial(&self, _now: Micros) -> Vec<(Key, Self::State)> {
+        Vec::new()
+    }
+
+    /// Called before each batch and each wake.
+    async fn prepare(&mut self, _cx: &Context) -> Result<()> {
+        Ok(())
+    }
+
+    /// Takes an item. After an error, the state must be unchanged and nothing may have been emitted.
+    fn on_item(&self, slot: &mut Option<Self::State>, event: Event<'_>, out: &mut Emitted) -> Result<()>;
+
+    /// Returns when [`KeyedLogic::on_timer`] is next due for `state`.
+    fn due(&self, _state: &Self::State) -> Option<Micros> {
+        None
+    }
+
+    /// Does at least the first thing that is due at `now`.
+    fn on_timer(&self, _slot: &mut Option<Self::State>, _key: &Key, _now: Micros, _out: &mut Emitted) {}
+
+    /// Emits what a key still holds when it expires, or when the input ends.
+    fn on_end(&self, _state: Self::State, _key: &Key, _out: &mut Emitted) {}
+
+    fn encode(&self, state: &Self::State) -> Result<Value>;
+
+    fn decode(&self, stored: &Value) -> Option<Self::State>;
+}
+
+/// [`KeyedLogic::encode`] for a state that serde can write.
+pub(crate) fn encode(state: &impl Serialize) -> Result<Value> {
+    to_value(state)
+}
+
+/// [`KeyedLogic::decode`] for a state that serde can read.
+pub(crate) fn decode<T: DeserializeOwned>(stored: &Value) -> Option<T> {
+    from_value(stored).ok()
+}
+
+/// The items that a node has emitted, by output.
+pub(crate) struct Emitted {
+    pub(super) ports: Vec<Vec<Item>>,
+    pub(super) zone: TimeZone,
+    /// How far the stage's time is ahead of the one that people read.
+    pub(super) skew: Micros,
+}
+
+impl Emitted {
+    pub(crate) fn push(&mut self, port: usize, item: impl Into<Item>) {
+        if self.ports.len() <= port {
+            self.ports.resize_with(port + 1, Vec::new);
+        }
+        self.ports[port].push(item.into());
+    }
+
+    /// Returns `time` as the text that an item gets.
+    pub(crate) fn time(&self, time: Micros) -> Value {
+        time_value(time - self.skew, &self.zone)
+    }
+}
+
+/// Returns `item` with `fields`, which replace those of the same name.
+pub(crate) fn with_fields<'n>(item: Value, fields: impl IntoIterator<Item = (&'n str, Value)>) -> Value {
+    let mut map = item.into_map().unwrap_or_else(|other| Map::from_iter([(VALUE_FIELD.into(), other)]));
+    map.extend(fields.into_iter().map(|(name, value)| (name.into(), value)));
+    map.into()
+}

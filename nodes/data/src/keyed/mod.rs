@@ -1,0 +1,81 @@
+//! State and time by key: what `Alarm`, `Changes`, `Window` and their relatives share.
+//!
+//! ```text
+//! item ──> its key and time ──> timers that are due fire ──> KeyedLogic::on_item(state of the key) ──> items
+//! ```
+//! A node type only decides, in a [`KeyedLogic`]. The stage owns the states, their timers and their limit, and mirrors
+//! each changed key as one entry of the `StageState`.
+
+mod key;
+mod logic;
+mod stage;
+mod table;
+#[cfg(test)]
+pub(crate) mod testing;
+mod time;
+mod timeline;
+
+pub(crate) use self::{
+    key::{Key, KeyConfig, KeyReader},
+    logic::{Emitted, Event, KeyedLogic, decode, encode, with_fields},
+    stage::{KeyedSettings, collect_outputs},
+    time::{Micros, Seconds, seconds_value},
+    timeline::{EventTime, TimeBase},
+};
+
+/// Declares a config struct that ends with the parameters of every keyed node. Serde cannot flatten them in, because
+/// configs refuse unknown fields.
+macro_rules! keyed_config {
+    ($(#[$meta:meta])* $visibility:vis struct $name:ident { $($fields:tt)* }) => {
+        $(#[$meta])*
+        #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
+        #[serde(deny_unknown_fields)]
+        $visibility struct $name {
+            $($fields)*
+            /// What has a state of its own: an expression such as `topic`, a list of them, or a map of them by name. If
+            /// omitted, all items share one state.
+            #[serde(default)]
+            key: Option<$crate::keyed::KeyConfig>,
+            /// An expression for the time of an item: text such as RFC 3339, or a number since 1970. If omitted, it is
+            /// the time at which the node takes the item.
+            #[serde(default)]
+            time: Option<String>,
+            /// The time zone of times without an offset, and of those that the node adds. Defaults to UTC.
+            #[serde(default)]
+            timezone: Option<String>,
+            /// The time without an item after which a key is forgotten. If omitted, keys stay.
+            #[serde(default)]
+            expire: Option<$crate::keyed::Seconds>,
+            /// The maximum number of keys. An item with a further key fails.
+            #[serde(default = "crate::keyed::default_max_keys")]
+            max_keys: usize,
+        }
+
+        impl $name {
+            fn keyed_settings(&self) -> kailash_core::Result<$crate::keyed::KeyedSettings> {
+                $crate::keyed::KeyedSettings::new(
+                    self.key.as_ref(),
+                    self.time.as_deref(),
+                    self.timezone.as_deref(),
+                    self.expire,
+                    self.max_keys,
+                )
+            }
+        }
+    };
+}
+pub(crate) use keyed_config;
+
+pub(crate) fn default_max_keys() -> usize {
+    1_000_000
+}
+
+/// Returns the syntax of a keyed node's `parameter`. `expressions` lists those that only this type has.
+pub(crate) fn syntax(parameter: &str, expressions: &[&str]) -> kailash_core::node::TextSyntax {
+    use kailash_core::node::TextSyntax;
+    if matches!(parameter, "key" | "time") || expressions.contains(&parameter) {
+        TextSyntax::Expression
+    } else {
+        TextSyntax::Plain
+    }
+}

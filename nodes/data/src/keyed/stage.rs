@@ -1,0 +1,312 @@
+//! The stage that drives a [`KeyedLogic`] with items and a clock, and the same for a whole list.
+
+use std::{sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use jiff::tz::TimeZone;
+use kailash_core::{
+    Error, Result, Value,
+    data_warnings::reporting,
+    exec::ClockReading,
+    expr::{EvaluationTime, Expr},
+    node::{Body, Context, Emit, Inputs, Item, Outputs, Setup, Stage, StageState},
+    validate::Issue,
+};
+use kailash_nodes_kit::field::{UnseenFields, at_item};
+
+use super::{
+    Emitted, Event, EventTime, KeyConfig, KeyReader, KeyedLogic, Micros, Seconds, TimeBase,
+    table::KeyTable,
+    time::{time_zone, to_duration},
+    timeline::Timeline,
+};
+
+/// The state keys beside those of the table.
+const SETTINGS_KEY: &str = "settings";
+const PROGRESS_KEY: &str = "progress";
+/// How long timers wait after a restart, so that items which have waited in links and brokers can still cancel them.
+const RESTART_GRACE: Micros = 2_000_000;
+/// The number of timers after which their items are emitted, and of a list's items in one batch.
+const BATCH_SIZE: usize = 1024;
+
+/// The parameters that all keyed nodes have.
+#[derive(Clone, Debug)]
+pub(crate) struct KeyedSettings {
+    /// One reader for each input.
+    pub(crate) keys: Vec<KeyReader>,
+    pub(crate) time: TimeBase,
+    pub(crate) zone: TimeZone,
+    pub(crate) expire: Option<Micros>,
+    pub(crate) max_keys: usize,
+}
+
+impl KeyedSettings {
+    pub(crate) fn new(
+        key: Option<&KeyConfig>,
+        time: Option<&str>,
+        zone: Option<&str>,
+        expire: Option<Seconds>,
+        max_keys: usize,
+    ) -> Result<Self> {
+        if max_keys == 0 {
+            return Err(Error::invalid("config.limit", "`max_keys` must be at least 1").at("max_keys"));
+        }
+        let time = match time.map(Expr::compile).transpose().map_err(|error| error.at("time"))? {
+            Some(time) => {
+                TimeBase::Event(EventTime { expressions: vec![Arc::new(time)], lateness: None, idle: None })
+            }
+            None => TimeBase::Steady,
+        };
+        let expire = expire.map(|expire| expire.positive("expire")).transpose()?;
+        Ok(Self { keys: vec![KeyReader::new(key)?], time, zone: time_zone(zone)?, expire, max_keys })
+    }
+
+    /// Reports the unknown names in the expressions of `key` and `time`.
+    pub(crate) fn warn(&self, setup: &mut Setup<'_>) {
+        let keys = self.keys.iter().flat_map(KeyReader::expressions).flat_map(|key| key.warnings("key"));
+        setup.issues.extend(keys.map(Issue::in_config));
+        if let TimeBase::Event(event) = &self.time {
+            setup.issues.extend(
+                event.expressions.iter().flat_map(|time| time.warnings("time")).map(Issue::in_config),
+            );
+        }
+    }
+
+    /// Returns a body that runs `logic` on streams, and on a list at its only input.
+    pub(crate) fn body<L: KeyedLogic>(self, logic: L, outputs: usize) -> Body {
+        let has_one_input = self.keys.len() == 1;
+        let open = Arc::new(move || Box::new(KeyedStage::new(&self, logic.clone())));
+        let open_for_list = Arc::clone(&open);
+        let on_list = move |mut inputs: Inputs, cx: Context| {
+            let mut stage = open_for_list();
+            async move {
+                stage.table.logic.prepare(&cx).await?;
+                if !stage.has_event_time() && stage.table.logic.needs_time() {
+                    let error = Error::invalid(
+                        "state.time",
+                        "the items of a list all arrive at once, so the node needs `time`",
+                    );
+                    return Err(error
+                        .with_hint("set `time` to the field with the time of an item, or run it as a flow"));
+                }
+                collect_outputs(stage, inputs.list(0)?, outputs, &cx).await.map(Into::into)
+            }
+        };
+        let as_stage = move |_: Inputs, _: &Context| Ok(open() as Box<dyn Stage>);
+        if has_one_input { Body::future(on_list).with_stage(as_stage) } else { Body::stage(as_stage) }
+    }
+}
+
+/// Passes `values` through `stage`, and returns the list of items for each of its `outputs`.
+pub(crate) async fn collect_outputs(
+    mut stage: Box<dyn Stage>,
+    values: Vec<Value>,
+    outputs: usize,
+    cx: &Context,
+) -> Result<Outputs> {
+    let mut lists = CollectedLists { ports: vec![Vec::new(); outputs], batch: Vec::new(), first_index: 0 };
+    for batch in values.chunks(BATCH_SIZE) {
+        cx.check()?;
+        lists.batch = batch.to_vec();
+        stage.process(0, Item::all(batch.iter().cloned()), cx, &mut lists).await?;
+        lists.first_index += batch.len();
+        tokio::task::yield_now().await;
+    }
+    stage.finish(cx, &mut lists).await?;
+    Ok(lists.ports.into_iter().map(|values| Some(Value::list(values))).collect())
+}
+
+struct CollectedLists {
+    ports: Vec<Vec<Value>>,
+    /// The current batch and its position in the list, for errors.
+    batch: Vec<Value>,
+    first_index: usize,
+}
+
+#[async_trait]
+impl Emit for CollectedLists {
+    async fn emit(&mut self, port: usize, items: Vec<Item>) -> Result<()> {
+        self.ports[port].extend(Item::values(items));
+        Ok(())
+    }
+
+    async fn leave_out(&mut self, item: Item, error: Error) -> Result<()> {
+        let index = self.batch.iter().position(|value| *value == item.value).unwrap_or(0);
+        Err(at_item(error, self.first_index + index))
+    }
+}
+
+struct KeyedStage<L: KeyedLogic> {
+    table: KeyTable<L>,
+    keys: Vec<KeyReader>,
+    timeline: Timeline,
+    emitted: Emitted,
+    unseen: UnseenFields,
+    state: StageState,
+    /// Whether checkpoints save the state. Only then does the stage mirror its keys there.
+    is_saved: bool,
+    is_started: bool,
+    /// The steady time before which the clock fires no timer.
+    quiet_until: Micros,
+}
+
+impl<L: KeyedLogic> KeyedStage<L> {
+    fn new(settings: &KeyedSettings, logic: L) -> Self {
+        Self {
+            unseen: UnseenFields::new(logic.fields().into_iter()),
+            table: KeyTable::new(logic, settings.expire, settings.max_keys),
+            keys: settings.keys.clone(),
+            timeline: Timeline::new(settings.time.clone(), settings.zone.clone()),
+            emitted: Emitted { ports: Vec::new(), zone: settings.zone.clone(), skew: 0 },
+            state: StageState::default(),
+            is_saved: false,
+            is_started: false,
+            quiet_until: Micros::MIN,
+        }
+    }
+
+    fn read_clock(&mut self, cx: &Context) -> ClockReading {
+        let now = self.table.timers.read(cx.clock());
+        if matches!(self.timeline.base, TimeBase::Steady) {
+            self.emitted.skew = now.steady.unix_micros() - now.to_wall(now.steady).unix_micros();
+        }
+        if !std::mem::replace(&mut self.is_started, true) {
+            self.timeline.start(now);
+            if !self.has_event_time() {
+                let start = self.timeline.advance(now);
+                self.add_initial_keys(start);
+            }
+        }
+        now
+    }
+
+    fn has_event_time(&self) -> bool {
+        matches!(self.timeline.base, TimeBase::Event(_))
+    }
+
+    fn add_initial_keys(&mut self, start: Micros) {
+        for (key, state) in self.table.logic.initial(start) {
+            self.table.insert(&key, state, start);
+        }
+    }
+
+    fn add(&mut self, port: usize, item: &Item, now: ClockReading, is_live: bool) -> Result<()> {
+        let key = self.keys[port].read(&item.value)?;
+        let is_first = self.timeline.watermark == Micros::MIN;
+        let time = self.timeline.observe(port, &item.value, now, is_live)?;
+        if is_first {
+            self.add_initial_keys(time);
+        }
+        let watermark = self.timeline.watermark;
+        if self.has_event_time() || now.steady.unix_micros() >= self.quiet_until {
+            while self.table.fire_next(watermark, &mut self.emitted) {}
+        }
+        self.table.add(Event { item, port, key: &key, time, watermark }, &mut self.emitted)
+    }
+
+    async fn emit(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<()> {
+        for (port, items) in self.emitted.ports.iter_mut().enumerate().filter(|(_, items)| !items.is_empty())
+        {
+            if let Some(output) = self.table.logic.leftover_output(port).filter(|output| cx.discards(output))
+            {
+                cx.warn("state.leftover", items.len() as u64, || {
+                    Error::invalid("state.leftover", format!("items of the output `{output}` are dropped"))
+                        .with_hint(format!("link `{output}` to keep them"))
+                });
+            }
+            out.emit(port, std::mem::take(items)).await?;
+        }
+        Ok(())
+    }
+
+    fn save(&mut self, cx: &Context) -> Result<()> {
+        if self.is_saved && (self.table.save(&mut self.state)? || self.has_event_time()) {
+            self.state.set(PROGRESS_KEY, self.timeline.progress());
+            self.table.timers.save_clock(&mut self.state, cx.clock());
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl<L: KeyedLogic> Stage for KeyedStage<L> {
+    async fn resume(&mut self, cx: &Context) -> Result<()> {
+        let key_count = self.keys[0].names().len();
+        let settings =
+            Value::list(vec![self.table.logic.settings(), self.has_event_time().into(), key_count.into()]);
+        let has_keys = KeyTable::<L>::has_saved_keys(&self.state);
+        if self.state.get(SETTINGS_KEY) != Some(&settings) {
+            if has_keys {
+                let error = Error::invalid(
+                    "flow.state",
+                    "the stored state belongs to another node type, or to other settings",
+                );
+                return Err(
+                    error.with_hint("start the flow with its previous settings, or remove it to start again")
+                );
+            }
+            self.state.remove(PROGRESS_KEY);
+            self.state.set(SETTINGS_KEY, settings);
+        }
+        self.table.timers.restore_clock(&self.state, cx.clock());
+        self.state.get(PROGRESS_KEY).into_iter().for_each(|progress| self.timeline.restore(progress));
+        self.table.restore(&self.state)?;
+        self.is_saved = true;
+        let now = self.read_clock(cx);
+        if has_keys {
+            self.quiet_until = now.steady.unix_micros() + RESTART_GRACE;
+        }
+        self.save(cx)
+    }
+
+    async fn process(
+        &mut self,
+        port: usize,
+        items: Vec<Item>,
+        cx: &Context,
+        out: &mut dyn Emit,
+    ) -> Result<()> {
+        self.table.logic.prepare(cx).await?;
+        self.unseen.observe(&items, cx);
+        let now = self.read_clock(cx);
+        let is_live = cx.flow_start().is_some();
+        let failed: Vec<(Item, Error)> = reporting(cx, || {
+            let _now = EvaluationTime::set(cx.logical_time());
+            items
+                .into_iter()
+                .filter_map(|item| self.add(port, &item, now, is_live).err().map(|error| (item, error)))
+                .collect()
+        });
+        for (item, error) in failed {
+            out.leave_out(item, error).await?;
+        }
+        self.save(cx)?;
+        self.emit(cx, out).await
+    }
+
+    fn next_wake(&mut self, cx: &Context) -> Option<Duration> {
+        let now = self.read_clock(cx);
+        let wait = self.timeline.until(self.table.timers.next_due()?, now)?;
+        Some(wait.max(to_duration(self.quiet_until.saturating_sub(now.steady.unix_micros()))))
+    }
+
+    async fn wake(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<()> {
+        self.table.logic.prepare(cx).await?;
+        let now = self.read_clock(cx);
+        let watermark = self.timeline.advance(now);
+        reporting(cx, || (0..BATCH_SIZE).all(|_| self.table.fire_next(watermark, &mut self.emitted)));
+        self.save(cx)?;
+        self.emit(cx, out).await
+    }
+
+    fn state(&mut self) -> Option<&mut StageState> {
+        Some(&mut self.state)
+    }
+
+    async fn finish(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Outputs> {
+        self.unseen.report(cx);
+        reporting(cx, || self.table.end(&mut self.emitted));
+        self.emit(cx, out).await?;
+        Ok(Outputs::default())
+    }
+}

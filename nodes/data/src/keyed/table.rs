@@ -1,0 +1,158 @@
+//! The states of all keys with their timers. It has no clock and does no I/O.
+
+use std::collections::{HashMap, HashSet};
+
+use kailash_core::{
+    Error, ErrorKind, Result, Retry, Value,
+    node::{StageState, Timers},
+};
+
+use super::{Emitted, Event, Key, KeyedLogic, Micros};
+
+/// The prefix of the state keys. The JSON of a key follows it.
+const KEY_PREFIX: &str = "key/";
+const NEVER: Micros = Micros::MAX;
+
+struct KeyEntry<S> {
+    /// `None` only during a call of the logic.
+    state: Option<S>,
+    /// The time of the last item.
+    seen: Micros,
+    /// The due time of the key's one timer. It may be too early, because moving it for each item would be slow.
+    timer: Micros,
+}
+
+/// The states of a keyed node.
+pub(super) struct KeyTable<L: KeyedLogic> {
+    pub(super) logic: L,
+    entries: HashMap<Key, KeyEntry<L::State>>,
+    pub(super) timers: Timers<Key>,
+    expire: Option<Micros>,
+    max_keys: usize,
+    /// The keys that have changed since the last save. `None` if nothing is saved.
+    changed: Option<HashSet<Key>>,
+}
+
+impl<L: KeyedLogic> KeyTable<L> {
+    pub(super) fn new(logic: L, expire: Option<Micros>, max_keys: usize) -> Self {
+        Self { logic, entries: HashMap::new(), timers: Timers::default(), expire, max_keys, changed: None }
+    }
+
+    /// Adds `key` with `state`, unless it has one.
+    pub(super) fn insert(&mut self, key: &Key, state: L::State, seen: Micros) {
+        self.entries.entry(key.clone()).or_insert(KeyEntry { state: Some(state), seen, timer: NEVER });
+        self.settle(key);
+    }
+
+    /// Passes an item to the logic.
+    ///
+    /// # Errors
+    /// Those of the logic; code `state.keys` for a new key beyond the limit.
+    pub(super) fn add(&mut self, event: Event<'_>, out: &mut Emitted) -> Result<()> {
+        let count = self.entries.len();
+        let Some(entry) = self.entries.get_mut(event.key) else {
+            if count >= self.max_keys {
+                let error = Error::new(
+                    ErrorKind::Limit,
+                    "state.keys",
+                    format!("there are more than {} keys", self.max_keys),
+                );
+                return Err(error
+                    .with_retry(Retry::Never)
+                    .with_hint("choose a key with fewer values, set `expire`, or raise `max_keys`"));
+            }
+            let mut slot = None;
+            self.logic.on_item(&mut slot, event, out)?;
+            slot.into_iter().for_each(|state| self.insert(event.key, state, event.time));
+            return Ok(());
+        };
+        self.logic.on_item(&mut entry.state, event, out)?;
+        entry.seen = entry.seen.max(event.time);
+        let is_settled =
+            entry.state.as_ref().is_some_and(|state| self.logic.due(state).unwrap_or(NEVER) >= entry.timer);
+        if !is_settled || self.changed.is_some() {
+            self.settle(event.key);
+        }
+        Ok(())
+    }
+
+    /// Records a change of `key`: removes it if it has no state, or else makes sure that its timer is early enough.
+    fn settle(&mut self, key: &Key) {
+        if let Some(changed) = &mut self.changed {
+            changed.insert(key.clone());
+        }
+        let Some(entry) = self.entries.get_mut(key) else { return };
+        let Some(state) = &entry.state else {
+            self.timers.cancel(entry.timer, key.clone());
+            self.entries.remove(key);
+            return;
+        };
+        let expiry = self.expire.map_or(NEVER, |expire| entry.seen + expire);
+        let due = self.logic.due(state).unwrap_or(NEVER).min(expiry);
+        if due < entry.timer {
+            self.timers.cancel(entry.timer, key.clone());
+            self.timers.set(due, key.clone());
+            entry.timer = due;
+        }
+    }
+
+    /// Fires the first timer if it is due at `now`. Returns whether there was one.
+    pub(super) fn fire_next(&mut self, now: Micros, out: &mut Emitted) -> bool {
+        let Some((due, key)) = self.timers.pop_due(now) else { return false };
+        let Some(entry) = self.entries.get_mut(&key) else { return true };
+        entry.timer = NEVER;
+        if entry.state.as_ref().and_then(|state| self.logic.due(state)).is_some_and(|own| own <= due) {
+            self.logic.on_timer(&mut entry.state, &key, now, out);
+        } else if let Some(state) =
+            entry.state.take_if(|_| self.expire.is_some_and(|expire| entry.seen + expire <= due))
+        {
+            self.logic.on_end(state, &key, out);
+        }
+        self.settle(&key);
+        true
+    }
+
+    /// Ends all keys, in their order.
+    pub(super) fn end(&mut self, out: &mut Emitted) {
+        let mut entries: Vec<_> = self.entries.drain().collect();
+        entries.sort_unstable_by(|(a, first), (b, second)| (first.timer, a).cmp(&(second.timer, b)));
+        for (key, entry) in entries {
+            entry.state.into_iter().for_each(|state| self.logic.on_end(state, &key, out));
+        }
+    }
+
+    /// Writes the changed keys to `state`. Returns whether there were any.
+    pub(super) fn save(&mut self, state: &mut StageState) -> Result<bool> {
+        let Some(changed) = self.changed.as_mut().filter(|changed| !changed.is_empty()) else {
+            return Ok(false);
+        };
+        for key in changed.drain() {
+            let name = format!("{KEY_PREFIX}{}", key.to_value().to_json()?);
+            match self.entries.get(&key).and_then(|entry| Some((entry.seen, entry.state.as_ref()?))) {
+                Some((seen, own)) => state.set(name, Value::list(vec![seen.into(), self.logic.encode(own)?])),
+                None => drop(state.remove(&name)),
+            }
+        }
+        Ok(true)
+    }
+
+    pub(super) fn has_saved_keys(state: &StageState) -> bool {
+        state.iter().any(|(name, _)| name.starts_with(KEY_PREFIX))
+    }
+
+    /// Reads the keys in `state`, and records changes from now on.
+    pub(super) fn restore(&mut self, state: &StageState) -> Result<()> {
+        for (name, stored) in state.iter() {
+            let Some(key) = name.strip_prefix(KEY_PREFIX) else { continue };
+            let entry = match stored.as_list() {
+                Some([seen, own]) => seen.as_i64().zip(self.logic.decode(own)),
+                _ => None,
+            };
+            let (seen, own) =
+                entry.ok_or_else(|| Error::internal(format!("cannot decode the state of the key {key}")))?;
+            self.insert(&Key::new(Value::from_json(key)?)?, own, seen);
+        }
+        self.changed = Some(HashSet::new());
+        Ok(())
+    }
+}

@@ -1,0 +1,237 @@
+//! `Alarm`: reports once when a condition has held for some time, or when a key has fallen silent.
+//!
+//! ```text
+//!          when                for
+//! clear ──────────> pending ──────────> raised ──until, clear_after──> clear
+//!   ^──── not when ────┘
+//! ```
+
+use std::sync::Arc;
+
+use kailash_core::{
+    Error, Kind, Map, Result, Value,
+    expr::Expr,
+    node::{Body, BuildContext, Input, Item, NodeType, Output, Setup, Spec, TextSyntax},
+};
+use kailash_nodes_kit::field::ITEM;
+use serde::{Deserialize, Serialize};
+
+use crate::keyed::{
+    self, Emitted, Event, Key, KeyedLogic, Micros, Seconds, keyed_config, seconds_value, with_fields,
+};
+
+const RAISED: usize = 0;
+const CLEARED: usize = 1;
+
+keyed_config! {
+    /// Raises one alarm for each key whose condition holds, or which is silent, and clears it when that is over.
+    pub(super) struct Alarm {
+        /// An expression that is true while something is wrong, such as `celsius > 80`.
+        #[serde(default)]
+        when: Option<String>,
+        /// How long `when` must hold. The alarm is raised then, also if no further item comes.
+        #[serde(default, rename = "for")]
+        hold: Seconds,
+        /// An expression that clears the alarm, such as `celsius < 75`. By default, `when` being false does.
+        #[serde(default)]
+        until: Option<String>,
+        /// How long the reason to clear the alarm must hold.
+        #[serde(default)]
+        clear_after: Seconds,
+        /// Instead of `when`: the time without an item that raises the alarm. The next item clears it.
+        #[serde(default)]
+        silent: Option<Seconds>,
+        /// With `silent`, the keys that count as silent even if they never had an item.
+        #[serde(default)]
+        #[schemars(with = "Vec<serde_json::Value>")]
+        expect: Vec<Value>,
+        /// The interval at which an alarm that lasts is raised again. By default it is raised once.
+        #[serde(default)]
+        repeat: Option<Seconds>,
+    }
+}
+
+impl NodeType for Alarm {
+    fn spec() -> Spec {
+        Spec::new(
+            "Alarm",
+            "stream",
+            "Reports once when a condition has held for some time, or when a key is silent.",
+        )
+        .inputs([Input::required("data", Kind::List, "The items.").streaming()])
+        .outputs([
+            Output::new(
+                "raised",
+                Kind::List,
+                "The last item of the key, with `key`, `since` (a time) and `seconds`.",
+            )
+            .streaming(),
+            Output::new("cleared", Kind::List, "The same, when the alarm ends.").streaming(),
+        ])
+    }
+
+    fn syntax(parameter: &str) -> TextSyntax {
+        keyed::syntax(parameter, &["when", "until"])
+    }
+
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        for (name, source) in [("when", &self.when), ("until", &self.until)] {
+            source.as_deref().map(|source| setup.expression(name, source)).transpose()?;
+        }
+        self.keyed_settings()?.warn(setup);
+        self.logic().map(drop)
+    }
+
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
+    fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
+        Ok(self.keyed_settings()?.body(self.logic()?, 2))
+    }
+}
+
+impl Alarm {
+    fn logic(&self) -> Result<AlarmLogic> {
+        let compile = |source: &String| Expr::compile(source).map(Arc::new);
+        let is_plain = self.hold.0 == 0 && self.clear_after.0 == 0 && self.until.is_none();
+        let (when, hold) = match (&self.when, self.silent) {
+            (Some(when), None) if self.expect.is_empty() => (Some(compile(when)?), self.hold.0),
+            (None, Some(silent)) if is_plain => (None, silent.positive("silent")?),
+            _ => {
+                let error = Error::invalid("alarm.condition", "an alarm has either `when` or `silent`");
+                return Err(error.with_hint(
+                    "`for`, `until` and `clear_after` go with `when`, and `expect` with `silent`",
+                ));
+            }
+        };
+        let only_key = (when.is_none() && self.key.is_none()).then_some(Value::Null);
+        Ok(AlarmLogic {
+            when,
+            hold,
+            until: self.until.as_ref().map(compile).transpose()?,
+            clear_after: self.clear_after.0,
+            repeat: self.repeat.map(|repeat| repeat.positive("repeat")).transpose()?,
+            expected: self.expect.iter().cloned().chain(only_key).map(Key::new).collect::<Result<_>>()?,
+        })
+    }
+}
+
+#[derive(Clone)]
+struct AlarmLogic {
+    /// `None` for an alarm on silence.
+    when: Option<Arc<Expr>>,
+    hold: Micros,
+    until: Option<Arc<Expr>>,
+    clear_after: Micros,
+    repeat: Option<Micros>,
+    expected: Vec<Key>,
+}
+
+/// A key whose alarm is pending or raised.
+#[derive(Serialize, Deserialize)]
+struct AlarmState {
+    item: Value,
+    /// When the condition became true, or the last item came.
+    since: Micros,
+    raised_at: Option<Micros>,
+    clearing_since: Option<Micros>,
+}
+
+impl AlarmState {
+    fn pending(item: Value, since: Micros) -> Self {
+        Self { item, since, raised_at: None, clearing_since: None }
+    }
+
+    fn report(&self, key: &Key, now: Micros, out: &Emitted) -> Value {
+        let fields = [
+            ("key", key.to_value()),
+            ("since", out.time(self.since)),
+            ("seconds", seconds_value(now - self.since)),
+        ];
+        with_fields(self.item.clone(), fields.into_iter().skip(usize::from(*key == Key::Null)))
+    }
+}
+
+impl AlarmLogic {
+    fn clears_at(&self, state: &AlarmState) -> Option<Micros> {
+        state.clearing_since.map(|since| since + self.clear_after)
+    }
+
+    fn raises_at(&self, state: &AlarmState) -> Option<Micros> {
+        state
+            .raised_at
+            .map_or(Some(state.since + self.hold), |raised_at| self.repeat.map(|repeat| raised_at + repeat))
+    }
+
+    /// Raises or clears the alarm if that is due at `now`. The report has the origin of `cause`.
+    fn settle(&self, slot: &mut Option<AlarmState>, key: &Key, now: Micros, out: &mut Emitted, cause: &Item) {
+        let Some(state) = slot else { return };
+        if let Some(since) =
+            state.clearing_since.filter(|_| self.clears_at(state).is_some_and(|due| due <= now))
+        {
+            out.push(CLEARED, cause.with_value(state.report(key, since, out)));
+            *slot = None;
+        } else if let Some(due) = self.raises_at(state).filter(|due| *due <= now) {
+            out.push(RAISED, cause.with_value(state.report(key, due, out)));
+            // After downtime, one reminder stands for all that were missed.
+            state.raised_at = Some(self.repeat.map_or(due, |repeat| now - (now - due) % repeat));
+        }
+    }
+}
+
+impl KeyedLogic for AlarmLogic {
+    type State = AlarmState;
+
+    fn settings(&self) -> Value {
+        if self.when.is_some() { "alarm" } else { "silence" }.into()
+    }
+
+    fn needs_time(&self) -> bool {
+        self.hold > 0 || self.clear_after > 0 || self.repeat.is_some()
+    }
+
+    fn initial(&self, now: Micros) -> Vec<(Key, AlarmState)> {
+        self.expected.iter().map(|key| (key.clone(), AlarmState::pending(Map::new().into(), now))).collect()
+    }
+
+    fn on_item(&self, slot: &mut Option<AlarmState>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
+        let item = &event.item.value;
+        let holds = |expression: &Arc<Expr>| expression.eval_item(ITEM, item).map(|value| value.is_truthy());
+        let is_wrong = self.when.as_ref().map(holds).transpose()?.unwrap_or(false);
+        match slot {
+            Some(state) if state.raised_at.is_some() => {
+                let is_over = self.until.as_ref().map(holds).transpose()?.unwrap_or(!is_wrong);
+                state.clearing_since = is_over.then(|| state.clearing_since.unwrap_or(event.time));
+                state.item = item.clone();
+            }
+            Some(state) if is_wrong => state.item = item.clone(),
+            Some(state) if self.when.is_none() && event.time < state.since => return Ok(()),
+            _ => *slot = is_wrong.then(|| AlarmState::pending(item.clone(), event.time)),
+        }
+        // An alarm that waits is raised by its timer, which a restart may postpone.
+        if slot.as_ref().is_some_and(|state| state.clearing_since.is_some() || self.hold == 0) {
+            self.settle(slot, event.key, event.time, out, event.item);
+        }
+        if self.when.is_none() {
+            *slot = Some(AlarmState::pending(item.clone(), event.time));
+        }
+        Ok(())
+    }
+
+    fn due(&self, state: &AlarmState) -> Option<Micros> {
+        self.clears_at(state).into_iter().chain(self.raises_at(state)).min()
+    }
+
+    fn on_timer(&self, slot: &mut Option<AlarmState>, key: &Key, now: Micros, out: &mut Emitted) {
+        self.settle(slot, key, now, out, &Item::default());
+    }
+
+    fn encode(&self, state: &AlarmState) -> Result<Value> {
+        keyed::encode(state)
+    }
+
+    fn decode(&self, stored: &Value) -> Option<AlarmState> {
+        keyed::decode(stored)
+    }
+}

@@ -1,0 +1,311 @@
+//! A table that a node reads through another node type, and reads again while items arrive.
+
+use std::{
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use kailash_core::{
+    Error, ErrorKind, Map, NodeConfig, Path, Result, Text, Value,
+    exec::Monotonic,
+    node::{BuildContext, Context, Effect, Inputs, Outcome, Output, Requirement, Setup, Whole},
+    validate::Issue,
+    value,
+};
+use kailash_nodes_kit::policy::FileAccess;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::split::elements_of;
+use crate::keyed::Seconds;
+
+/// A table may take at most this share of the time to be read again.
+const MIN_PAUSE_PER_READ: u32 = 10;
+
+/// Where the rows of a table come from.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "expected a file, a list of rows, or a map of `type` and `config`")]
+pub(super) enum TableConfig {
+    /// A CSV file, a workbook, or a file of JSON or JSON Lines.
+    File(String),
+    /// The rows themselves.
+    Rows(#[schemars(with = "Vec<serde_json::Value>")] Vec<Value>),
+    /// A node that returns them.
+    Node(TableNode),
+}
+
+/// A node that returns a table, such as `SQLDatabase` or `EdgeData`.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct TableNode {
+    /// The name of the node type.
+    #[serde(rename = "type")]
+    type_name: String,
+    /// Its parameters.
+    #[serde(default)]
+    #[schemars(with = "serde_json::Map<String, serde_json::Value>")]
+    config: Map,
+    /// The output that holds the rows, with an optional dot path. Defaults to `data`, or else the first output.
+    #[serde(default)]
+    output: Option<String>,
+}
+
+pub(super) fn default_refresh() -> Seconds {
+    Seconds(2_000_000)
+}
+
+/// A validated [`TableConfig`].
+#[derive(Clone, Debug)]
+pub(super) enum TableSource {
+    Rows(Value),
+    Node { config: Box<NodeConfig>, requires: Vec<Requirement>, output: Path, file: Option<String> },
+}
+
+impl TableConfig {
+    /// Validates the source as any node is, including by the node policy. Returns `None` after it has reported issues.
+    pub(super) fn configure(&self, setup: &mut Setup<'_>) -> Result<Option<TableSource>> {
+        let (node, file) = match self {
+            Self::Rows(rows) => return Ok(Some(TableSource::Rows(Value::list(rows.clone())))),
+            Self::Node(node) => (node.clone(), None),
+            Self::File(path) => {
+                let type_name = match path.to_lowercase().rsplit('.').next() {
+                    Some("json") => "JSONReader",
+                    Some("jsonl" | "ndjson") => "JSONLinesReader",
+                    _ => "CSVReader",
+                };
+                let config = value!({"file_path": (path.as_str())}).into_map().unwrap_or_default();
+                (TableNode { type_name: type_name.to_owned(), config, output: None }, Some(path.clone()))
+            }
+        };
+        let registered = setup.registry.get(&node.type_name).map_err(|error| error.at("table.type"))?;
+        let in_table = |issue: Issue| {
+            let place = issue.place.as_ref().filter(|_| file.is_none()).map(|place| format!(".{place}"));
+            issue.at(format!("config.table{}", place.unwrap_or_default()))
+        };
+        let config = match registered.configure(&node.config, setup.registry, &setup.nesting.inner()) {
+            Ok(config) => config,
+            Err(issues) => {
+                setup.issues.extend(issues.into_iter().map(in_table));
+                return Ok(None);
+            }
+        };
+        let mut inputs = config.ports.inputs.iter().zip(&config.inputs);
+        if let Some((input, _)) = inputs.find(|(input, value)| input.required && value.is_none()) {
+            return Err(Error::missing("input.missing", format!("the table's node needs `{}`", input.name))
+                .at("table.config"));
+        }
+        let outputs = &config.ports.outputs;
+        let default = outputs.iter().find(|output| output.name == "data").or(outputs.first());
+        let output = Path::parse(
+            node.output.as_deref().or(default.map(|output| output.name.as_str())).unwrap_or_default(),
+        );
+        setup.effect = Effect::Idempotent;
+        Ok(Some(TableSource::Node {
+            config: Box::new(config),
+            requires: registered.spec().requires.clone(),
+            output,
+            file,
+        }))
+    }
+}
+
+/// The built node that reads a table.
+struct TableReader {
+    body: Whole,
+    inputs: Inputs,
+    outputs: Arc<[Output]>,
+    output: Path,
+    /// The file, if the table need not be read while that is unchanged.
+    file: Option<PathBuf>,
+}
+
+impl TableReader {
+    async fn read(&self, cx: &Context) -> Result<Value> {
+        let outcome = match &self.body {
+            Whole::Inline(body) | Whole::Compute(body) => body.run(self.inputs.clone(), cx)?,
+            Whole::Future(body) => body.run(self.inputs.clone(), cx.clone()).await?,
+            Whole::Scope(_) => return Err(not_a_reader()),
+        };
+        let Outcome::Done(values) = outcome else { return Err(not_a_reader()) };
+        let named =
+            self.outputs.iter().zip(values).filter_map(|(output, value)| Some((output.name.clone(), value?)));
+        let rows =
+            self.output.resolve(&named.collect::<Map>().into()).map_err(Text::clone).and_then(|rows| {
+                match rows {
+                    Value::Null => Err("null".into()),
+                    rows => Ok(rows),
+                }
+            });
+        rows.map_err(|missing| {
+            Error::missing("table.source", format!("the table's node has returned no rows at `{missing}`"))
+        })
+    }
+
+    /// Returns what tells that the file has changed.
+    fn stamp(&self) -> Option<(SystemTime, u64)> {
+        let file = std::fs::metadata(self.file.as_ref()?).ok()?;
+        Some((file.modified().ok()?, file.len()))
+    }
+}
+
+fn not_a_reader() -> Error {
+    Error::invalid("table.source", "this node type cannot return a table")
+        .with_hint("use a reader, a query or a request")
+}
+
+/// The index `T` of a table's current rows.
+pub(super) struct LiveTable<T> {
+    reader: Option<Arc<TableReader>>,
+    refresh: Duration,
+    rows: Value,
+    pub(super) index: Option<Arc<T>>,
+    stamp: Option<(SystemTime, u64)>,
+    next_read: Option<Monotonic>,
+}
+
+/// A clone starts without an index.
+impl<T> Clone for LiveTable<T> {
+    fn clone(&self) -> Self {
+        Self {
+            reader: self.reader.clone(),
+            refresh: self.refresh,
+            rows: self.rows.clone(),
+            index: None,
+            stamp: None,
+            next_read: None,
+        }
+    }
+}
+
+impl<T> LiveTable<T> {
+    pub(super) fn new(source: Option<&TableSource>, refresh: Seconds, cx: &BuildContext<'_>) -> Result<Self> {
+        let refresh = Duration::from_micros(refresh.0.unsigned_abs());
+        let mut table =
+            Self { reader: None, refresh, rows: Value::Null, index: None, stamp: None, next_read: None };
+        match source.ok_or_else(|| Error::internal("a table was not configured"))? {
+            TableSource::Rows(rows) => table.rows = rows.clone(),
+            TableSource::Node { config, requires, output, file } => {
+                requires.iter().try_for_each(|requirement| cx.services.check(requirement))?;
+                let ports = &config.ports;
+                let names: Vec<Text> = ports.inputs.iter().map(|input| input.name.clone()).collect();
+                let body =
+                    config.build(&BuildContext { services: cx.services, node: cx.node, inputs: &names })?;
+                let values = ports.inputs.iter().zip(&config.inputs);
+                table.reader = Some(Arc::new(TableReader {
+                    body: body.whole.ok_or_else(not_a_reader)?,
+                    inputs: values
+                        .map(|(input, value)| value.clone().or_else(|| input.default.clone()))
+                        .collect(),
+                    outputs: Arc::clone(&ports.outputs),
+                    output: output.clone(),
+                    file: file.as_deref().map(|file| FileAccess::of(cx).readable(file)).transpose()?,
+                }));
+            }
+        }
+        Ok(table)
+    }
+
+    /// Reads the table if it is due, and gives rows that have changed to `index`. A table that cannot be read again
+    /// stays as it was, with a warning.
+    ///
+    /// # Errors
+    /// There is no table yet. In a flow the error is temporary, so that items wait for it.
+    pub(super) async fn refresh(
+        &mut self,
+        cx: &Context,
+        index: impl FnOnce(&[Value]) -> Result<T> + Send,
+    ) -> Result<Arc<T>> {
+        let started = cx.clock().monotonic();
+        let is_due = self.reader.is_some() && self.next_read.is_some_and(|next| next <= started);
+        if let Some(current) = self.index.as_ref().filter(|_| !is_due) {
+            return Ok(Arc::clone(current));
+        }
+        let read = self.read(cx, index).await;
+        let took = cx.clock().monotonic().saturating_since(started);
+        self.next_read = Some(started.after(self.refresh.max(took * MIN_PAUSE_PER_READ)));
+        let described = |error: &Error| {
+            let place = error.place().map(|place| format!("{place}: ")).unwrap_or_default();
+            format!("cannot read the table: {place}{}", error.message())
+        };
+        match (read, &self.index) {
+            (Ok(current), _) => Ok(current),
+            (Err(error), Some(previous)) => {
+                cx.warn("table.stale", 1, || {
+                    Error::invalid("table.stale", described(&error))
+                        .with_hint("the previous rows still apply")
+                });
+                Ok(Arc::clone(previous))
+            }
+            (Err(error), None) if cx.flow_start().is_some() && error.kind() != ErrorKind::Cancelled => {
+                let waiting = Error::new(ErrorKind::Unavailable, "table.source", described(&error));
+                Err(error.hint().into_iter().fold(waiting, Error::with_hint))
+            }
+            (Err(error), None) => Err(error),
+        }
+    }
+
+    async fn read(
+        &mut self,
+        cx: &Context,
+        index: impl FnOnce(&[Value]) -> Result<T> + Send,
+    ) -> Result<Arc<T>> {
+        let stamp = self.reader.as_ref().and_then(|reader| reader.stamp());
+        let rows = match &self.reader {
+            Some(reader) if stamp.is_none() || stamp != self.stamp => reader.read(cx).await?,
+            _ => self.rows.clone(),
+        };
+        let current = match &self.index {
+            Some(current) if rows == self.rows => Arc::clone(current),
+            _ => Arc::new(index(&rows_of(rows.clone())?)?),
+        };
+        self.index = Some(Arc::clone(&current));
+        self.rows = rows;
+        self.stamp = stamp;
+        Ok(current)
+    }
+}
+
+/// Returns the rows of a list. The entries of a map become rows with the column `key`.
+fn rows_of(table: Value) -> Result<Vec<Value>> {
+    let Value::Map(entries) = &table else { return elements_of(table) };
+    Ok(entries
+        .iter()
+        .map(|(key, row)| crate::keyed::with_fields(row.clone(), [("key", key.clone().into())]))
+        .collect())
+}
+
+/// Returns the error for a `column` that no row has.
+pub(super) fn unknown_column(column: &str, parameter: &str, rows: &[Value]) -> Error {
+    let columns: Vec<&str> =
+        rows.iter().take(1).filter_map(Value::as_map).flat_map(Map::keys).map(Text::as_str).collect();
+    Error::missing("table.column", format!("the table has no column `{column}`"))
+        .with_hint(format!("set `{parameter}` to one of: {}", columns.join(", ")))
+}
+
+/// The columns of a table that hold the parts of a key.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "expected a column or a list of columns")]
+pub(super) enum KeyColumns {
+    One(Text),
+    Several(Vec<Text>),
+}
+
+impl KeyColumns {
+    /// Returns the columns for the parts of `key`, which by default have their names.
+    pub(super) fn resolve(columns: Option<&Self>, key: &crate::keyed::KeyReader) -> Result<Vec<Text>> {
+        let columns = match columns {
+            Some(Self::One(column)) => vec![column.clone()],
+            Some(Self::Several(columns)) => columns.clone(),
+            None => key.names().cloned().collect(),
+        };
+        if columns.len() != key.names().len() {
+            return Err(Error::invalid(
+                "table.column",
+                "`match` must name one column for each part of `key`",
+            )
+            .at("match"));
+        }
+        Ok(columns)
+    }
+}

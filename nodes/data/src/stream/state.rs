@@ -1,0 +1,121 @@
+//! `State`: keeps any value for each key, and updates it by an expression.
+
+use std::sync::Arc;
+
+use kailash_core::{
+    Error, ErrorKind, Kind, Result, Retry, Size, Value,
+    expr::Expr,
+    node::{Body, BuildContext, Input, NodeType, Output, Setup, Spec, TextSyntax},
+};
+use kailash_nodes_kit::field::ITEM;
+
+use crate::keyed::{self, Emitted, Event, KeyedLogic, keyed_config, with_fields};
+
+/// The maximum size of one key's state, which each checkpoint writes whole.
+const MAX_STATE_BYTES: u64 = 1 << 20;
+/// The names under which expressions and the emitted item have the state, and the one before it.
+const STATE: &str = "state";
+const PREVIOUS: &str = "previous";
+
+keyed_config! {
+    /// Updates the state of an item's key, and emits the item with it.
+    pub(super) struct KeyState {
+        /// An expression for the new state, over `state` and the item's fields: `state + kg`. Null forgets the key.
+        update: String,
+        /// The state of a key before its first item.
+        #[serde(default)]
+        #[schemars(with = "serde_json::Value")]
+        initial: Value,
+        /// An expression over `state`, `previous` and the item's fields that decides whether the item is emitted. By
+        /// default each one is.
+        #[serde(default)]
+        emit: Option<String>,
+    }
+}
+
+impl NodeType for KeyState {
+    fn spec() -> Spec {
+        let states = "The item with `state`, the new one, and `previous`.";
+        Spec::new("State", "stream", "Keeps a value for each key, and updates it by an expression.")
+            .inputs([Input::required("data", Kind::List, "The items.").streaming()])
+            .outputs([Output::new("states", Kind::List, states).streaming()])
+    }
+
+    fn syntax(parameter: &str) -> TextSyntax {
+        keyed::syntax(parameter, &["update", "emit"])
+    }
+
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        setup.expression("update", &self.update)?;
+        self.emit.as_deref().map(|emit| setup.expression("emit", emit)).transpose()?;
+        self.keyed_settings().map(|settings| settings.warn(setup))
+    }
+
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
+    fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
+        let compile = |source: &String| Expr::compile(source).map(Arc::new);
+        let emit = self.emit.as_ref().map(compile).transpose()?;
+        Ok(self
+            .keyed_settings()?
+            .body(StateLogic { update: compile(&self.update)?, initial: self.initial.clone(), emit }, 1))
+    }
+}
+
+#[derive(Clone)]
+struct StateLogic {
+    update: Arc<Expr>,
+    initial: Value,
+    emit: Option<Arc<Expr>>,
+}
+
+/// Evaluates `expression` with the fields of `item`, the `item` itself, and `states`.
+fn evaluate<const N: usize>(expression: &Expr, item: &Value, states: [(&str, Value); N]) -> Result<Value> {
+    let variables = with_fields(item.clone(), states.into_iter().chain([(ITEM, item.clone())]));
+    expression.eval(variables.into_map().unwrap_or_default())
+}
+
+impl KeyedLogic for StateLogic {
+    type State = Value;
+
+    fn settings(&self) -> Value {
+        STATE.into()
+    }
+
+    fn needs_time(&self) -> bool {
+        false
+    }
+
+    fn on_item(&self, slot: &mut Option<Value>, event: Event<'_>, out: &mut Emitted) -> Result<()> {
+        let item = &event.item.value;
+        let previous = slot.as_ref().unwrap_or(&self.initial).clone();
+        let state = evaluate(&self.update, item, [(STATE, previous.clone())])?;
+        if Size::of(&state, MAX_STATE_BYTES).bytes > MAX_STATE_BYTES {
+            let error = Error::new(
+                ErrorKind::Limit,
+                "state.value",
+                format!("the state exceeds {} MiB", MAX_STATE_BYTES >> 20),
+            );
+            return Err(error
+                .with_retry(Retry::Never)
+                .with_fixed_limit("keep only the end of a list: `(state + [x])[-100:]`"));
+        }
+        let states = [(STATE, state.clone()), (PREVIOUS, previous)];
+        let wanted = self.emit.as_ref().map(|emit| evaluate(emit, item, states.clone())).transpose()?;
+        if wanted.is_none_or(|wanted| wanted.is_truthy()) {
+            out.push(0, event.item.with_value(with_fields(item.clone(), states)));
+        }
+        *slot = (!state.is_null()).then_some(state);
+        Ok(())
+    }
+
+    fn encode(&self, state: &Value) -> Result<Value> {
+        Ok(state.clone())
+    }
+
+    fn decode(&self, stored: &Value) -> Option<Value> {
+        Some(stored.clone())
+    }
+}
