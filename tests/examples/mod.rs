@@ -67,7 +67,8 @@ fn assert_expected_results(name: &str) {
             }
         }
         for (file, lines) in expected["files"].as_object().into_iter().flatten() {
-            let text = std::fs::read_to_string(folder.path().join(name).join(file)).expect("an expected file");
+            let text =
+                std::fs::read_to_string(folder.path().join(name).join(file)).expect("an expected file");
             assert_eq!(text.lines().count() as u64, lines.as_u64().expect("a number"), "{name}: {file}");
         }
     }

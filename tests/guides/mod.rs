@@ -130,6 +130,7 @@ guides! {
         custom_tool_works_as_written: "custom-tool.md";
         damage_works_as_written: "damage.md";
         databases_works_as_written: "databases.md";
+        dead_letters_works_as_written: "dead-letters.md";
         debugging_works_as_written: "debugging.md";
         design_decisions_works_as_written: "design-decisions.md";
         durability_works_as_written: "durability.md";
@@ -171,10 +172,13 @@ guides! {
         schedules_works_as_written: "schedules.md";
         sdk_nodes_works_as_written: "sdk-nodes.md";
         security_works_as_written: "security.md";
+        short_form_works_as_written: "short-form.md";
+        state_works_as_written: "state.md";
         streaming_nodes_works_as_written: "streaming-nodes.md";
         tables_works_as_written: "tables.md";
         testing_works_as_written: "testing.md";
         text_and_numbers_works_as_written: "text-and-numbers.md";
+        vars_works_as_written: "vars.md";
         webassembly_works_as_written: "webassembly.md";
         workflow_documents_works_as_written: "workflow-documents.md";
         writing_a_node_works_as_written: "writing-a-node.md";

@@ -261,7 +261,7 @@ fn declared_name_with_dots_takes_precedence_over_a_path() {
 }
 
 #[test]
-fn stream_requires_streaming_ports_and_no_path_or_cycle() {
+fn stream_cannot_close_a_cycle() {
     let stream = |from: &str, to: &str, cycle: bool| {
         build_with_nodes(2, |builder| {
             builder.connect(from, to).stream();
@@ -270,15 +270,13 @@ fn stream_requires_streaming_ports_and_no_path_or_cycle() {
             }
         })
     };
-    stream("a.rows", "b.items", false).expect("both ports stream");
-    for (from, to, cycle) in [
-        ("a.result", "b.items", false),
-        ("a.rows", "b.data", false),
-        ("a.rows.0", "b.items", false),
-        ("a.rows", "b.items", true),
-    ] {
-        assert_eq!(codes(&stream(from, to, cycle).unwrap_err()), ["connection.stream"], "{from} -> {to}");
+    // A flow takes all of these. The plan of a run refuses those whose ports do not stream.
+    for (from, to) in
+        [("a.rows", "b.items"), ("a.result", "b.items"), ("a.rows", "b.data"), ("a.rows.0", "b.items")]
+    {
+        stream(from, to, false).expect("it is valid");
     }
+    assert_eq!(codes(&stream("a.rows", "b.items", true).unwrap_err()), ["connection.stream"]);
 }
 
 fn build_with_two_back_edges(first: CycleDraft, second: CycleDraft) -> Result<Workflow, Issues> {

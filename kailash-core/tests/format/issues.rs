@@ -115,7 +115,7 @@ fn invalid_yaml_is_rejected_with_its_location() {
         "nodes: {}\nx: .inf",
         "\tx: 1",
         "nodes: {a: &a [*a]}",
-        "format: \"2.0\"\nnodes: {}",
+        "format: \"3.0\"\nnodes: {}",
         "format: one\nnodes: {}",
         "nodes: {}\n? [a, b]\n: 1",
     ];

@@ -170,7 +170,7 @@ impl PlanCompiler<'_> {
                         self.compile_nested(&definition.id, &scope)?
                     }
                     (None, _) => {
-                        let message = "it only works on streams: add a stream connection";
+                        let message = "it only works on streams: start the workflow as a flow, or add a stream connection";
                         return Err(
                             Error::invalid("node.streams_only", message).at(node_location(definition))
                         );

@@ -180,8 +180,13 @@ async fn each_item_takes_effect_exactly_once_despite_repeated_kills() {
     assert_eq!(keys.len(), usize::try_from(NUMBERS).expect("a count"));
     assert!(repeated <= kills, "each crash repeats at most one item");
     let remaining = fs::read_dir(folder.path().join("flow")).expect("a folder");
-    let remaining: Vec<_> = remaining.map(|entry| entry.expect("a name").file_name()).collect();
-    assert_eq!(remaining, ["lock"], "a finished flow leaves only its lock file");
+    let mut remaining: Vec<_> = remaining.map(|entry| entry.expect("a name").file_name()).collect();
+    remaining.sort_unstable();
+    assert_eq!(remaining, ["dead-letters", "lock"], "a finished flow leaves no ledgers");
+    // The final sums cross the link too, and are no number.
+    let letters = kailash_runtime::DeadLetters::in_folder(&folder.path().join("flow"));
+    let items: Vec<_> = letters.ids().unwrap().iter().map(|id| letters.get(id).unwrap().item).collect();
+    assert_eq!(items, [expected_sums(NUMBERS)]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -39,8 +39,8 @@ use crate::{
 #[serde(deny_unknown_fields)]
 pub struct SqlDatabase {
     /// The database: `sqlite:PATH`, `sqlite::memory:` or `postgres://USER@HOST:PORT/DATABASE`. Pass a connection string
-    /// that contains a password as `env:NAME` or `file:PATH`. `sqlite:PATH` and `sqlite:///PATH` are relative to the
-    /// working directory; four slashes start an absolute path. A SQLite file is created unless `read_only` is set. All
+    /// that contains a password as `env:NAME` or `file:PATH`. `sqlite:PATH` and `sqlite:///PATH` start where other
+    /// relative paths do; four slashes start an absolute path. A SQLite file is created unless `read_only` is set. All
     /// workflows and runs of a host share `sqlite::memory:` until the host restarts. By default TLS is used only if the
     /// server offers it, and the certificate is not verified. Append `?sslmode=verify-full` for a remote server.
     connection_string: Address,

@@ -284,7 +284,8 @@ fn bind_named(
         };
         placeholders.push((span.clone(), index));
     }
-    if placeholders.is_empty() && !parameters.is_empty() {
+    // An item may only trigger the query. But SQLite would read the placeholders of other drivers as null.
+    if placeholders.is_empty() && !parameters.is_empty() && text.contains(['$', '@']) {
         return Err(parameter_error(
             "the parameters are a map, but the query has no placeholder like `:name`",
         ));
@@ -358,7 +359,7 @@ mod tests {
             ("select $3", value!([1, 2])),
             ("select $0", value!([])),
             ("select :a", value!({"b": 1})),
-            ("select 1", value!({"b": 1})),
+            ("select @b", value!({"b": 1})),
             ("select 1", value!([1])),
             ("select ?", value!("text")),
             ("select :a, $1", value!({"a": 1})),

@@ -83,7 +83,10 @@ impl FlowLetters {
                 }
                 DlqCommand::Retry { id } => {
                     let count = self.change(id, DeadLetters::resend, (Method::POST, "/retry")).await?;
-                    print_message(&format!("dead letters sent again: {count}"))
+                    print_message(&format!(
+                        "dead letters sent again: {count}\n\
+                         a flow that is not running takes them at its next start; one that has ended also reads its sources again"
+                    ))
                 }
                 DlqCommand::Drop { id } => {
                     let count = self.change(id, DeadLetters::remove, (Method::DELETE, "")).await?;

@@ -163,7 +163,14 @@ fn execute(
         }
     }
     let health = (flow.health)();
-    let printed = report(args, &outcome, &(flow.stats)(), &health, elapsed);
+    let stats = (flow.stats)();
+    let printed = report(args, &outcome, &stats, &health, elapsed);
+    let durable = stats.iter().filter(|node| !flow.memory_linked.contains(&node.node));
+    let kept: usize = durable.map(|node| node.waiting).sum();
+    if kept > 0 && !args.quiet && !args.json {
+        let label = TermPainter::stderr().yellow("note");
+        writeln!(err(), "{label}: {kept} item(s) stay on disk for the next start")?;
+    }
     print_dead_letters(&health, state_dir, start_dir)?;
     executor.shutdown_timeout(REFRESH_INTERVAL);
     let status = u8::from(outcome.error.is_some());

@@ -98,7 +98,8 @@ fn assert_consistent(document: &Json) {
     let mut linked = BTreeSet::new();
     walk(document, &mut |json| {
         used.extend(json["$ref"].as_str());
-        if let Some(links) = json["links"].as_object() {
+        // Only a response has a description beside its links. In the schema of documents, `links` is a property.
+        if let Some(links) = json["links"].as_object().filter(|_| json["description"].is_string()) {
             linked.extend(links.values().map(|link| link["operationId"].as_str().unwrap()));
         }
     });

@@ -148,6 +148,12 @@ impl KeyedLogic for ChangeLogic {
         }
         let mut comparison = [const { Value::Null }; 5];
         if let Some(last) = slot {
+            // An earlier reading of a counter would pass for a restart.
+            if event.time < last.at {
+                let error =
+                    Error::invalid("state.time", "the item is older than the previous one of its key");
+                return Err(error.with_hint("sort the items by time, or handle such items with `on_error`"));
+            }
             let difference = self.difference(&last.value, &value);
             let size = difference.as_ref().and_then(Value::as_f64);
             let elapsed = event.time - last.at;

@@ -70,6 +70,15 @@ async fn a_counter_restarts_or_wraps() {
 }
 
 #[tokio::test]
+async fn an_earlier_reading_of_a_counter_is_no_restart() {
+    let config = value!({"time": "at", "value": "kwh", "counter": true, "first": false});
+    let script = value!([[0, {"at": 0, "kwh": 100}], [1, {"at": 20, "kwh": 102}], [2, {"at": 10, "kwh": 101}], [3, {"at": 30, "kwh": 103}]]);
+    let played = play("Changes", config, script, 5).await;
+    assert_eq!(played.fields(0, &["difference"]), value!([[2], [1]]));
+    assert_eq!(played.errors, ["state.time"]);
+}
+
+#[tokio::test]
 async fn keys_expire_and_their_number_is_limited() {
     let config = value!({"key": "id", "update": "state + 1", "initial": 0, "expire": 100, "max_keys": 2});
     let script = value!([[0, {"id": 1}], [10, {"id": 2}], [20, {"id": 3}], [90, {"id": 1.0}], [120, {"id": 3}], [300, {"id": 1}]]);

@@ -140,6 +140,10 @@ impl Stage for JoinStage {
             );
         }
         self.state.set(RIGHT_KEY, count);
+        if self.state.get(EXAMPLE_KEY).is_some() {
+            // The rows before the restart may have had the key columns.
+            self.check = KeyCheck::new(&[]);
+        }
         self.is_saved = true;
         Ok(())
     }
