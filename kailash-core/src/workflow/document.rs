@@ -124,7 +124,6 @@ impl ConnectionDraft {
 
 /// The service through which a runtime tells the nodes of a workflow its [`Document::folder`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct DocumentFolder(pub PathBuf);
 
 /// The settings of a cycle, as written on its back edge.

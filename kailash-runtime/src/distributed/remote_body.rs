@@ -8,6 +8,7 @@ use kailash_core::{
     locks::MutexExt,
     node::{BoxFuture, Context, Effect, Inputs, Outcome, RunAsync},
     validate::Issues,
+    workflow::DocumentFolder,
 };
 
 use super::{
@@ -71,7 +72,12 @@ impl RemoteExecutor {
 }
 
 impl RemoteExecution for RemoteExecutor {
-    fn remote_body(&self, workflow: &Workflow, node: usize) -> Arc<dyn RunAsync> {
+    fn remote_body(
+        &self,
+        workflow: &Workflow,
+        node: usize,
+        folder: Option<&DocumentFolder>,
+    ) -> Arc<dyn RunAsync> {
         let planned = &workflow.nodes()[node];
         let config = &planned.config;
         let queue_name = planned.options.requested_queue();
@@ -82,6 +88,7 @@ impl RemoteExecution for RemoteExecutor {
             queue: queue.unwrap_or_else(|| Arc::clone(&self.queue)),
             workflow: workflow.clone(),
             node,
+            folder: folder.cloned(),
             at_most_once: config.effect == Effect::Effectful && !config.honours_key,
             chains: self.chains(workflow),
             template: OnceLock::new(),
@@ -101,6 +108,7 @@ struct Inner {
     queue: QueueStreams,
     workflow: Workflow,
     node: usize,
+    folder: Option<DocumentFolder>,
     at_most_once: bool,
     chains: Arc<OnceLock<NodeChains>>,
     /// The part of the task that is the same for every call. Built on the first call.
@@ -118,7 +126,9 @@ impl Inner {
     /// Returns the part that all tasks of this node share. No nodes are chained to a node with side effects.
     fn template(&self) -> Result<TaskTemplate> {
         let build = || {
-            let definition = NodeDefinition::from_node(&self.workflow, self.node).encode()?;
+            let definition = NodeDefinition::from_node(&self.workflow, self.node)
+                .in_folder(self.folder.as_ref())
+                .encode()?;
             let is_pure = self.workflow.nodes()[self.node].config.effect == Effect::Pure;
             let chains = self.chains.get_or_init(|| NodeChains::new(&self.workflow));
             let chain = if is_pure { chains.chain_after(&self.workflow, self.node)? } else { Vec::new() };

@@ -8,6 +8,8 @@ use kailash_core::{
     event::EventKind,
     exec::{BlobStore, Timestamp},
     node::{Inputs, Outcome, Outputs},
+    path_text,
+    workflow::DocumentFolder,
 };
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +25,10 @@ const MAX_INLINE_BYTES: usize = 256 << 10;
 
 /// The error code that a worker replies with if the input blobs of a task are missing. The task did not start.
 pub(super) const LOST_INPUTS: &str = "task.lost_inputs";
+
+/// The config key of a document's folder. A worker of an earlier release refuses it, where it would ignore a new field
+/// and open other files.
+const FOLDER_KEY: &str = ":folder";
 
 /// Everything that a worker needs to build the body of a node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -120,6 +126,19 @@ impl NodeDefinition {
         let node = planned.id.clone();
         let inputs = planned.inputs.clone();
         Self { type_name: spec.name.into(), version: spec.version, node, config, inputs }
+    }
+
+    /// Makes the relative paths of the node start at `folder`.
+    pub(super) fn in_folder(mut self, folder: Option<&DocumentFolder>) -> Self {
+        if let Some(folder) = folder {
+            self.config.insert(FOLDER_KEY, path_text::encode(&folder.0).as_ref());
+        }
+        self
+    }
+
+    /// Removes what [`NodeDefinition::in_folder`] has added to the config.
+    pub(super) fn take_folder(&mut self) -> Option<DocumentFolder> {
+        Some(DocumentFolder(path_text::decode(self.config.remove(FOLDER_KEY)?.as_str()?)))
     }
 
     pub(super) fn encode(&self) -> Result<Bytes> {

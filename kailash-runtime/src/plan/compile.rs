@@ -147,7 +147,7 @@ fn unused_param_issues(node: &Node, named: &[(Text, Value)]) -> Vec<Issue> {
 /// A plan under construction.
 pub(super) struct PlanCompiler<'s> {
     /// The services of the workflow being compiled.
-    services: Services,
+    pub(super) services: Services,
     pub(super) remote: Option<&'s dyn RemoteExecution>,
     interceptor: Option<&'s BodyInterceptor>,
     /// The ids of the nodes that hold the workflow being compiled, outermost first.

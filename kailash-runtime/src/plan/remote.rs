@@ -2,12 +2,22 @@
 
 use std::sync::Arc;
 
-use kailash_core::{Text, Workflow, node::RunAsync, validate::Issues, workflow::Node};
+use kailash_core::{
+    Text, Workflow,
+    node::RunAsync,
+    validate::Issues,
+    workflow::{DocumentFolder, Node},
+};
 
 /// Executes node bodies remotely.
 pub(crate) trait RemoteExecution: Send + Sync {
-    /// Returns the local proxy for the body of node `node` of `workflow`.
-    fn remote_body(&self, workflow: &Workflow, node: usize) -> Arc<dyn RunAsync>;
+    /// Returns the local proxy for the body of node `node` of `workflow`, whose paths start at `folder`.
+    fn remote_body(
+        &self,
+        workflow: &Workflow,
+        node: usize,
+        folder: Option<&DocumentFolder>,
+    ) -> Arc<dyn RunAsync>;
 
     /// Checks, before a run starts, that workers can execute these nodes.
     ///

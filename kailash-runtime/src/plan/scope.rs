@@ -156,9 +156,8 @@ impl PlanCompiler<'_> {
                 let work = match (whole, remote) {
                     (Some(Whole::Compute(_) | Whole::Future(_)), Some(remote)) => {
                         self.remote_nodes.push(RemoteNode::from_node(definition));
-                        UnitWork::Remote(
-                            definition.with_computed_inputs(remote.remote_body(source.workflow, *node)),
-                        )
+                        let body = remote.remote_body(source.workflow, *node, self.services.get());
+                        UnitWork::Remote(definition.with_computed_inputs(body))
                     }
                     (Some(Whole::Inline(body)), _) => UnitWork::Inline(body),
                     (Some(Whole::Compute(body)), _) => UnitWork::Compute(body),

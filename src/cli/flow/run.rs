@@ -61,7 +61,7 @@ before anything started.";
 pub(super) struct Args {
     #[command(flatten)]
     workflow: WorkflowArgs,
-    /// Folder that stores the durable links [default: `kailash-flows/NAME`, beside a document of format 2.0]
+    /// Folder that stores the durable links; in format 2.0 the default is beside the document [default: `kailash-flows/NAME`]
     #[arg(long, value_name = "FOLDER")]
     keep: Option<PathBuf>,
     /// Run each node in its own process, which is restarted if it dies

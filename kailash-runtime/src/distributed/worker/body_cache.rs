@@ -55,7 +55,7 @@ impl BodyCache {
         if let Some(body) = lock().get(definition) {
             return Ok(body.clone());
         }
-        let body = self.build(&decode(definition)?)?;
+        let body = self.build(decode(definition)?)?;
         let mut cache = lock();
         if cache.len() >= MAX_CACHED_BODIES {
             // Workflows change over time; the bodies that are still in use are built again.
@@ -65,7 +65,9 @@ impl BodyCache {
         Ok(body)
     }
 
-    fn build(&self, definition: &NodeDefinition) -> Result<CachedBody> {
+    fn build(&self, mut definition: NodeDefinition) -> Result<CachedBody> {
+        let folder = definition.take_folder();
+        let services = folder.map_or_else(|| self.services.clone(), |folder| self.services.overlaid(folder));
         let registered = self.registry.get(&definition.type_name)?;
         let spec = registered.spec();
         if spec.version != definition.version {
@@ -80,8 +82,7 @@ impl BodyCache {
         }
         let configured = registered.configure(&definition.config, &self.registry, &Nesting::default());
         let configured = configured.map_err(|issues| config_error(&issues))?;
-        let cx =
-            BuildContext { services: &self.services, node: &definition.node, inputs: &definition.inputs };
+        let cx = BuildContext { services: &services, node: &definition.node, inputs: &definition.inputs };
         let whole = configured.build(&cx)?.whole;
         let body = whole
             .ok_or_else(|| Error::internal("only bodies that accept whole values can run on a worker"))?;
