@@ -16,7 +16,7 @@ use kailash_nodes_net::http::{
 };
 use reqwest::{
     Method, Response, Url,
-    header::{AUTHORIZATION, HeaderValue},
+    header::{AUTHORIZATION, CONNECTION, HeaderValue},
 };
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value as Json, json};
@@ -121,7 +121,7 @@ impl ModelServer {
         max_bytes: usize,
         mut on_line: impl FnMut(&ServerCall<'_>, &[u8]) -> Result<ControlFlow<()>> + Send,
     ) -> Result<()> {
-        let call = self.prepare(path).boxed().await?;
+        let call = ServerCall { is_stream: true, ..self.prepare(path).boxed().await? };
         let mut response = call.within_timeout(call.send(Some(body)).boxed()).await?;
         let mut lines = LineBuffer::default();
         let mut received = 0_usize;
@@ -155,7 +155,7 @@ impl ModelServer {
             None => None,
             Some(secret) => Some(blocking(move || secret.read_blocking("llm.api_key")).await?),
         };
-        Ok(ServerCall { server: self, url, key })
+        Ok(ServerCall { server: self, url, key, is_stream: false })
     }
 
     /// Polls `is_reached` until it returns true. `goal` completes "the server did not".
@@ -189,6 +189,7 @@ pub(super) struct ServerCall<'a> {
     server: &'a ModelServer,
     url: Url,
     key: Option<String>,
+    is_stream: bool,
 }
 
 impl ServerCall<'_> {
@@ -199,6 +200,10 @@ impl ServerCall<'_> {
             Some(body) => client.request(Method::POST, &self.url)?.json(body),
             None => client.request(Method::GET, &self.url)?,
         };
+        if self.is_stream {
+            // llama-server closes the connection after a stream without notice, which can break the next request.
+            request = request.header(CONNECTION, "close");
+        }
         if let Some(key) = &self.key {
             let mut value = HeaderValue::try_from(format!("Bearer {key}")).map_err(|_| {
                 Error::invalid("llm.api_key", "the API key has characters that a header cannot carry")
