@@ -22,8 +22,8 @@ const RUNS: usize = 1000;
 const MAX_RUNNING: usize = 8;
 /// Time after the start of the host until recovered runs get their full share of the slots.
 const SLOW_START: Duration = Duration::from_secs(2);
-/// Limit on the resident memory of the host with the whole backlog.
-const MAX_MEMORY_MB: u64 = 150;
+/// Limit on the memory of the host with the whole backlog, without the mapped pages of the program.
+const MAX_MEMORY_MB: u64 = 60;
 
 /// An HTTP server that holds requests for `/old...` until it is released.
 #[derive(Clone, Default)]
@@ -98,9 +98,9 @@ async fn execute(client: &Client, serving: &ServeProcess, url: &str, mode: &str)
     response.json().await.unwrap()
 }
 
-fn resident_mb(serving: &ServeProcess) -> u64 {
+fn anonymous_mb(serving: &ServeProcess) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", serving.child.id())).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
     line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() / 1024
 }
 
@@ -154,7 +154,7 @@ async fn backlog_of_a_thousand_runs_resumes_gradually_and_does_not_block_new_run
         assert_eq!(response["status"], "completed", "{response}");
         longest = longest.max(sent_at.elapsed());
     }
-    let memory = resident_mb(&serving);
+    let memory = anonymous_mb(&serving);
     println!(
         "started in {startup_time:?} with {RUNS} runs in {memory} MB; recovered runs resumed after {arrivals:?}; the slowest new run took {longest:?}"
     );
