@@ -1,5 +1,5 @@
 # Twelve euros a piece.
-format: "1.1"
+format: "2.0"
 name: price
 inputs:
   quantity: { type: integer, required: true, to: price.quantity }

@@ -1,5 +1,5 @@
 # Adds shipping, which gets cheaper with each box of ten. Orders of fewer than ten pieces divide by zero.
-format: "1.1"
+format: "2.0"
 name: price
 inputs:
   quantity: { type: integer, required: true, to: price.quantity }

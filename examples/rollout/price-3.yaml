@@ -1,5 +1,5 @@
 # Adds shipping, and counts a box that is not full.
-format: "1.1"
+format: "2.0"
 name: price
 inputs:
   quantity: { type: integer, required: true, to: price.quantity }

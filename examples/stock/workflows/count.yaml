@@ -1,5 +1,5 @@
 # Books a delivery or a sale at the site that runs it. It needs no other site.
-format: "1.1"
+format: "2.0"
 name: count
 inputs:
   product: { type: string, required: true, to: book.key }
