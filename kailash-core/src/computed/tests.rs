@@ -98,3 +98,13 @@ fn the_topic_of_a_message_is_checked_but_not_its_payload() {
     let topic = compute(TextSyntax::Entries, value!([{"topic": "out/{{ id }}"}]), &item);
     assert_eq!(topic.unwrap_err().code(), "input.computed");
 }
+
+#[test]
+fn an_item_sets_a_whole_path_or_url_only_with_safe() {
+    for (syntax, whole) in [(TextSyntax::Levels, "../x"), (TextSyntax::Url, "http://other/x")] {
+        let item = value!({"whole": whole, "id": 7});
+        assert_eq!(compute(syntax, "{{ whole }}", &item).unwrap_err().code(), "input.computed");
+        assert_eq!(compute(syntax, "{{ whole|safe }}", &item).unwrap(), value!(whole));
+        assert_eq!(compute(syntax, "{{ id }}", &item).unwrap(), value!("7"));
+    }
+}

@@ -34,6 +34,8 @@ pub(super) enum Escaping {
     None,
     Level,
     Host,
+    /// A segment at the start, where the author may have meant a whole URL.
+    UrlStart,
     UrlSegment,
     UrlQuery,
 }
@@ -105,7 +107,12 @@ impl ComputedValue {
     fn compile_text(text: &str, syntax: TextSyntax, vars: &Vars) -> Result<Self> {
         let pieces = tags::split(text)?;
         if let [Piece::Tag(source)] = pieces[..] {
-            return Tag::compile(source, vars).map(Tag::into_value);
+            let tag = Tag::compile(source, vars)?;
+            let is_from_item = !tag.is_trusted && matches!(tag.value, TagValue::Expression(_));
+            // An item must not choose a whole path or URL either.
+            if !(is_from_item && matches!(syntax, TextSyntax::Url | TextSyntax::Levels)) {
+                return Ok(tag.into_value());
+            }
         }
         let mut parts = Vec::with_capacity(pieces.len());
         // The text so far with a letter for each value of the item, which tells the part of a URL that comes next.
@@ -230,6 +237,7 @@ impl TextPart {
             // A deployment chooses the server and the folder.
             TextSyntax::Url if is_constant && (prefix.is_empty() || is_in_host) => Escaping::None,
             TextSyntax::Url if is_in_host => Escaping::Host,
+            TextSyntax::Url if prefix.is_empty() => Escaping::UrlStart,
             TextSyntax::Url => Escaping::UrlSegment,
             TextSyntax::Levels if !is_constant => Escaping::Level,
             _ => Escaping::None,
@@ -273,8 +281,9 @@ impl Escaping {
         let problem = match self {
             Self::Level if is_dots || text.contains(['/', '\\']) => "one level of a path or a topic",
             Self::Host if is_dots || !text.chars().all(is_host) => "a host or a port",
+            Self::UrlStart if is_dots || text.contains("://") => "a segment of a URL",
             Self::UrlSegment if is_dots => "a segment of a URL",
-            Self::UrlSegment | Self::UrlQuery => return Ok(encode_url_part(&text)),
+            Self::UrlStart | Self::UrlSegment | Self::UrlQuery => return Ok(encode_url_part(&text)),
             Self::None | Self::Level | Self::Host => return Ok(text),
         };
         let message = format!("{} is not {problem}", crate::comparison::display_value(value));
