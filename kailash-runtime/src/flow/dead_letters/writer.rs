@@ -20,12 +20,15 @@ use kailash_core::{
 use tokio::time::Instant;
 
 use super::{FORMAT, RESEND_FOLDER, StoredLetter, entries, letter_files};
-use crate::flow::{
-    codec,
-    durable::{CheckpointWriter, hash_of},
-    node_task::{NodeTask, deferred},
-    scope::{FlowPhase, FlowScope},
-    stats::NodeCounters,
+use crate::{
+    flow::{
+        codec,
+        durable::{CheckpointWriter, hash_of},
+        node_task::{NodeTask, deferred},
+        scope::{FlowPhase, FlowScope},
+        stats::NodeCounters,
+    },
+    task::blocking,
 };
 
 /// How often a node looks for letters that were sent again or removed.
@@ -235,10 +238,6 @@ impl DeadLetterWriter {
 
 fn id_of(file: &Path) -> Text {
     file.file_stem().unwrap_or_default().to_string_lossy().as_ref().into()
-}
-
-async fn blocking<T: Send + 'static>(job: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    tokio::task::spawn_blocking(job).await.unwrap_or_else(|error| Err(Error::internal(error.to_string())))
 }
 
 impl NodeTask {
