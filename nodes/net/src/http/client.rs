@@ -3,7 +3,7 @@
 use std::{
     collections::HashMap,
     path::PathBuf,
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, Mutex},
 };
 
 use blake3::Hash;
@@ -15,6 +15,7 @@ use kailash_nodes_kit::{
     tls::{TrustedRoots, optional_config},
 };
 use reqwest::{Client, ClientBuilder, Url};
+use tokio::sync::OnceCell;
 
 use super::policy_client::{self, apply_policy};
 
@@ -52,16 +53,16 @@ struct ClientKey {
 #[derive(Debug, Default)]
 struct ClientCache {
     /// The client for ordinary requests.
-    general: OnceLock<Client>,
+    general: OnceCell<Client>,
     /// The clients for nodes with [`TlsFiles`].
     by_tls_files: Mutex<HashMap<ClientKey, Client>>,
     /// The client for protocol upgrades, which require HTTP/1.1.
-    upgrading: OnceLock<Client>,
+    upgrading: OnceCell<Client>,
     /// The client for servers on this machine, if no policy applies.
-    direct: OnceLock<Client>,
+    direct: OnceCell<Client>,
     /// The client for listeners on this machine.
     #[cfg(feature = "gateway")]
-    loopback: OnceLock<Client>,
+    loopback: OnceCell<Client>,
 }
 
 /// The maximum number of cached clients for [`TlsFiles`].
@@ -133,20 +134,16 @@ impl HttpClient {
 
     async fn get_or_build_outside_run(
         &self,
-        cell: &OnceLock<Client>,
+        cell: &OnceCell<Client>,
         route: fn(ClientBuilder, &NodePolicy) -> Result<ClientBuilder>,
     ) -> Result<policy_client::PolicyClient> {
-        let inner = match cell.get() {
-            Some(client) => client,
-            None => {
-                let policy = self.policy.clone();
-                let built = blocking(move || {
-                    build_client(route(Client::builder(), &policy)?, TlsMaterial::default(), ALPN_PROTOCOLS)
-                });
-                let built = built.await?;
-                cell.get_or_init(|| built)
-            }
-        };
+        let inner = cell.get_or_try_init(|| {
+            let policy = self.policy.clone();
+            blocking(move || {
+                build_client(route(Client::builder(), &policy)?, TlsMaterial::default(), ALPN_PROTOCOLS)
+            })
+        });
+        let inner = inner.await?;
         Ok(policy_client::PolicyClient { inner: inner.clone(), policy: self.policy.clone() })
     }
 
@@ -183,21 +180,18 @@ impl HttpClient {
         .await
     }
 
-    /// Returns the client in `cell`. Builds it on first use.
+    /// Returns the client in `cell`. The first caller builds it, and the others wait for that.
     async fn get_or_build(
         &self,
-        cell: &OnceLock<Client>,
+        cell: &OnceCell<Client>,
         build: fn(&NodePolicy) -> Result<Client>,
         cx: &Context,
     ) -> Result<policy_client::PolicyClient> {
-        let inner = match cell.get() {
-            Some(client) => client,
-            None => {
-                let policy = self.policy.clone();
-                let built = cx.blocking(move || build(&policy)).await?;
-                cell.get_or_init(|| built)
-            }
-        };
+        let inner = cell.get_or_try_init(|| {
+            let policy = self.policy.clone();
+            cx.blocking(move || build(&policy))
+        });
+        let inner = inner.await?;
         Ok(policy_client::PolicyClient { inner: inner.clone(), policy: self.policy.clone() })
     }
 

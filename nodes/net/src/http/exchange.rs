@@ -79,7 +79,7 @@ pub async fn exchange(
         gate: None,
     };
     let response =
-        sender.send(&client.get(cx).await?, prepared.with_idempotency_key(false, cx), None, cx).await?;
+        sender.send(&client.get(cx).await?, &prepared.with_idempotency_key(false, cx), None, cx).await?;
     let headers = response.headers();
     let body = Value::detect_json(&response.body).unwrap_or_else(|| {
         let media_type = headers.get("content-type").and_then(Value::as_str).unwrap_or_default();

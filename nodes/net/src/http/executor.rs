@@ -76,26 +76,24 @@ impl RequestExecutor {
         let client = self.client.get(cx).await?;
         if self.sender.allowed_origins.as_ref().is_some_and(|origins| !origins.is_base(&request.url)) {
             strip_secret_headers(&mut request.headers);
-            return self.sender.send(&client, request, None, cx).await;
+            return self.sender.send(&client, &request, None, cx).await;
         }
         request.password_use = self.password_use();
         let secret = match request.secret.take() {
             Some(secret) => Some(secret),
             None => self.auth_header(&client, &request.url, cx).await?,
         };
-        let response = self.sender.send(&client, request.clone(), secret.clone(), cx).await?;
-        let same_origin = response.url.origin() == request.url.origin();
+        let response = self.sender.send(&client, &request, secret.clone(), cx).await?;
         // The server did not execute a rejected request, so any method can be resent. It may have executed a redirected
         // one.
-        let can_retry = same_origin && (request.idempotent || !response.redirected);
-        if response.status != StatusCode::UNAUTHORIZED
-            || !can_retry
-            || !self.invalidate_token(secret.as_ref()).await
-        {
+        let can_retry = response.status == StatusCode::UNAUTHORIZED
+            && response.url.origin() == request.url.origin()
+            && (request.idempotent || !response.redirected);
+        if !can_retry || !self.invalidate_token(secret.as_ref()).await {
             return Ok(response);
         }
         let secret = self.auth_header(&client, &request.url, cx).await?;
-        self.sender.send(&client, request, secret, cx).await
+        self.sender.send(&client, &request, secret, cx).await
     }
 
     pub(super) fn password_use(&self) -> PasswordUse {

@@ -206,7 +206,7 @@ async fn fetch_token(
         gate: None,
         ..sender.clone()
     };
-    parse_token(&sender.send(client, request, auth_header, cx).await?)
+    parse_token(&sender.send(client, &request, auth_header, cx).await?)
 }
 
 fn parse_token(response: &BufferedResponse) -> Result<AccessToken> {

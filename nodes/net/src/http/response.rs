@@ -144,13 +144,13 @@ impl BufferedResponse {
         let mut headers = Map::with_capacity(self.headers.keys_len());
         for name in self.headers.keys() {
             let values = self.headers.get_all(name).iter();
-            let values: Vec<_> =
-                values.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).collect();
-            if *name == SET_COOKIE && values.len() > 1 {
-                headers.insert(name.as_str(), values.into_iter().map(Value::from).collect::<Value>());
-            } else {
-                headers.insert(name.as_str(), values.join(", "));
-            }
+            let values: Vec<_> = values.map(|value| String::from_utf8_lossy(value.as_bytes())).collect();
+            let value = match &values[..] {
+                [only] => Value::from(&**only),
+                _ if *name == SET_COOKIE => values.iter().map(|value| Value::from(&**value)).collect(),
+                _ => values.join(", ").into(),
+            };
+            headers.insert(name.as_str(), value);
         }
         headers
     }

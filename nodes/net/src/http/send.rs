@@ -6,7 +6,7 @@
 //!    └─ wait <──┴─ no connection, 429, 5xx: retry, if that is safe and attempts remain
 //! ```
 
-use std::time::Duration;
+use std::{borrow::Cow, time::Duration};
 
 use futures_util::FutureExt;
 use kailash_core::{Error, ErrorKind, Result, Retry, exec::RetryDelays, node::Context, secrets};
@@ -56,7 +56,7 @@ impl RequestSender {
     pub(super) async fn send(
         &self,
         client: &PolicyClient,
-        request: PreparedRequest,
+        request: &PreparedRequest,
         secret: Option<AuthHeader>,
         cx: &Context,
     ) -> Result<BufferedResponse> {
@@ -65,8 +65,7 @@ impl RequestSender {
         let mut waited = Duration::ZERO;
         loop {
             cx.check()?;
-            let outcome =
-                self.attempt(client, request.clone(), secret.clone(), &mut waited, cx).boxed().await;
+            let outcome = self.attempt(client, request, secret.clone(), &mut waited, cx).boxed().await;
             let should_retry = attempt < self.retries && is_retryable(&outcome, request.idempotent);
             let wait = match &outcome {
                 Ok(response) => throttling::requested_delay(response.status, &response.headers, cx.clock()),
@@ -105,13 +104,13 @@ impl RequestSender {
     async fn attempt(
         &self,
         client: &PolicyClient,
-        request: PreparedRequest,
+        request: &PreparedRequest,
         secret: Option<AuthHeader>,
         waited: &mut Duration,
         cx: &Context,
     ) -> Result<BufferedResponse> {
         let idempotent = request.idempotent;
-        let has_secret_url = secrets::mask_urls(request.url.to_string()) != request.url.as_str();
+        let has_secret_url = secrets::mask_urls(request.url.as_str().to_owned()) != request.url.as_str();
         let mut redirected = false;
         match self.send_and_follow(client, request, secret, waited, &mut redirected, cx).await {
             Ok(response) => Ok(BufferedResponse { redirected, has_secret_url, ..response }),
@@ -126,13 +125,13 @@ impl RequestSender {
     async fn send_and_follow(
         &self,
         client: &PolicyClient,
-        mut request: PreparedRequest,
+        first: &PreparedRequest,
         mut secret: Option<AuthHeader>,
         waited: &mut Duration,
         redirected: &mut bool,
         cx: &Context,
     ) -> Result<BufferedResponse> {
-        let first = request.url.clone();
+        let mut request = Cow::Borrowed(first);
         let mut elapsed = Duration::ZERO;
         for _ in 0..=MAX_REDIRECTS {
             if let Some(origins) = &self.allowed_origins {
@@ -153,7 +152,7 @@ impl RequestSender {
             match hop {
                 HopOutcome::Redirect(status, next) => {
                     *redirected = true;
-                    apply_redirect(&mut request, &mut secret, status, &first, next, cx)?;
+                    apply_redirect(request.to_mut(), &mut secret, status, &first.url, next, cx)?;
                 }
                 HopOutcome::Final(mut response) => {
                     mask_repeated_secrets(&mut response, &request, secret.as_ref());
@@ -180,12 +179,12 @@ impl RequestSender {
         request: &PreparedRequest,
         secret: &Option<AuthHeader>,
     ) -> Result<HopOutcome> {
-        let response = send_once(client, request, secret.as_ref()).await?;
+        let mut response = send_once(client, request, secret.as_ref()).await?;
         let status = response.status();
         if let Some(next) = self.follow_redirects.then(|| next_url(&response)).flatten() {
             return next.map(|next| HopOutcome::Redirect(status, next));
         }
-        let mut headers = response.headers().clone();
+        let mut headers = std::mem::take(response.headers_mut());
         let url = response.url().clone();
         let body = read_body(response, self.max_response_bytes, request.idempotent).await?;
         let body = decompress(body, &mut headers, self.max_response_bytes)

@@ -7,7 +7,7 @@ use kailash_core::node::{Context, Setup};
 pub(super) enum StatusCheck {
     Always,
     Never,
-    /// Only in a flow where no link carries the status. Otherwise the item would be lost but counted as a success.
+    /// Only if the status is [discarded](Context::discards). Otherwise the item would be lost but counted as a success.
     #[default]
     IfDiscarded,
 }
