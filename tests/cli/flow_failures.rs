@@ -160,3 +160,54 @@ fn stop_says_what_it_waits_for_and_gives_up_items_in_memory() {
     let log = folder.read("log");
     assert!(log.contains("waiting for `put`") && log.contains("abandoned up to 1 item(s) of `put`"), "{log}");
 }
+
+/// A short document that posts each of two items to a server that fails. `config` adds to that of the request.
+pub(super) fn failing_posts(config: &str) -> Folder {
+    let url = failing_server();
+    let document = format!(
+        "format: '2.0'
+nodes:
+  ids: {{ type: Split, config: {{ data: [1, 2] }} }}
+  post: {{ type: HTTPRequest, from: ids, config: {{ url: '{url}/{{{{ item }}}}', method: POST, {config} }} }}"
+    );
+    Folder::with("posts.yaml", document)
+}
+
+#[test]
+fn an_error_status_for_an_item_fails_a_run_unless_the_node_accepts_it() {
+    let failed = failing_posts("").kailash(&["run", "posts.yaml"]);
+    assert!(failed.code == 1 && failed.err.contains("http.status"), "{failed:?}");
+    let accepted = failing_posts("raise_for_status: false").kailash(&["run", "posts.yaml"]);
+    assert_eq!(accepted.code, 0, "{accepted:?}");
+}
+
+#[test]
+fn dead_letters_in_a_folder_are_listed_edited_sent_again_and_dropped() {
+    let document = r#"
+format: "2.0"
+name: shares
+nodes:
+  read: { type: JSONLinesReader, config: { file_path: in.jsonl } }
+  share: { type: Map, from: read, config: { expression: 6 // item } }
+  write: { type: JSONLinesWriter, from: share, config: { file_path: out.jsonl, append: true } }
+"#;
+    let folder = Folder::with("flow.yaml", document);
+    let dlq = |arguments: &[&str]| {
+        let output = folder.kailash(&[&["dlq"], arguments, &["--flow", "shares"]].concat());
+        assert_eq!(output.code, 0, "{output:?}");
+        output
+    };
+    folder.write("in.jsonl", "0\n2\n0\n");
+    folder.kailash(&["flow", "run", "flow.yaml"]);
+    let letters = dlq(&["list", "--json"]).json();
+    let [first, second] = [0, 1].map(|index| letters[index]["id"].as_str().unwrap());
+    dlq(&["edit", first, "3"]);
+    assert_eq!(dlq(&["show", first]).json()["item"], 3);
+    dlq(&["retry", first]);
+    dlq(&["drop", second]);
+
+    folder.write("in.jsonl", "");
+    let output = folder.kailash(&["flow", "run", "flow.yaml"]);
+    assert_eq!(folder.read("out.jsonl"), "3\n2\n", "{output:?}");
+    assert_eq!(dlq(&["list", "--json"]).json(), json!([]));
+}

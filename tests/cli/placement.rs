@@ -456,6 +456,40 @@ async fn reliable_links_lose_nothing_when_all_hosts_stall_for_longer_than_their_
     assert_each_tick_is_counted_once(&cluster);
 }
 
+const KEYED: &str = r#"
+format: "2.0"
+name: keyed
+nodes:
+  clock: { type: Timer, config: { every: 0.02 } }
+  step: { type: Changes, from: clock, config: { key: tick % 2, value: tick + 0 // (tick - 3) } }
+  log: { type: JSONLinesLog, from: step, config: { folder: steps } }
+place: { "*": { prefer: [edge-1] } }
+"#;
+
+#[tokio::test]
+async fn keyed_state_moves_with_its_node_and_dead_letters_stay_on_their_host() {
+    let cluster = ThreeHosts::start().await;
+    let wait_for_more = async || {
+        let target = cluster.folder.logged("steps").len() + 5;
+        eventually("more steps", async || (cluster.folder.logged("steps").len() > target).then_some(()))
+            .await;
+    };
+    cluster.folder.write("keyed.yaml", KEYED);
+    cluster.succeed("flow deploy keyed.yaml");
+    wait_for_more().await;
+    cluster.succeed("migrate keyed/step --to edge-2");
+    wait_for_more().await;
+    cluster.succeed("flow stop keyed");
+
+    // Tick 3 has failed, so tick 5 follows tick 1.
+    let steps = cluster.folder.logged("steps");
+    let differences: Vec<_> = steps.iter().map(|step| step["difference"].as_f64()).collect();
+    assert_eq!(differences[..4], [None, None, Some(2.0), Some(4.0)]);
+    assert!(differences[4..].iter().all(|difference| *difference == Some(2.0)), "{differences:?}");
+    let letters = cluster.succeed("dlq list --flow keyed --json").json();
+    assert_eq!((count(&letters, |_| true), &letters[0]["node"]), (1, &json!("step")), "{letters}");
+}
+
 fn assert_each_tick_is_counted_once(cluster: &ThreeHosts) {
     let items = cluster.folder.logged("counts");
     assert!(!items.is_empty());

@@ -48,6 +48,15 @@ mod needs_redis {
     use super::*;
 
     #[test]
+    fn an_error_status_for_an_item_fails_on_a_worker_too() {
+        let folder = crate::cli::flow_failures::failing_posts("");
+        let redis = RedisServer::start();
+        let _worker = WorkerProcess::start(&folder, &redis, &[]);
+        let output = run(&folder, &redis, &["posts.yaml"]);
+        assert!(output.code == 1 && output.out.contains("http.status"), "{output:?}");
+    }
+
+    #[test]
     fn run_on_two_workers_matches_a_local_run() {
         let folder = examples();
         let redis = RedisServer::start();

@@ -45,3 +45,20 @@ async fn failing_flow_has_dead_letters_that_can_be_edited_and_sent_again() {
     Wait::new("the corrected item").value(get, |flow| flow["nodes"][2]["taken"] == 1).await;
     assert_eq!(server.get(&path).await.1["code"], "dead_letter.unknown");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn letters_of_an_ended_flow_are_counted_after_a_restart() {
+    let server = TestServer::new().await;
+    let workflow = json!({"format": "2.0", "name": "shares", "nodes": {
+        "numbers": {"type": "Split", "config": {"data": [0, 2]}},
+        "share": {"type": "Map", "from": "numbers", "config": {"expression": "6 // item"}},
+    }});
+    assert_eq!(server.post("/workflows", &workflow).await.0, StatusCode::CREATED);
+    server.request(Method::PUT, "/flows/shares").json(&json!({})).send().await.unwrap();
+    let get = async || server.get("/flows/shares").await.1;
+    Wait::new("the end").value(get, |flow| flow["status"] == "ended").await;
+
+    let server = server.restarted(&[]).await;
+    assert_eq!(server.get("/flows").await.1["flows"][0]["dead_letters"], 1);
+    assert_eq!(server.get("/dead-letters/flows/shares").await.1["dead_letters"][0]["node"], "share");
+}

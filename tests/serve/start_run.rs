@@ -1,6 +1,10 @@
 //! The node `StartRun` on a host.
 
-use kailash::format::{self, Syntax};
+use kailash::{
+    Map,
+    format::{self, Syntax},
+};
+use kailash_nodes::logic::RunLauncher;
 use kailash_test_support::wait::Wait;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
@@ -34,6 +38,23 @@ async fn each_item_of_a_flow_starts_one_run() {
     }
     tours.sort_unstable();
     assert_eq!(tours, [Some(1), Some(2), Some(3)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn item_that_comes_again_after_a_restart_gets_its_first_run() {
+    let launch = async |server: &TestServer, key| {
+        server.host.runs.downgrade().launch("note", Map::new(), key).await.unwrap()
+    };
+    let server = TestServer::new().await;
+    register(
+        &server,
+        "{format: '2.0', name: note, nodes: {one: {type: Expression, config: {expression: '1'}}}}",
+    )
+    .await;
+    let first = launch(&server, "item 1").await;
+    let server = server.restarted(&[]).await;
+    assert_eq!(launch(&server, "item 1").await, first);
+    assert_ne!(launch(&server, "item 2").await, first);
 }
 
 #[tokio::test(flavor = "multi_thread")]

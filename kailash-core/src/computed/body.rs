@@ -100,6 +100,7 @@ impl Restore for ComputedBody<dyn Run> {
 impl RunAsync for ComputedBody<dyn RunAsync> {
     fn run(&self, mut inputs: Inputs, cx: Context) -> BoxFuture<'static, Result<Outcome>> {
         let computed = Arc::clone(&self.inputs);
+        let cx = if computed.item.is_some() { cx.for_item() } else { cx };
         let call = computed.apply(&mut inputs, &cx).map(|item| (item, self.body.run(inputs, cx)));
         Box::pin(async move {
             let (item, call) = call?;

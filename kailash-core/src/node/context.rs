@@ -84,6 +84,7 @@ pub struct Context {
     attempt: u32,
     deadline: Option<Monotonic>,
     stream: Option<Arc<StreamProgress>>,
+    is_for_item: bool,
 }
 
 /// The progress of a whole-value body that processes a stream in batches.
@@ -127,13 +128,20 @@ impl Context {
     /// Creates the context of one attempt of one unit. For runtime implementations.
     #[must_use]
     pub fn new(run: Arc<dyn RunScope>, unit: UnitKey, attempt: u32, deadline: Option<Monotonic>) -> Self {
-        Self { run, unit, attempt, deadline, stream: None }
+        Self { run, unit, attempt, deadline, stream: None, is_for_item: false }
     }
 
     /// Adds stream progress, for a whole-value body that receives a stream in batches. For runtime implementations.
     #[must_use]
     pub fn for_stream(mut self) -> Self {
         self.stream = Some(Arc::default());
+        self
+    }
+
+    /// Marks the call of a node that works on items. For runtime implementations.
+    #[must_use]
+    pub fn for_item(mut self) -> Self {
+        self.is_for_item = true;
         self
     }
 
@@ -235,13 +243,14 @@ impl Context {
         self.run.flow_start()
     }
 
-    /// Returns whether values of `output` are discarded. A flow discards them if no link carries them; a run retains
-    /// all outputs as its results. `output` names an output or a field in it, such as `response.status_code`.
+    /// Returns whether values of `output` are discarded. A flow discards them if no link carries them. A run retains
+    /// them as its results, but those of a node that works on items count as discarded, so that an item fails as it
+    /// does in a flow. `output` names an output or a field in it, such as `response.status_code`.
     ///
     /// A node that reports failures through an output should return an error instead if that output is discarded.
     #[must_use]
     pub fn discards(&self, output: &str) -> bool {
-        self.run.discards(self.unit, output)
+        self.is_for_item && self.flow_start().is_none() || self.run.discards(self.unit, output)
     }
 
     /// Returns the clock of the run.

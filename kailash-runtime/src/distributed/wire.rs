@@ -29,6 +29,8 @@ pub(super) const LOST_INPUTS: &str = "task.lost_inputs";
 /// The config key of a document's folder. A worker of an earlier release refuses it, where it would ignore a new field
 /// and open other files.
 const FOLDER_KEY: &str = ":folder";
+/// The config key that marks a node which works on items.
+const ITEM_KEY: &str = ":item";
 
 /// Everything that a worker needs to build the body of a node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -121,7 +123,8 @@ impl NodeDefinition {
     /// Returns the definition of the node at index `node` of `workflow`.
     pub(super) fn from_node(workflow: &Workflow, node: usize) -> Self {
         let planned = &workflow.nodes()[node];
-        let config = workflow.config_of(node).clone();
+        let mut config = workflow.config_of(node).clone();
+        config.extend(planned.item_input().map(|_| (ITEM_KEY.into(), true.into())));
         let spec = planned.registered.spec();
         let node = planned.id.clone();
         let inputs = planned.inputs.clone();
@@ -139,6 +142,11 @@ impl NodeDefinition {
     /// Removes what [`NodeDefinition::in_folder`] has added to the config.
     pub(super) fn take_folder(&mut self) -> Option<DocumentFolder> {
         Some(DocumentFolder(path_text::decode(self.config.remove(FOLDER_KEY)?.as_str()?)))
+    }
+
+    /// Removes the mark of a node that works on items, and returns whether it was there.
+    pub(super) fn take_item_mark(&mut self) -> bool {
+        self.config.remove(ITEM_KEY).is_some()
     }
 
     pub(super) fn encode(&self) -> Result<Bytes> {

@@ -58,6 +58,14 @@ pub struct NodeHealth {
     pub is_blocked: bool,
 }
 
+impl NodeHealth {
+    /// Returns whether the node neither fails nor is blocked.
+    #[must_use]
+    pub fn is_ok(&self) -> bool {
+        !self.is_failing && !self.is_blocked
+    }
+}
+
 /// The live counters of one node, shared by its replicas.
 #[derive(Default)]
 pub(super) struct NodeCounters {

@@ -28,7 +28,7 @@ pub(super) fn lines(
 
 /// Returns the word for the health of a node.
 pub(super) fn health_name(health: &NodeHealth) -> &'static str {
-    if health.is_failing || health.is_blocked { "failing" } else { "ok" }
+    if health.is_ok() { "ok" } else { "failing" }
 }
 
 /// Like [`lines`], with columns for `health` unless that is empty. Without a `width`, errors are not cut.

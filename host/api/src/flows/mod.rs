@@ -16,7 +16,9 @@ use kailash_core::{Error, ErrorKind, Map, Retry, Text, workflow::PlaceSection};
 use kailash_host::lifecycle::Host;
 use kailash_host_base::keys::Scope::{Manage, Read};
 use kailash_host_fleet::placement::{PartState, PlacedFlow};
-use kailash_host_runs::flows::{FlowState, Isolate, NodePlacement, PROTOCOL, RemoteNodes, SECRET_HEADER};
+use kailash_host_runs::flows::{
+    FlowState, FlowStatus, Isolate, NodePlacement, PROTOCOL, RemoteNodes, SECRET_HEADER,
+};
 use kailash_runtime::{NodeHealth, task};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -144,26 +146,42 @@ struct FlowReport {
     /// `None` for a flow of this host.
     parts: Option<Vec<PartState>>,
     health: BTreeMap<Text, NodeHealth>,
+    dead_letters: u64,
 }
 
 impl FlowReport {
-    fn local(host: &Host, flow: FlowState) -> Self {
+    fn new(flow: FlowState, parts: Option<Vec<PartState>>, health: BTreeMap<Text, NodeHealth>) -> Self {
+        let dead_letters = health.values().map(|node| node.dead_letters).sum();
+        Self { flow, parts, health, dead_letters }
+    }
+
+    async fn local(host: &Host, flow: FlowState) -> Self {
         // The flow may have been removed in the meantime.
         let health = host.flows.health(&flow.name).unwrap_or_default();
-        Self { flow, parts: None, health }
+        let mut report = Self::new(flow, None, health);
+        // Only running nodes count their letters.
+        if report.flow.standing != FlowStatus::Running
+            && let Ok(letters) = host.flows.dead_letters(&report.flow.name)
+            && let Ok(ids) = task::blocking(move || letters.ids()).await
+        {
+            report.dead_letters = ids.len() as u64;
+        }
+        report
     }
 }
 
 impl From<PlacedFlow> for FlowReport {
     fn from(placed: PlacedFlow) -> Self {
-        Self { flow: placed.flow, parts: Some(placed.parts), health: placed.health }
+        Self::new(placed.flow, Some(placed.parts), placed.health)
     }
 }
 
 async fn list(caller: Caller, State(app): State<App>) -> Result<Response, Problem> {
-    let placed = app.0.host.placement.flows().await.into_iter().map(FlowReport::from);
-    let local = app.0.host.flows.all().into_iter().map(|flow| FlowReport::local(&app.0.host, flow));
-    let mut reports: Vec<_> = local.chain(placed).collect();
+    let host = &app.0.host;
+    let mut reports: Vec<_> = host.placement.flows().await.into_iter().map(FlowReport::from).collect();
+    for flow in host.flows.all() {
+        reports.push(FlowReport::local(host, flow).await);
+    }
     reports.retain(|report| caller.can_see_workflow(&report.flow.name));
     reports.sort_by(|a, b| a.flow.name.cmp(&b.flow.name));
     let flows = reports.into_iter().map(|report| FlowOverview::of(&redact(report, &caller))).collect();
@@ -178,7 +196,7 @@ async fn get(
     let host = &app.0.host;
     let report = match is_placed(host, &name) {
         true => host.placement.flow(&name).await?.into(),
-        false => FlowReport::local(host, host.flows.get(&name)?),
+        false => FlowReport::local(host, host.flows.get(&name)?).await,
     };
     flow_response(&redact(report, &caller))
 }
@@ -199,7 +217,7 @@ async fn deploy(
         }
         let placement = NodePlacement { elsewhere: RemoteNodes { hosts, secret }, isolate };
         let flow = host.flows.deploy(&name, Some(version), parameters, placement).await?;
-        return flow_response(&FlowReport::local(host, flow));
+        return flow_response(&FlowReport::local(host, flow).await);
     }
     if !hosts.is_empty() || isolate.is_some() {
         let message = format!("the cluster places the flow `{name}`, so it cannot have `hosts` or `isolate`");
@@ -216,7 +234,7 @@ async fn stop(State(app): State<App>, PathParams(name): PathParams<String>) -> R
     let host = &app.0.host;
     flow_response(&match is_placed(host, &name) {
         true => host.placement.stop(&name).await?.into(),
-        false => FlowReport::local(host, host.flows.stop(&name).await?),
+        false => FlowReport::local(host, host.flows.stop(&name).await?).await,
     })
 }
 
@@ -224,7 +242,7 @@ async fn restart(State(app): State<App>, PathParams(name): PathParams<String>) -
     let host = &app.0.host;
     flow_response(&match is_placed(host, &name) {
         true => host.placement.restart(&name).await?.into(),
-        false => FlowReport::local(host, host.flows.restart(&name).await?),
+        false => FlowReport::local(host, host.flows.restart(&name).await?).await,
     })
 }
 

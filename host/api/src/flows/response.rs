@@ -39,10 +39,6 @@ impl FlowHealth {
     }
 }
 
-fn is_failing(health: &NodeHealth) -> bool {
-    health.is_failing || health.is_blocked
-}
-
 /// The summary of a flow.
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[schemars(title = "FlowGlance")]
@@ -61,7 +57,7 @@ pub struct FlowOverview {
     pub health: FlowHealth,
     /// The first failing node, with its error.
     pub failure: Option<String>,
-    /// The number of dead letters, as its nodes last counted them.
+    /// The number of dead letters.
     #[serde(default)]
     pub dead_letters: u64,
     /// When the flow entered this status.
@@ -85,8 +81,8 @@ pub struct FlowOverview {
 }
 
 impl FlowOverview {
-    pub(super) fn of(FlowReport { flow, parts, health }: &FlowReport) -> Self {
-        let failing = flow.nodes.iter().find(|node| health.get(&node.node).is_some_and(is_failing));
+    pub(super) fn of(FlowReport { flow, parts, health, dead_letters }: &FlowReport) -> Self {
+        let failing = flow.nodes.iter().find(|node| health.get(&node.node).is_some_and(|node| !node.is_ok()));
         let failure = failing.map(|NodeStats { node, error, .. }| match error {
             Some(error) => format!("node `{node}` is failing: {error}"),
             None => format!("node `{node}` is failing"),
@@ -97,7 +93,7 @@ impl FlowOverview {
             status: flow.standing.as_str().to_owned(),
             health: FlowHealth::failing_if(failing.is_some() || flow.standing == FlowStatus::Failed),
             failure,
-            dead_letters: health.values().map(|node| node.dead_letters).sum(),
+            dead_letters: *dead_letters,
             since: flow.since,
             restarts: flow.restarts,
             note: flow.notes.last().map(|note| note.what.clone()),
@@ -251,7 +247,7 @@ impl FlowNodeResponse {
             age_p99_ms,
             ended,
             error,
-            health: FlowHealth::failing_if(health.is_some_and(is_failing)),
+            health: FlowHealth::failing_if(health.is_some_and(|health| !health.is_ok())),
             dead_letters: health.map_or(0, |health| health.dead_letters),
             blocked: health.is_some_and(|health| health.is_blocked),
         }

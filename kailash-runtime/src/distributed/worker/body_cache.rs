@@ -9,7 +9,7 @@ use bytes::Bytes;
 use kailash_core::{
     Error, ErrorKind, Registry, Result, Retry, Services, Value,
     locks::MutexExt,
-    node::{BuildContext, Whole},
+    node::{BuildContext, Context, Inputs, Whole},
     validate::{Issue, Nesting},
 };
 
@@ -66,6 +66,7 @@ impl BodyCache {
     }
 
     fn build(&self, mut definition: NodeDefinition) -> Result<CachedBody> {
+        let is_for_item = definition.take_item_mark();
         let folder = definition.take_folder();
         let services = folder.map_or_else(|| self.services.clone(), |folder| self.services.overlaid(folder));
         let registered = self.registry.get(&definition.type_name)?;
@@ -86,6 +87,12 @@ impl BodyCache {
         let whole = configured.build(&cx)?.whole;
         let body = whole
             .ok_or_else(|| Error::internal("only bodies that accept whole values can run on a worker"))?;
+        let body = match body {
+            Whole::Future(run) if is_for_item => {
+                Whole::Future(Arc::new(move |inputs: Inputs, cx: Context| run.run(inputs, cx.for_item())))
+            }
+            body => body,
+        };
         Ok(CachedBody { body, constants: constants(&configured).into() })
     }
 }
