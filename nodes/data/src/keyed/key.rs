@@ -135,9 +135,12 @@ impl KeyReader {
     }
 
     /// Returns the parts of `key` by name.
-    pub(crate) fn fields(&self, key: &Key) -> Map {
+    pub(crate) fn fields(&self, key: &Key) -> impl Iterator<Item = (Text, Value)> {
         let value = key.to_value();
-        let values = value.as_list().filter(|_| self.parts.len() > 1).unwrap_or(std::slice::from_ref(&value));
-        self.names().cloned().zip(values.iter().cloned()).collect()
+        let part = move |index| match value.as_list().filter(|_| self.parts.len() > 1) {
+            Some(values) => values.get(index).cloned().unwrap_or_default(),
+            None => value.clone(),
+        };
+        self.names().cloned().zip((0_usize..).map(part))
     }
 }

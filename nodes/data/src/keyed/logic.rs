@@ -1,5 +1,7 @@
 //! The decisions of a keyed node, apart from its storage and its clock.
 
+use std::cell::RefCell;
+
 use async_trait::async_trait;
 use jiff::tz::TimeZone;
 use kailash_core::{
@@ -90,12 +92,19 @@ pub(crate) fn decode<T: DeserializeOwned>(stored: &Value) -> Option<T> {
 /// The items that a node has emitted, by output.
 pub(crate) struct Emitted {
     pub(super) ports: Vec<Vec<Item>>,
-    pub(super) zone: TimeZone,
+    zone: TimeZone,
     /// How far the stage's time is ahead of the one that people read.
     pub(super) skew: Micros,
+    /// The last two times with their texts. The windows of all keys have the same bounds.
+    recent_times: RefCell<[(Micros, Value); 2]>,
 }
 
 impl Emitted {
+    pub(super) fn new(zone: TimeZone) -> Self {
+        let recent_times = RefCell::new([0; 2].map(|time| (time, time_value(time, &zone))));
+        Self { ports: Vec::new(), zone, skew: 0, recent_times }
+    }
+
     pub(crate) fn push(&mut self, port: usize, item: impl Into<Item>) {
         if self.ports.len() <= port {
             self.ports.resize_with(port + 1, Vec::new);
@@ -105,7 +114,15 @@ impl Emitted {
 
     /// Returns `time` as the text that an item gets.
     pub(crate) fn time(&self, time: Micros) -> Value {
-        time_value(time - self.skew, &self.zone)
+        let time = time - self.skew;
+        let mut recent_times = self.recent_times.borrow_mut();
+        if let Some((_, text)) = recent_times.iter().find(|(recent, _)| *recent == time) {
+            return text.clone();
+        }
+        let text = time_value(time, &self.zone);
+        recent_times.swap(0, 1);
+        recent_times[1] = (time, text.clone());
+        text
     }
 }
 

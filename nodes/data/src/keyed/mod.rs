@@ -18,7 +18,7 @@ mod timeline;
 pub(crate) use self::{
     key::{Key, KeyConfig, KeyReader},
     logic::{Emitted, Event, KeyedLogic, decode, encode, with_fields},
-    stage::{KeyedSettings, collect_outputs},
+    stage::{KeyedSettings, collect_outputs, report_leftovers},
     time::{Micros, Seconds, seconds_value},
     timeline::{EventTime, TimeBase},
 };

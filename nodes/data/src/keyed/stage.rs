@@ -1,6 +1,6 @@
 //! The stage that drives a [`KeyedLogic`] with items and a clock, and the same for a whole list.
 
-use std::{sync::Arc, time::Duration};
+use std::{iter::Peekable, sync::Arc, time::Duration, vec};
 
 use async_trait::async_trait;
 use jiff::tz::TimeZone;
@@ -15,7 +15,7 @@ use kailash_core::{
 use kailash_nodes_kit::field::{UnseenFields, at_item};
 
 use super::{
-    Emitted, Event, EventTime, KeyConfig, KeyReader, KeyedLogic, Micros, Seconds, TimeBase,
+    Emitted, Event, EventTime, Key, KeyConfig, KeyReader, KeyedLogic, Micros, Seconds, TimeBase,
     table::KeyTable,
     time::{time_zone, to_duration},
     timeline::Timeline,
@@ -116,6 +116,18 @@ pub(crate) async fn collect_outputs(
     Ok(lists.ports.into_iter().map(|values| Some(Value::list(values))).collect())
 }
 
+/// Warns of `count` items that a node could not use and emits by `output`, unless a link of a flow takes them.
+pub(crate) fn report_leftovers(output: &str, count: usize, cx: &Context) {
+    let is_in_run = cx.flow_start().is_none();
+    if is_in_run || cx.discards(output) {
+        cx.warn("state.leftover", count as u64, || {
+            let fate = if is_in_run { "are not in the main result" } else { "are dropped" };
+            Error::invalid("state.leftover", format!("items of the output `{output}` {fate}"))
+                .with_hint(format!("link `{output}` to keep them"))
+        });
+    }
+}
+
 struct CollectedLists {
     ports: Vec<Vec<Value>>,
     /// The current batch and its position in the list, for errors.
@@ -134,6 +146,15 @@ impl Emit for CollectedLists {
         let index = self.batch.iter().position(|value| *value == item.value).unwrap_or(0);
         Err(at_item(error, self.first_index + index))
     }
+}
+
+/// What remains of a batch.
+struct PendingItems {
+    port: usize,
+    items: Peekable<vec::IntoIter<Item>>,
+    /// The key and the time of the first item, if they were read already.
+    placed: Option<(Key, Micros)>,
+    failed: Vec<(Item, Error)>,
 }
 
 struct KeyedStage<L: KeyedLogic> {
@@ -157,7 +178,7 @@ impl<L: KeyedLogic> KeyedStage<L> {
             table: KeyTable::new(logic, settings.expire, settings.max_keys),
             keys: settings.keys.clone(),
             timeline: Timeline::new(settings.time.clone(), settings.zone.clone()),
-            emitted: Emitted { ports: Vec::new(), zone: settings.zone.clone(), skew: 0 },
+            emitted: Emitted::new(settings.zone.clone()),
             state: StageState::default(),
             is_saved: false,
             is_started: false,
@@ -190,29 +211,51 @@ impl<L: KeyedLogic> KeyedStage<L> {
         }
     }
 
-    fn add(&mut self, port: usize, item: &Item, now: ClockReading, is_live: bool) -> Result<()> {
+    /// Reads the key and the time of an `item`, and advances the watermark.
+    fn place(&mut self, port: usize, item: &Item, now: ClockReading, is_live: bool) -> Result<(Key, Micros)> {
         let key = self.keys[port].read(&item.value)?;
         let is_first = self.timeline.watermark == Micros::MIN;
         let time = self.timeline.observe(port, &item.value, now, is_live)?;
         if is_first {
             self.add_initial_keys(time);
         }
+        Ok((key, time))
+    }
+
+    /// Fires up to [`BATCH_SIZE`] due timers. Returns whether there may be more.
+    fn fire_batch(&mut self) -> bool {
         let watermark = self.timeline.watermark;
-        if self.has_event_time() || now.steady.unix_micros() >= self.quiet_until {
-            while self.table.fire_next(watermark, &mut self.emitted) {}
+        (0..BATCH_SIZE).all(|_| self.table.fire_next(watermark, &mut self.emitted))
+    }
+
+    /// Adds the items of `batch`, each after the timers that it makes due. Returns false if it has stopped after many
+    /// timers, whose items must leave first: the windows of all keys may close at once.
+    fn add_items(&mut self, batch: &mut PendingItems, now: ClockReading, is_live: bool) -> bool {
+        let fires_timers = self.has_event_time() || now.steady.unix_micros() >= self.quiet_until;
+        let port = batch.port;
+        while let Some(item) = batch.items.peek() {
+            let placed = batch.placed.take().map_or_else(|| self.place(port, item, now, is_live), Ok);
+            let added = match placed {
+                Ok(placed) if fires_timers && self.fire_batch() => {
+                    batch.placed = Some(placed);
+                    return false;
+                }
+                Ok((key, time)) => {
+                    let event = Event { item, port, key: &key, time, watermark: self.timeline.watermark };
+                    self.table.add(event, &mut self.emitted)
+                }
+                Err(error) => Err(error),
+            };
+            batch.failed.extend(batch.items.next().zip(added.err()));
         }
-        self.table.add(Event { item, port, key: &key, time, watermark }, &mut self.emitted)
+        true
     }
 
     async fn emit(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<()> {
         for (port, items) in self.emitted.ports.iter_mut().enumerate().filter(|(_, items)| !items.is_empty())
         {
-            if let Some(output) = self.table.logic.leftover_output(port).filter(|output| cx.discards(output))
-            {
-                cx.warn("state.leftover", items.len() as u64, || {
-                    Error::invalid("state.leftover", format!("items of the output `{output}` are dropped"))
-                        .with_hint(format!("link `{output}` to keep them"))
-                });
+            if let Some(output) = self.table.logic.leftover_output(port) {
+                report_leftovers(output, items.len(), cx);
             }
             out.emit(port, std::mem::take(items)).await?;
         }
@@ -270,14 +313,15 @@ impl<L: KeyedLogic> Stage for KeyedStage<L> {
         self.unseen.observe(&items, cx);
         let now = self.read_clock(cx);
         let is_live = cx.flow_start().is_some();
-        let failed: Vec<(Item, Error)> = reporting(cx, || {
+        let mut batch =
+            PendingItems { port, items: items.into_iter().peekable(), placed: None, failed: Vec::new() };
+        while !reporting(cx, || {
             let _now = EvaluationTime::set(cx.logical_time());
-            items
-                .into_iter()
-                .filter_map(|item| self.add(port, &item, now, is_live).err().map(|error| (item, error)))
-                .collect()
-        });
-        for (item, error) in failed {
+            self.add_items(&mut batch, now, is_live)
+        }) {
+            self.emit(cx, out).await?;
+        }
+        for (item, error) in batch.failed {
             out.leave_out(item, error).await?;
         }
         self.save(cx)?;
@@ -293,8 +337,8 @@ impl<L: KeyedLogic> Stage for KeyedStage<L> {
     async fn wake(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<()> {
         self.table.logic.prepare(cx).await?;
         let now = self.read_clock(cx);
-        let watermark = self.timeline.advance(now);
-        reporting(cx, || (0..BATCH_SIZE).all(|_| self.table.fire_next(watermark, &mut self.emitted)));
+        self.timeline.advance(now);
+        reporting(cx, || self.fire_batch());
         self.save(cx)?;
         self.emit(cx, out).await
     }
@@ -305,8 +349,15 @@ impl<L: KeyedLogic> Stage for KeyedStage<L> {
 
     async fn finish(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Outputs> {
         self.unseen.report(cx);
-        reporting(cx, || self.table.end(&mut self.emitted));
-        self.emit(cx, out).await?;
+        let mut keys = self.table.take_all().peekable();
+        while keys.peek().is_some() {
+            reporting(cx, || {
+                for (key, state) in keys.by_ref().take(BATCH_SIZE) {
+                    self.table.logic.on_end(state, &key, &mut self.emitted);
+                }
+            });
+            self.emit(cx, out).await?;
+        }
         Ok(Outputs::default())
     }
 }

@@ -1,7 +1,8 @@
 //! The states of all keys with their timers. It has no clock and does no I/O.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
+use indexmap::IndexMap;
 use kailash_core::{
     Error, ErrorKind, Result, Retry, Value,
     node::{StageState, Timers},
@@ -25,7 +26,8 @@ struct KeyEntry<S> {
 /// The states of a keyed node.
 pub(super) struct KeyTable<L: KeyedLogic> {
     pub(super) logic: L,
-    entries: HashMap<Key, KeyEntry<L::State>>,
+    /// Dense, so that spare capacity costs little, and keys that report in turn lie side by side.
+    entries: IndexMap<Key, KeyEntry<L::State>>,
     pub(super) timers: Timers<Key>,
     expire: Option<Micros>,
     max_keys: usize,
@@ -35,13 +37,15 @@ pub(super) struct KeyTable<L: KeyedLogic> {
 
 impl<L: KeyedLogic> KeyTable<L> {
     pub(super) fn new(logic: L, expire: Option<Micros>, max_keys: usize) -> Self {
-        Self { logic, entries: HashMap::new(), timers: Timers::default(), expire, max_keys, changed: None }
+        Self { logic, entries: IndexMap::new(), timers: Timers::default(), expire, max_keys, changed: None }
     }
 
     /// Adds `key` with `state`, unless it has one.
     pub(super) fn insert(&mut self, key: &Key, state: L::State, seen: Micros) {
-        self.entries.entry(key.clone()).or_insert(KeyEntry { state: Some(state), seen, timer: NEVER });
-        self.settle(key);
+        let entry = self.entries.entry(key.clone());
+        let index = entry.index();
+        entry.or_insert(KeyEntry { state: Some(state), seen, timer: NEVER });
+        self.settle(index);
     }
 
     /// Passes an item to the logic.
@@ -50,7 +54,7 @@ impl<L: KeyedLogic> KeyTable<L> {
     /// Those of the logic; code `state.keys` for a new key beyond the limit.
     pub(super) fn add(&mut self, event: Event<'_>, out: &mut Emitted) -> Result<()> {
         let count = self.entries.len();
-        let Some(entry) = self.entries.get_mut(event.key) else {
+        let Some((index, _, entry)) = self.entries.get_full_mut(event.key) else {
             if count >= self.max_keys {
                 let error = Error::new(
                     ErrorKind::Limit,
@@ -68,38 +72,38 @@ impl<L: KeyedLogic> KeyTable<L> {
         };
         self.logic.on_item(&mut entry.state, event, out)?;
         entry.seen = entry.seen.max(event.time);
-        let is_settled =
-            entry.state.as_ref().is_some_and(|state| self.logic.due(state).unwrap_or(NEVER) >= entry.timer);
-        if !is_settled || self.changed.is_some() {
-            self.settle(event.key);
-        }
+        self.settle(index);
         Ok(())
     }
 
-    /// Records a change of `key`: removes it if it has no state, or else makes sure that its timer is early enough.
-    fn settle(&mut self, key: &Key) {
+    /// Records a change of the key at `index`: removes it if it has no state, or else makes sure that its timer is early
+    /// enough.
+    fn settle(&mut self, index: usize) {
+        let Some((key, entry)) = self.entries.get_index_mut(index) else { return };
         if let Some(changed) = &mut self.changed {
             changed.insert(key.clone());
         }
-        let Some(entry) = self.entries.get_mut(key) else { return };
-        let Some(state) = &entry.state else {
-            self.timers.cancel(entry.timer, key.clone());
-            self.entries.remove(key);
-            return;
-        };
         let expiry = self.expire.map_or(NEVER, |expire| entry.seen + expire);
-        let due = self.logic.due(state).unwrap_or(NEVER).min(expiry);
-        if due < entry.timer {
+        let due = entry.state.as_ref().map(|state| self.logic.due(state).unwrap_or(NEVER).min(expiry));
+        if due.is_some_and(|due| due >= entry.timer) {
+            return;
+        }
+        if entry.timer != NEVER {
             self.timers.cancel(entry.timer, key.clone());
-            self.timers.set(due, key.clone());
-            entry.timer = due;
+        }
+        match due {
+            Some(due) => {
+                self.timers.set(due, key.clone());
+                entry.timer = due;
+            }
+            None => drop(self.entries.swap_remove_index(index)),
         }
     }
 
     /// Fires the first timer if it is due at `now`. Returns whether there was one.
     pub(super) fn fire_next(&mut self, now: Micros, out: &mut Emitted) -> bool {
         let Some((due, key)) = self.timers.pop_due(now) else { return false };
-        let Some(entry) = self.entries.get_mut(&key) else { return true };
+        let Some((index, _, entry)) = self.entries.get_full_mut(&key) else { return true };
         entry.timer = NEVER;
         if entry.state.as_ref().and_then(|state| self.logic.due(state)).is_some_and(|own| own <= due) {
             self.logic.on_timer(&mut entry.state, &key, now, out);
@@ -108,17 +112,16 @@ impl<L: KeyedLogic> KeyTable<L> {
         {
             self.logic.on_end(state, &key, out);
         }
-        self.settle(&key);
+        self.settle(index);
         true
     }
 
-    /// Ends all keys, in their order.
-    pub(super) fn end(&mut self, out: &mut Emitted) {
-        let mut entries: Vec<_> = self.entries.drain().collect();
-        entries.sort_unstable_by(|(a, first), (b, second)| (first.timer, a).cmp(&(second.timer, b)));
-        for (key, entry) in entries {
-            entry.state.into_iter().for_each(|state| self.logic.on_end(state, &key, out));
-        }
+    /// Removes all keys, and returns them with their states in the order in which they must end.
+    pub(super) fn take_all(&mut self) -> impl Iterator<Item = (Key, L::State)> + use<L> {
+        let entries = std::mem::take(&mut self.entries);
+        let sorted =
+            entries.sorted_unstable_by(|a, first, b, second| (first.timer, a).cmp(&(second.timer, b)));
+        sorted.filter_map(|(key, entry)| Some((key, entry.state?)))
     }
 
     /// Writes the changed keys to `state`. Returns whether there were any.

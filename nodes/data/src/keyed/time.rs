@@ -111,14 +111,16 @@ fn from_number(number: &Value) -> Option<Timestamp> {
     let nanos_per_unit = [(1e11, 1_000_000_000), (1e14, 1_000_000), (1e17, 1000)];
     let unit: i32 =
         nanos_per_unit.into_iter().find(|(limit, _)| magnitude < *limit).map_or(1, |(_, nanos)| nanos);
-    let nanos = match number.as_i64() {
-        Some(whole) => i128::from(whole) * i128::from(unit),
+    let micros = match (number.as_i64(), unit) {
+        (Some(nanos), 1) => nanos.div_euclid(1000),
+        (Some(whole), _) => whole * i64::from(unit / 1000),
         // A double has no more than microseconds for the present time.
-        None => {
-            SignedDuration::try_from_secs_f64(number.as_f64()? * f64::from(unit) / 1e9).ok()?.as_nanos() + 500
+        (None, _) => {
+            let time = SignedDuration::try_from_secs_f64(number.as_f64()? * f64::from(unit) / 1e9).ok()?;
+            Micros::try_from((time.as_nanos() + 500).div_euclid(1000)).ok()?
         }
     };
-    Timestamp::from_microsecond(Micros::try_from(nanos.div_euclid(1000)).ok()?).ok()
+    Timestamp::from_microsecond(micros).ok()
 }
 
 /// Writes a time as RFC 3339, with the offset of `zone`.

@@ -184,7 +184,11 @@ impl Stage for LookupStage {
             }
         }
         out.emit(0, found).await?;
-        if missing.is_empty() { Ok(()) } else { out.emit(1, missing).await }
+        if missing.is_empty() {
+            return Ok(());
+        }
+        keyed::report_leftovers(MISSING, missing.len(), cx);
+        out.emit(1, missing).await
     }
 
     fn keeps_state(&self) -> bool {

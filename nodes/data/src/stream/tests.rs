@@ -1,6 +1,6 @@
 //! Tests of the nodes with state and time. [`play`] runs each script with and without crashes.
 
-use kailash_core::{Services, Value, testing::NodeTest, value};
+use kailash_core::{Registry, Services, Value, testing::NodeTest, value};
 
 use super::{alarm::Alarm, split::Split};
 use crate::keyed::testing::{DrivenStage, play};
@@ -199,4 +199,19 @@ async fn a_full_join_remembers_its_matches_in_a_crash() {
     driven.checkpoint();
     driven.crash().await;
     assert_eq!(driven.finish().await.fields(0, &["id", "l", "r"]), value!([[1, "x", "a"], [2, null, "b"]]));
+}
+
+#[tokio::test]
+async fn a_run_warns_of_late_items_and_of_those_without_a_row() {
+    let mut registry = Registry::new();
+    crate::register(&mut registry).unwrap();
+    let window = value!({"time": "t", "length": 10, "metrics": {"n": {"op": "count"}}});
+    let lookup = value!({"key": "t", "table": [{"t": 50}]});
+    for (type_name, config, output) in [("Window", window, "late"), ("Lookup", lookup, "missing")] {
+        let node = NodeTest::from_registry(&registry, type_name, config, &Services::default(), &[]).unwrap();
+        let outputs = node.run(value!({"data": [{"t": 50}, {"t": 1}]})).await.unwrap();
+        assert_eq!(outputs.get(output), Some(&value!([{"t": 1}])));
+        let [(1, warning)] = &node.warnings()[..] else { panic!("{:?}", node.warnings()) };
+        assert!(warning.message().contains(output), "{warning}");
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kailash_core::{Result, Value};
+use kailash_core::{Map, Result, Value};
 use kailash_nodes_kit::field::Field;
 
 use super::{WindowBuffer, WindowCount, metrics::WindowMetrics};
@@ -19,7 +19,7 @@ pub(super) struct CountWindows {
 impl CountWindows {
     /// Emits a `window` of `index` and `items` with its key and its metrics.
     fn emit(&self, window: Value, key: &Key, out: &mut Emitted) {
-        let mut fields = self.key.fields(key);
+        let mut fields: Map = self.key.fields(key).collect();
         fields.extend(window.into_map().unwrap_or_default());
         if let Some(metrics) = &self.metrics {
             let items = fields.remove("items").and_then(|items| items.into_list().ok()).unwrap_or_default();

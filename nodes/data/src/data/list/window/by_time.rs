@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kailash_core::{Result, Value};
+use kailash_core::{Map, Result, Value};
 use kailash_nodes_kit::field::Field;
 
 use super::{metrics::WindowMetrics, spans::Spans};
@@ -108,7 +108,8 @@ impl TimeWindows {
     }
 
     fn emit(&self, window: OpenWindow, key: &Key, out: &mut Emitted) {
-        let mut fields = self.key.fields(key);
+        let mut fields = Map::with_capacity(self.key.names().len() + 2 + window.accumulators.len());
+        fields.extend(self.key.fields(key));
         fields.insert("start", out.time(window.start));
         fields.insert("end", out.time(window.end));
         fields.extend(self.metrics.results(window.accumulators));

@@ -2,6 +2,7 @@
 
 use kailash_core::{Result, Text, Value};
 use kailash_nodes_kit::field::Field;
+use smallvec::SmallVec;
 
 use crate::data::list::metric::{Accumulator, Metrics};
 
@@ -36,13 +37,17 @@ impl WindowMetrics {
     ///
     /// # Errors
     /// A value that [`WindowMetrics::add`] would refuse, so that an item counts in all metrics or in none.
-    pub(super) fn read(&self, item: &Value) -> Result<Vec<Value>> {
-        let values = self.0.iter().map(|(_, field, empty)| {
-            let Some(field) = field else { return Ok(item.clone()) };
-            let value = field.get(item).unwrap_or_default();
-            empty.check(field, &value).map(|()| value)
-        });
-        values.collect()
+    pub(super) fn read(&self, item: &Value) -> Result<SmallVec<[Value; 4]>> {
+        let mut values = SmallVec::new();
+        for (_, field, empty) in &self.0 {
+            let value =
+                field.as_ref().map_or_else(|| item.clone(), |field| field.get(item).unwrap_or_default());
+            if let Some(field) = field {
+                empty.check(field, &value)?;
+            }
+            values.push(value);
+        }
+        Ok(values)
     }
 
     pub(super) fn add(&self, accumulators: &mut [Accumulator], values: &[Value], time: i64) -> Result<()> {
