@@ -14,13 +14,15 @@ mod table;
 pub(crate) mod testing;
 mod time;
 mod timeline;
+mod whole_list;
 
 pub(crate) use self::{
     key::{Key, KeyConfig, KeyReader},
     logic::{Emitted, Event, KeyedLogic, decode, encode, with_fields},
-    stage::{KeyedSettings, collect_outputs, report_leftovers},
+    stage::{KeyedSettings, report_leftovers},
     time::{Micros, Seconds, seconds_value},
     timeline::{EventTime, TimeBase},
+    whole_list::collect_outputs,
 };
 
 /// Declares a config struct that ends with the parameters of every keyed node. Serde cannot flatten them in, because

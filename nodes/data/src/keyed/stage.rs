@@ -12,10 +12,11 @@ use kailash_core::{
     node::{Body, Context, Emit, Inputs, Item, Outputs, Setup, Stage, StageState},
     validate::Issue,
 };
-use kailash_nodes_kit::field::{UnseenFields, at_item};
+use kailash_nodes_kit::field::UnseenFields;
 
 use super::{
     Emitted, Event, EventTime, Key, KeyConfig, KeyReader, KeyedLogic, Micros, Seconds, TimeBase,
+    collect_outputs,
     table::KeyTable,
     time::{time_zone, to_duration},
     timeline::Timeline,
@@ -26,7 +27,7 @@ const SETTINGS_KEY: &str = "settings";
 const PROGRESS_KEY: &str = "progress";
 /// How long timers wait after a restart, so that items which have waited in links and brokers can still cancel them.
 const RESTART_GRACE: Micros = 2_000_000;
-/// The number of timers after which their items are emitted, and of a list's items in one batch.
+/// The number of timers after which their items are emitted.
 const BATCH_SIZE: usize = 1024;
 
 /// The parameters that all keyed nodes have.
@@ -97,54 +98,20 @@ impl KeyedSettings {
     }
 }
 
-/// Passes `values` through `stage`, and returns the list of items for each of its `outputs`.
-pub(crate) async fn collect_outputs(
-    mut stage: Box<dyn Stage>,
-    values: Vec<Value>,
-    outputs: usize,
-    cx: &Context,
-) -> Result<Outputs> {
-    let mut lists = CollectedLists { ports: vec![Vec::new(); outputs], batch: Vec::new(), first_index: 0 };
-    for batch in values.chunks(BATCH_SIZE) {
-        cx.check()?;
-        lists.batch = batch.to_vec();
-        stage.process(0, Item::all(batch.iter().cloned()), cx, &mut lists).await?;
-        lists.first_index += batch.len();
-        tokio::task::yield_now().await;
-    }
-    stage.finish(cx, &mut lists).await?;
-    Ok(lists.ports.into_iter().map(|values| Some(Value::list(values))).collect())
-}
-
 /// Warns of `count` items that a node could not use and emits by `output`, unless a link of a flow takes them.
 pub(crate) fn report_leftovers(output: &str, count: usize, cx: &Context) {
     let is_in_run = cx.flow_start().is_none();
     if is_in_run || cx.discards(output) {
         cx.warn("state.leftover", count as u64, || {
-            let fate = if is_in_run { "are not in the main result" } else { "are dropped" };
-            Error::invalid("state.leftover", format!("items of the output `{output}` {fate}"))
-                .with_hint(format!("link `{output}` to keep them"))
+            let error =
+                |fate| Error::invalid("state.leftover", format!("items of the output `{output}` {fate}"));
+            // A node in a run cannot tell whether the output is linked.
+            if is_in_run {
+                error("are not in the main result")
+            } else {
+                error("are dropped").with_hint(format!("link `{output}` to keep them"))
+            }
         });
-    }
-}
-
-struct CollectedLists {
-    ports: Vec<Vec<Value>>,
-    /// The current batch and its position in the list, for errors.
-    batch: Vec<Value>,
-    first_index: usize,
-}
-
-#[async_trait]
-impl Emit for CollectedLists {
-    async fn emit(&mut self, port: usize, items: Vec<Item>) -> Result<()> {
-        self.ports[port].extend(Item::values(items));
-        Ok(())
-    }
-
-    async fn leave_out(&mut self, item: Item, error: Error) -> Result<()> {
-        let index = self.batch.iter().position(|value| *value == item.value).unwrap_or(0);
-        Err(at_item(error, self.first_index + index))
     }
 }
 

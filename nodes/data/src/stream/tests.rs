@@ -212,6 +212,6 @@ async fn a_run_warns_of_late_items_and_of_those_without_a_row() {
         let outputs = node.run(value!({"data": [{"t": 50}, {"t": 1}]})).await.unwrap();
         assert_eq!(outputs.get(output), Some(&value!([{"t": 1}])));
         let [(1, warning)] = &node.warnings()[..] else { panic!("{:?}", node.warnings()) };
-        assert!(warning.message().contains(output), "{warning}");
+        assert!(warning.message().contains(output) && warning.hint().is_none(), "{warning}");
     }
 }
