@@ -168,6 +168,31 @@ fn outcome(pipeline: &Pipeline, rows: &str, is_stream: bool, as_columns: bool) -
     json!({"results": response["results"], "warnings": warnings, "file": file})
 }
 
+/// Returns the position in its pipeline of the node that failed. The reader is 0.
+fn failed_position(outcome: &Value) -> Option<usize> {
+    let errors: Value = serde_json::from_str(outcome.get("errors")?.as_str()?).unwrap();
+    ["read", "step0", "step1", "last"].iter().position(|node| errors[0]["node"] == *node)
+}
+
+/// Returns the outcome of both paths, which must be the same.
+fn common_outcome(mut pipeline: Pipeline, rows: &str, is_stream: bool, seed: u64) -> Value {
+    let [columns, items] = [true, false].map(|as_columns| outcome(&pipeline, rows, is_stream, as_columns));
+    // The nodes of a stream run side by side, so either of two faults may end the run. Alone, the upstream one must.
+    if is_stream
+        && let Some(first) = failed_position(&columns)
+        && let Some(second) = failed_position(&items)
+        && first != second
+    {
+        pipeline.1.truncate(first.min(second));
+        pipeline.2 = json!({"type": "Aggregate", "config": {"metrics": {"n": {"op": "count"}}}});
+        let upstream = common_outcome(pipeline, rows, is_stream, seed);
+        assert!(failed_position(&upstream).is_some(), "seed {seed}: {columns} and {items}");
+        return upstream;
+    }
+    assert_eq!(columns, items, "seed {seed}");
+    columns
+}
+
 /// Compares both paths for `count` seeds. `KAILASH_SEEDS` overrides the count.
 fn compare(count: u64, is_stream: bool) -> Vec<Value> {
     let count = std::env::var("KAILASH_SEEDS").map_or(count, |count| count.parse().unwrap());
@@ -177,10 +202,7 @@ fn compare(count: u64, is_stream: bool) -> Vec<Value> {
         let last = if random.one_in(2) { random.aggregate() } else { random.writer() };
         let pipeline = Pipeline(random.reader(), steps, last);
         let rows = random.rows();
-        let [columns, items] =
-            [true, false].map(|as_columns| outcome(&pipeline, &rows, is_stream, as_columns));
-        assert_eq!(columns, items, "seed {seed}");
-        columns
+        common_outcome(pipeline, &rows, is_stream, seed)
     };
     let outcomes: Vec<Value> = (0..count).map(case).collect();
     let failed = outcomes.iter().filter(|outcome| outcome.get("errors").is_some()).count();

@@ -26,7 +26,7 @@ use tokio::{
 use super::{
     Run, body_guard,
     engine::ComputeMode,
-    pipeline_links::{LINK_CLOSED, LinkBatch, LinkDelivery, PipelineEmitter},
+    pipeline_links::{BreakGuard, LINK_CLOSED, LinkBatch, LinkDelivery, PipelineEmitter},
     spans::instrumented,
     stream_warnings::{CollectedSize, report_deferred_warning},
 };
@@ -90,12 +90,14 @@ fn connect(run: &Arc<Run>, plan: &Arc<PipelinePlan>, args: Vec<Option<MemberArgs
     let (senders, receivers): (Vec<Sender<LinkDelivery>>, Vec<Receiver<LinkDelivery>>) =
         plan.members.iter().map(|_| mpsc::channel(capacity)).unzip();
     let runs: Vec<bool> = args.iter().map(Option::is_some).collect();
+    let is_broken = Arc::default();
     let tasks = receivers.into_iter().zip(args).enumerate().filter_map(|(index, (receiver, args))| {
         let args = args?;
         let links = plan.links.iter().filter(|link| link.from == index && runs[link.to]);
         let links = links.map(|link| (link.output, link.input, senders[link.to].clone())).collect();
         let collected = plan.members[index].collects.iter().map(|collects| collects.then(Vec::new));
         let mut emitter = PipelineEmitter {
+            guard: BreakGuard::new(&is_broken),
             links,
             collected: collected.collect(),
             size: CollectedSize::new(args.cx.clone()),
@@ -158,6 +160,7 @@ async fn run_member(
                     LinkBatch::Columns(columns) => stage.process_columns(port, columns, cx, emitter).await?,
                 }
             }
+            emitter.check_stream_is_whole()?;
             stage.finish(cx, emitter).await
         }
         StreamForm::Adapted { body, adapter, port } => {
@@ -177,6 +180,7 @@ async fn run_member(
                     LinkBatch::Columns(columns) => adapted.process_columns(columns, emitter).await?,
                 }
             }
+            emitter.check_stream_is_whole()?;
             report_deferred_warning(cx);
             Ok(Outputs::default())
         }

@@ -1,5 +1,10 @@
 //! Sends the items of one pipeline node to its outgoing links and collects them into lists where needed.
 
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
+
 use async_trait::async_trait;
 use kailash_core::{
     Error, ErrorKind, Result, Retry, Value,
@@ -11,7 +16,7 @@ use tokio::sync::mpsc::Sender;
 use super::stream_warnings::CollectedSize;
 use crate::schedule::too_many_outputs_error;
 
-/// The error code of a producer whose consumer has stopped. The consumer reports the actual cause.
+/// The error code of a node whose neighbour has stopped. That one reports the actual cause.
 pub(super) const LINK_CLOSED: &str = "link.closed";
 
 /// A batch on a link, as rows or as columns.
@@ -24,8 +29,28 @@ pub(super) enum LinkBatch {
 /// A batch with its target input.
 pub(super) type LinkDelivery = (usize, LinkBatch);
 
+/// Marks its pipeline as broken if it is dropped before its node has completed.
+pub(super) struct BreakGuard {
+    is_broken: Arc<AtomicBool>,
+    has_completed: bool,
+}
+
+impl BreakGuard {
+    pub(super) fn new(is_broken: &Arc<AtomicBool>) -> Self {
+        Self { is_broken: Arc::clone(is_broken), has_completed: false }
+    }
+}
+
+impl Drop for BreakGuard {
+    fn drop(&mut self) {
+        self.is_broken.fetch_or(!self.has_completed, Ordering::Release);
+    }
+}
+
 /// The output side of one pipeline node.
 pub(super) struct PipelineEmitter {
+    /// The first field, so that it is dropped before the links close.
+    pub(super) guard: BreakGuard,
     /// The outgoing links: (output, target input, sender).
     pub(super) links: Vec<(usize, usize, Sender<LinkDelivery>)>,
     /// For each output, the items so far, if they are collected into a list.
@@ -35,12 +60,19 @@ pub(super) struct PipelineEmitter {
 
 impl PipelineEmitter {
     /// Returns the outputs of the node: its values in `whole`, or the collected items for outputs without one.
-    pub(super) fn into_outputs(self, mut whole: Outputs) -> Result<Outputs> {
+    pub(super) fn into_outputs(mut self, mut whole: Outputs) -> Result<Outputs> {
         if whole.len() > self.collected.len() {
             return Err(too_many_outputs_error(whole.len(), self.collected.len()));
         }
+        self.guard.has_completed = true;
         let outputs = self.collected.into_iter().enumerate();
         Ok(outputs.map(|(port, items)| whole.take(port).or_else(|| items.map(Value::list))).collect())
+    }
+
+    /// Checks that the node's stream has ended because its producers have completed. Links also close when a producer
+    /// fails or is cancelled, and a writer must not then replace its file with a part of the items.
+    pub(super) fn check_stream_is_whole(&self) -> Result<()> {
+        if self.guard.is_broken.load(Ordering::Acquire) { Err(link_closed_error()) } else { Ok(()) }
     }
 
     async fn send(&mut self, port: usize, batch: LinkBatch) -> Result<()> {
@@ -63,11 +95,13 @@ impl PipelineEmitter {
 
     async fn deliver(&self, index: usize, batch: LinkBatch) -> Result<()> {
         let (_, input, link) = &self.links[index];
-        link.send((*input, batch)).await.map_err(|_| {
-            Error::new(ErrorKind::Cancelled, LINK_CLOSED, "the downstream node of the link has stopped")
-                .with_retry(Retry::Never)
-        })
+        link.send((*input, batch)).await.map_err(|_| link_closed_error())
     }
+}
+
+fn link_closed_error() -> Error {
+    Error::new(ErrorKind::Cancelled, LINK_CLOSED, "another node of the stream has stopped")
+        .with_retry(Retry::Never)
 }
 
 #[async_trait]

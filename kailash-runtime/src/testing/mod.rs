@@ -53,6 +53,7 @@ use kailash_core::{Services, node::BoxFuture};
 pub use node::{FLAVOURS, Flavour, TestNode, one, only};
 pub use probes::{Counter, Gate, Gauge};
 pub use samples::{assert_unchanged, json_samples, value_samples};
+pub use streams::count_to;
 
 #[cfg(feature = "redis")]
 pub use crate::distributed::override_format;
@@ -343,6 +344,7 @@ suite! {
     stream_faults {
         failed_consumer_stops_its_producer_and_is_named,
         failed_source_is_named,
+        stream_of_a_failed_producer_does_not_end,
         panic_in_a_stage_fails_its_node,
         failed_stream_adapted_body_is_named,
         stream_can_be_cancelled_midway,

@@ -39,6 +39,32 @@ pub(super) async fn failed_source_is_named(make: RuntimeFactory) {
     assert_eq!(failures(&harness.unfinished().await), [("count", "input.kind")]);
 }
 
+/// A writer replaces its file when its stream ends, so a stream that broke off must not look complete.
+pub(super) async fn stream_of_a_failed_producer_does_not_end(make: RuntimeFactory) {
+    let ends = Counter::default();
+    let counter = ends.clone();
+    let count_ends = move || {
+        let counter = counter.clone();
+        move |port: usize, _| {
+            if port == usize::MAX {
+                counter.hit();
+            }
+            Ok(Vec::new())
+        }
+    };
+    let mut harness = Harness::new(&make);
+    harness.node("count", count_to().set("to", 100)).node("sink", stage(count_ends, None));
+    harness.node("fails", failing_after(2, || Err(Error::node("test.stage", "two are enough"))));
+    harness.stream("count.out", "fails.items").stream("fails.out", "sink.items");
+    let (runtime, workflow) = harness.ready();
+    // The sink races with its own cancellation.
+    for _ in 0..200 {
+        let ended = unfinished(runtime.start(&workflow, Params::new()).expect("it starts").await);
+        assert_eq!(failures(&ended), [("fails", "test.stage")]);
+    }
+    assert_eq!(ends.get(), 0);
+}
+
 pub(super) async fn panic_in_a_stage_fails_its_node(make: RuntimeFactory) {
     let mut harness = Harness::new(&make);
     harness

@@ -40,7 +40,7 @@ impl Source for CountingSource {
 }
 
 /// Returns a source that emits the numbers from 1 to `to`, one per batch. Its final output is `to`.
-pub(super) fn count_to() -> TestNode {
+pub fn count_to() -> TestNode {
     counted(&Counter::default())
 }
 
