@@ -296,9 +296,11 @@ async fn websocket(
     // The client is expected to send only control frames.
     let upgrade = upgrade.max_message_size(4096).max_frame_size(4096);
     let permit = StreamPermit::acquire(&app, &caller)?;
+    // Before the response, so that a client misses nothing of a run that it starts once it is connected.
+    let events = EventSubscription::new(&app, &caller, params.run);
     Ok(upgrade.on_upgrade(move |socket| async move {
         tokio::select! {
-            () = forward_events(socket, EventSubscription::new(&app, &caller, params.run)) => {}
+            () = forward_events(socket, events) => {}
             () = permit.expired() => {}
         }
     }))
