@@ -29,6 +29,13 @@ if python=$(python3 -c 'import sys; print(sys.executable)' 2> /dev/null); then
 fi
 PATH="$reports/bin:$PATH"
 
+# Runs cargo. With all features, clippy compiles our crates: a separate `cargo clippy` would check every crate once more.
+tier_cargo() { # ARGUMENT...
+  local wrapper=
+  [[ " $* " != *" --features $all_features "* ]] || wrapper=$(command -v clippy-driver || true)
+  RUSTC_WORKSPACE_WRAPPER=$wrapper cargo "$@"
+}
+
 # Builds the program, the tests and the examples that they run, once for all steps of a tier.
 build_tests() { # CARGO-OPTION...
   [ ! -e "$reports/binaries.json" ] || return 0
@@ -37,9 +44,9 @@ build_tests() { # CARGO-OPTION...
   use_tool cargo-nextest
   local examples=() file
   for file in examples/*.rs; do examples+=(--example "$(basename "$file" .rs)"); done
-  cargo build "$@" --tests "${examples[@]}" --timings
+  tier_cargo build "$@" --tests "${examples[@]}" --timings
   # With this list nextest needs no cargo, which another step may have locked.
-  cargo nextest list "$@" --tests --list-type binaries-only --message-format json > "$reports/binaries.part"
+  tier_cargo nextest list "$@" --tests --list-type binaries-only --message-format json > "$reports/binaries.part"
   mv "$reports/binaries.part" "$reports/binaries.json"
 }
 
