@@ -7,9 +7,12 @@
 //! `lifecycle/assemble.rs` lists the services in the order of their start. This crate also has what joins several
 //! layers, such as the monitor and [`rollout_subjects`], and [`edge_runtime`], a device inside another program.
 
+mod alert_delivery;
+mod alert_workflow;
 mod confinement;
 pub mod edge_runtime;
 pub mod exposure;
+mod faults;
 #[cfg(feature = "http")]
 mod language_models;
 pub mod lifecycle;

@@ -4,7 +4,7 @@
 //! the machine ──interval_s──┐
 //! runs that ended ──────────┤
 //! flows ──every 15 s────────┼──> Monitoring ──> `monitor/` in the data folder
-//! nodes ────────────────────┘        └─ notifications ──> Webhook
+//! nodes ────────────────────┘        └─ notifications ──> AlertDelivery
 //! ```
 
 use std::time::Duration;
@@ -24,8 +24,6 @@ use kailash_host_runs::flows::{FlowSampler, Flows};
 use kailash_runtime::task;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
-
-use crate::webhook::Webhook;
 
 /// How often the monitor evaluates its checks and saves its history, even if the machine is not sampled.
 const TICK_INTERVAL: Duration = Duration::from_secs(15);
@@ -63,24 +61,18 @@ pub(crate) async fn open(config: &Config, unusable: &UnusableFiles) -> Result<Mo
     }
 }
 
-/// Samples the machine and the flows, and delivers alerts to the webhook.
+/// Samples the machine and the flows.
 pub(crate) struct MonitorSampler {
     monitoring: Monitoring,
     flows: Flows,
-    webhook: Option<Webhook>,
     /// Older readings of the machine are not exported.
     max_age_micros: i64,
 }
 
 impl MonitorSampler {
-    pub(crate) fn new(
-        config: &Config,
-        monitoring: &Monitoring,
-        flows: &Flows,
-        webhook: Option<Webhook>,
-    ) -> Self {
+    pub(crate) fn new(config: &Config, monitoring: &Monitoring, flows: &Flows) -> Self {
         let max_age_micros = config.monitor.settings().health.silence;
-        Self { monitoring: monitoring.clone(), flows: flows.clone(), webhook, max_age_micros }
+        Self { monitoring: monitoring.clone(), flows: flows.clone(), max_age_micros }
     }
 }
 
@@ -96,9 +88,6 @@ impl HostService for MonitorSampler {
         startup.tasks.start("monitor", FailurePolicy::Restart, move |stop| {
             tick_until(handle.clone(), flows.clone(), stop)
         });
-        if let Some(webhook) = self.webhook.clone() {
-            startup.tasks.start("webhook", FailurePolicy::Restart, move |stop| webhook.clone().deliver(stop));
-        }
         let section = &startup.config.monitor;
         if section.every_s > 0
             && let Err(error) = self.monitoring.watch_always(LOCAL, Duration::from_secs(section.every_s))

@@ -1,7 +1,6 @@
 //! Delivers alert notifications to a webhook as JSON: in order, one at a time, with retries.
 //!
-//! A notification stays in the monitor until the webhook accepts or rejects it, even across a restart. Delivery is
-//! therefore at least once; the host id and the sequence number identify duplicates.
+//! Delivery is at least once; the host id and the sequence number identify duplicates.
 
 use std::time::Duration;
 
@@ -9,13 +8,12 @@ use kailash_core::{
     Error, ErrorKind, Result, Retry,
     exec::{Backoff, Jitter, RetryPolicy},
 };
-use kailash_edge::monitor::{Monitoring, alerts::Notification};
+use kailash_edge::monitor::alerts::Notification;
 use kailash_host_base::{
     config::MonitorSection,
     http_client::{client, client_builder, describe_error},
     unusable_files::UnusableFiles,
 };
-use kailash_host_devices::device::AlertForwarder;
 use kailash_nodes::SecretRef;
 use kailash_runtime::task;
 use reqwest::{
@@ -24,12 +22,8 @@ use reqwest::{
 };
 use serde::Serialize;
 use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
 
 use crate::monitor_json::to_monitor_json;
-
-/// How often the outbox is polled for notifications.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The delays between delivery attempts. Notifications never expire.
 const RETRY_POLICY: RetryPolicy = RetryPolicy {
@@ -46,10 +40,7 @@ pub(crate) struct Webhook {
     client: Client,
     url: Url,
     token: Option<SecretRef>,
-    monitoring: Monitoring,
     host: String,
-    /// On a device, gets each notification before the monitor forgets it.
-    pub(crate) uplink: Option<AlertForwarder>,
 }
 
 /// The request body.
@@ -68,7 +59,6 @@ impl Webhook {
     /// A missing environment variable, or one without a valid token. Unusable files are reported instead.
     pub(crate) fn from_config(
         section: &MonitorSection,
-        monitoring: &Monitoring,
         host: &str,
         unusable: &UnusableFiles,
     ) -> Result<Option<Self>> {
@@ -92,42 +82,11 @@ impl Webhook {
             }
             (client, _) => client?,
         };
-        Ok(Some(Self {
-            client,
-            url,
-            token,
-            monitoring: monitoring.clone(),
-            host: host.to_owned(),
-            uplink: None,
-        }))
-    }
-
-    /// Sends notifications until `stop`.
-    pub(crate) async fn deliver(self, stop: CancellationToken) -> Result<()> {
-        stop.run_until_cancelled(self.deliver_all()).await;
-        Ok(())
-    }
-
-    async fn deliver_all(&self) {
-        loop {
-            let next =
-                self.monitoring.with(|monitor, _| monitor.alert_store().outbox().waiting().next().cloned());
-            let Some(notification) = next else {
-                sleep(POLL_INTERVAL).await;
-                continue;
-            };
-            self.deliver_one(&notification).await;
-            if let Some(uplink) = &self.uplink
-                && let Err(error) = uplink.copy_new().await
-            {
-                tracing::warn!(target: "kailash::host::webhook", %error, "cannot store an alert for the hub");
-            }
-            self.monitoring.with(|monitor, _| monitor.alert_store_mut().delivered(notification.sequence));
-        }
+        Ok(Some(Self { client, url, token, host: host.to_owned() }))
     }
 
     /// Sends a notification until the webhook accepts it or rejects it permanently.
-    async fn deliver_one(&self, notification: &Notification) {
+    pub(crate) async fn deliver(&self, notification: &Notification) {
         for attempt in 1.. {
             let Err(error) = self.send(notification).await else {
                 if attempt > 1 {

@@ -269,7 +269,7 @@ impl Error {
     /// Sets the inputs of the failed node. The runtime does this; see [`Error::inputs`] for what is kept.
     #[must_use]
     pub fn with_inputs(mut self, inputs: &Map) -> Self {
-        self.0.inputs = Some(Arc::new(preview::of_inputs(inputs)));
+        self.0.inputs = Some(Arc::new(inputs.preview()));
         self
     }
 

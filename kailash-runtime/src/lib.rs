@@ -107,8 +107,9 @@ pub use flow::{FlowPart, IsolatedControl, IsolatedFlow, IsolatedRuntime, SocketF
 #[cfg(feature = "redis")]
 pub use flow::{RedisListener, RedisSockets};
 pub use journal::{
-    EndRecorder, HistoryEntry, Journal, JournaledRun, LastRecord, ResumeCondition, RunEnd, RunEnding,
-    SalvageOutcome, Salvaged, Summary, TimedHistoryEntry, TimelineEntry,
+    CarriedResults, EndRecorder, HistoryEntry, Journal, JournaledRun, LastRecord, NodeNotes, Replayer,
+    ResumeCondition, RetryOptions, RunEnd, RunEnding, SalvageOutcome, Salvaged, Summary, TimedHistoryEntry,
+    TimelineEntry,
 };
 pub use plan::Plan;
 #[doc(hidden)]

@@ -7,7 +7,7 @@ use kailash_core::{Error, Result, Services, Workflow, node::BoxFuture, validate:
 #[cfg(feature = "redis")]
 use crate::distributed::DistributedRuntime;
 use crate::{
-    journal::{JournaledRun, replay_results},
+    journal::{JournaledRun, Replayer},
     plan::{BodyInterceptor, Plan},
     run::{
         ComputeMode, Engine, Outcome, Prepared, Results, RunError, RunHandle, Settings, StartOptions,
@@ -94,6 +94,14 @@ pub trait Runtime: Send + Sync {
     /// # Errors
     /// Any problem that would prevent the run from starting.
     fn recall(&self, workflow: &Workflow, past: JournaledRun) -> Result<Results, RunError>;
+
+    /// Returns the replayer for the journaled runs of `workflow`.
+    ///
+    /// # Errors
+    /// Any problem that would prevent a run from starting.
+    fn replayer(&self, _workflow: &Workflow) -> Result<Replayer, RunError> {
+        Err(Error::invalid("journal.none", "this runtime cannot replay a journal").into())
+    }
 
     /// Checks whether `workflow` could run with `params` on this runtime, without running it.
     ///
@@ -193,8 +201,13 @@ macro_rules! runtime {
             }
 
             fn recall(&self, workflow: &Workflow, past: JournaledRun) -> Result<Results, RunError> {
-                let policy = workflow.document().on_failure.unwrap_or(self.0.settings.on_failure);
-                Ok(replay_results(self.0.plan(workflow)?, past, policy, self.0.settings.max_value_bytes)?)
+                Ok(self.replayer(workflow)?.results(past)?)
+            }
+
+            fn replayer(&self, workflow: &Workflow) -> Result<Replayer, RunError> {
+                let Settings { on_failure, max_value_bytes, .. } = self.0.settings;
+                let policy = workflow.document().on_failure.unwrap_or(on_failure);
+                Ok(Replayer { plan: self.0.plan(workflow)?, policy, max_value_bytes })
             }
 
             fn check(&self, workflow: &Workflow, params: &Params) -> Result<(), RunError> {

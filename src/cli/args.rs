@@ -17,10 +17,12 @@ Examples:
   kailash run flow.json --param read.file_path=today.csv --json
   kailash validate flow.json                        list all problems, with lines and hints
   kailash nodes CSVReader                           show the parameters and outputs of a node type
-  kailash graph flow.json -o flow.svg               draw the workflow
+  kailash workflow deploy flow.json                 store it on a host, which `kailash serve` starts
+  kailash status                                    show what is wrong on that host
 
 Exit status: 0 success, 1 the run failed or was cancelled, 2 refused before anything started.
-Data is written to stdout, diagnostics to stderr. NO_COLOR disables colours, RUST_LOG enables logs.";
+Data is written to stdout, diagnostics to stderr. NO_COLOR disables colours, RUST_LOG enables logs.
+KAILASH_URL selects the host, and KAILASH_KEY holds the API key for that host alone.";
 
 /// Build, validate and run fault-tolerant workflows.
 #[derive(Debug, Parser)]
@@ -38,6 +40,9 @@ pub(super) struct Cli {
 pub(super) enum Command {
     Run(run::Args),
     Resume(resume::Args),
+    Status(super::status::Args),
+    #[command(alias = "workflows")]
+    Workflow(super::workflow::Args),
     Runs(runs::Args),
     Flow(flow::Args),
     #[command(name = "fn")]
@@ -62,6 +67,8 @@ pub(super) enum Command {
     #[cfg(feature = "sql")]
     Hub(super::hub::Args),
     Schedule(schedule::Args),
+    #[command(alias = "alerts")]
+    Alert(super::alert::Args),
     Artifact(artifact::Args),
     Monitor(monitor::Args),
     Mcp(super::mcp::Args),
@@ -103,9 +110,10 @@ impl Command {
 
 /// Returns the parser of [`Cli`]. In a custom tool, usage lines and examples have that program's name.
 pub(super) fn parser() -> clap::Command {
+    let root = super::help::with_headings(Cli::command());
     match CustomTool::installed() {
-        Some(tool) => rename_in_examples(Cli::command().bin_name(tool.name.as_str()), &tool.name),
-        None => Cli::command(),
+        Some(tool) => rename_in_examples(root.bin_name(tool.name.as_str()), &tool.name),
+        None => root,
     }
 }
 

@@ -70,6 +70,9 @@ pub fn main() -> ExitCode {
     let result = match &cli.command {
         Command::Run(args) => run::main(args),
         Command::Resume(args) => resume::main(args),
+        Command::Status(args) => super::status::main(args),
+        Command::Workflow(args) => super::workflow::main(args),
+        Command::Alert(args) => super::alert::main(args),
         Command::Runs(args) => runs::main(args),
         Command::Flow(args) => flow::main(args, cli.verbose),
         Command::Serve(args) => serve::main(args, cli.verbose),

@@ -70,6 +70,7 @@ enum KeysCommand {
     /// List the keys, without their tokens
     List,
     /// Revoke a key
+    #[command(visible_alias = "remove", alias = "rm", alias = "delete")]
     Revoke {
         /// Name or id of the key
         key: String,

@@ -19,6 +19,7 @@
 //! exit 0 success · 1 failed or cancelled · 2 refused before anything started
 //! ```
 
+mod alert;
 mod args;
 mod artifact;
 mod audit;
@@ -42,6 +43,7 @@ mod flow;
 mod forecast;
 mod function;
 mod graph;
+mod help;
 #[cfg(feature = "sql")]
 mod hub;
 mod journal;
@@ -55,6 +57,7 @@ mod migrate;
 mod monitor;
 mod new;
 mod nodes;
+mod output_option;
 mod params;
 mod place;
 mod plot;
@@ -72,6 +75,7 @@ mod signals;
 mod simulate_placement;
 mod simulate_warming;
 mod source;
+mod status;
 #[cfg(feature = "redis")]
 mod telemetry;
 mod term;
@@ -81,5 +85,6 @@ mod validate;
 mod warning;
 #[cfg(feature = "redis")]
 mod worker;
+mod workflow;
 
 pub use entry::{main, main_with};

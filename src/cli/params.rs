@@ -13,18 +13,42 @@ use kailash_core::{
 };
 use kailash_nodes::pipeline;
 
-use super::{refusal::Refusal, source::SourceText};
+use super::{
+    refusal::Refusal,
+    remote::{HostClient, encode_segment},
+    source::SourceText,
+};
+
+/// Values for inputs and for vars.
+#[derive(Debug, Default, clap::Args)]
+pub(super) struct ParamArgs {
+    #[command(flatten)]
+    inputs: InputArgs,
+    #[command(flatten)]
+    vars: VarArgs,
+}
+
+impl From<VarArgs> for ParamArgs {
+    fn from(vars: VarArgs) -> Self {
+        Self { inputs: InputArgs::default(), vars }
+    }
+}
 
 /// Values for inputs. Precedence, highest first: `--param`, `--params`, the document's `parameters`.
 #[derive(Debug, Default, clap::Args)]
-pub(super) struct ParamArgs {
-    /// Value for an input: `node.name=value` for one node, `name=value` for every node with that input. Parsed as JSON,
-    /// or else used as text
+pub(super) struct InputArgs {
+    /// Value for an input, as `name=value`; in a workflow without `inputs`, also `node.name=value`. Parsed as JSON, or
+    /// else used as text
     #[arg(long, value_name = "[NODE.]NAME=VALUE", value_parser = text_with_paths())]
     param: Vec<String>,
     /// JSON or YAML file of input values: `{node: {name: value}}` or `{name: value}`
     #[arg(long, value_name = "FILE")]
     params: Option<PathBuf>,
+}
+
+/// Values for the vars of a document.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub(super) struct VarArgs {
     /// Value for one of the document's `vars`; overrides --vars, the environment and the host's config
     #[arg(long, value_name = "NAME=VALUE", value_parser = text_with_paths())]
     var: Vec<String>,
@@ -50,7 +74,7 @@ pub(super) struct LoadedParams<'a> {
 impl ParamArgs {
     /// Returns whether no values were given.
     pub(super) fn is_empty(&self) -> bool {
-        self.param.is_empty() && self.params.is_none() && self.var.is_empty() && self.vars.is_none()
+        self.inputs.is_empty() && self.vars.var.is_empty() && self.vars.vars.is_none()
     }
 
     /// Fixes the vars of `document` that `--vars` and `--var` name.
@@ -58,11 +82,11 @@ impl ParamArgs {
     /// # Errors
     /// Fails for a malformed option or file, and for an unknown var. No error shows a value, which may be a secret.
     pub(super) fn set_vars(&self, document: &mut Document) -> Result<(), Refusal> {
-        let from_file = self.vars.as_deref().map(read_vars).transpose()?.unwrap_or_default();
+        let from_file = self.vars.vars.as_deref().map(read_vars).transpose()?.unwrap_or_default();
         for (name, value) in from_file {
             document.set_var(&name, |_| value)?;
         }
-        for assignment in &self.var {
+        for assignment in &self.vars.var {
             let (name, text) = assignment.split_once('=').ok_or_else(|| {
                 let issue = Issue::error("var.form", "a `--var` is not of the form name=value");
                 Refusal::from_issue(issue.hint("write it as `--var limit=80`"))
@@ -77,8 +101,52 @@ impl ParamArgs {
     /// # Errors
     /// Fails if the file cannot be read.
     pub(super) fn load_files(&self) -> Result<LoadedParams<'_>, Refusal> {
-        let file = self.params.as_deref().map(SourceText::read).transpose()?;
-        Ok(LoadedParams { param: &self.param, file })
+        let file = self.inputs.params.as_deref().map(SourceText::read).transpose()?;
+        Ok(LoadedParams { param: &self.inputs.param, file })
+    }
+}
+
+impl InputArgs {
+    /// Returns whether no values were given.
+    pub(super) fn is_empty(&self) -> bool {
+        self.param.is_empty() && self.params.is_none()
+    }
+
+    /// Returns the inputs of a pipeline or a function, in which no name addresses a node.
+    pub(super) fn flat(&self) -> Result<Map, Refusal> {
+        read_variables(self.params.as_deref(), &self.param)
+    }
+
+    /// Returns the inputs of a request for the workflow `name` of a host.
+    pub(super) async fn for_host(
+        &self,
+        client: &HostClient,
+        name: &str,
+        version: Option<u32>,
+    ) -> Result<Map, Refusal> {
+        let mut inputs = read_variables(self.params.as_deref(), &[])?;
+        if self.param.is_empty() {
+            return Ok(inputs);
+        }
+        let query = version.map(|version| ("version", version.to_string()));
+        let path = format!("workflows/{}/schema", encode_segment(name));
+        // A key that only executes cannot read the schema, and the request itself reports every other fault.
+        let schema: serde_json::Value = client.get_json(&path, query.as_slice()).await.unwrap_or_default();
+        for assignment in &self.param {
+            let (name, text) = split_assignment(assignment)?;
+            let declared = &schema["properties"][name];
+            let value = parse_text(text, declared["type"] == "string");
+            match name.rsplit_once('.').filter(|_| declared.is_null()) {
+                Some((node, input)) => {
+                    let mut of_node =
+                        inputs.remove(node).and_then(|old| old.into_map().ok()).unwrap_or_default();
+                    of_node.insert(input, value);
+                    inputs.insert(node, of_node)
+                }
+                None => inputs.insert(name, value),
+            };
+        }
+        Ok(inputs)
     }
 }
 
@@ -98,7 +166,7 @@ impl LoadedParams<'_> {
             // Without parameters, the pipeline runs with its `sample_input`.
             return Ok(if values.is_empty() { Params::new() } else { pipeline::params(workflow, values) });
         }
-        let mut params = workflow.params(values);
+        let params = workflow.params(values);
         let mut flags = Params::new();
         for text in self.param {
             let (name, value) = split_assignment(text)?;
@@ -108,17 +176,7 @@ impl LoadedParams<'_> {
                 None => flags.set_everywhere(name, value),
             }
         }
-        let flags = workflow.translate_params(&flags).into_owned();
-        // A `--param` for all nodes also overrides the per-node values of the file.
-        let per_node: Vec<_> = params.nodes().map(|(node, inputs)| (node.clone(), inputs.clone())).collect();
-        for (node, inputs) in per_node {
-            for name in inputs.keys() {
-                if let Some(value) = flags.everywhere().get(name) {
-                    params.set(node.clone(), name.clone(), value.clone());
-                }
-            }
-        }
-        Ok(params.overlaid(flags))
+        Ok(params.overridden(workflow.translate_params(&flags).into_owned()))
     }
 }
 
@@ -134,7 +192,10 @@ pub(super) fn read_variables(file: Option<&Path>, assignments: &[String]) -> Res
 
 /// Parses `text` as JSON, falling back to plain text. For a declared input of type string, `007` stays text too.
 fn parse_value(name: &str, text: &str, workflow: &Workflow) -> Value {
-    let is_text = workflow.input(name).is_some_and(|input| input.draft.kind == InputType::String);
+    parse_text(text, workflow.input(name).is_some_and(|input| input.draft.kind == InputType::String))
+}
+
+fn parse_text(text: &str, is_text: bool) -> Value {
     let parsed = Value::from_json(text).ok().filter(|value| !is_text || value.as_str().is_some());
     parsed.unwrap_or_else(|| text.into())
 }

@@ -1,4 +1,6 @@
-//! Parses time arguments, either absolute (`2026-07-01`) or relative to now (`90d`).
+//! Parses durations and times, either absolute (`2026-07-01`) or relative to now (`90d`), and prints times.
+
+use std::time::Duration;
 
 use jiff::{Span, tz::TimeZone};
 use kailash_core::exec::Timestamp;
@@ -12,6 +14,22 @@ pub(super) fn future(text: &str) -> Result<Timestamp, String> {
 /// Parses a time, or a duration before now.
 pub(super) fn past(text: &str) -> Result<Timestamp, String> {
     parse(text, Span::negate)
+}
+
+/// Parses a duration, or a number of seconds.
+pub(super) fn duration(text: &str) -> Result<Duration, String> {
+    let of_span = || {
+        let days = jiff::SpanRelativeTo::days_are_24_hours();
+        Duration::try_from(text.parse::<Span>().ok()?.to_duration(days).ok()?).ok()
+    };
+    let of_seconds = || Duration::try_from_secs_f64(text.parse().ok()?).ok();
+    of_span().or_else(of_seconds).ok_or_else(|| "expected a duration such as `30s`, `2h` or `1d`".to_owned())
+}
+
+/// Formats a time in UTC without the fraction of its second.
+pub(super) fn to_seconds(time: Timestamp) -> String {
+    jiff::Timestamp::from_millisecond(time.unix_millis())
+        .map_or_else(|_| time.to_string(), |time| format!("{time:.0}"))
 }
 
 fn parse(text: &str, direction: fn(Span) -> Span) -> Result<Timestamp, String> {

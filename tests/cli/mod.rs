@@ -38,6 +38,7 @@ mod mcp_unavailable;
 mod metrics;
 mod monitor;
 mod new;
+mod operate;
 #[cfg(feature = "otlp")]
 mod otlp;
 mod outputs;

@@ -2,14 +2,23 @@
 //!
 //! A ```` ```yaml file=NAME ```` block is written to that file. A ```` ```sh ```` block is run by a shell in the same
 //! folder; with `exit=N` it must exit with that code. A following ```` ```text ```` block is its expected output, in
-//! which a line `...` matches any lines. Rust blocks are doc tests of the library.
+//! which a line `...` matches any lines. With `varies`, ids, times and other words with digits are not compared.
+//! Exported variables `KAILASH_*` and background processes last until the end of the page.
+//! Rust blocks are doc tests of the library.
 
 #![expect(clippy::expect_used, clippy::print_stdout, reason = "a test panics if its setup fails")]
 
 mod formats;
 mod links;
 
-use std::{path::Path, process::Command};
+use std::{
+    os::unix::process::CommandExt,
+    path::Path,
+    process::{Command, Stdio},
+};
+
+use kailash_test_support::process::KillOnDrop;
+use rustix::process::{Pid, Signal, kill_process_group};
 
 struct CodeBlock {
     info: String,
@@ -50,6 +59,42 @@ fn matches(pattern: &[&str], output: &[&str]) -> bool {
     }
 }
 
+/// Removes the words that differ from run to run: those with digits, units of time, and the bars of a timeline.
+fn without_varying_words(text: &str) -> String {
+    let varies = |word: &&str| {
+        word.contains(|c: char| c.is_ascii_digit())
+            || ["µs", "ms", "s", ""].contains(&word.trim_matches(['|', '#']))
+    };
+    let line = |line: &str| {
+        line.split_whitespace().filter(|word| !varies(word)).collect::<Vec<_>>().join(" ") + "\n"
+    };
+    text.lines().map(line).collect()
+}
+
+/// The process group of a page, which is killed when this is dropped.
+struct PageProcesses(KillOnDrop);
+
+impl PageProcesses {
+    fn start() -> Self {
+        // It keeps the group in existence, so that its id cannot pass to other processes.
+        let leader = Command::new("cat").stdin(Stdio::piped()).process_group(0).spawn();
+        Self(KillOnDrop(leader.expect("`cat` runs")))
+    }
+
+    fn group(&self) -> Pid {
+        Pid::from_child(&self.0.0)
+    }
+}
+
+impl Drop for PageProcesses {
+    fn drop(&mut self) {
+        kill_process_group(self.group(), Signal::KILL).ok();
+    }
+}
+
+/// Passes the variables `KAILASH_*` that a block exports on to the next.
+const KEEP_EXPORTS: &str = r#"source "$EXPORTS"; trap 'export -p | grep " KAILASH_" > "$EXPORTS" || :' EXIT"#;
+
 fn run_guide(guide: &str) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let text = std::fs::read_to_string(root.join("guides").join(guide)).expect("the guide exists");
@@ -58,6 +103,8 @@ fn run_guide(guide: &str) {
         .expect("a link to the examples");
     let program = Path::new(env!("CARGO_BIN_EXE_kailash")).parent().expect("its folder");
     let path = format!("{}:{}", program.display(), std::env::var("PATH").unwrap_or_default());
+    let exports = tempfile::NamedTempFile::new().expect("a file");
+    let processes = PageProcesses::start();
     let mut output = String::new();
     let mut commands = 0;
     for block in parse_blocks(&text) {
@@ -69,7 +116,9 @@ fn run_guide(guide: &str) {
             std::fs::write(file, &block.body).expect("a file of the guide");
         } else if block.info.starts_with("sh") {
             let run = Command::new("bash")
-                .args(["-euo", "pipefail", "-c", &block.body])
+                .args(["-euo", "pipefail", "-c", &format!("{KEEP_EXPORTS}\n{}", block.body)])
+                .process_group(processes.group().as_raw_pid())
+                .env("EXPORTS", exports.path())
                 .current_dir(folder.path())
                 .env("PATH", &path)
                 .env("NO_COLOR", "1")
@@ -81,9 +130,11 @@ fn run_guide(guide: &str) {
                 String::from_utf8_lossy(&run.stdout).into_owned() + &String::from_utf8_lossy(&run.stderr);
             assert_eq!(run.status.code(), Some(expected_code), "{location}: {}\n{output}", block.body);
             commands += 1;
-        } else if block.info == "text" {
-            let pattern: Vec<&str> = block.body.lines().collect();
-            let actual: Vec<&str> = output.lines().collect();
+        } else if matches!(block.info.as_str(), "text" | "text varies") {
+            let comparable = if block.info == "text varies" { without_varying_words } else { str::to_owned };
+            let [pattern, actual] = [&block.body, &output].map(|text| comparable(text));
+            let pattern: Vec<&str> = pattern.lines().collect();
+            let actual: Vec<&str> = actual.lines().collect();
             assert!(
                 matches(&pattern, &actual),
                 "{location} expects\n{}\nbut the command prints\n{output}",
@@ -163,10 +214,12 @@ guides! {
         monitoring_works_as_written: "monitoring.md";
         node_catalog_works_as_written: "node-catalog.md";
         offline_first_works_as_written: "offline-first.md";
+        operating_works_as_written: "operating.md";
         performance_works_as_written: "performance.md";
         pipelines_works_as_written: "pipelines.md";
         placement_works_as_written: "placement.md";
         python_works_as_written: "python.md";
+        retries_works_as_written: "retries.md";
         runtimes_works_as_written: "runtimes.md";
         sagas_works_as_written: "sagas.md";
         schedules_works_as_written: "schedules.md";

@@ -21,8 +21,8 @@ class Command:
 
 
 def subcommands(help_text):
-    """Yields the name, the summary and the aliases of each entry under `Commands:`."""
-    for block in re.findall(r"^Commands:\n((?:  .*\n)+)", help_text, re.M):
+    """Yields the name, the summary and the aliases of each entry under `Commands:` or a heading such as `Host commands:`."""
+    for block in re.findall(r"^(?:[A-Z][a-z ]* c|C)ommands:\n((?:  .*\n)+)", help_text, re.M):
         for name, text in re.findall(r"^  (\S+)(.*(?:\n   .*)*)", block, re.M):
             text = " ".join(text.split())
             aliases = [alias for names in ALIASES.findall(text) for alias in names.split(", ")]

@@ -176,9 +176,19 @@ async fn key_can_hide_outputs_messages_and_entries() {
     let (_, completed) = post(&server, &admin, "/workflows/count/execute", &inputs("a salary")).await;
     let events = read_until_finished(events).await;
     assert!(events.contains("test.broken") && !events.contains("it is broken"), "{events}");
-    for (run, secret, path) in
-        [(&completed, "a salary", ""), (&failed, "it is broken", ""), (&failed, "it is broken", "/history")]
-    {
+    assert!(!get(&server, &key, "/runs").await.1.to_string().contains("it is broken"));
+    assert!(!get(&server, &key, "/monitor/alerts").await.1.to_string().contains("it is broken"));
+    for (caller, expected) in [(&admin, 1), (&key, 0)] {
+        let found = get(&server, caller, "/runs?error=is%20broken").await.1;
+        assert_eq!(found["runs"].as_array().unwrap().len(), expected, "a filter reveals no hidden message");
+    }
+    for (run, secret, path) in [
+        (&completed, "a salary", ""),
+        (&completed, "a salary", "/nodes"),
+        (&failed, "it is broken", ""),
+        (&failed, "it is broken", "/history"),
+        (&failed, "it is broken", "/nodes"),
+    ] {
         let path = format!("/runs/{}{path}", run["run_id"].as_str().unwrap());
         assert!(get(&server, &admin, &path).await.1.to_string().contains(secret), "{path}");
         let (status, body) = get(&server, &key, &path).await;

@@ -89,8 +89,12 @@ impl Caller {
 
     /// Returns the origin of a run that the request starts. Only `POST` starts runs.
     pub(crate) fn submitter(&self) -> Submitter {
-        let route = ["POST ", self.route].concat().into();
-        Submitter { key: self.key.clone(), address: Some(self.connection.address()), route }
+        let route = ["POST ", self.route].concat();
+        Submitter {
+            key: self.key.clone(),
+            address: Some(self.connection.address()),
+            ..Submitter::internal(route)
+        }
     }
 
     /// Rejects a caller without `scope`.

@@ -54,10 +54,10 @@ mod server;
 mod state;
 mod streams;
 mod submit;
-mod system;
+pub mod system;
 #[cfg(feature = "redis")]
 mod worker;
-mod workflows;
+pub mod workflows;
 
 pub use artifacts::{ContentRange, read_signature, signature_headers};
 use kailash_nodes_kit::server::connections;

@@ -96,7 +96,7 @@ pub struct AlertList<A> {
     /// Latest first.
     pub alerts: Vec<A>,
     /// The number of matching alerts, including those beyond the limit.
-    count: usize,
+    pub count: usize,
 }
 
 const DEFAULT_WINDOW_MINUTES: u64 = 60;

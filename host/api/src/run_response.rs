@@ -6,7 +6,7 @@ use axum::{
 };
 use kailash_core::{Error, ErrorKind, RunId, RunStatus, Text, exec::Timestamp};
 use kailash_host_base::config::FailedRunStatus;
-use kailash_host_runs::runs::{RunOrigin, RunOutcome, RunSummary};
+use kailash_host_runs::runs::{BriefError, RunFacts, RunOrigin, RunOutcome, RunSummary, Runs};
 use kailash_runtime::{NodeError, NodeWarning, Results, ResumeCondition};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -37,6 +37,42 @@ pub struct RunOverview {
     /// When the run ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ended: Option<Timestamp>,
+    /// What started the run: `api`, `retry`, `schedule NAME`, `alert`, `node StartRun` or `library`. Only in lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trigger: Option<Text>,
+    /// The time that a scheduled run or a retry is for, which `now()` yields. Only in lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time: Option<Timestamp>,
+    /// Why the run failed or was cancelled. Only in lists; the status of a run has `errors`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<BriefError>,
+    /// The retry of this run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retried_by: Option<RunId>,
+}
+
+impl RunOverview {
+    /// Describes a run of which nothing else is known.
+    #[must_use]
+    pub fn new(
+        run_id: RunId,
+        workflow_id: Text,
+        status: RunStatus,
+        began: Timestamp,
+        ended: Option<Timestamp>,
+    ) -> Self {
+        Self {
+            run_id,
+            status,
+            workflow_id,
+            began,
+            ended,
+            trigger: None,
+            time: None,
+            failure: None,
+            retried_by: None,
+        }
+    }
 }
 
 /// A run.
@@ -82,17 +118,22 @@ pub(crate) struct RunResponse<'a> {
 }
 
 /// An error of a node, or of the run itself.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 #[schemars(title = "Failure")]
-struct RunFailure {
-    node: Option<Text>,
+pub struct RunFailure {
+    /// The node that failed; null for an error of the run itself.
+    pub node: Option<Text>,
     kind: ErrorKind,
-    code: Text,
-    message: String,
+    /// The stable code.
+    pub code: Text,
+    /// What went wrong.
+    pub message: String,
     #[schemars(with = "Json", extend("$ref" = "#/components/schemas/Retry"))]
-    retry: &'static str,
-    place: Option<String>,
-    hint: Option<String>,
+    retry: Text,
+    /// Where it went wrong.
+    pub place: Option<String>,
+    /// The way out.
+    pub hint: Option<String>,
 }
 
 impl RunFailure {
@@ -102,7 +143,7 @@ impl RunFailure {
             kind: error.kind(),
             code: error.code().into(),
             message: error.message().to_owned(),
-            retry: error.retry().as_str(),
+            retry: error.retry().as_str().into(),
             place: error.place().map(str::to_owned),
             hint: error.hint().map(str::to_owned),
         }
@@ -110,13 +151,14 @@ impl RunFailure {
 }
 
 /// The cases of one fault in the data of a node.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 #[schemars(title = "RunWarning")]
-struct RunWarning {
+pub struct RunWarning {
     /// The number of cases. The other members describe one of them.
-    count: u64,
+    pub count: u64,
+    /// One of the cases.
     #[serde(flatten)]
-    example: RunFailure,
+    pub example: RunFailure,
 }
 
 impl From<&NodeWarning> for RunWarning {
@@ -133,13 +175,13 @@ impl<'a> RunResponse<'a> {
         let mut failures = run_failures(&outcome.errors, outcome.error.as_ref());
         failures.extend(run_failures(&[], outputs.as_ref().err()));
         Self {
-            overview: RunOverview {
-                run_id: outcome.run,
-                status: outcome.status,
-                workflow_id: outcome.workflow.clone(),
-                began: outcome.began,
-                ended: has_ended.then_some(outcome.at),
-            },
+            overview: RunOverview::new(
+                outcome.run,
+                outcome.workflow.clone(),
+                outcome.status,
+                outcome.began,
+                has_ended.then_some(outcome.at),
+            ),
             execution_id: outcome.run,
             version: outcome.version,
             execution_time: has_ended.then(|| outcome.at.saturating_since(outcome.began).as_secs_f64()),
@@ -164,13 +206,13 @@ impl<'a> RunResponse<'a> {
     /// Describes a run from its summary alone.
     pub(crate) fn from_summary(run: RunId, summary: &'a RunSummary) -> Self {
         Self {
-            overview: RunOverview {
-                run_id: run,
-                status: summary.status,
-                workflow_id: summary.workflow.clone(),
-                began: summary.began,
-                ended: summary.ended,
-            },
+            overview: RunOverview::new(
+                run,
+                summary.workflow.clone(),
+                summary.status,
+                summary.began,
+                summary.ended,
+            ),
             execution_id: run,
             version: summary.version,
             execution_time: summary.ended.map(|ended| ended.saturating_since(summary.began).as_secs_f64()),
@@ -188,6 +230,21 @@ impl<'a> RunResponse<'a> {
         Self { started_by: origin, ..self }
     }
 
+    pub(crate) fn with_facts(mut self, facts: &RunFacts) -> Self {
+        self.overview.trigger = Some(facts.trigger.clone()).filter(|trigger| !trigger.is_empty());
+        self.overview.time = facts.logical_time;
+        self.overview.failure = facts.error.as_deref().cloned();
+        self
+    }
+
+    pub(crate) fn with_retry(mut self, runs: &Runs) -> Self {
+        let RunOverview { run_id, status, workflow_id, retried_by, .. } = &mut self.overview;
+        if matches!(status, RunStatus::Failed | RunStatus::Cancelled) {
+            *retried_by = runs.retry_of(*run_id, workflow_id);
+        }
+        self
+    }
+
     pub(crate) fn quarantined(self, quarantined: bool) -> Self {
         Self { quarantined, ..self }
     }
@@ -196,6 +253,10 @@ impl<'a> RunResponse<'a> {
     pub(crate) fn visible_to(mut self, caller: &Caller) -> Self {
         if !caller.can_see_outputs() {
             self.outputs = None;
+            self.overview
+                .failure
+                .iter_mut()
+                .for_each(|failure| REDACTED_MESSAGE.clone_into(&mut failure.message));
             let examples = self.warnings.iter_mut().map(|warning| &mut warning.example);
             for error in self.errors.iter_mut().chain(examples) {
                 REDACTED_MESSAGE.clone_into(&mut error.message);
@@ -288,7 +349,8 @@ pub(crate) async fn with_status<T>(
     let runs = &app.0.host.runs;
     let summary = runs.summary(run)?;
     let origin = runs.origin(run).await;
-    let respond = |response: RunResponse<'_>| encode(&response.started_by(origin).visible_to(caller));
+    let respond =
+        |response: RunResponse<'_>| encode(&response.started_by(origin).with_retry(runs).visible_to(caller));
     match summary.status {
         status if status.is_end() => respond(RunResponse::from_outcome(&*runs.load_outcome(run).await?)),
         RunStatus::Suspended => {

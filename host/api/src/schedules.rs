@@ -1,9 +1,16 @@
 //! Handlers for schedules.
 
-use axum::{extract::State, http::StatusCode, response::Response};
+use axum::{
+    extract::{Query, State, rejection::QueryRejection},
+    http::StatusCode,
+    response::Response,
+};
+use futures_util::FutureExt;
 use kailash_core::{RunId, Value, exec::Timestamp};
 use kailash_host_base::keys::Scope::{self, Execute, Read};
-use kailash_host_fleet::schedules::{ListedSchedule, ScheduleDefinition, machine::ScheduleFailure};
+use kailash_host_fleet::schedules::{
+    ListedSchedule, RequestedRun, ScheduleDefinition, machine::ScheduleFailure,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -14,10 +21,10 @@ use crate::{
     caller::{Caller, HIDDEN_ERROR},
     listing::Unreadable,
     openapi::Operation,
-    path::PathParams,
+    path::{PathParams, page_limit, parse_query},
     problem::Problem,
     route::{Route, Topic},
-    run_response::json_response,
+    run_response::{RunResponse, json_response, with_status_location},
     state::App,
 };
 
@@ -57,6 +64,22 @@ fn routes() -> Vec<Route> {
         }),
         Route::post("/schedules/{schedule}/resume", set_paused::<false>).access(Execute, ByWorkflow).describe(|api| {
             api.named("resumeSchedule", "Resume a schedule").with(changes_schedule)
+        }),
+        Route::get("/schedules/{schedule}/times", times).access(Read, ByWorkflow).describe(|api| {
+            api.named("listScheduleTimes", "List the coming times of a schedule, or those since a past time")
+                .with(schedule_in_path)
+                .query::<TimesQuery>()
+                .returns::<ScheduleTimes>(200, "The times.")
+        }),
+        Route::post("/schedules/{schedule}/run", run).access(Execute, ByWorkflow).describe(|api| {
+            api.named("runSchedule", "Start a run of a schedule, for now or for a past time")
+                .description("The run changes neither the counts nor the next time of the schedule.")
+                .with(schedule_in_path)
+                .body::<ScheduleRunBody>()
+                .example(&json!({}))
+                .returns::<RunResponse<'_>>(202, "The new run is in the journal.")
+                .returns::<RunResponse<'_>>(200, "The time has this run already, and it has not failed.")
+                .error(409, "The schedule has a run that has not ended.")
         }),
     ]
 }
@@ -110,13 +133,74 @@ pub struct ScheduleResponse {
     last_run: Option<Timestamp>,
     /// The id of the last run that the host accepted.
     #[schemars(with = "Option<String>")]
-    last_run_id: Option<RunId>,
+    pub last_run_id: Option<RunId>,
     /// The successful runs.
     pub run_count: Option<u64>,
     /// The failed runs since the last success.
-    failures: Option<u32>,
-    /// The error of the last run.
+    pub failures: Option<u32>,
+    /// The error of the last run, unless a retry of that run has completed.
     pub last_error: Option<ScheduleFailure>,
+}
+
+/// Times of a schedule.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct ScheduleTimes {
+    /// Earliest first.
+    pub times: Vec<Timestamp>,
+}
+
+const DEFAULT_TIMES: usize = 5;
+/// The most times in one response.
+pub const MAX_TIMES: usize = 1000;
+
+/// The query parameters of `GET /schedules/{schedule}/times`.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct TimesQuery {
+    /// List the times of the cron pattern from this time on, instead of the coming runs.
+    since: Option<Timestamp>,
+    /// The maximum number of times.
+    #[schemars(range(min = 1, max = MAX_TIMES), extend("default" = DEFAULT_TIMES))]
+    limit: Option<usize>,
+}
+
+/// The body of `POST /schedules/{schedule}/run`.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(title = "ScheduleRun")]
+pub struct ScheduleRunBody {
+    /// The past time that the run is for, which `now()` yields; by default its start.
+    pub time: Option<Timestamp>,
+}
+
+async fn times(
+    caller: Caller,
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+    params: Result<Query<TimesQuery>, QueryRejection>,
+) -> Result<Response, Problem> {
+    let TimesQuery { since, limit } = parse_query(params)?;
+    let limit = page_limit(limit, DEFAULT_TIMES, MAX_TIMES)?;
+    let schedule = app.0.host.schedules.get(&name, caller.key.as_deref()).await?;
+    let times =
+        since.map_or_else(|| Ok(schedule.next_times(limit)), |since| schedule.times_since(since, limit))?;
+    json_response(StatusCode::OK, &ScheduleTimes { times })
+}
+
+async fn run(
+    caller: Caller,
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+    content: RequestBody,
+) -> Result<Response, Problem> {
+    let ScheduleRunBody { time } = content.json()?;
+    let host = &app.0.host;
+    let RequestedRun { run, is_new } = host.schedules.run(&name, time, caller.submitter()).boxed().await?;
+    let status = if is_new { StatusCode::ACCEPTED } else { StatusCode::OK };
+    Ok(with_status_location(
+        run,
+        json_response(status, &RunResponse::from_summary(run, &host.runs.summary(run)?))?,
+    ))
 }
 
 async fn list(caller: Caller, State(app): State<App>) -> Result<Response, Problem> {
@@ -124,7 +208,7 @@ async fn list(caller: Caller, State(app): State<App>) -> Result<Response, Proble
     let mut unreadable = Unreadable::new();
     for (name, schedule) in app.0.host.schedules.list(caller.key.as_deref()).await? {
         match schedule {
-            Ok(schedule) => schedules.push(schedule_response(&name, &schedule, &caller)),
+            Ok(schedule) => schedules.push(schedule_response(&app, &name, &schedule, &caller)),
             Err(error) => drop(unreadable.insert(name.to_string(), (&error).into())),
         }
     }
@@ -137,7 +221,7 @@ async fn get(
     PathParams(name): PathParams<String>,
 ) -> Result<Response, Problem> {
     let schedule = app.0.host.schedules.get(&name, caller.key.as_deref()).await?;
-    json_response(StatusCode::OK, &schedule_response(&name, &schedule, &caller))
+    json_response(StatusCode::OK, &schedule_response(&app, &name, &schedule, &caller))
 }
 
 async fn put(
@@ -150,7 +234,7 @@ async fn put(
     let rights = caller.input_rights(&app.0.config);
     let (record, is_new) = app.0.host.schedules.put(&name, definition, caller.key.as_deref(), rights).await?;
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
-    json_response(status, &schedule_response(&name, &ListedSchedule::Stored(record.into()), &caller))
+    json_response(status, &schedule_response(&app, &name, &ListedSchedule::Stored(record.into()), &caller))
 }
 
 async fn remove(
@@ -168,10 +252,13 @@ async fn set_paused<const PAUSED: bool>(
     PathParams(name): PathParams<String>,
 ) -> Result<Response, Problem> {
     let record = app.0.host.schedules.set_paused(&name, PAUSED, caller.key.as_deref()).await?;
-    json_response(StatusCode::OK, &schedule_response(&name, &ListedSchedule::Stored(record.into()), &caller))
+    json_response(
+        StatusCode::OK,
+        &schedule_response(&app, &name, &ListedSchedule::Stored(record.into()), &caller),
+    )
 }
 
-fn schedule_response(name: &str, schedule: &ListedSchedule, caller: &Caller) -> ScheduleResponse {
+fn schedule_response(app: &App, name: &str, schedule: &ListedSchedule, caller: &Caller) -> ScheduleResponse {
     let (source, record, next_run) = match schedule {
         ListedSchedule::Config { next_run, .. } => ("config", None, *next_run),
         ListedSchedule::Stored(record) => ("stored", Some(&**record), record.progress.due_at()),
@@ -193,7 +280,7 @@ fn schedule_response(name: &str, schedule: &ListedSchedule, caller: &Caller) -> 
     if !sees_input {
         definition.input = Value::Null;
     }
-    let mut last_error = progress.and_then(|progress| progress.last_error.clone());
+    let mut last_error = app.0.host.schedules.open_error(schedule).cloned();
     if let Some(error) = last_error.as_mut().filter(|_| !caller.can_see_outputs()) {
         HIDDEN_ERROR.clone_into(&mut error.message);
     }

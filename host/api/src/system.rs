@@ -9,7 +9,7 @@ use kailash_core::RunStatus;
 use kailash_host_base::{finding::Finding, keys::Scope::Read};
 use kailash_runtime::task;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::{
@@ -67,24 +67,24 @@ pub(crate) struct HealthResponse {
 }
 
 /// Whether a host accepts runs.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 #[schemars(title = "Readiness")]
-struct ReadinessResponse {
+pub struct ReadinessResponse {
     /// `waits_for_room`: runs are blocked because the journal cannot be written, usually because its disk is full.
     #[schemars(extend("enum" = ["ready", "stopping", "waits_for_room"]))]
-    status: &'static str,
+    pub status: String,
     /// The number of running runs.
-    running: usize,
+    pub running: usize,
     /// The number of queued runs.
-    pending: usize,
+    pub pending: usize,
     /// The number of runs that wait for a timer or a signal.
-    suspended: usize,
+    pub suspended: usize,
     /// The number of files that the host skipped, if any. `GET /security` lists them.
     #[serde(skip_serializing_if = "Option::is_none")]
-    unusable_files: Option<usize>,
+    pub unusable_files: Option<usize>,
     /// Whether the host reaches a majority, if it is in a cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
-    quorum: Option<bool>,
+    pub quorum: Option<bool>,
 }
 
 /// The security findings of a host.
@@ -102,7 +102,7 @@ async fn ready(State(app): State<App>) -> Result<Response, Problem> {
     let runs = &app.0.host.runs;
     let (status, ready) = readiness(runs.is_draining(), runs.is_blocked_on_journal());
     let body = ReadinessResponse {
-        status: ready,
+        status: ready.to_owned(),
         running: runs.count(RunStatus::Running),
         pending: runs.count(RunStatus::Pending),
         suspended: runs.count(RunStatus::Suspended),

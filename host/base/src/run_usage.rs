@@ -1,4 +1,4 @@
-//! Reports the usage of registered workflows and the duration of runs to the monitor and to predictive warming.
+//! Reports the usage of registered workflows to predictive warming, and the duration and failures of runs to the monitor.
 //!
 //! ```text
 //! a run starts or ends ─┬─> Monitoring (run_duration)
@@ -9,11 +9,14 @@ use std::time::Duration;
 
 use kailash_core::{Text, exec::Timestamp};
 use kailash_edge::{
-    monitor::{LOCAL, Measurement, Monitoring},
+    monitor::{FaultKind, LOCAL, Measurement, Monitoring},
     warming::{Warming, predict::Usage},
 };
 use kailash_runtime::task;
 use tokio::sync::mpsc;
+
+/// The latest run of a workflow has failed.
+pub const RUN_FAILED: FaultKind = FaultKind { name: "run_failed", tag: "workflow" };
 
 /// The capacity of the queue of uses. Further uses are dropped.
 const MAX_QUEUED_USES: usize = 4096;
@@ -60,6 +63,16 @@ impl RunUsageRecorder {
         if uses.try_send(workflow_use).is_err() {
             tracing::debug!(target: "kailash::host::run_usage", %workflow, "cannot record a use of a workflow");
         }
+    }
+
+    /// Raises the alert of `workflow`.
+    pub fn record_failure(&self, workflow: &str, message: String) {
+        self.monitoring.with(|monitor, now| monitor.raise_fault(now, RUN_FAILED, workflow, message));
+    }
+
+    /// Ends the alert of `workflow`, if it has one.
+    pub fn record_success(&self, workflow: &str) {
+        self.monitoring.with(|monitor, now| monitor.clear_fault(now, RUN_FAILED, workflow));
     }
 
     /// Records the duration of a run that has ended.

@@ -54,7 +54,10 @@ use crate::language_models;
 #[cfg(feature = "sql")]
 use crate::models::{self, ModelTables};
 use crate::{
+    alert_delivery::AlertDelivery,
+    alert_workflow::AlertWorkflow,
     confinement, exposure,
+    faults::FaultWatcher,
     monitor::{self, MonitorSampler, MonitorSaver},
     peer_availability::PeerAvailability,
     persistence::StateSaver,
@@ -93,7 +96,7 @@ impl Host {
             Some(provided) => provided.clone(),
             None => monitor::open(&config, &unusable).await?,
         };
-        let mut webhook = Webhook::from_config(&config.monitor, &monitoring, &identity.id, &unusable)?;
+        let webhook = Webhook::from_config(&config.monitor, &identity.id, &unusable)?;
         let clock = HostClock::open(&config);
         let mut storage = join_cluster(&config, &cluster, &clock, &unusable).await?;
         let result_recorder = ResultRecorder::attach(storage.as_mut(), &config, &unusable)?;
@@ -153,6 +156,10 @@ impl Host {
         let hub = Hub::open(&config, &services, &workflows, &runs, clock.clone()).await?;
         #[cfg(feature = "sql")]
         startup.add_optional(hub.clone()).await;
+        let alert_workflow = config.monitor.workflow.as_ref();
+        let alert_workflow =
+            alert_workflow.map(|name| AlertWorkflow::new(name, &identity.id, &monitoring, &workflows, &runs));
+        let mut alert_delivery = AlertDelivery::of(&monitoring, webhook, alert_workflow);
         let mut device = None;
         if let Some(recorder) = result_recorder {
             let parts = DeviceParts {
@@ -164,9 +171,9 @@ impl Host {
                 unusable: &unusable,
             };
             let device = device.insert(Device::open(&recorder, &parts).await?);
-            let service = DeviceService::new(device, &monitoring, webhook.is_some());
-            if let Some(webhook) = &mut webhook {
-                webhook.uplink = Some(service.alerts.clone());
+            let service = DeviceService::new(device, &monitoring, alert_delivery.is_some());
+            if let Some(delivery) = &mut alert_delivery {
+                delivery.uplink = Some(service.alerts.clone());
             }
             startup.add(service).await;
         }
@@ -204,7 +211,9 @@ impl Host {
         let schedules = Schedules::new(scheduler, &config, &keys, &key_rates)?;
 
         // Measurements.
-        startup.add(MonitorSampler::new(&config, &monitoring, &flows, webhook)).await;
+        startup.add(MonitorSampler::new(&config, &monitoring, &flows)).await;
+        startup.add(FaultWatcher::new(&config, &monitoring, &workflows, &flows, &schedules)).await;
+        startup.add_optional(alert_delivery).await;
         startup.add_optional(PeerAvailability::of(&cluster, &monitoring)).await;
         #[cfg(feature = "otlp")]
         startup

@@ -27,12 +27,16 @@ const VALUE_BYTES: usize = 16;
 /// Stands for what was cut.
 const ELLIPSIS: &str = "…";
 
-/// Returns the preview of named inputs. Each gets the same share, so that a large one does not hide the others.
-pub(super) fn of_inputs(inputs: &Map) -> Map {
-    let share = MAX_INPUTS_BYTES / inputs.len().clamp(1, MAX_MAP_ENTRIES);
-    let shown = inputs.iter().take(MAX_MAP_ENTRIES);
-    let shown = shown.map(|(name, value)| Budget(share).entry(name, value, false, 0));
-    with_omitted_entries(shown.collect(), inputs.len())
+impl Map {
+    /// Returns the preview of named values. Each gets the same share, so that a large one does not hide the others.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn preview(&self) -> Self {
+        let share = MAX_INPUTS_BYTES / self.len().clamp(1, MAX_MAP_ENTRIES);
+        let shown = self.iter().take(MAX_MAP_ENTRIES);
+        let shown = shown.map(|(name, value)| Budget(share).entry(name, value, false, 0));
+        with_omitted_entries(shown.collect(), self.len())
+    }
 }
 
 /// Returns the preview of an item.
@@ -201,7 +205,7 @@ mod tests {
             huge = Value::list(vec![huge; 100]);
         }
         let inputs: Map = (0..1000).map(|index| (Text::from(format!("in{index}")), huge.clone())).collect();
-        let preview = of_inputs(&inputs);
+        let preview = Map::preview(&inputs);
         assert_eq!(preview.get(ELLIPSIS), Some(&value!("976 more")));
         assert!(Value::from(preview).to_json().unwrap().len() < 2 * MAX_INPUTS_BYTES);
     }

@@ -67,6 +67,8 @@ pub trait RunScope: Send + Sync {
     fn emit(&self, unit: UnitKey, attempt: u32, kind: EventKind);
     /// See [`Context::warn`].
     fn warn(&self, _unit: UnitKey, _code: &str, _count: u64, _example: Box<dyn FnOnce() -> Error + '_>) {}
+    /// See [`Context::print`].
+    fn print(&self, _unit: UnitKey, _text: &str) {}
     /// Runs a job on a thread that may block.
     fn spawn_blocking(&self, job: Box<dyn FnOnce() + Send>);
     /// Like [`spawn_blocking`](Self::spawn_blocking), and then calls the function that `job` returns. By then the thread
@@ -280,6 +282,11 @@ impl Context {
         if count > 0 {
             self.run.warn(self.unit, code, count, Box::new(example));
         }
+    }
+
+    /// Adds `text` to what the node has printed. A journal keeps the end of that, with secrets masked.
+    pub fn print(&self, text: &str) {
+        self.run.print(self.unit, text);
     }
 
     /// Runs blocking I/O on a thread that may block, and awaits the result.

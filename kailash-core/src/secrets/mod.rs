@@ -143,7 +143,9 @@ fn mask_entries(line: &str, is_secret: fn(&str) -> bool) -> String {
 }
 
 /// Masks the secrets in free text: those of [`mask_line`], and `name=value` pairs as in forms and connection strings.
-pub(crate) fn mask_text(text: &str) -> String {
+#[doc(hidden)]
+#[must_use]
+pub fn mask_text(text: &str) -> String {
     let mask = |line: &str| {
         let line = mask_entries(line, is_sensitive_name);
         mask_ranges(&line, &assignment_ranges(&line, is_sensitive_name))

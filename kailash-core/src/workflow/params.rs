@@ -83,6 +83,21 @@ impl Params {
         self
     }
 
+    /// Like [`Params::overlaid`], but a value for every node also replaces the values of single nodes.
+    #[must_use]
+    pub fn overridden(mut self, overrides: Params) -> Self {
+        let names = self.nodes().flat_map(|(node, inputs)| inputs.keys().map(move |name| (node, name)));
+        let replaced: Vec<_> = names
+            .filter_map(|(node, name)| {
+                Some((node.clone(), name.clone(), overrides.everywhere.get(name)?.clone()))
+            })
+            .collect();
+        for (node, name, value) in replaced {
+            self.set(node, name, value);
+        }
+        self.overlaid(overrides)
+    }
+
     /// Returns whether there are no parameters.
     #[must_use]
     pub fn is_empty(&self) -> bool {

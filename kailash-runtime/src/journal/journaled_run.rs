@@ -11,7 +11,7 @@ use kailash_core::{
 };
 
 use super::{
-    Journal, SignalBuffer,
+    CarriedResult, CarriedResults, Journal, SignalBuffer,
     reader::{RecordReader, unknown_run_error},
     record::{FORMAT, JournalRecord, MemoryChange, UnitPath},
 };
@@ -65,6 +65,8 @@ impl EventNumbering {
 pub(crate) struct PriorRun {
     /// When the run first started.
     pub(crate) started_at: Timestamp,
+    /// The result of `now()`.
+    pub(crate) logical_time: Timestamp,
     /// The number of the next event.
     pub(crate) next_event: u64,
 }
@@ -87,6 +89,14 @@ pub(crate) struct RecordedResult {
     pub(crate) member: Option<Text>,
     /// When and in which process the unit changed in-memory state, if it did.
     pub(crate) memory_change: Option<MemoryChange>,
+    /// Whether a `Started` record came before it.
+    pub(super) had_started: bool,
+}
+
+impl RecordedResult {
+    pub(super) fn new(outputs: Result<Outputs>) -> Self {
+        Self { outputs, member: None, memory_change: None, had_started: false }
+    }
 }
 
 /// The recorded state of the units of a run.
@@ -95,6 +105,8 @@ pub(crate) struct RecordedUnits {
     results: HashMap<UnitPath, RecordedResult>,
     started: HashSet<UnitPath>,
     suspended: HashMap<UnitPath, SuspensionState>,
+    /// The results of the run that this one retries.
+    pub(super) carried: CarriedResults,
 }
 
 /// The state of a unit that was suspended and has no result yet.
@@ -112,6 +124,26 @@ impl RecordedUnits {
     /// Returns whether `unit` started its side effects, so that its outcome is unknown unless a result is recorded.
     pub(crate) fn is_in_doubt(&self, unit: &UnitPath) -> bool {
         self.started.contains(unit)
+    }
+
+    /// Forgets that `unit` has started, and returns whether it had.
+    pub(super) fn take_start(&mut self, unit: &UnitPath) -> bool {
+        self.started.remove(unit)
+    }
+
+    /// Removes and returns the result of `unit` in the earlier run, unless this run has decided about it already.
+    pub(crate) fn take_carried(&mut self, unit: &UnitPath) -> Option<CarriedResult> {
+        let carried = self.carried.remove(unit)?;
+        let is_decided = self.results.contains_key(unit) || self.suspended.contains_key(unit);
+        (!is_decided).then_some(carried)
+    }
+
+    /// Returns the units that started side effects, with their results.
+    pub(super) fn into_effects(mut self) -> Vec<(UnitPath, Option<RecordedResult>)> {
+        self.started.retain(|unit| !self.results.contains_key(unit));
+        let ended = self.results.into_iter().filter(|(_, result)| result.had_started);
+        let ended = ended.map(|(unit, result)| (unit, Some(result)));
+        ended.chain(self.started.into_iter().map(|unit| (unit, None))).collect()
     }
 
     /// Removes and returns the suspension state of `unit`.
@@ -158,7 +190,8 @@ impl RecordedUnits {
     /// Applies a `Done` or `Failed` record.
     fn record_result(&mut self, unit: UnitPath, result: RecordedResult) {
         self.suspended.remove(&unit);
-        self.results.insert(unit, result);
+        let had_started = self.started.contains(&unit);
+        self.results.insert(unit, RecordedResult { had_started, ..result });
     }
 }
 
@@ -187,16 +220,13 @@ impl JournaledRun {
                                 None => None,
                             });
                         }
-                        let outputs = Ok(outputs.into_iter().collect());
-                        units.record_result(
-                            unit,
-                            RecordedResult { outputs, member: None, memory_change: in_memory },
-                        );
+                        let result = RecordedResult::new(Ok(outputs.into_iter().collect()));
+                        units.record_result(unit, RecordedResult { memory_change: in_memory, ..result });
                     }
                     JournalRecord::Failed { unit, error, member, .. } => {
                         units.record_result(
                             unit,
-                            RecordedResult { outputs: Err(error.into()), member, memory_change: None },
+                            RecordedResult { member, ..RecordedResult::new(Err(error.into())) },
                         );
                     }
                     JournalRecord::Suspended { unit, wake, attempt, .. } => {
@@ -231,6 +261,7 @@ impl JournaledRun {
             everywhere,
             versions,
             labels,
+            carried,
             ..
         }) = first
         else {
@@ -247,6 +278,9 @@ impl JournaledRun {
         }
         for (name, value) in expect_map(everywhere.load(&*journal.blobs).await?)? {
             params.set_everywhere(name, value);
+        }
+        if let Some(carried) = carried {
+            units.carried = carried.decode(&*journal.blobs).await?;
         }
         let record_count = records.count();
         Ok(Self {
@@ -274,6 +308,18 @@ impl JournaledRun {
     #[must_use]
     pub fn began(&self) -> Timestamp {
         self.started_at
+    }
+
+    /// Returns the time that the run is for, which `now()` yields: its start, unless it was given another.
+    #[must_use]
+    pub fn logical_time(&self) -> Timestamp {
+        super::summary::logical_time_of(&self.labels).unwrap_or(self.started_at)
+    }
+
+    /// Returns the parameters that the run was started with.
+    #[must_use]
+    pub fn params(&self) -> &Params {
+        &self.params
     }
 
     /// Returns the workflow document of the run.
@@ -321,7 +367,12 @@ impl JournaledRun {
 
     /// Returns the state that the run inherits when it resumes.
     pub(crate) fn prior_run(&self) -> PriorRun {
-        PriorRun { started_at: self.started_at, next_event: self.numbering.next() }
+        let logical_time = self.logical_time();
+        PriorRun { started_at: self.started_at, logical_time, next_event: self.numbering.next() }
+    }
+
+    pub(super) fn take_carried(&mut self) -> CarriedResults {
+        std::mem::take(&mut self.units.carried)
     }
 
     pub(crate) fn into_parts(self) -> (Params, RecordedUnits, SignalBuffer) {

@@ -13,9 +13,11 @@ mod end_recorder;
 mod history;
 mod journaled_run;
 mod node_timer;
+mod notes;
 mod reader;
 mod record;
 mod replay;
+mod retry;
 mod salvage;
 mod signals;
 mod summary;
@@ -39,13 +41,17 @@ pub(crate) use journaled_run::{
     PriorRun, RecordedResult, RecordedUnits, SuspensionState, in_doubt_error, run_ended_error,
 };
 pub(crate) use node_timer::{NodeTime, NodeTimer};
+pub use notes::NodeNotes;
+pub(crate) use notes::PendingNotes;
 pub use record::ResumeCondition;
 pub(crate) use record::{FORMAT, JournalRecord, MemoryChange, Payload, StoredError, UnitPath};
-pub(crate) use replay::replay_results;
+pub use replay::Replayer;
+pub(crate) use retry::CarriedResult;
+pub use retry::{CarriedResults, RetryOptions};
 pub use salvage::{SalvageOutcome, Salvaged};
 pub(crate) use signals::{SignalBuffer, SignalUsage};
 pub use summary::{LastRecord, Summary};
-pub(crate) use summary::{PRIORITY_LABEL, priority_of};
+pub(crate) use summary::{PRIORITY_LABEL, TIME_LABEL, priority_of};
 pub use timeline::TimelineEntry;
 pub(crate) use writer::{JournalWriter, RecordDetails, UnitAdmission};
 

@@ -13,13 +13,13 @@ use kailash_core::{
     node::Wake,
 };
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{NodeTime, SignalUsage};
+use super::{NodeNotes, NodeTime, SignalUsage};
 use crate::{plan::NodeVersions, schedule::SuspendedAttempt};
 
 /// The version of the record format.
-pub(crate) const FORMAT: FormatVersion = FormatVersion::new(1, 3);
+pub(crate) const FORMAT: FormatVersion = FormatVersion::new(1, 4);
 
 /// The size of an encoded record above which its values move into blobs.
 const MAX_INLINE_BYTES: usize = 256 << 10;
@@ -60,6 +60,9 @@ pub(crate) enum JournalRecord {
         /// The labels that the run was started with.
         #[serde(default)]
         labels: Map,
+        /// The [`CarriedResults`](super::CarriedResults) of a retry.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        carried: Option<Box<Payload>>,
     },
     /// A node with side effects is about to start.
     Started { unit: UnitPath },
@@ -73,6 +76,8 @@ pub(crate) enum JournalRecord {
         /// When the node started and how long it took. Format 1.2 did not record it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         time: Option<NodeTime>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        notes: Option<Box<NodeNotes>>,
     },
     /// A node failed and has no retries left.
     Failed {
@@ -84,6 +89,8 @@ pub(crate) enum JournalRecord {
         /// When the node started and how long it took. Format 1.2 did not record it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         time: Option<NodeTime>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        notes: Option<Box<NodeNotes>>,
     },
     /// A node waits for a time or a signal.
     Suspended {
@@ -239,16 +246,22 @@ impl Payload {
     pub(crate) async fn load(self, blobs: &dyn BlobStore) -> Result<Value> {
         match self {
             Self::Inline(value) => Ok(value),
-            Self::Encoded(content) => rmp_serde::from_slice(&content).map_err(|error| decode_error(&error)),
-            Self::Blob(blob) => {
-                let content = blobs.get(&blob).await?;
-                rmp_serde::from_slice(&content).map_err(|error| decode_error(&error))
-            }
+            encoded => encoded.decode(blobs).await,
         }
     }
 
+    /// Decodes what [`Payload::encode_value`] has encoded.
+    pub(crate) async fn decode<T: DeserializeOwned>(self, blobs: &dyn BlobStore) -> Result<T> {
+        let content = match self {
+            Self::Inline(value) => Self::encode_value(&value)?,
+            Self::Encoded(content) => content,
+            Self::Blob(blob) => blobs.get(&blob).await?,
+        };
+        rmp_serde::from_slice(&content).map_err(|error| decode_error(&error))
+    }
+
     /// Encodes `value` as MessagePack.
-    pub(crate) fn encode_value(value: &Value) -> Result<Bytes> {
+    pub(crate) fn encode_value(value: &impl Serialize) -> Result<Bytes> {
         rmp_serde::to_vec_named(value).map(Bytes::from).map_err(|error| encode_error(&error))
     }
 
@@ -270,39 +283,29 @@ impl JournalRecord {
         if bytes.len() <= MAX_INLINE_BYTES {
             return Ok(bytes.into());
         }
-        let offloaded = match self.clone() {
-            Self::RunStarted { format, kailash, at, name, document, nodes, everywhere, versions, labels } => {
-                Self::RunStarted {
-                    format,
-                    kailash,
-                    at,
-                    name,
-                    document: document.into_blob(holder, blobs).await?,
-                    nodes: nodes.into_blob(holder, blobs).await?,
-                    everywhere: everywhere.into_blob(holder, blobs).await?,
-                    versions,
-                    labels,
-                }
-            }
-            Self::Done { unit, outputs, in_memory, time } => {
-                let mut blob_outputs = Vec::with_capacity(outputs.len());
-                for output in outputs {
-                    blob_outputs.push(match output {
-                        Some(output) => Some(output.into_blob(holder, blobs).await?),
-                        None => None,
-                    });
-                }
-                Self::Done { unit, outputs: blob_outputs, in_memory, time }
-            }
-            Self::Woken { unit, signal: Some(value) } => {
-                Self::Woken { unit, signal: Some(value.into_blob(holder, blobs).await?) }
-            }
-            Self::Signalled { name, value } => {
-                Self::Signalled { name, value: value.into_blob(holder, blobs).await? }
-            }
-            other => other,
-        };
+        let mut offloaded = self.clone();
+        for payload in offloaded.payloads_mut() {
+            *payload = payload.clone().into_blob(holder, blobs).await?;
+        }
         offloaded.to_bytes().map(Bytes::from)
+    }
+
+    /// Returns the values of the record.
+    pub(super) fn payloads_mut(&mut self) -> Vec<&mut Payload> {
+        match self {
+            Self::RunStarted { document, nodes, everywhere, carried, .. } => {
+                [document, nodes, everywhere].into_iter().chain(carried.as_deref_mut()).collect()
+            }
+            Self::Done { outputs, .. } => outputs.iter_mut().flatten().collect(),
+            Self::Woken { signal, .. } => signal.iter_mut().collect(),
+            Self::Signalled { value, .. } => vec![value],
+            Self::Started { .. }
+            | Self::Failed { .. }
+            | Self::Suspended { .. }
+            | Self::RunSuspended { .. }
+            | Self::Resumed { .. }
+            | Self::Ended { .. } => Vec::new(),
+        }
     }
 
     fn to_bytes(&self) -> Result<Vec<u8>> {
@@ -340,6 +343,7 @@ mod tests {
             outputs: vec![Some(Payload::Inline(output)), None],
             in_memory: None,
             time: None,
+            notes: None,
         }
     }
 

@@ -137,7 +137,7 @@ impl<'c> RunCopier<'c> {
                 self.add_problem(format!("record {seq} cannot be read again"));
                 break;
             };
-            let record = match JournalRecord::decode(&body) {
+            let mut record = match JournalRecord::decode(&body) {
                 Ok(record) => record,
                 Err(error) => {
                     self.add_problem(format!("record {seq}: {}", error.message()));
@@ -153,8 +153,10 @@ impl<'c> RunCopier<'c> {
                 self.add_problem("its first record is not a start record");
                 break;
             }
-            for blob in blobs_of(&record) {
-                self.copy_blob(seq, blob).await?;
+            for payload in record.payloads_mut() {
+                if let Payload::Blob(blob) = payload {
+                    self.copy_blob(seq, blob).await?;
+                }
             }
             self.bytes += body.len();
             self.batch.push(body);
@@ -226,27 +228,4 @@ impl<'c> RunCopier<'c> {
         }
         Ok(self.report)
     }
-}
-
-/// Returns the blobs that `record` refers to.
-fn blobs_of(record: &JournalRecord) -> Vec<&BlobRef> {
-    let payloads: Vec<&Payload> = match record {
-        JournalRecord::RunStarted { document, nodes, everywhere, .. } => vec![document, nodes, everywhere],
-        JournalRecord::Done { outputs, .. } => outputs.iter().flatten().collect(),
-        JournalRecord::Woken { signal, .. } => signal.iter().collect(),
-        JournalRecord::Signalled { value, .. } => vec![value],
-        JournalRecord::Started { .. }
-        | JournalRecord::Failed { .. }
-        | JournalRecord::Suspended { .. }
-        | JournalRecord::RunSuspended { .. }
-        | JournalRecord::Resumed { .. }
-        | JournalRecord::Ended { .. } => Vec::new(),
-    };
-    let mut blobs = Vec::new();
-    for payload in payloads {
-        if let Payload::Blob(blob) = payload {
-            blobs.push(blob);
-        }
-    }
-    blobs
 }

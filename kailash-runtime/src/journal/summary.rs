@@ -10,6 +10,13 @@ use super::{Journal, JournalRecord, ResumeCondition, RunEnd, reader::unknown_run
 /// The label that stores the priority of a run, unless it is the default.
 pub(crate) const PRIORITY_LABEL: &str = "priority";
 
+/// The label that stores the logical time of a run in microseconds, unless it is the start.
+pub(crate) const TIME_LABEL: &str = "time";
+
+pub(super) fn logical_time_of(labels: &Map) -> Option<Timestamp> {
+    labels.get(TIME_LABEL)?.as_i64().map(Timestamp::from_unix_micros)
+}
+
 /// Returns the priority of a run with these labels.
 pub(crate) fn priority_of(labels: &Map) -> Priority {
     labels.get(PRIORITY_LABEL).and_then(|label| Priority::named(label.as_str()?)).unwrap_or_default()
@@ -51,6 +58,12 @@ impl Summary {
     #[must_use]
     pub fn status(&self) -> RunStatus {
         status(self.end.as_ref(), self.wait.as_ref())
+    }
+
+    /// Returns the time that the run is for, unless that is its start.
+    #[must_use]
+    pub fn logical_time(&self) -> Option<Timestamp> {
+        logical_time_of(&self.labels)
     }
 
     /// Returns the priority of the run.

@@ -2,9 +2,9 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use kailash_core::{Error, Result, RunId, Text, exec::Timestamp};
+use kailash_core::{Error, Map, Result, RunId, Text, exec::Timestamp};
 
-use super::{Journal, JournalRecord, NodeTime, UnitPath, history, reader::RecordReader};
+use super::{Journal, JournalRecord, NodeNotes, NodeTime, UnitPath, history, reader::RecordReader};
 
 /// What happened to one node of a run.
 #[derive(Clone, Debug)]
@@ -20,6 +20,30 @@ pub struct TimelineEntry {
     pub duration: Option<Duration>,
     /// The error of a failed node, with its [inputs](Error::inputs) and [item](Error::item).
     pub error: Option<Error>,
+    /// The attempts and the printed text of a node that is `done` or `failed`.
+    pub notes: NodeNotes,
+    /// The inputs by name, masked and cut, once [`Replayer::add_values`](super::Replayer::add_values) has added them.
+    pub inputs: Option<Map>,
+    /// The outputs, like `inputs`.
+    pub outputs: Option<Map>,
+    pub(super) path: UnitPath,
+}
+
+impl TimelineEntry {
+    /// Returns the last entry of each unit in `timeline`, in the order of their first ones.
+    #[must_use]
+    pub fn latest_of_each(timeline: Vec<Self>) -> Vec<Self> {
+        let mut positions = HashMap::new();
+        let mut latest = Vec::new();
+        for entry in timeline {
+            let position = *positions.entry(entry.path.clone()).or_insert(latest.len());
+            match latest.get_mut(position) {
+                Some(earlier) => *earlier = entry,
+                None => latest.push(entry),
+            }
+        }
+        latest
+    }
 }
 
 pub(super) async fn read(journal: &Journal, run: RunId) -> Result<Vec<TimelineEntry>> {
@@ -29,23 +53,41 @@ pub(super) async fn read(journal: &Journal, run: RunId) -> Result<Vec<TimelineEn
     let mut first_starts: HashMap<UnitPath, Timestamp> = HashMap::new();
     while let Some(page) = records.next_page().await? {
         for (seq, record) in page.into_iter().filter(|(_, record)| history::is_visible(record)) {
-            let (time, error) = match &record {
-                JournalRecord::Suspended { unit, time: Some(time), .. } => {
-                    first_starts.entry(unit.clone()).or_insert_with(|| time.started_at());
-                    (None, None)
+            let (path, time, error, notes) = match &record {
+                JournalRecord::Suspended { unit, time, .. } => {
+                    if let Some(time) = time {
+                        first_starts.entry(unit.clone()).or_insert_with(|| time.started_at());
+                    }
+                    (unit, None, None, None)
                 }
-                JournalRecord::Done { unit, time, .. } => {
-                    (whole_time(*time, first_starts.remove(unit)), None)
+                JournalRecord::Done { unit, time, notes, .. } => {
+                    (unit, whole_time(*time, first_starts.remove(unit)), None, notes.as_deref())
                 }
-                JournalRecord::Failed { unit, time, error, .. } => {
-                    (whole_time(*time, first_starts.remove(unit)), Some(error.clone().into()))
+                JournalRecord::Failed { unit, time, error, notes, .. } => {
+                    let error = Some(error.clone().into());
+                    (unit, whole_time(*time, first_starts.remove(unit)), error, notes.as_deref())
                 }
-                _ => (None, None),
+                JournalRecord::Started { unit } | JournalRecord::Woken { unit, .. } => {
+                    (unit, None, None, None)
+                }
+                _ => continue,
             };
-            let entry = history::to_entry(run, seq, record);
+            let path = path.clone();
+            let notes = notes.cloned().unwrap_or_default();
             let (started_at, duration) = time.unzip();
-            let what = entry.what;
-            timeline.extend(entry.unit.map(|unit| TimelineEntry { what, unit, started_at, duration, error }));
+            let history::HistoryEntry { what, unit, .. } = history::to_entry(run, seq, record);
+            let unit = unit.unwrap_or_default();
+            timeline.push(TimelineEntry {
+                what,
+                unit,
+                started_at,
+                duration,
+                error,
+                notes,
+                inputs: None,
+                outputs: None,
+                path,
+            });
         }
     }
     Ok(timeline)

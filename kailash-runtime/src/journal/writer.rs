@@ -9,8 +9,8 @@ use kailash_core::{
 use tokio::sync::oneshot;
 
 use super::{
-    JournalRecord, MemoryChange, NodeTime, NodeTimer, Payload, RecordedResult, RecordedUnits,
-    SuspensionState, UnitPath, in_doubt_error,
+    CarriedResult, CarriedResults, JournalRecord, MemoryChange, NodeNotes, NodeTime, NodeTimer, Payload,
+    RecordedResult, RecordedUnits, SuspensionState, UnitPath, in_doubt_error,
 };
 use crate::schedule::{ReadyUnit, SuspendedAttempt};
 
@@ -57,6 +57,7 @@ pub(crate) struct RecordDetails {
     pub(crate) attempt: Option<SuspendedAttempt>,
     /// When the unit started and how long it took.
     pub(crate) time: Option<NodeTime>,
+    pub(crate) notes: Option<Box<NodeNotes>>,
 }
 
 /// The journal's decision about a ready unit.
@@ -75,8 +76,9 @@ pub(crate) enum UnitAdmission {
 
 impl JournalWriter {
     /// Creates the writer for a new run.
-    pub(crate) fn start(first_record: JournalRecord) -> Self {
+    pub(crate) fn start(first_record: JournalRecord, carried: CarriedResults) -> Self {
         let mut writer = Self::resume(RecordedUnits::default(), 0);
+        writer.units.carried = carried;
         writer.buffer.push(first_record);
         writer
     }
@@ -104,6 +106,11 @@ impl JournalWriter {
     /// Removes and returns the recorded result of `unit`.
     pub(crate) fn take_recorded(&mut self, unit: &UnitPath) -> Option<RecordedResult> {
         self.units.take(unit)
+    }
+
+    /// Removes and returns the result of `unit` in the run that this one retries.
+    pub(crate) fn take_carried(&mut self, unit: &UnitPath) -> Option<CarriedResult> {
+        self.units.take_carried(unit)
     }
 
     /// Decides how to handle a ready unit. `keyed` means that the system it calls deduplicates by idempotency key.
@@ -204,16 +211,16 @@ impl JournalWriter {
         if self.closed {
             return;
         }
-        let RecordDetails { member, memory_change: in_memory, attempt, time } = details;
+        let RecordDetails { member, memory_change: in_memory, attempt, time, notes } = details;
         self.buffer.push(match outcome {
             Ok(Outcome::Done(outputs)) => {
                 let outputs = outputs.clone().into_iter().map(|output| output.map(Payload::Inline));
-                JournalRecord::Done { unit, outputs: outputs.collect(), in_memory, time }
+                JournalRecord::Done { unit, outputs: outputs.collect(), in_memory, time, notes }
             }
             Ok(Outcome::Suspend(wake)) => {
                 JournalRecord::Suspended { unit, wake: wake.clone(), attempt, time }
             }
-            Err(error) => JournalRecord::Failed { unit, error: error.into(), member, time },
+            Err(error) => JournalRecord::Failed { unit, error: error.into(), member, time, notes },
         });
     }
 

@@ -32,7 +32,7 @@ pub(crate) use intercept::BodyInterceptor;
 pub use model::Plan;
 pub(crate) use model::{
     CyclePlan, ForEachPlan, InputPlan, InputSources, NestedPlan, PipelineLink, PipelineMember, PipelinePlan,
-    ScopePlan, StreamForm, TapPlan, UnitPlan, UnitWork, WirePlan, WireSource,
+    ScopeMember, ScopePlan, StreamForm, TapPlan, UnitPlan, UnitWork, WirePlan, WireSource,
 };
 pub(crate) use remote::{RemoteExecution, RemoteNode};
 pub(crate) use versions::NodeVersions;

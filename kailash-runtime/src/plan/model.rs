@@ -51,6 +51,8 @@ pub struct Plan {
 pub(crate) struct ScopePlan {
     /// Whether its nodes are those of the outermost workflow.
     pub(crate) outermost: bool,
+    /// The workflow that has its nodes.
+    pub(crate) workflow: Option<Workflow>,
     pub(crate) units: Vec<UnitPlan>,
     /// The ids of the nodes in the order of their slots.
     pub(crate) members: Vec<ScopeMember>,

@@ -119,6 +119,7 @@ impl PlanCompiler<'_> {
         }
         let pairs = pairs.map(|(from, to)| (unit_of[from], unit_of[to])).collect();
         let mut plan = builder.finish(pairs);
+        plan.workflow = Some(workflow.clone());
         if workflow.document().is_sequential() {
             sequence(&mut plan);
         }

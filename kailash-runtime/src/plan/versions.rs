@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 use kailash_core::{Error, ErrorKind, Result, Retry, Text, node::Spec};
 use serde::{Deserialize, Serialize};
 
+/// The entry of [`NodeVersions::of_retry`]. No node type has such a name.
+const RETRY_MARK: &str = ":retry";
+
 /// The versions of node types by name. Types at version 1 are omitted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -16,6 +19,14 @@ impl NodeVersions {
         if spec.version != 1 {
             self.0.insert(spec.name.into(), spec.version);
         }
+    }
+
+    /// Marks the versions of a retry. A release without retries would repeat its side effects, and refuses to resume it
+    /// because of the unknown entry.
+    pub(crate) fn of_retry(&self) -> Self {
+        let mut versions = self.clone();
+        versions.0.insert(RETRY_MARK.into(), 2);
+        versions
     }
 
     /// Returns whether all types are at version 1.
@@ -35,7 +46,7 @@ impl NodeVersions {
         let mut names: Vec<&Text> = self.0.keys().chain(current.0.keys()).collect();
         names.sort_unstable();
         names.dedup();
-        names.retain(|name| self.version_of(name) != current.version_of(name));
+        names.retain(|name| *name != RETRY_MARK && self.version_of(name) != current.version_of(name));
         if names.is_empty() {
             return Ok(());
         }

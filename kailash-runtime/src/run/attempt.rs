@@ -87,6 +87,7 @@ pub(crate) async fn run_with_retries(run: Arc<Run>, ready: ReadyUnit) -> Result<
         let Some(delay) = delay else { return Err(error) };
         let delay_ms = delay.as_secs_f64() * 1e3;
         run.emit_running(unit, attempt, &EventKind::NodeRetrying { message: error.to_string(), delay_ms });
+        run.shared.note(unit, |notes| notes.add_retry(attempt, &error));
         tokio::time::sleep(delay).await;
         attempt += 1;
         last_error = Some(error);

@@ -281,6 +281,13 @@ impl Run {
     ) -> Option<ReadyUnit> {
         let Some(writer) = &mut state.journal_writer else { return Some(ready) };
         let path = self.shared.unit_path(ready.unit);
+        if let Some(carried) = writer.take_carried(&path)
+            && let Some(reused) =
+                carried.reuse(state.schedule.fingerprint(&ready), planned.effect).transpose()
+        {
+            self.settle_carried(state, ready.unit, reused);
+            return None;
+        }
         let admission = writer.admit(path, planned.effect, planned.keyed, ready);
         if writer.needs_write() {
             self.journal_notify.notify_one();
@@ -308,6 +315,19 @@ impl Run {
         }
     }
 
+    /// Ends a unit with its result in the earlier run, or with the reason why it neither has one nor may run.
+    fn settle_carried(&self, state: &mut RunState, unit: UnitKey, reused: Result<RecordedResult>) {
+        let outputs = reused.and_then(|RecordedResult { outputs, member, .. }| {
+            self.shared.note(unit, |notes| notes.is_reused = true);
+            if member.is_some() {
+                let member = self.shared.lineage.member(&self.shared.plan, unit, member.as_ref());
+                state.failed_members.insert(unit, member);
+            }
+            outputs
+        });
+        self.settle(state, unit, outputs.map(Outcome::Done));
+    }
+
     /// Notes that `units` leave their queue, so that their recorded durations exclude the wait.
     pub(super) fn restart_timers(&self, state: &mut RunState, units: &[ReadyUnit]) {
         if let Some(writer) = &mut state.journal_writer {
@@ -318,7 +338,7 @@ impl Run {
     /// Applies the recorded result of a unit.
     fn replay(&self, state: &mut RunState, planned: &UnitPlan, ready: ReadyUnit, result: RecordedResult) {
         let ReadyUnit { unit, inputs, .. } = ready;
-        let RecordedResult { outputs, member, memory_change } = result;
+        let RecordedResult { outputs, member, memory_change, .. } = result;
         match outputs {
             Ok(outputs) => {
                 if let (Some(restore), Some(MemoryChange { at, process })) =
@@ -363,7 +383,11 @@ impl Run {
             }
         };
         let time = writer.timer.stop(unit, &*self.shared.clock);
-        writer.record_outcome(self.shared.unit_path(unit), outcome, RecordDetails { time, ..details });
+        let notes = match outcome {
+            Ok(Outcome::Suspend(_)) => None,
+            _ => self.shared.notes.take(unit, || self.shared.members(unit)),
+        };
+        writer.record_outcome(self.shared.unit_path(unit), outcome, RecordDetails { time, notes, ..details });
         if writer.needs_write() {
             self.journal_notify.notify_one();
         }

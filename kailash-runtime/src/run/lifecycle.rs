@@ -25,8 +25,8 @@ use super::{
 };
 use crate::{
     journal::{
-        FORMAT, JournalRecord, JournalWriter, JournaledRun, PRIORITY_LABEL, Payload, PriorRun,
-        ResumeCondition, SignalBuffer, priority_of, run_ended_error,
+        FORMAT, JournalRecord, JournalWriter, JournaledRun, PRIORITY_LABEL, Payload, PendingNotes, PriorRun,
+        ResumeCondition, SignalBuffer, TIME_LABEL, priority_of, run_ended_error,
     },
     plan::Plan,
     schedule::Schedule,
@@ -76,6 +76,9 @@ pub(crate) fn prepare_new(
     params: &Params,
     start: StartOptions,
 ) -> Result<Prepared, RunError> {
+    if start.carried.is_some() && engine.settings.journal.is_none() {
+        return Err(Error::invalid("journal.none", "this runtime has no journal for a retry").into());
+    }
     let (run, events) = build_run(engine, workflow, params, &start, None)?;
     Ok(Prepared::new(run, events, start.admission))
 }
@@ -136,8 +139,9 @@ fn build_run(
     let bound = if resumed.is_some() { plan.bind_recorded(params)? } else { plan.bind(params)? };
     let settings = &engine.settings;
     let prior = resumed.as_ref().map(|resumed| resumed.prior);
-    let logical_time = prior.map_or_else(|| settings.clock.now(), |prior| prior.started_at);
-    let started_at = (prior.is_some() || settings.journal.is_some()).then_some(logical_time);
+    let first_start = prior.map_or_else(|| settings.clock.now(), |prior| prior.started_at);
+    let logical_time = prior.map(|prior| prior.logical_time).or(start.logical_time).unwrap_or(first_start);
+    let started_at = (prior.is_some() || settings.journal.is_some()).then_some(first_start);
     let (id, mut writer, mut signals, awaited) = match resumed {
         Some(ResumeState { run, writer, signals, awaited, .. }) => (run, Some(writer), signals, awaited),
         None => {
@@ -145,7 +149,8 @@ fn build_run(
                 started_at.map(|at| run_started_record(&plan, params, at, start)).transpose()?;
             (
                 start.id.unwrap_or_else(RunId::generate),
-                first_record.map(JournalWriter::start),
+                first_record
+                    .map(|record| JournalWriter::start(record, start.carried.clone().unwrap_or_default())),
                 SignalBuffer::default(),
                 false,
             )
@@ -216,6 +221,7 @@ fn build_run(
         clock,
         events: hub,
         warnings: WarningLog::default(),
+        notes: PendingNotes::default(),
         spans: spans.map_or_else(OnceLock::new, OnceLock::from),
         tokio,
     });
@@ -233,6 +239,10 @@ fn run_started_record(
     if start.priority != Priority::default() {
         labels.insert(PRIORITY_LABEL, start.priority.as_str());
     }
+    if let Some(time) = start.logical_time {
+        labels.insert(TIME_LABEL, time.unix_micros());
+    }
+    let carried = start.carried.as_ref().map(Payload::encode_value).transpose()?;
     let document = plan.encoded_document()?;
     let nodes: Map = params.nodes().map(|(id, inputs)| (id.clone(), inputs.clone().into())).collect();
     Ok(JournalRecord::RunStarted {
@@ -243,8 +253,9 @@ fn run_started_record(
         document: Payload::Encoded(document),
         nodes: Payload::Inline(nodes.into()),
         everywhere: Payload::Inline(params.everywhere().clone().into()),
-        versions: plan.versions.clone(),
+        versions: if carried.is_some() { plan.versions.of_retry() } else { plan.versions.clone() },
         labels,
+        carried: carried.map(|carried| Box::new(Payload::Encoded(carried))),
     })
 }
 

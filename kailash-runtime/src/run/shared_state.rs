@@ -20,7 +20,7 @@ use super::{
     spans::{RunSpans, in_span},
 };
 use crate::{
-    journal::{PriorRun, UnitPath},
+    journal::{NodeNotes, PendingNotes, PriorRun, UnitPath},
     plan::{Plan, UnitPlan},
     schedule::FrameLineage,
 };
@@ -41,7 +41,7 @@ pub(crate) struct SharedRunState {
     pub(crate) run: RunId,
     /// The state from the earlier execution, if the run was resumed.
     pub(crate) prior: Option<PriorRun>,
-    /// The first start of the run, with or without a journal.
+    /// The time that the run is for: by default its first start, with or without a journal.
     pub(crate) logical_time: Timestamp,
     /// The start and end times in the journal. Unset without a journal.
     pub(crate) started_at: Option<Timestamp>,
@@ -63,6 +63,7 @@ pub(crate) struct SharedRunState {
     /// Unset if the run is not traced.
     pub(crate) spans: OnceLock<RunSpans>,
     pub(crate) warnings: WarningLog,
+    pub(crate) notes: PendingNotes,
     pub(crate) tokio: Handle,
 }
 
@@ -142,6 +143,13 @@ impl SharedRunState {
 }
 
 impl SharedRunState {
+    /// Changes the notes that the journal gets with the result of `unit`, if the run has a journal.
+    pub(crate) fn note(&self, unit: UnitKey, change: impl FnOnce(&mut NodeNotes)) {
+        if self.started_at.is_some() {
+            self.notes.update(unit, change);
+        }
+    }
+
     /// Returns the path of a unit.
     pub(crate) fn unit_path(&self, unit: UnitKey) -> UnitPath {
         self.unit_id(unit).path
@@ -179,6 +187,10 @@ impl RunScope for SharedRunState {
 
     fn warn(&self, unit: UnitKey, code: &str, count: u64, example: Box<dyn FnOnce() -> Error + '_>) {
         self.warnings.add(&self.unit_id(unit), self.clock.monotonic(), code, count, example);
+    }
+
+    fn print(&self, unit: UnitKey, text: &str) {
+        self.note(unit, |notes| notes.add_printed(text));
     }
 
     fn spawn_blocking(&self, job: Box<dyn FnOnce() + Send>) {

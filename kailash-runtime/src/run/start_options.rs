@@ -2,7 +2,13 @@
 
 use std::any::Any;
 
-use kailash_core::{Map, RunId, Text, Value, exec::Priority, node::BoxFuture};
+use kailash_core::{
+    Map, RunId, Text, Value,
+    exec::{Priority, Timestamp},
+    node::BoxFuture,
+};
+
+use crate::CarriedResults;
 
 /// Options for starting or resuming a run.
 #[derive(Default)]
@@ -20,6 +26,10 @@ pub struct StartOptions {
     /// A future that the run awaits before it does anything except write its first journal record. The resulting permit
     /// is dropped when the run ends. Use it to limit the number of concurrent runs.
     pub admission: Option<BoxFuture<'static, Permit>>,
+    /// The time that the run is for, which `now()` yields; by default its start. A resumed run keeps its time.
+    pub logical_time: Option<Timestamp>,
+    /// The results of an earlier run, which make this one its retry. It needs a journal.
+    pub carried: Option<CarriedResults>,
 }
 
 /// The permit that an admission future returns.

@@ -43,7 +43,7 @@ impl Schedule {
     }
 
     /// Returns the inputs of one node. Returns `None` for a cycle or a pipeline as a whole.
-    fn inputs_of(&self, unit: UnitKey, member: UnitKey) -> Option<Map> {
+    pub(super) fn inputs_of(&self, unit: UnitKey, member: UnitKey) -> Option<Map> {
         let frame = self.frames[unit.frame as usize].as_deref()?;
         let scope = &self.plan.scopes[frame.scope as usize];
         let planned = &scope.units[unit.node as usize];

@@ -16,6 +16,7 @@ mod cycles;
 mod failed_inputs;
 mod frame;
 mod gather;
+mod inspection;
 mod pipeline;
 mod scopes;
 mod state;
@@ -25,7 +26,8 @@ mod value_limit;
 
 pub(crate) use cycle_limits::{TimeCheck, TimedCycleEvent};
 pub(crate) use frame::{FrameLineage, MemberStatus};
+pub(crate) use inspection::Fingerprint;
 pub(crate) use state::{
-    ReadyUnit, Schedule, SchedulerEvent, SuspendedAttempt, UnitFailure, too_many_outputs_error,
+    RETRY_CHANGED, ReadyUnit, Schedule, SchedulerEvent, SuspendedAttempt, UnitFailure, too_many_outputs_error,
 };
 pub(crate) use value_limit::{MAX_REPETITION, REPETITION_CHECK_BYTES};

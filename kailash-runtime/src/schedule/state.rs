@@ -21,6 +21,9 @@ use super::{
 };
 use crate::plan::{BoundParams, Plan, UnitPlan, UnitWork};
 
+/// The code of a unit that a retry must not run again. Its failure ends the run, whatever handles other failures.
+pub(crate) const RETRY_CHANGED: &str = "retry.changed";
+
 /// A unit that can run now.
 pub(crate) struct ReadyUnit {
     pub(crate) unit: UnitKey,
@@ -238,6 +241,10 @@ impl Schedule {
         let error =
             if error.inputs().is_some() { error } else { self.with_failed_inputs(unit, member, error) };
         self.record_event(|| SchedulerEvent::Failed { unit, member, error: error.clone() });
+        if error.code() == RETRY_CHANGED {
+            self.failures.push(UnitFailure { unit: member, error });
+            return self.stop_at(unit);
+        }
         match self.failure_handler(unit.frame) {
             Some(FailureHandler::NullItem { frame, each }) => return self.complete_item_as_null(frame, each),
             Some(FailureHandler::ErrorOutput { frame }) => self.catch_failure(frame, member, error),
@@ -253,14 +260,17 @@ impl Schedule {
         frame.failed = true;
         let is_caught = matches!(self.failure_handler(unit.frame), Some(FailureHandler::ErrorOutput { .. }));
         match if is_caught { FailurePolicy::SkipDependents } else { self.policy } {
-            FailurePolicy::FailFast => {
-                self.mark(unit, MemberStatus::Failed);
-                self.fail_ancestors(unit.frame);
-                self.stop();
-            }
+            FailurePolicy::FailFast => self.stop_at(unit),
             FailurePolicy::SkipDependents => self.advance(unit, MemberStatus::Failed, true),
             FailurePolicy::Continue => self.advance(unit, MemberStatus::Failed, false),
         }
+    }
+
+    /// Ends the run because `unit` has failed.
+    fn stop_at(&mut self, unit: UnitKey) {
+        self.mark(unit, MemberStatus::Failed);
+        self.fail_ancestors(unit.frame);
+        self.stop();
     }
 
     /// Skips a unit, and with `poisoned` all that depend on it.

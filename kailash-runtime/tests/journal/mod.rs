@@ -4,5 +4,6 @@
 mod blobs;
 mod disk_faults;
 mod fixtures;
+mod retry;
 mod suspended;
 mod versions;

@@ -143,10 +143,14 @@ impl Script {
     /// Fails if the script or its worker fails.
     pub async fn run(&self, pool: &PythonPool, variables: &Map, cx: &Context) -> Result<Value> {
         cx.check()?;
-        let reply = pool.call(self.to_call(variables)?).await.map_err(|error| self.error(error))?;
-        if !reply.printed.is_empty() {
-            tracing::info!(target: "kailash::python", unit = %cx.unit(), "{}", reply.printed.trim_end());
+        let mut printed_before_failure = String::new();
+        let called = pool.call_printing(self.to_call(variables)?, &mut printed_before_failure).await;
+        let printed = called.as_ref().map_or(&printed_before_failure, |(reply, _)| &reply.printed);
+        if !printed.is_empty() {
+            tracing::info!(target: "kailash::python", unit = %cx.unit(), "{}", printed.trim_end());
+            cx.print(printed);
         }
+        let (reply, _) = called.map_err(|error| self.error(error))?;
         let value = reply.to_value().map_err(|error| {
             let message = format!("cannot convert the result to a value: {}", error.message());
             Error::invalid("python.value", message).at("result")

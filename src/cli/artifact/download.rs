@@ -81,7 +81,7 @@ pub(super) async fn check(client: &mut ArtifactClient, info: &ArtifactInfo) -> R
 
 fn damaged(hash: &ArtifactHash) -> Error {
     Error::invalid("artifact.checksum", format!("the received content does not have the hash {hash}"))
-        .with_hint("if this repeats, the host's copy is damaged: remove it with `kailash artifact rm`, and put it again")
+        .with_hint("if this repeats, the host's copy is damaged: remove it with `kailash artifact remove`, and put it again")
 }
 
 pub(super) async fn get(

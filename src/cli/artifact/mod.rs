@@ -81,7 +81,8 @@ enum ArtifactCommand {
         json: bool,
     },
     /// Delete an artifact, or its unfinished upload
-    Rm {
+    #[command(alias = "rm", alias = "delete")]
+    Remove {
         /// Hash of the artifact
         hash: ArtifactHash,
         /// Also delete the files of a data set, even those that another data set has
@@ -152,7 +153,7 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
             async |client| download::verify(client, &source.hash, &source.trust).await,
             |report| report.print("verified", source.options.json),
         ),
-        ArtifactCommand::Rm { hash, with_files, options } => run(
+        ArtifactCommand::Remove { hash, with_files, options } => run(
             options,
             async |client| list::remove(client, hash, *with_files).await,
             |count| match options.json {

@@ -53,6 +53,7 @@ enum ClusterCommand {
         host: HostOptions,
     },
     /// Remove a host permanently: it no longer counts towards the majority, and the cluster cannot use its data again
+    #[command(alias = "rm", alias = "delete")]
     Remove {
         /// Name of the host, or its member id from `kailash cluster status --json`
         member: String,

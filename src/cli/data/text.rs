@@ -72,7 +72,7 @@ pub(in crate::cli) fn escape_json_controls(json: &str) -> String {
 }
 
 /// Quotes `word` for a POSIX shell if necessary. The result has no control characters.
-pub(super) fn shell_word(word: &str) -> String {
+pub(in crate::cli) fn shell_word(word: &str) -> String {
     if !word.is_empty() && word.chars().all(|c| c.is_alphanumeric() || "-_./:@+,".contains(c)) {
         return word.to_owned();
     }

@@ -131,6 +131,8 @@ pub(super) struct RunArgs {
     /// Inputs as a JSON object
     #[arg(short = 'j', long, value_name = "JSON", conflicts_with = "input")]
     pub(super) input_json: Option<String>,
+    #[command(flatten)]
+    pub(super) params: crate::cli::params::InputArgs,
     /// File to write the result to, instead of stdout
     #[arg(short, long, value_name = "FILE")]
     pub(super) output: Option<PathBuf>,

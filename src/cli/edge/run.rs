@@ -29,7 +29,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) async fn main(args: &RunArgs, device: &DeviceClient, output: EdgeOutput) -> Result<ExitCode> {
     let mut request = Map::new();
-    request.insert("inputs", read_inputs(args)?);
+    let mut inputs = read_inputs(args)?;
+    inputs.extend(args.params.flat()?);
+    request.insert("inputs", inputs);
     // No cached pipeline has a slash in its name, and a folder may have the name of one.
     let is_file = args.pipeline.as_os_str() == "-"
         || args.pipeline.components().count() > 1

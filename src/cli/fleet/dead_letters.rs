@@ -57,7 +57,8 @@ pub(super) enum DlqCommand {
         id: String,
     },
     /// Delete a dead letter
-    Drop {
+    #[command(alias = "rm", alias = "delete", alias = "drop")]
+    Remove {
         /// Id of the dead letter
         id: String,
     },
@@ -87,7 +88,7 @@ pub(in crate::cli) fn main(Args { broker, flow, command }: &Args) -> Result<Exit
             broker.execute(|fleet| async move { fleet.retry(id).await })?;
             print_message(&format!("{id} was requeued; its outputs reach no run"))
         }
-        DlqCommand::Drop { id } => {
+        DlqCommand::Remove { id } => {
             broker.execute(|fleet| async move { fleet.forget(id).await })?;
             print_message(&format!("{id} was deleted"))
         }

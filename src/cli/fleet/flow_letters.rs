@@ -29,7 +29,7 @@ pub(super) struct FlowOptions {
     #[arg(long, global = true, value_name = "NAME")]
     flow: Option<String>,
     /// Folder of a flow of `kailash flow run` [default: `kailash-flows/NAME`]
-    #[arg(long, global = true, value_name = "FOLDER")]
+    #[arg(long, visible_alias = "data", global = true, value_name = "FOLDER")]
     keep: Option<PathBuf>,
     /// URL of the host that runs the flow
     #[arg(long, global = true, value_name = "URL", env = "KAILASH_URL")]
@@ -88,7 +88,7 @@ impl FlowLetters {
                          a flow that is not running takes them at its next start; one that has ended also reads its sources again"
                     ))
                 }
-                DlqCommand::Drop { id } => {
+                DlqCommand::Remove { id } => {
                     let count = self.change(id, DeadLetters::remove, (Method::DELETE, "")).await?;
                     print_message(&format!("dead letters deleted: {count}"))
                 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! run ──> in this process, or with one process per node
-//! deploy, list, stop, restart, remove, logs, top ──HTTP──> a host, which keeps flows running
+//! all others ──HTTP──> a host, which keeps flows running
 //! ```
 
 mod host;
@@ -33,16 +33,21 @@ enum FlowCommand {
     Run(run::Args),
     Deploy(host::DeployArgs),
     List(host::ListArgs),
+    /// Show the state of a flow on a host, with the counts and errors of its nodes
+    Status(host::TopArgs),
+    /// Start a flow on a host, unless it is running
+    Start(host::FlowArgs),
     /// Stop a flow on a host until it is restarted; its durable links keep their items
     Stop(host::FlowArgs),
     /// Start a flow on a host, stopping it first if it is running
     Restart(host::FlowArgs),
     /// Stop a flow on a host and delete it, including its dead letters and all items in its durable links
+    #[command(alias = "rm", alias = "delete")]
     Remove(host::FlowArgs),
-    /// Show the log of a flow on a host
-    Logs(host::FlowArgs),
+    Wait(host::WaitArgs),
+    Logs(host::LogsArgs),
     /// Show live statistics for the nodes of a flow on a host
-    Top(host::FlowArgs),
+    Top(host::TopArgs),
     /// Run one node of an isolated flow
     #[command(hide = true)]
     Part,
@@ -66,6 +71,9 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
         FlowCommand::Restart(args) => host::change(args, "restart"),
         FlowCommand::Remove(args) => host::change(args, "remove"),
         FlowCommand::Logs(args) => host::logs(args),
-        FlowCommand::Top(args) => host::top(args),
+        FlowCommand::Top(args) => host::top(args, true),
+        FlowCommand::Status(args) => host::top(args, false),
+        FlowCommand::Start(args) => host::change(args, "start"),
+        FlowCommand::Wait(args) => host::wait(args),
     }
 }

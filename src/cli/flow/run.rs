@@ -62,7 +62,7 @@ pub(super) struct Args {
     #[command(flatten)]
     workflow: WorkflowArgs,
     /// Folder that stores the durable links; in format 2.0 the default is beside the document [default: `kailash-flows/NAME`]
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, visible_alias = "data", value_name = "FOLDER")]
     keep: Option<PathBuf>,
     /// Run each node in its own process, which is restarted if it dies
     #[arg(long, value_enum, value_name = "MODE")]

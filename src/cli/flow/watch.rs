@@ -237,7 +237,7 @@ pub(super) fn write_error(out: &mut impl Write, error: &Error) -> io::Result<()>
             writeln!(out, "   {} cause: {}", paint.cyan("="), sanitize(&cause))?;
         }
     }
-    write_given_values(out, paint, error)?;
+    write_given_values(out, paint, error.item(), error.inputs())?;
     match error.hint() {
         Some(hint) => writeln!(out, "   {} {}: {}", paint.cyan("="), paint.green("help"), sanitize(hint)),
         None => Ok(()),

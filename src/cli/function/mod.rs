@@ -50,7 +50,8 @@ enum FunctionCommand {
         output: remote::FunctionOutputFlags,
     },
     /// Remove a function from all hosts
-    Rm {
+    #[command(alias = "rm", alias = "delete")]
+    Remove {
         /// Name of the function
         #[arg(value_parser = parse_name)]
         name: String,
@@ -72,7 +73,7 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
         FunctionCommand::Invoke(args) => remote::invoke(args),
         FunctionCommand::List(output) => remote::list(output),
         FunctionCommand::Logs { name, output } => remote::logs(name, output),
-        FunctionCommand::Rm { name, host } => remote::remove(name, host),
+        FunctionCommand::Remove { name, host } => remote::remove(name, host),
         #[cfg(feature = "wasm")]
         FunctionCommand::Compile => Ok(kailash_nodes::wasm::compile_for_parent()?),
     }

@@ -38,8 +38,15 @@ pub(super) struct InvokeArgs {
     #[arg(value_parser = parse_name)]
     name: String,
     /// List of arguments, or object of named arguments; `-` reads stdin
-    #[arg(value_name = "JSON", default_value = "[]", allow_negative_numbers = true)]
+    #[arg(
+        value_name = "JSON",
+        default_value = "[]",
+        allow_negative_numbers = true,
+        conflicts_with = "InputArgs"
+    )]
     input: String,
+    #[command(flatten)]
+    params: crate::cli::params::InputArgs,
     /// Start the call as a run, and print its id
     #[arg(long = "async")]
     is_async: bool,
@@ -48,7 +55,10 @@ pub(super) struct InvokeArgs {
 }
 
 pub(super) fn invoke(args: &InvokeArgs) -> Result<ExitCode> {
-    let input = read_input(&args.input).map_err(Refusal::from)?;
+    let input = match args.params.is_empty() {
+        true => read_input(&args.input).map_err(Refusal::from)?,
+        false => serde_json::to_value(args.params.flat()?)?,
+    };
     let client =
         args.output.host.client_with_read_timeout(CALL_TIMEOUT)?.with_response_limit(MAX_VALUE_BYTES);
     let path = format!("functions/{}/invoke{}", args.name, if args.is_async { "?mode=async" } else { "" });

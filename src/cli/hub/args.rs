@@ -70,6 +70,7 @@ pub(super) enum HubCommand {
     /// Revoke the key of a device, and keep its results
     Revoke(DeviceNameArg),
     /// Delete a device with its results
+    #[command(alias = "rm", alias = "delete")]
     Remove(DeviceNameArg),
     /// List results, newest first
     Results {
@@ -111,8 +112,10 @@ pub(super) enum HubCommand {
         #[command(flatten)]
         pipeline: PipelineVersionArgs,
         /// Inputs as a JSON object; `-` reads stdin [default: the pipeline's sample_input]
-        #[arg(long, value_name = "JSON")]
+        #[arg(long, value_name = "JSON", conflicts_with = "InputArgs")]
         inputs: Option<String>,
+        #[command(flatten)]
+        params: crate::cli::params::InputArgs,
         /// Device whose settings the run reads [default: the first that has them]
         #[arg(long, value_name = "NAME")]
         device: Option<String>,

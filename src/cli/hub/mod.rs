@@ -49,8 +49,12 @@ async fn run(command: &HubCommand, client: &DataClient) -> Result<ExitCode> {
             history::events(client, &device.name, kind.as_deref(), page).await
         }
         HubCommand::Push { file, name, base } => pipelines::push(client, file, name.as_deref(), *base).await,
-        HubCommand::Test { pipeline, inputs, device } => {
-            pipelines::test(client, pipeline, inputs.as_deref(), device.as_deref()).await
+        HubCommand::Test { pipeline, inputs, params, device } => {
+            let inputs = match inputs {
+                Some(json) => Some(super::data::text::parse_json(json)?),
+                None => Some(params.flat()?.into()).filter(|_| !params.is_empty()),
+            };
+            pipelines::test(client, pipeline, inputs, device.as_deref()).await
         }
         HubCommand::Publish(pipeline) => pipelines::publish(client, pipeline).await,
         HubCommand::Rollback(pipeline) => pipelines::rollback(client, &pipeline.name).await,

@@ -25,7 +25,7 @@ use super::{
 use crate::cli::{
     data::{
         client::DataClient,
-        text::{escaped, json_text, parse_json},
+        text::{escaped, json_text},
     },
     entry::exit_with,
     refusal::Refusal,
@@ -82,10 +82,9 @@ fn read_draft(file: &Path) -> Result<PipelineDraft, Refusal> {
 pub(super) async fn test(
     client: &DataClient,
     PipelineVersionArgs { name, number }: &PipelineVersionArgs,
-    inputs: Option<&str>,
+    inputs: Option<Value>,
     device: Option<&str>,
 ) -> Result<ExitCode> {
-    let inputs = inputs.map(parse_json).transpose()?;
     // An earlier hub refuses the member `device`, even if it is null.
     let body = match device {
         Some(device) => value!({ "version": (*number), "inputs": inputs, "device": device }),

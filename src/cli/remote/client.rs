@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use kailash_core::{Error, validate::Issue};
+use kailash_core::{Error, Map, Value, validate::Issue};
 use kailash_host::exposure::{is_loopback, is_plain_and_remote};
+use kailash_host_api::system::ReadinessResponse;
 use kailash_host_base::http_client::client_builder;
 use kailash_nodes::SecretRef;
 use reqwest::{
@@ -12,7 +13,7 @@ use reqwest::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{error::ClientError, json::parse_response};
+use super::{KEY_VARIABLE, URL_VARIABLE, error::ClientError, json::parse_response};
 use crate::cli::{refusal::Refusal, warning::warn};
 
 /// The timeouts for connecting and for each read. A host sends a keepalive on a stream every 15 s.
@@ -61,7 +62,8 @@ impl HostClient {
         if !base.path().ends_with('/') {
             base.set_path(&format!("{}/", base.path()));
         }
-        let token = key.map(bearer_header).transpose()?;
+        let implied_key = implied_key(&base);
+        let token = key.or(implied_key.as_deref()).map(bearer_header).transpose()?;
         if token.is_some() && is_plain_and_remote(&base) {
             // A closed stderr must not prevent the request.
             drop(warn(&format!("the API key is sent to {base} without TLS; use an https:// URL")));
@@ -182,6 +184,37 @@ impl HostClient {
         Err(ClientError::from_response(self.url(), status, &body))
     }
 
+    /// Posts a request that starts a run, and returns the status of the run. A run that has failed is no error.
+    pub(in crate::cli) async fn start_run(&self, path: &str, body: &Value) -> Result<Value, ClientError> {
+        let request = self.request(Method::POST, path, "application/json")?.json(body);
+        let mut run: Map = self.execute_for(request, |run: &Map| run.contains_key("run_id")).await?;
+        // In a problem, `status` is that of the response.
+        if let Some(status) = run.remove("run_status") {
+            run.insert("status", status);
+        }
+        Ok(run.into())
+    }
+
+    /// Asks whether the host accepts runs. One that does not is no error.
+    pub(in crate::cli) async fn readiness(&self) -> Result<ReadinessResponse, ClientError> {
+        self.execute_for(self.request(Method::GET, "ready", "application/json")?, |_| true).await
+    }
+
+    /// Sends `request`, and returns a body that `is_answer` accepts, whatever the status of the response.
+    async fn execute_for<T: DeserializeOwned>(
+        &self,
+        request: RequestBuilder,
+        is_answer: fn(&T) -> bool,
+    ) -> Result<T, ClientError> {
+        let response = request.send().await.map_err(|error| ClientError::unreachable(self.url(), &error))?;
+        let status = response.status();
+        let body = self.read_body(response).await?;
+        parse_response(&body)
+            .ok()
+            .filter(is_answer)
+            .ok_or_else(|| ClientError::from_response(self.url(), status, &body))
+    }
+
     /// Reads and parses a JSON response.
     pub(in crate::cli) async fn read_json<T: DeserializeOwned>(
         &self,
@@ -209,6 +242,15 @@ impl HostClient {
         }
         Ok(body)
     }
+}
+
+/// Returns the reference to the key in the environment, if that key is for the host at `base`.
+fn implied_key(base: &Url) -> Option<String> {
+    let named: Url = std::env::var(URL_VARIABLE).ok()?.parse().ok()?;
+    let is_same_host = named.origin() == base.origin()
+        && named.path().trim_end_matches('/') == base.path().trim_end_matches('/');
+    let has_key = std::env::var_os(KEY_VARIABLE).is_some_and(|key| !key.is_empty());
+    (is_same_host && has_key).then(|| format!("env:{KEY_VARIABLE}"))
 }
 
 /// Builds the `Authorization` header from the key reference in `text`.

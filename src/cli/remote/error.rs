@@ -55,7 +55,7 @@ impl ClientError {
         };
         let hint = match status {
             StatusCode::UNAUTHORIZED => Some(
-                "pass a key with `--key env:NAME` or `--key file:PATH`; `kailash keys add` creates one"
+                "set KAILASH_URL and KAILASH_KEY, or pass `--key env:NAME` or `--key file:PATH`; `kailash keys add` creates a key"
                     .into(),
             ),
             StatusCode::FORBIDDEN if problem.code == "key.scope" => Some(scope_hint(&problem.detail)),

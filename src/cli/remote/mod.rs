@@ -4,18 +4,22 @@ mod client;
 mod error;
 mod json;
 mod path;
+mod runs;
 mod sse;
 
 pub(super) use client::HostClient;
 pub(super) use error::ClientError;
 pub(super) use json::parse_response;
 pub(super) use path::encode_segment;
+pub(super) use runs::{PAGE_SIZE, poll_until};
 pub(super) use sse::{MessageTooLong, SseMessage, SseParser};
 
-use super::refusal::Refusal;
+use super::{custom_tool::CustomTool, data::text::shell_word, refusal::Refusal};
 
 const DEFAULT_URL: &str = "http://127.0.0.1:8470";
 const URL_VARIABLE: &str = "KAILASH_URL";
+/// Holds the API key of the host that [`URL_VARIABLE`] names.
+const KEY_VARIABLE: &str = "KAILASH_KEY";
 
 /// The options that select a host and its API key.
 #[derive(Debug, Default, clap::Args)]
@@ -52,6 +56,14 @@ impl HostOptions {
             .filter_map(|(name, value)| Some([name.to_owned(), value?.clone()]))
             .flatten()
             .collect()
+    }
+
+    /// Returns the command line that runs `command`, such as `runs list`, on this host.
+    pub(super) fn command(&self, command: &str) -> String {
+        let program = CustomTool::installed().map_or("kailash", |tool| tool.name.as_str());
+        self.arguments()
+            .iter()
+            .fold(format!("{program} {command}"), |line, word| format!("{line} {}", shell_word(word)))
     }
 
     /// Returns a client for another host, with the same key.

@@ -65,6 +65,7 @@ enum RolloutCommand {
     /// Return all hosts to the previous version
     Undo(TargetArgs),
     /// Delete a rollout: each host returns to what it had before the first one
+    #[command(alias = "rm", alias = "delete")]
     Remove {
         /// Rollout, such as workflow/price
         #[arg(value_name = "KIND/NAME", value_parser = parse_target)]

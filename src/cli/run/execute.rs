@@ -56,6 +56,9 @@ pub(in crate::cli) fn execute_and_report(
     workflow: &Workflow,
     request: RunRequest,
 ) -> Result<Result<ExitCode, Refusal>> {
+    if let Err(refusal) = options.output.check(workflow) {
+        return Ok(Err(refusal));
+    }
     let listener = RunListener::new(workflow, options.events, options.json, options.quiet);
     let mut settings = Settings {
         timeout: options.timeout,
@@ -110,6 +113,13 @@ pub(in crate::cli) fn execute_and_report(
         (Err(RunError::Lost { error, .. }), _) => return Err(error.into()),
         (Err(RunError::Suspended { run, .. }), _) => {
             bail!("run {run} is suspended: `kailash resume` continues it")
+        }
+        (Ok((results, _)), _) if options.output.is_set() => {
+            let sources: Vec<_> = results.outputs().into_iter().chain([results.to_map()]).collect();
+            (options.output.print(&sources), ExitCode::SUCCESS)
+        }
+        (Err(RunError::Unfinished(unfinished)), _) if options.output.is_set() => {
+            (summary::print_errors(&unfinished).map_err(Into::into), ExitCode::FAILURE)
         }
         (Ok((results, id)), true) => (
             json_output::print_completed(id, &results, elapsed)

@@ -26,7 +26,7 @@ pub(super) use self::options::parse_seconds;
 pub(super) use self::{
     execute::{RunRequest, execute_and_report, print_warnings},
     options::RunOptions,
-    summary::{format_millis, write_given_values},
+    summary::{format_millis, write_given_values, write_outputs, write_value},
 };
 use super::{
     entry::{EXIT_REFUSED, exit_with},
@@ -45,7 +45,7 @@ Examples:
   kailash run flow.yaml --var limit=80     set one of its vars
   kailash run flow.yaml --params values.json --runtime parallel
   kailash run flow.yaml --runtime distributed --redis redis://10.0.0.5    on workers: `kailash worker`
-  kailash run flow.yaml --json | jq .results
+  kailash run flow.yaml --output count.result     print one output alone
   cat flow.json | kailash run - --json --events 2>events.jsonl
   kailash run flow.yaml --journal runs     journal the run, so that `kailash resume` can continue it
   kailash run order.pipeline.json --params inputs.json    a FlowMason pipeline; without inputs, its sample_input

@@ -20,8 +20,10 @@ pub(in crate::cli) struct RunOptions {
     #[command(flatten)]
     pub(in crate::cli) distributed: super::remote::DistributedOptions,
     /// Print one JSON object
-    #[arg(long)]
+    #[arg(long, conflicts_with = "names")]
     pub(in crate::cli) json: bool,
+    #[command(flatten)]
+    pub(in crate::cli) output: crate::cli::output_option::OutputOption,
     /// Stream events to stderr, one JSON object per line
     #[arg(long)]
     pub(in crate::cli) events: bool,

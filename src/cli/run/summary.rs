@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{Error, Map, RunStatus, Value, Workflow};
+use kailash_core::{Map, RunStatus, Value, Workflow};
 use kailash_runtime::{NodeError, NodeStatus, Results, Unfinished};
 
 use super::{listener::NodeDurations, values::lines};
@@ -43,6 +43,11 @@ pub(super) fn print_unfinished(
 ) -> io::Result<()> {
     print_nodes(workflow, &unfinished.results, &unfinished.errors, durations)?;
     print_totals(unfinished.status, workflow, &unfinished.results, elapsed)?;
+    print_errors(unfinished)
+}
+
+/// Prints the errors of an unfinished run to stderr.
+pub(super) fn print_errors(unfinished: &Unfinished) -> io::Result<()> {
     let mut err = err();
     let paint = TermPainter::stderr();
     for (node, error) in json_output::failures(unfinished) {
@@ -52,7 +57,7 @@ pub(super) fn print_unfinished(
         if let Some(place) = error.place() {
             writeln!(err, "  {} {}", paint.cyan("-->"), sanitize(place))?;
         }
-        write_given_values(&mut err, paint, error)?;
+        write_given_values(&mut err, paint, error.item(), error.inputs())?;
         if let Some(hint) = error.hint() {
             writeln!(err, "   {} {}: {}", paint.cyan("="), paint.green("help"), sanitize(hint))?;
         }
@@ -64,16 +69,25 @@ pub(super) fn print_unfinished(
 pub(in crate::cli) fn write_given_values(
     out: &mut impl Write,
     paint: TermPainter,
-    error: &Error,
+    item: Option<&Value>,
+    inputs: Option<&Map>,
 ) -> io::Result<()> {
-    let mut write = |label: &str, value: &Value| {
-        let json = value.to_json().unwrap_or_default();
-        writeln!(out, "   {} {}: {}", paint.cyan("="), sanitize(label), sanitize(&json))
-    };
-    if let Some(item) = error.item() {
-        write("item", item)?;
-    }
-    error.inputs().into_iter().flatten().try_for_each(|(name, value)| write(&format!("input {name}"), value))
+    item.into_iter().try_for_each(|item| write_value(out, paint, "item", item))?;
+    inputs
+        .into_iter()
+        .flatten()
+        .try_for_each(|(name, value)| write_value(out, paint, &format!("input {name}"), value))
+}
+
+/// Writes a line with `value` as JSON.
+pub(in crate::cli) fn write_value(
+    out: &mut impl Write,
+    paint: TermPainter,
+    label: &str,
+    value: &Value,
+) -> io::Result<()> {
+    let json = value.to_json().unwrap_or_default();
+    writeln!(out, "   {} {}: {}", paint.cyan("="), sanitize(label), sanitize(&json))
 }
 
 fn print_nodes(
@@ -111,7 +125,7 @@ fn print_nodes(
 }
 
 /// Writes abbreviated values below their node or heading.
-fn write_outputs(out: &mut impl Write, outputs: &Map) -> io::Result<()> {
+pub(in crate::cli) fn write_outputs(out: &mut impl Write, outputs: &Map) -> io::Result<()> {
     let paint = TermPainter::stdout();
     let width = width();
     let name_width = outputs.keys().map(|name| columns(name)).max().unwrap_or(0).min(24);

@@ -1,8 +1,11 @@
-//! `kailash runs`: inspects the runs in a journal, and watches or controls the runs of a host.
+//! `kailash runs`: lists, shows and controls the runs of a host, and inspects those in a journal.
 
 mod control;
+mod list;
+mod outcome;
 mod prune;
 mod report;
+mod retry;
 mod salvage;
 mod show;
 mod timeline;
@@ -17,28 +20,35 @@ use kailash_host_runs::runs::RunOrigin;
 use kailash_runtime::{Journal, Summary};
 use serde_json::{Value as Json, json};
 
+pub(super) use self::{
+    list::search,
+    outcome::{EXIT_TIMED_OUT, RunReport, WaitOptions, print_started},
+    retry::end_text,
+};
 use super::{
     entry::exit_with,
     journal,
     refusal::Refusal,
+    remote::HostOptions,
     term::{TermPainter, out, sanitize},
     warning::warn,
 };
 
 const EXAMPLES: &str = "\
 Examples:
-  kailash runs --journal runs
-  kailash runs --journal runs --json | jq '.[] | select(.status == \"open\") | .run_id'
+  kailash runs list --status failed --since 2h       on a host
+  kailash runs show last --values
+  kailash runs retry last
+  kailash runs watch                                 follow its runs live
+  kailash runs --journal runs                        in the journal of `kailash run --journal runs`
   kailash runs --journal runs show last
-  kailash runs --journal runs events last
   kailash runs --journal runs prune --ended-days 30
   kailash runs --journal runs salvage --to saved     recover runs from a damaged journal
-  kailash runs watch                                 watch the runs of a running host
 
-An `open` run has not ended: it is running in another process, or was interrupted. `kailash resume` resumes
-an interrupted run. A `suspended` run waits for a time or for a signal.";
+In a journal, an `open` run has not ended: it is running in another process, or was interrupted, and
+`kailash resume` resumes it. A `suspended` run waits for a time or for a signal.";
 
-/// List, show and delete the runs of a journal, or watch, resume and cancel those of a host
+/// List, show, retry and control the runs of a host, or inspect those of a journal
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
@@ -54,58 +64,82 @@ pub(super) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum RunsCommand {
-    #[command(flatten)]
-    Journal(JournalCommand),
-    Salvage(salvage::Args),
+    List(list::Args),
+    Show(show::Args),
     Watch(watch::Args),
-    /// Resume a run that a host quarantined after repeated crashes
-    Resume(control::Args),
+    Wait(control::WaitArgs),
+    Retry(Box<retry::Args>),
+    Signal(control::SignalArgs),
     /// Cancel a run of a host
     Cancel(control::Args),
-}
-
-/// The commands that need an undamaged journal.
-#[derive(Debug, Subcommand)]
-enum JournalCommand {
-    /// Show the times, outcome and history of one run
-    Show {
-        /// Run id, a prefix or suffix of it, or `last`
-        run: String,
-    },
-    /// Print the journaled history of a run, one JSON object per line
+    /// Resume a run that a host quarantined after repeated crashes
+    Resume(control::Args),
+    /// Delete a run of a host that has ended
+    #[command(alias = "rm", alias = "delete")]
+    Remove(control::Args),
+    /// Print the history of a run in a journal, one JSON object per line
     Events {
         /// Run id, a prefix or suffix of it, or `last`
         run: String,
     },
     Prune(prune::Args),
+    Salvage(salvage::Args),
+}
+
+impl Args {
+    /// Returns whether a command that works on both means the host. Naming a host outweighs `KAILASH_JOURNAL`.
+    fn means_host(&self, host: &HostOptions) -> bool {
+        self.journal.is_none() || !host.arguments().is_empty()
+    }
 }
 
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
-    // These commands send requests to a host and do not open its journal.
+    let as_json = args.json;
     match &args.command {
-        Some(RunsCommand::Watch(watch)) => return watch::main(watch, args.json),
-        Some(RunsCommand::Resume(run)) => return control::main(run, "resume", args.json),
-        Some(RunsCommand::Cancel(run)) => return control::main(run, "cancel", args.json),
-        _ => {}
+        Some(RunsCommand::List(list)) if args.means_host(&list.host) => {
+            journal::block_on(list::main(list, as_json))?
+        }
+        Some(RunsCommand::Show(show)) if args.means_host(&show.host) => {
+            journal::block_on(show::from_host(show, as_json))?
+        }
+        Some(RunsCommand::Watch(watch)) => watch::main(watch, as_json),
+        Some(RunsCommand::Wait(wait)) => journal::block_on(control::wait(wait, as_json))?,
+        Some(RunsCommand::Retry(retry)) => journal::block_on(retry::main(retry, as_json))?,
+        Some(RunsCommand::Signal(signal)) => journal::block_on(control::signal(signal))?,
+        Some(RunsCommand::Cancel(run)) => journal::block_on(control::post(run, "cancel", as_json))?,
+        Some(RunsCommand::Resume(run)) => journal::block_on(control::post(run, "resume", as_json))?,
+        Some(RunsCommand::Remove(run)) => journal::block_on(control::remove(run))?,
+        _ => in_journal(args),
     }
+}
+
+fn in_journal(args: &Args) -> Result<ExitCode> {
     let Some(folder) = &args.journal else {
         let issue = Issue::error("journal.none", "no journal folder given");
-        return Err(Refusal::from_issue(issue.hint("pass --journal FOLDER, or set KAILASH_JOURNAL")).into());
+        let hint = "pass --journal FOLDER, or set KAILASH_JOURNAL; `kailash runs list` asks a host";
+        return Err(Refusal::from_issue(issue.hint(hint)).into());
     };
+    let needs_host = match &args.command {
+        Some(RunsCommand::List(list)) => !list.filters.query().is_empty(),
+        Some(RunsCommand::Show(show)) => show.values,
+        _ => false,
+    };
+    if needs_host {
+        let issue = Issue::error("cli.usage", "filters and --values work on a host, not on a journal");
+        return Err(Refusal::from_issue(issue.hint("omit --journal and unset KAILASH_JOURNAL")).into());
+    }
     journal::ensure_exists(folder)?;
-    let command = match &args.command {
-        Some(RunsCommand::Salvage(salvage)) => return salvage::main(folder, salvage, args.json),
-        Some(RunsCommand::Journal(command)) => Some(command),
-        _ => None,
-    };
+    if let Some(RunsCommand::Salvage(salvage)) = &args.command {
+        return salvage::main(folder, salvage, args.json);
+    }
     let journal = journal::open(folder)?;
     let printed = journal::block_on(async {
-        match command {
-            None => list(&journal, args.json).await,
-            Some(JournalCommand::Show { run }) => show::show(&journal, run, args.json).await,
-            Some(JournalCommand::Events { run }) => show::events(&journal, run).await,
-            Some(JournalCommand::Prune(prune)) => prune::main(&journal, prune, args.json).await,
+        match &args.command {
+            Some(RunsCommand::Show(show)) => show::from_journal(&journal, show, args.json).await,
+            Some(RunsCommand::Events { run }) => show::events(&journal, run).await,
+            Some(RunsCommand::Prune(prune)) => prune::main(&journal, prune, args.json).await,
+            _ => list_journal(&journal, args.json).await,
         }
     })?;
     exit_with(printed, ExitCode::SUCCESS)
@@ -147,7 +181,7 @@ async fn readable_runs(journal: &Journal) -> Result<Vec<Summary>> {
     Ok(summaries)
 }
 
-async fn list(journal: &Journal, as_json: bool) -> Result<()> {
+async fn list_journal(journal: &Journal, as_json: bool) -> Result<()> {
     let summaries = readable_runs(journal).await?;
     let mut out = out();
     if as_json {

@@ -1,4 +1,4 @@
-//! The timeline in `kailash runs show`: when each node started, how long it took, and what a failed node was given.
+//! The timeline in `kailash runs show`: when each node started, how long it took, and what happened in it.
 
 use std::{
     io::{self, Write},
@@ -6,11 +6,10 @@ use std::{
 };
 
 use kailash_core::exec::Timestamp;
-use kailash_runtime::TimelineEntry;
-use serde_json::{Value as Json, json};
+use kailash_host_api::runs::RunNode;
 
 use crate::cli::{
-    run::{format_millis, write_given_values},
+    run::{format_millis, write_given_values, write_value},
     term::{TermPainter, columns, padded, sanitize},
 };
 
@@ -20,22 +19,25 @@ const BAR_COLUMNS: u32 = 24;
 /// Longer unit names move the times of their own line only.
 const MAX_UNIT_COLUMNS: usize = 32;
 
-/// Writes one line for each entry of a run that started at `began`.
+/// Writes one line for each node of a run that started at `began`, with its details below it.
 pub(super) fn write_text(
     out: &mut impl Write,
-    entries: &[TimelineEntry],
+    nodes: &[RunNode],
     began: Timestamp,
+    with_values: bool,
 ) -> io::Result<()> {
-    let time_of = |entry: &TimelineEntry| Some((entry.started_at?.saturating_since(began), entry.duration?));
-    let ends = entries.iter().filter_map(time_of).map(|(offset, duration)| offset.saturating_add(duration));
+    let time_of = |node: &RunNode| {
+        let duration = Duration::try_from_secs_f64(node.duration_ms? / 1e3).ok()?;
+        Some((node.started_at?.saturating_since(began), duration))
+    };
+    let ends = nodes.iter().filter_map(time_of).map(|(offset, duration)| offset.saturating_add(duration));
     let total = ends.max().unwrap_or_default();
-    let unit_width =
-        entries.iter().map(|entry| columns(&entry.unit)).max().unwrap_or(0).min(MAX_UNIT_COLUMNS);
+    let unit_width = nodes.iter().map(|node| columns(&node.unit)).max().unwrap_or(0).min(MAX_UNIT_COLUMNS);
     let format = |duration: Duration| format_millis(duration.as_secs_f64() * 1e3);
-    for entry in entries {
-        let unit = sanitize(&entry.unit);
-        write!(out, "  {:<8}  ", entry.what)?;
-        match time_of(entry) {
+    for node in nodes {
+        let unit = sanitize(&node.unit);
+        write!(out, "  {:<8}  ", if node.attempts == 0 { "reused".into() } else { sanitize(&node.status) })?;
+        match time_of(node) {
             Some((offset, duration)) => writeln!(
                 out,
                 "{}  at {:>9}  took {:>9}  |{}|",
@@ -46,30 +48,33 @@ pub(super) fn write_text(
             )?,
             None => writeln!(out, "{unit}")?,
         }
-        if let Some(error) = &entry.error {
-            writeln!(out, "   = error: {}", sanitize(&error.to_string()))?;
-            write_given_values(out, TermPainter::stdout(), error)?;
-        }
+        write_details(out, node, with_values)?;
     }
     Ok(())
 }
 
-/// Returns the nodes that ended, with their times.
-pub(super) fn to_json(entries: &[TimelineEntry]) -> Json {
-    let ended = entries.iter().filter(|entry| matches!(entry.what, "done" | "failed"));
-    let node = |entry: &TimelineEntry| {
-        let duration_ms = entry.duration.map(|duration| (duration.as_secs_f64() * 1e6).round() / 1e3);
-        let mut node = json!({
-            "unit": entry.unit, "status": entry.what, "started_at": entry.started_at, "duration_ms": duration_ms,
-        });
-        if let Some(error) = &entry.error {
-            node["error"] = json!({
-                "code": error.code(), "message": error.to_string(), "item": error.item(), "inputs": error.inputs(),
-            });
+fn write_details(out: &mut impl Write, node: &RunNode, with_values: bool) -> io::Result<()> {
+    let paint = TermPainter::stdout();
+    if node.attempts > 1 {
+        writeln!(out, "   = attempts: {}", node.attempts)?;
+    }
+    for error in &node.retried_errors {
+        writeln!(out, "   = retried after: {}", sanitize(error))?;
+    }
+    for line in node.printed.lines() {
+        writeln!(out, "   = printed: {}", sanitize(line))?;
+    }
+    if let Some(error) = &node.error {
+        writeln!(out, "   = error: {}", sanitize(&error.message))?;
+        return write_given_values(out, paint, error.item.as_ref(), error.inputs.as_ref());
+    }
+    if with_values {
+        write_given_values(out, paint, None, node.inputs.as_ref())?;
+        for (name, value) in node.outputs.iter().flatten() {
+            write_value(out, paint, &format!("output {name}"), value)?;
         }
-        node
-    };
-    ended.map(node).collect()
+    }
+    Ok(())
 }
 
 /// Draws the part of `total` that a node took. Even the shortest node gets one column.

@@ -110,6 +110,28 @@ def signature(root):
     return {"kind": "signature", "runs": runs, "timeline": shown["nodes"]}
 
 
+def retry(root):
+    """A suspended retry that carries a side effect of a deleted run, and a failed run with printed text."""
+    nodes = {
+        "wait": node("SignalWait", signal_name="go"),
+        "log": node("JSONLinesLog", folder="log", data=[{"booked": 1}]) | {"after": "wait"},
+        "share": node("PythonCode", code="print('dividing')\nresult = 12 // parts") | {"after": "log"},
+    }
+    shares = {"format": "2.0", "name": "shares", "nodes": nodes, "inputs": {"parts": {"to": "share.parts"}}, "outputs": {"share": "share.result"}}
+    (root / "host.toml").write_text('[host]\ndata = "data"\nfolder = "work"\n[runs]\nslow_start_s = 0\n[journal]\nkeep_days = 36500\n')
+    with Host(PROGRAM, root, "--config", "host.toml") as one:
+        one.do("PUT", "/workflows/shares", shares)
+        failed = [one.do("POST", "/workflows/shares/execute", {"mode": "async", "inputs": {"parts": 0}})["run_id"] for _ in range(2)]
+        for run in failed:
+            one.do("POST", f"/runs/{run}/signal", {"name": "go"})
+            one.until(run, "failed")
+        suspended = one.do("POST", f"/runs/{failed[0]}/retry", {"from_start": True, "inputs": {"parts": 4}})["run_id"]
+        one.until(suspended, "suspended")
+        one.do("DELETE", f"/runs/{failed[0]}")
+        one.stop()
+    return {"kind": "retry", "runs": {"retried": failed[0], "suspended": suspended, "failed": failed[1]}}
+
+
 def killed_flow(root, flow, is_halfway):
     """Runs `flow` until it `is_halfway`, and kills it."""
     work = root / "work"
@@ -328,7 +350,7 @@ def formats_of(name):
     return {format: number for format, number, sets in rows if f"`{name}`" in sets}
 
 
-SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages, "keyed-0.2": keyed, "signature-0.2": signature, "placed-0.2": placed, "data-0.2": edge_data,
+SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages, "keyed-0.2": keyed, "signature-0.2": signature, "retry-0.2": retry, "placed-0.2": placed, "data-0.2": edge_data,
         "devices-0.2": devices, "functions-0.2": functions, "recovery-0.2": recovery, "restored-0.2": restored}
 for name in sys.argv[2:] or SETS:
     with tempfile.TemporaryDirectory() as folder:

@@ -22,9 +22,8 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
-use self::response::{
-    ValidationResponse, VersionList, VersionSummary, WorkflowPage, WorkflowResponse, returns_input_schema,
-};
+use self::response::{ValidationResponse, VersionList, returns_input_schema};
+pub use self::response::{VersionSummary, WorkflowPage, WorkflowResponse};
 use crate::{
     access::Visibility::{ByWorkflow, WholeHost},
     audit::Audit,

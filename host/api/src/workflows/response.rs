@@ -5,7 +5,7 @@ use kailash_core::{
 };
 use kailash_host_runs::workflows::Version;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use crate::{
@@ -14,12 +14,13 @@ use crate::{
 };
 
 /// A page of workflows.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 #[schemars(title = "Workflows")]
-pub(super) struct WorkflowPage {
-    pub(super) workflows: Vec<VersionSummary>,
+pub struct WorkflowPage {
+    /// Ordered by name.
+    pub workflows: Vec<VersionSummary>,
     /// The value of `after` for the next page; null on the last page.
-    pub(super) next: Option<Text>,
+    pub next: Option<Text>,
 }
 
 /// The versions of a workflow.
@@ -30,17 +31,22 @@ pub(super) struct VersionList {
 }
 
 /// A version of a workflow.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 #[schemars(title = "Version")]
-pub(super) struct VersionSummary {
+pub struct VersionSummary {
+    /// The name.
     #[schemars(schema_with = "workflow_name")]
-    name: Text,
+    pub name: Text,
+    /// The number of the version.
     #[schemars(range(min = 1))]
-    version: u32,
+    pub version: u32,
+    /// The `description` of the document.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub description: Option<String>,
     /// When the version was registered.
-    registered: Timestamp,
+    pub registered: Timestamp,
     /// The number of nodes.
-    nodes: usize,
+    pub nodes: usize,
     /// The number of connections.
     connections: usize,
     /// A hash that is equal for equivalent documents.
@@ -54,6 +60,7 @@ impl VersionSummary {
         Self {
             name: workflow.name().clone(),
             version: version.number,
+            description: workflow.document().note("description").map(str::to_owned),
             registered: version.registered,
             nodes: workflow.nodes().len(),
             connections: workflow.edges().len(),
@@ -63,14 +70,17 @@ impl VersionSummary {
 }
 
 /// A version of a workflow with its document.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 #[schemars(title = "Workflow")]
-pub(super) struct WorkflowResponse {
+pub struct WorkflowResponse {
+    /// The version.
     #[serde(flatten)]
-    summary: VersionSummary,
+    pub summary: VersionSummary,
+    /// The document, with its secrets masked.
     #[schemars(extend("$ref" = "#/components/schemas/Document"))]
-    document: Json,
-    warnings: Vec<String>,
+    pub document: Json,
+    /// What is suspicious in the document.
+    pub warnings: Vec<String>,
 }
 
 impl WorkflowResponse {

@@ -1,4 +1,4 @@
-//! The `[monitor]` config section: the sampling interval, the retention of samples and the alert webhook.
+//! The `[monitor]` config section: the sampling interval, the retention of samples and the receivers of alerts.
 
 use std::path::PathBuf;
 
@@ -39,7 +39,10 @@ pub struct MonitorSection {
     /// The config key is `monitor.detailed`; `monitor.deep` is its former name.
     #[serde(alias = "detailed", skip_serializing_if = "Vec::is_empty")]
     pub deep: Vec<String>,
-    /// URL to which the host posts alerts as JSON. Without it, the host sends no notifications.
+    /// Workflow that the host starts for each alert, with those of the inputs `message`, `host` and `alert` that it declares.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub workflow: Option<String>,
+    /// URL to which the host posts alerts as JSON.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub webhook: Option<Endpoint>,
     /// Secret that the host sends to the alert webhook as a bearer token.
@@ -58,6 +61,7 @@ impl Default for MonitorSection {
             keep_days: 1,
             max_memory_bytes: None,
             deep: Vec::new(),
+            workflow: None,
             webhook: None,
             webhook_token: None,
             webhook_ca_file: None,
@@ -95,14 +99,15 @@ impl MonitorSection {
         let alerts = AlertSettings::default();
         let health = HealthSettings::default();
         let interval = i64::try_from(self.every_s).unwrap_or(0) * SECOND;
+        let has_receiver = self.webhook.is_some() || self.workflow.is_some();
         MonitorSettings {
             store: StoreSettings {
                 budget: self.max_memory_bytes.unwrap_or_else(|| budget(usable_memory())),
                 retention: i64::from(self.keep_days) * DAY,
                 ..StoreSettings::default()
             },
-            // No outbox without a webhook: a webhook that is added later must not receive a thousand old notifications.
-            alerts: AlertSettings { outbox: self.webhook.as_ref().map_or(0, |_| alerts.outbox), ..alerts },
+            // No outbox without a receiver: one that is added later must not get a thousand old notifications.
+            alerts: AlertSettings { outbox: if has_receiver { alerts.outbox } else { 0 }, ..alerts },
             // The gap between two samples must not count as silence.
             health: HealthSettings { silence: health.silence.max(3 * interval), ..health },
         }

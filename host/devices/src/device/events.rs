@@ -95,20 +95,20 @@ pub struct AlertForwarder {
     events: Arc<EventBuffer>,
     spare_flash: bool,
     monitoring: Monitoring,
-    /// Whether a webhook removes the notifications from the monitor. It calls [`AlertForwarder::copy_new`] first.
-    has_webhook: bool,
+    /// Whether another receiver removes the notifications from the monitor. It calls [`AlertForwarder::copy_new`] first.
+    has_other_receiver: bool,
     /// The sequence number of the last notification that was copied.
     copied: Arc<tokio::sync::Mutex<Option<u64>>>,
 }
 
 impl AlertForwarder {
-    pub(crate) fn new(device: &Device, monitoring: &Monitoring, has_webhook: bool) -> Self {
+    pub(crate) fn new(device: &Device, monitoring: &Monitoring, has_other_receiver: bool) -> Self {
         Self {
             log: Arc::clone(&device.0.log),
             events: Arc::clone(&device.0.events),
             spare_flash: device.0.spare_flash,
             monitoring: monitoring.clone(),
-            has_webhook,
+            has_other_receiver,
             copied: Arc::default(),
         }
     }
@@ -130,7 +130,7 @@ impl AlertForwarder {
                 append_event(&self.log, &record).await?;
             }
             *copied = Some(notification.sequence);
-            if !self.has_webhook {
+            if !self.has_other_receiver {
                 self.monitoring.with(|monitor, _| monitor.alert_store_mut().delivered(notification.sequence));
             }
         }

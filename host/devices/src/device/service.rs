@@ -22,8 +22,8 @@ pub struct DeviceService {
 
 impl DeviceService {
     /// Creates the service of `device`.
-    pub fn new(device: &Device, monitoring: &Monitoring, has_webhook: bool) -> Self {
-        let alerts = AlertForwarder::new(device, monitoring, has_webhook);
+    pub fn new(device: &Device, monitoring: &Monitoring, has_other_receiver: bool) -> Self {
+        let alerts = AlertForwarder::new(device, monitoring, has_other_receiver);
         Self { device: device.clone(), monitoring: monitoring.clone(), alerts }
     }
 }

@@ -140,7 +140,7 @@ impl Functions {
         let message = format!("the artifact {hash} is the code of the function `{name}`");
         Err(Error::new(ErrorKind::Conflict, "artifact.in_use", message)
             .with_retry(Retry::Never)
-            .with_hint(format!("remove the function first: `kailash fn rm {name}`")))
+            .with_hint(format!("remove the function first: `kailash fn remove {name}`")))
     }
 
     pub(super) async fn record(&self, name: &str) -> Result<SubjectOverview> {

@@ -42,7 +42,7 @@ pub(super) struct ConfigEntry {
     pub(super) definition: ScheduleDefinition,
     workflow: String,
     timetable: Timetable,
-    overlap: bool,
+    pub(super) overlap: bool,
     skipped: Counter,
 }
 
@@ -236,20 +236,21 @@ impl ConfigSchedule<'_> {
             return Ok(());
         }
         // After the clock was set back, the key belongs to the run of the first pass.
-        if self.submit(Some(entry.key(at))).await?.repeated {
-            self.submit(None).await?;
+        if self.submit(at, Some(entry.key(at))).await?.repeated {
+            self.submit(at, None).await?;
         }
         // Scripts match this line of 0.1.0, so its wording stays.
         tracing::info!(target: "kailash::host::schedules", schedule = name, %at, "a run began by the clock");
         Ok(())
     }
 
-    async fn submit(&self, key: Option<SubmitKey>) -> Result<SubmittedRun> {
+    async fn submit(&self, at: Timestamp, key: Option<SubmitKey>) -> Result<SubmittedRun> {
+        let time = kailash_core::exec::Timestamp::from_unix_micros(at.as_microsecond());
         let ConfigEntry { name, definition, .. } = self.entry;
         let submit = async {
             let request = self.scheduler.request(definition, None).await?;
             self.scheduler
-                .submit(name, Request { key, ..request }, None)
+                .submit(name, Some(time), Request { key, ..request }, None)
                 .await
                 .map_err(|error| refused(&error))
         };

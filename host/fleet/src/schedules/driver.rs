@@ -321,10 +321,12 @@ impl RecordDriver {
         let key = record.owner.as_ref().map(|owner| self.key_of(owner)).transpose()?;
         let mut request = self.scheduler.request(&record.definition, record.owner.as_ref()).await?;
         request.key = Some(occurrence_key(request.workflow.name(), name, &at));
-        let submitted = self.scheduler.submit(name, request, key).await.map_err(|error| match error {
-            SubmitError::Host(error) => error,
-            other => refused(&other),
-        })?;
+        let time = record.definition.rule()?.latest(at);
+        let submitted =
+            self.scheduler.submit(name, time, request, key).await.map_err(|error| match error {
+                SubmitError::Host(error) => error,
+                other => refused(&other),
+            })?;
         submitted.recorded().await?;
         Ok(submitted.run)
     }

@@ -12,6 +12,7 @@ use kailash_core::{
     exec::{Backoff, Jitter, RetryPolicy, Timestamp},
 };
 use kailash_host_base::config::ScheduleSection;
+use kailash_host_runs::runs::BriefError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -98,8 +99,19 @@ impl ScheduleRule {
         retry.validate().map(|()| Self { retry, ..self })
     }
 
+    /// Returns the time that a run which starts at `now` is for. An interval has no times of its own.
+    pub(super) fn latest(&self, now: Timestamp) -> Option<Timestamp> {
+        let timetable = match &self.timing {
+            ScheduleTiming::Once(at) => return Some(*at),
+            ScheduleTiming::Interval(_) => return None,
+            ScheduleTiming::Cron(timetable) => timetable,
+        };
+        let latest = timetable.latest(jiff::Timestamp::from_microsecond(now.unix_micros()).ok()?)?;
+        Some(Timestamp::from_unix_micros(latest.as_microsecond()))
+    }
+
     /// Returns the occurrence that follows a run at `now`.
-    fn next(&self, now: Timestamp) -> Option<Timestamp> {
+    pub(super) fn next(&self, now: Timestamp) -> Option<Timestamp> {
         match &self.timing {
             ScheduleTiming::Once(_) => None,
             ScheduleTiming::Interval(every) => Some(now.after(*every)),
@@ -152,6 +164,12 @@ pub struct ScheduleFailure {
 impl From<&Error> for ScheduleFailure {
     fn from(error: &Error) -> Self {
         Self { code: error.code().into(), message: error.message().chars().take(MAX_ERROR_CHARS).collect() }
+    }
+}
+
+impl From<BriefError> for ScheduleFailure {
+    fn from(BriefError { code, message }: BriefError) -> Self {
+        Self { code, message }
     }
 }
 

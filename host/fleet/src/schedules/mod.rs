@@ -13,6 +13,7 @@ mod configured;
 mod driver;
 mod handover;
 pub mod machine;
+mod on_request;
 mod record;
 mod scheduler;
 mod store;
@@ -20,6 +21,7 @@ mod stored;
 mod timetable;
 
 pub use self::{
+    on_request::RequestedRun,
     record::ScheduleDefinition,
     scheduler::Scheduler,
     stored::{ListedSchedule, Schedules},

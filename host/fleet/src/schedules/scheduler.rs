@@ -16,7 +16,7 @@ use kailash_host_base::{
 };
 use kailash_host_runs::{
     cluster::Cluster,
-    runs::{Request, Runs, SubmitError, SubmitKey, SubmittedRun, Submitter},
+    runs::{Request, RunOccasion, Runs, SubmitError, SubmitKey, SubmittedRun, Submitter},
     workflows::Workflows,
 };
 use tokio::time::{sleep, timeout};
@@ -52,7 +52,7 @@ pub struct Scheduler {
     pub(super) runs: Runs,
     /// Coordinates with the hosts that have the same schedules.
     pub(super) coordinator: Option<Coordinator>,
-    workflows: Workflows,
+    pub(super) workflows: Workflows,
     functions: SyncBox<Functions>,
     /// `http.execute_overrides_config`.
     execute_overrides_config: bool,
@@ -162,14 +162,16 @@ impl Scheduler {
         })
     }
 
-    /// Starts a run of the schedule `name`, within the limits of `key`.
+    /// Starts a run of the schedule `name` for `time`, within the limits of `key`.
     pub(super) async fn submit(
         &self,
         name: &str,
+        time: Option<exec::Timestamp>,
         request: Request,
         key: Option<Arc<Key>>,
     ) -> Result<SubmittedRun, SubmitError> {
-        self.runs.submit_as(request, Submitter { key, ..Submitter::schedule(name) }).await
+        let occasion = time.map_or(RunOccasion::Now, RunOccasion::For);
+        self.runs.submit_as(request, Submitter { key, occasion, ..Submitter::schedule(name) }).await
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use kailash_core::{Error, ErrorKind, Result, Retry, SyncBox, Text, exec::Timestamp};
+use kailash_core::{Error, ErrorKind, Result, Retry, RunId, RunStatus, SyncBox, Text, exec::Timestamp};
 use kailash_edge::desired::{DesiredState, RecordKey, is_stale_write};
 use kailash_host_base::{
     caller_params::InputRights,
@@ -19,7 +19,7 @@ use prometheus_client::metrics::{counter::Counter, family::Family};
 use super::{
     configured::{ConfigEntry, ScheduleLabel, run_configured},
     driver::RecordDriver,
-    machine::{ScheduleProgress, invalid},
+    machine::{ScheduleFailure, ScheduleProgress, invalid},
     record::{KIND, ScheduleDefinition, ScheduleOwner, ScheduleRecord},
     scheduler::{Scheduler, allows_target},
     store::{ScheduleStore, unknown},
@@ -31,14 +31,16 @@ const MAX_SCHEDULES_PER_KEY: usize = 100;
 
 /// The schedules of a host: those of its config, and the stored ones.
 #[derive(Clone)]
-pub struct Schedules(Arc<SyncBox<SchedulesShared>>);
+pub struct Schedules(pub(super) Arc<SyncBox<SchedulesShared>>);
 
-struct SchedulesShared {
-    scheduler: Arc<Scheduler>,
+pub(super) struct SchedulesShared {
+    pub(super) scheduler: Arc<Scheduler>,
     store: Arc<ScheduleStore>,
     configured: Arc<[ConfigEntry]>,
     skips: Family<ScheduleLabel, Counter>,
     driver: RecordDriver,
+    /// Held while a run is started on request.
+    pub(super) requests: tokio::sync::Mutex<()>,
 }
 
 /// A schedule of either source.
@@ -49,6 +51,10 @@ pub enum ListedSchedule {
         definition: Box<ScheduleDefinition>,
         /// Its next occurrence.
         next_run: Option<Timestamp>,
+        /// The error of its last run on this host.
+        last_error: Option<ScheduleFailure>,
+        /// The run that had this error.
+        failed_run: Option<RunId>,
     },
     /// A schedule that was created through the API.
     Stored(Box<ScheduleRecord>),
@@ -81,7 +87,15 @@ impl Schedules {
             keys: keys.clone(),
             key_rates: key_rates.clone(),
         };
-        Ok(Self(Arc::new(SyncBox::new(SchedulesShared { scheduler, store, configured, skips, driver }))))
+        let requests = tokio::sync::Mutex::default();
+        Ok(Self(Arc::new(SyncBox::new(SchedulesShared {
+            scheduler,
+            store,
+            configured,
+            skips,
+            driver,
+            requests,
+        }))))
     }
 
     /// Returns the schedules that `key` may see, by name. An entry of the config hides a record with its name.
@@ -90,7 +104,14 @@ impl Schedules {
         let configured = self.0.configured.iter().map(|schedule| {
             let definition = Box::new(schedule.definition.clone());
             let next_run = definition.rule().ok().and_then(|rule| ScheduleProgress::new(&rule, now).next_run);
-            (schedule.name.as_str().into(), Ok(ListedSchedule::Config { definition, next_run }))
+            let workflow = definition.workflow.as_deref().unwrap_or_default();
+            let (failed_run, last_error) = match self.0.scheduler.workflows.newest(workflow) {
+                Ok(_) => self.0.scheduler.runs.last_scheduled_error(&schedule.name).unzip(),
+                Err(error) => (None, Some((&error).into())),
+            };
+            let last_error = last_error.map(ScheduleFailure::from);
+            let listed = ListedSchedule::Config { definition, next_run, last_error, failed_run };
+            (schedule.name.as_str().into(), Ok(listed))
         });
         let mut schedules: Vec<(Text, _)> = configured.collect();
         for (key, stored) in
@@ -137,6 +158,7 @@ impl Schedules {
         });
         let request = self.0.scheduler.request(&definition, owner.as_ref()).await?;
         let runs = &self.0.scheduler.runs;
+        runs.check_not_flow(&request)?;
         runs.check_journal_zones(&request.workflow)?;
         if owner.is_some() {
             // The schedule of a key runs on the host of that key.
@@ -208,8 +230,26 @@ impl Schedules {
         }
     }
 
+    /// Returns the error of the last run of `schedule`, unless a retry of that run has completed.
+    pub fn open_error<'s>(&self, schedule: &'s ListedSchedule) -> Option<&'s ScheduleFailure> {
+        let (error, run) = match schedule {
+            ListedSchedule::Config { last_error, failed_run, .. } => (last_error, *failed_run),
+            ListedSchedule::Stored(record) => (&record.progress.last_error, record.last_run_id),
+        };
+        let runs = &self.0.scheduler.runs;
+        let is_repaired = |run: RunId| {
+            let last = runs.last_retry_of(run);
+            last != run && runs.summary(last).is_ok_and(|summary| summary.status == RunStatus::Completed)
+        };
+        error.as_ref().filter(|_| !run.is_some_and(is_repaired))
+    }
+
     fn is_configured(&self, name: &str) -> bool {
         self.0.configured.iter().any(|schedule| schedule.name == name)
+    }
+
+    pub(super) fn may_overlap(&self, name: &str) -> bool {
+        self.0.configured.iter().any(|schedule| schedule.name == name && schedule.overlap)
     }
 
     fn check_writable(&self, name: &str) -> Result<()> {
@@ -246,11 +286,11 @@ impl HostService for Schedules {
 }
 
 /// Returns the id of a key that may change only its own schedules.
-fn limited(key: Option<&Key>) -> Option<&str> {
+pub(super) fn limited(key: Option<&Key>) -> Option<&str> {
     key.filter(|key| !key.scopes.allow(Scope::Manage)).map(|key| key.id.as_str())
 }
 
-fn check_owner(name: &str, record: &ScheduleRecord, key: Option<&Key>) -> Result<()> {
+pub(super) fn check_owner(name: &str, record: &ScheduleRecord, key: Option<&Key>) -> Result<()> {
     if limited(key).is_none_or(|id| record.key() == Some(id)) {
         return Ok(());
     }
@@ -272,5 +312,5 @@ fn check_room(state: &DesiredState, key: Option<&Key>) -> Result<()> {
         return Ok(());
     };
     let error = Error::new(ErrorKind::Limit, "schedule.too_many", message).with_retry(Retry::Never);
-    Err(error.with_fixed_limit("delete one with `kailash schedule rm`"))
+    Err(error.with_fixed_limit("delete one with `kailash schedule remove`"))
 }

@@ -35,7 +35,7 @@ impl Timetable {
     }
 
     /// Returns the last occurrence up to `now`.
-    fn latest(&self, now: Timestamp) -> Option<Timestamp> {
+    pub(super) fn latest(&self, now: Timestamp) -> Option<Timestamp> {
         let now = Timestamp::from_second(now.as_second()).ok()?.to_zoned_datetime(self.zone.clone());
         self.cron.find_previous_occurrence(&now, true).ok().map(|latest| latest.timestamp())
     }

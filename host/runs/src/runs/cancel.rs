@@ -70,7 +70,11 @@ impl RunCanceller {
             (None, Ok(())) => Err(unknown(run)),
         };
         match &end {
-            Ok(end) => self.store.state.locked().table.set(run, end.status, Some(end.at), None),
+            Ok(end) => {
+                let table = &mut self.store.state.locked().table;
+                table.set(run, end.status, Some(end.at), None);
+                table.set_error(run, end.error.as_ref());
+            }
             Err(_) => self.store.state.locked().table.set(run, RunStatus::Suspended, None, claim.until),
         }
         self.store.cluster().request_refresh(run);

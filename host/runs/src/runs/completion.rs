@@ -122,6 +122,7 @@ impl RunExecutor {
             let stop = executor.record_outcome(run, version, parts, control.ended(), keeps_journal);
             let outcome = Arc::clone(&stop.outcome);
             outcome.count_for_rollout(&executor.workflows);
+            outcome.update_alert(&executor.usage);
             if !resumed && outcome.status.is_end() {
                 executor.usage.record_end(&outcome.workflow, outcome.version, outcome.began, outcome.at);
             }
@@ -154,7 +155,10 @@ impl RunExecutor {
                 state.table.set(run, status, None, until);
                 self.store.timer.notify_one();
             }
-            _ => state.table.set(run, status, Some(at), None),
+            _ => {
+                state.table.set(run, status, Some(at), None);
+                state.table.set_error(run, error.as_ref());
+            }
         }
         let (workflow, began) = match state.table.get(run) {
             Some(summary) => (summary.workflow.clone(), summary.began),

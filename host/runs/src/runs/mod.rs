@@ -29,7 +29,8 @@
 //!
 //! # Parts
 //!
-//! [`Runs`] is a handle to these parts, with its methods in `commands` and `queries`. A part holds only parts above it.
+//! [`Runs`] is a handle to these parts, with its methods in `commands`, `queries`, `search` and `retry`.
+//! A part holds only parts above it.
 //!
 //! | Part | File | Job |
 //! |---|---|---|
@@ -71,9 +72,11 @@ mod replay;
 mod result_store;
 mod resume;
 mod retention;
+mod retry;
 mod run_limiter;
 mod run_storage;
 mod scheduled_runs;
+mod search;
 mod service;
 mod signal;
 mod start;
@@ -113,12 +116,14 @@ use self::{
 pub use self::{
     cluster::RunHandOver,
     metrics::RunMetrics,
-    origin::{RunOrigin, Submitter},
+    origin::{RunOccasion, RunOrigin, Submitter},
     outcome::RunOutcome,
     place::RunHosts,
     result_store::ResultStore,
     resume::flatten_error,
+    retry::RetryRequest,
     run_storage::RunStorage,
+    search::{BriefError, RunFacts, RunQuery},
     service::RunService,
     submit::{ExecutedRun, Request, SubmitError, SubmittedRun},
     table::{Filter, RunSummary, SubmitKey},

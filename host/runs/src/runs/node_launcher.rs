@@ -8,7 +8,7 @@ use kailash_core::{Error, Map, Result, RunId, Workflow, exec::Priority};
 use kailash_host_base::caller_params::{self, InputRights};
 use kailash_nodes::logic::{RunLauncher, started_workflows};
 
-use super::{Request, SubmitError, SubmitKey, Submitter, WeakRuns, flatten_error, stopping};
+use super::{Request, SubmitKey, Submitter, WeakRuns, stopping};
 use crate::workflows::Workflows;
 
 /// The route in the origin of such a run.
@@ -31,11 +31,7 @@ impl RunLauncher for WeakRuns {
             listened: false,
             parent: None,
         };
-        let submitted = runs.submit_as(request, Submitter::internal(ROUTE)).boxed().await;
-        let submitted = submitted.map_err(|error| match error {
-            SubmitError::Run(error) => flatten_error(error),
-            SubmitError::Host(error) => error,
-        })?;
+        let submitted = runs.submit_as(request, Submitter::internal(ROUTE)).boxed().await?;
         submitted.recorded().boxed().await?;
         Ok(submitted.run)
     }

@@ -6,18 +6,19 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use kailash_core::{Error, ErrorKind, Map, Result, Retry, RunId, Text, locks::MutexExt};
+use kailash_core::{Error, ErrorKind, Map, Result, Retry, RunId, Text, exec::Timestamp, locks::MutexExt};
 use kailash_host_base::keys::Key;
-use kailash_runtime::Summary;
+use kailash_runtime::{CarriedResults, Summary};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::RunsState;
+use super::{RunFacts, RunsState};
 
 /// Labels in the first record of a journal.
 const KEY: &str = "api_key";
 const ADDRESS: &str = "address";
 const ROUTE: &str = "route";
+const RETRY_OF: &str = "retry_of";
 
 /// The caller that submits a run.
 pub struct Submitter {
@@ -27,12 +28,52 @@ pub struct Submitter {
     pub address: Option<IpAddr>,
     /// The route that the audit log names.
     pub route: Cow<'static, str>,
+    /// What the run is for.
+    pub occasion: RunOccasion,
+}
+
+/// What a run is for.
+pub enum RunOccasion {
+    /// The moment of its start.
+    Now,
+    /// This time of a schedule.
+    For(Timestamp),
+    /// An earlier run, which it repeats.
+    Retry {
+        /// The earlier run.
+        of: RunId,
+        /// The time that the earlier run was for.
+        logical_time: Timestamp,
+        /// The results that the retry may reuse.
+        carried: CarriedResults,
+    },
+}
+
+impl RunOccasion {
+    pub(super) fn logical_time(&self) -> Option<Timestamp> {
+        match self {
+            Self::Now => None,
+            Self::For(logical_time) | Self::Retry { logical_time, .. } => Some(*logical_time),
+        }
+    }
+
+    pub(super) fn carried(&self) -> Option<CarriedResults> {
+        match self {
+            Self::Retry { carried, .. } => Some(carried.clone()),
+            Self::Now | Self::For(_) => None,
+        }
+    }
 }
 
 impl Submitter {
     /// Returns a submitter inside this process, such as a schedule.
     pub fn internal(route: impl Into<Cow<'static, str>>) -> Self {
-        Self { key: None, address: None, route: route.into() }
+        Self { key: None, address: None, route: route.into(), occasion: RunOccasion::Now }
+    }
+
+    pub(super) fn facts(&self) -> RunFacts {
+        let trigger = trigger_of(&self.route, matches!(self.occasion, RunOccasion::Retry { .. }));
+        RunFacts { trigger, logical_time: self.occasion.logical_time(), error: None }
     }
 
     pub(super) fn add_labels(&self, labels: &mut Map) {
@@ -43,11 +84,14 @@ impl Submitter {
         if let Some(address) = self.address {
             labels.insert(ADDRESS, address.to_string());
         }
+        if let RunOccasion::Retry { of, .. } = self.occasion {
+            labels.insert(RETRY_OF, of.to_string());
+        }
     }
 }
 
 /// The caller that started a run, as recorded in its journal.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct RunOrigin {
     /// The id of the caller's key, if there was one.
@@ -57,6 +101,9 @@ pub struct RunOrigin {
     /// Method and route, `schedule NAME` or `library`.
     #[schemars(extend("examples" = ["POST /execute", "schedule morning"]))]
     pub route: Text,
+    /// The run that this one retries.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retry_of: Option<RunId>,
 }
 
 impl RunOrigin {
@@ -65,13 +112,34 @@ impl RunOrigin {
     #[must_use]
     pub fn from_labels(labels: &Map) -> Option<Self> {
         let text = |name: &str| labels.get(name)?.as_str().map(Text::from);
-        Some(Self { key: text(KEY), address: text(ADDRESS), route: text(ROUTE)? })
+        let retry_of = text(RETRY_OF).and_then(|run| run.parse().ok());
+        Some(Self { key: text(KEY), address: text(ADDRESS), route: text(ROUTE)?, retry_of })
+    }
+
+    /// Returns what started the run: `api`, `retry`, `schedule NAME`, `alert`, `node StartRun` or `library`.
+    #[must_use]
+    pub fn trigger(&self) -> Text {
+        trigger_of(&self.route, self.retry_of.is_some())
+    }
+}
+
+fn trigger_of(route: &str, is_retry: bool) -> Text {
+    match route {
+        _ if is_retry => "retry".into(),
+        _ if route.starts_with("POST ") => "api".into(),
+        _ => route.into(),
     }
 }
 
 impl RunsState {
-    /// Counts a run that was loaded from its journal against the limit of its key.
+    /// Indexes a run that was loaded from its journal into the table, and counts it against the limit of its key.
     pub(super) fn track_journaled(&mut self, summary: &Summary) {
+        if let Some(facts) = self.table.facts_mut(summary.run) {
+            facts.trigger =
+                RunOrigin::from_labels(&summary.labels).map(|origin| origin.trigger()).unwrap_or_default();
+            facts.logical_time = summary.logical_time();
+        }
+        self.table.set_error(summary.run, summary.end.as_ref().and_then(|end| end.error.as_ref()));
         self.track_scheduled(summary);
         let key = summary.labels.get(KEY).and_then(|key| key.as_str()).filter(|_| summary.end.is_none());
         let Some(runs) = key.map(|key| self.runs_by_key.entry(key.into()).or_default()) else { return };

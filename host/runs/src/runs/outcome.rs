@@ -1,6 +1,10 @@
 //! The outcome of a run that ended or was suspended, as callers receive it.
 
-use kailash_core::{Error, RunId, RunStatus, Text, exec::Timestamp};
+use kailash_core::{
+    Error, RunId, RunStatus, Text,
+    exec::{TAKEN_OVER, Timestamp},
+};
+use kailash_host_base::run_usage::RunUsageRecorder;
 use kailash_runtime::{NodeError, Results, ResumeCondition, RunError};
 
 use crate::workflows::Workflows;
@@ -39,6 +43,29 @@ impl RunOutcome {
         {
             let duration = self.at.saturating_since(self.began);
             workflows.record_run(&self.workflow, self.version, duration, self.status == RunStatus::Completed);
+        }
+    }
+
+    /// Raises the alert of a registered workflow if this run has failed, and ends it if the run has completed.
+    pub(super) fn update_alert(&self, usage: &RunUsageRecorder) {
+        let Self { run, workflow, .. } = self;
+        match (self.status, &self.error) {
+            _ if self.version == 0 => {}
+            (RunStatus::Completed, _) => usage.record_success(workflow),
+            (RunStatus::Failed, Some(error)) if !is_rejected_input(error) && error.code() != TAKEN_OVER => {
+                // Without the error's message, which may quote values that some readers of alerts must not see.
+                let node = self
+                    .errors
+                    .first()
+                    .map(|failed| format!(" in node `{}`", failed.node))
+                    .unwrap_or_default();
+                let code = error.code();
+                usage.record_failure(
+                    workflow,
+                    format!("workflow `{workflow}` failed{node} with {code}: run {run}"),
+                );
+            }
+            _ => {}
         }
     }
 }

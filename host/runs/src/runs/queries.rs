@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use kailash_core::{Result, RunId, RunStatus, Workflow, locks::MutexExt, node::BoxFuture};
-use kailash_runtime::{HistoryEntry, ResumeCondition, TimedHistoryEntry};
+use kailash_runtime::{HistoryEntry, ResumeCondition, TimedHistoryEntry, TimelineEntry};
 
 use super::{Filter, RunOrigin, RunOutcome, RunSummary, Runs, completion::wait_for_outcome};
 
@@ -27,20 +27,8 @@ impl Runs {
     /// Returns at most `limit` runs that match `filter`, newest first.
     #[must_use]
     pub fn list(&self, filter: &Filter, limit: usize) -> Vec<(RunId, RunSummary)> {
-        self.list_for_workflows(filter, limit, |_| true)
-    }
-
-    /// Like [`Runs::list`], but only for the workflows that `workflows` accepts.
-    #[doc(hidden)]
-    pub fn list_for_workflows(
-        &self,
-        filter: &Filter,
-        limit: usize,
-        workflows: impl Fn(&str) -> bool,
-    ) -> Vec<(RunId, RunSummary)> {
         let state = self.0.store.state.locked();
-        let matching = state.table.list(filter).filter(|(_, summary)| workflows(&summary.workflow));
-        matching.take(limit).map(|(run, summary)| (run, summary.clone())).collect()
+        state.table.list(filter).take(limit).map(|(run, summary, _)| (run, summary.clone())).collect()
     }
 
     /// Returns the number of runs with `status`. For running runs, counts only those of this host.
@@ -67,6 +55,37 @@ impl Runs {
             Some(storage) => storage.journal.timed_history_page(run, from, limit).await,
             None => Ok(Vec::new()),
         }
+    }
+
+    /// Returns the state of each node of a run, in the order in which the journal got them. Empty without a journal.
+    #[doc(hidden)]
+    pub async fn nodes(&self, run: RunId) -> Result<Vec<TimelineEntry>> {
+        self.summary(run)?;
+        let Some(storage) = self.0.store.storage_of(run) else { return Ok(Vec::new()) };
+        Ok(TimelineEntry::latest_of_each(storage.journal.timeline(run).await?))
+    }
+
+    /// Adds the inputs and outputs to `nodes`, if `may_see` accepts the workflow of the run. Returns whether it does.
+    #[doc(hidden)]
+    pub async fn add_values(
+        &self,
+        run: RunId,
+        nodes: &mut [TimelineEntry],
+        may_see: impl FnOnce(&Workflow) -> bool,
+    ) -> Result<bool> {
+        let version = self.summary(run)?.version;
+        let Some(storage) = self.0.store.storage_of(run).filter(|_| !nodes.is_empty()) else {
+            return Ok(false);
+        };
+        let past = storage.journal.load(run).await?;
+        let Some(workflow) = self.0.replayer.workflow_of(&past, version).ok().filter(may_see) else {
+            return Ok(false);
+        };
+        // A workflow that this host can no longer plan still has its times and errors.
+        if let Ok(replayer) = self.0.replayer.runtime.replayer(&workflow) {
+            replayer.add_values(past, nodes)?;
+        }
+        Ok(true)
     }
 
     /// Returns who started a run, or `None` if the journal has not recorded it.

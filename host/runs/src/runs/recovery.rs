@@ -45,8 +45,8 @@ pub(super) async fn recover(store: &RunStore, folder: &Path, unusable: &Unusable
             }
             let entry = to_run_summary(&summary, now);
             let mut state = store.state.locked();
-            state.track_journaled(&summary);
             state.table.recover(run, entry, now);
+            state.track_journaled(&summary);
         }
     }
     settle_pipeline_runs(store, storage, unsettled).await?;

@@ -1,9 +1,9 @@
 //! What a schedule checks before it submits a run: its open runs, its earlier keys, and where the run may execute.
 
-use kailash_core::{Result, RunId, Workflow, locks::MutexExt};
-use kailash_runtime::Summary;
+use kailash_core::{Error, Result, RunId, RunStatus, Workflow, exec::Timestamp, locks::MutexExt};
+use kailash_runtime::{RunError, Summary};
 
-use super::{RunOrigin, Runs, RunsState, SubmitKey, Submitter, cluster};
+use super::{BriefError, Filter, Request, RunOrigin, Runs, RunsState, SubmitKey, Submitter, cluster};
 
 /// The prefix of the route of a scheduled run.
 const ROUTE_PREFIX: &str = "schedule ";
@@ -48,6 +48,64 @@ impl Runs {
     pub fn open_scheduled(&self, name: &str) -> Option<RunId> {
         let state = self.0.store.state.locked();
         state.runs_by_schedule.get(name)?.iter().copied().find(|run| state.table.is_open(*run))
+    }
+
+    /// Returns the latest run of the schedule `name` for `time` that has neither failed nor been cancelled. A run that
+    /// was retried counts as its last retry.
+    #[doc(hidden)]
+    pub fn scheduled_for(&self, name: &str, time: Timestamp) -> Option<RunId> {
+        let trigger = Submitter::schedule(name).route;
+        let candidates: Vec<RunId> = {
+            let state = self.0.store.state.locked();
+            let all = Filter::default();
+            let runs = state.table.list(&all);
+            let own =
+                runs.filter(|(.., facts)| facts.logical_time == Some(time) && *facts.trigger == *trigger);
+            own.map(|(run, ..)| run).collect()
+        };
+        let has_failed = |run: &RunId| {
+            self.summary(*run)
+                .is_ok_and(|summary| matches!(summary.status, RunStatus::Failed | RunStatus::Cancelled))
+        };
+        candidates.into_iter().map(|run| self.last_retry_of(run)).find(|run| !has_failed(run))
+    }
+
+    /// Returns a later run of the same schedule for the same time, if `run` is a scheduled one.
+    pub(super) fn later_attempt(&self, run: RunId) -> Option<RunId> {
+        let mut state = self.0.store.state.locked();
+        let own = state.table.facts_mut(run)?.clone();
+        own.logical_time.filter(|_| own.trigger.starts_with(ROUTE_PREFIX))?;
+        let all = Filter::default();
+        let mut later = state.table.list(&all).take_while(|(other, ..)| *other > run);
+        later
+            .find(|(.., facts)| facts.logical_time == own.logical_time && facts.trigger == own.trigger)
+            .map(|(run, ..)| run)
+    }
+
+    /// Returns the latest ended run of the schedule `name` with its error, if it has one. Only the latest runs of the
+    /// host are searched, because this holds the lock that every run needs.
+    #[doc(hidden)]
+    pub fn last_scheduled_error(&self, name: &str) -> Option<(RunId, BriefError)> {
+        const MAX_SEARCHED_RUNS: usize = 10_000;
+        let trigger = Submitter::schedule(name).route;
+        let state = self.0.store.state.locked();
+        let all = Filter::default();
+        let mut latest = state.table.list(&all).take(MAX_SEARCHED_RUNS);
+        let (run, _, facts) =
+            latest.find(|(_, summary, facts)| *facts.trigger == *trigger && summary.status.is_end())?;
+        Some((run, facts.error.as_deref()?.clone()))
+    }
+
+    /// Refuses a workflow that works only as a flow, which no run could start.
+    #[doc(hidden)]
+    pub fn check_not_flow(&self, request: &Request) -> Result<()> {
+        let Err(RunError::Refused(issues)) = self.runtime().check(&request.workflow, &request.params) else {
+            return Ok(());
+        };
+        let needs_flow = |code: &str| matches!(code, "node.streams_only" | "connection.stream");
+        let Some(issue) = issues.0.iter().find(|issue| needs_flow(&issue.code)) else { return Ok(()) };
+        let message = format!("`{}` works only as a flow: {}", request.workflow.name(), issue.message);
+        Err(Error::invalid("schedule.flow", message).with_hint("`kailash flow deploy` keeps it running"))
     }
 
     /// Returns whether a run was submitted with `key`.

@@ -108,6 +108,7 @@ impl RunStarter {
             state.table.check_suspended(&summary, self.max_suspended)?;
             state.count_for_key(run, submitter)?;
             state.table.insert(run, summary);
+            state.table.facts_mut(run).into_iter().for_each(|facts| *facts = submitter.facts());
             token
         };
         if let Some(parent) = request.parent {
@@ -124,6 +125,8 @@ impl RunStarter {
                 listened,
                 admission: Some(admission),
                 signal: None,
+                logical_time: submitter.occasion.logical_time(),
+                carried: submitter.occasion.carried(),
             };
             Ok(self.executor.runtime.prepare(&workflow, params, start)?)
         });

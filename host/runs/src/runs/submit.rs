@@ -52,6 +52,15 @@ impl From<Error> for SubmitError {
     }
 }
 
+impl From<SubmitError> for Error {
+    fn from(error: SubmitError) -> Self {
+        match error {
+            SubmitError::Run(error) => super::flatten_error(error),
+            SubmitError::Host(error) => error,
+        }
+    }
+}
+
 impl std::fmt::Display for SubmitError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {

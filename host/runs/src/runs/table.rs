@@ -1,7 +1,8 @@
-//! The in-memory index of a host's runs, for lists, idempotency keys and timers. It takes about 150 bytes per run.
+//! The in-memory index of a host's runs, for lists, idempotency keys and timers. It takes about 200 bytes per run.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
     time::Duration,
 };
 
@@ -9,6 +10,8 @@ use kailash_core::{
     Error, ErrorKind, Result, Retry, RunId, RunStatus, Text,
     exec::{Priority, Timestamp},
 };
+
+use super::RunFacts;
 
 /// The summary of a run.
 #[derive(Clone, Debug, PartialEq)]
@@ -79,7 +82,7 @@ pub(super) struct ResumeClaim {
 /// The index of a host's runs.
 #[derive(Default)]
 pub(super) struct RunTable {
-    summaries: BTreeMap<RunId, RunSummary>,
+    summaries: BTreeMap<RunId, (RunSummary, RunFacts)>,
     keys: HashMap<u128, RunId>,
     timers: BTreeSet<(Timestamp, RunId)>,
     /// The runs that were already due at startup.
@@ -125,7 +128,20 @@ impl RunTable {
     }
 
     pub(super) fn get(&self, run: RunId) -> Option<&RunSummary> {
-        self.summaries.get(&run)
+        self.summaries.get(&run).map(|(summary, _)| summary)
+    }
+
+    pub(super) fn facts_mut(&mut self, run: RunId) -> Option<&mut RunFacts> {
+        self.summaries.get_mut(&run).map(|(_, facts)| facts)
+    }
+
+    /// Notes the error with which a run has ended, if it has one.
+    pub(super) fn set_error(&mut self, run: RunId, error: Option<&Error>) {
+        if let Some(error) = error
+            && let Some(facts) = self.facts_mut(run)
+        {
+            facts.error = Some(Arc::new(error.into()));
+        }
     }
 
     /// Returns whether the run exists and has not ended.
@@ -140,7 +156,7 @@ impl RunTable {
         }
         self.timers.extend(summary.until.map(|until| (until, run)));
         self.counts.add(&summary);
-        if let Some(before) = self.summaries.insert(run, summary) {
+        if let Some((before, _)) = self.summaries.insert(run, (summary, RunFacts::default())) {
             self.counts.subtract(&before);
         }
     }
@@ -151,11 +167,8 @@ impl RunTable {
     /// Kind `Conflict`, code `submit.key`, if the key was used for a different request.
     pub(super) fn run_for_key(&self, key: SubmitKey) -> Result<Option<RunId>> {
         let Some(run) = self.keys.get(&key.scope) else { return Ok(None) };
-        let same = self
-            .summaries
-            .get(run)
-            .and_then(|summary| summary.key)
-            .is_some_and(|first| first.payload == key.payload);
+        let same =
+            self.get(*run).and_then(|summary| summary.key).is_some_and(|first| first.payload == key.payload);
         if same {
             return Ok(Some(*run));
         }
@@ -170,7 +183,7 @@ impl RunTable {
         ended: Option<Timestamp>,
         until: Option<Timestamp>,
     ) {
-        let Some(summary) = self.summaries.get_mut(&run) else { return };
+        let Some((summary, _)) = self.summaries.get_mut(&run) else { return };
         let priority = summary.priority;
         let before = summary.until.take();
         self.counts.subtract(summary);
@@ -203,7 +216,7 @@ impl RunTable {
 
     /// Sets the start time of a run, if it is known.
     pub(super) fn set_start_time(&mut self, run: RunId, began: Option<Timestamp>) {
-        if let (Some(summary), Some(began)) = (self.summaries.get_mut(&run), began) {
+        if let (Some((summary, _)), Some(began)) = (self.summaries.get_mut(&run), began) {
             summary.began = began;
         }
     }
@@ -217,7 +230,7 @@ impl RunTable {
 
     /// Removes a run.
     pub(super) fn remove(&mut self, run: RunId) {
-        let Some(summary) = self.summaries.remove(&run) else { return };
+        let Some((summary, _)) = self.summaries.remove(&run) else { return };
         self.counts.subtract(&summary);
         self.remove_timer(run, summary.priority, summary.until);
         if let Some(key) = summary.key
@@ -238,21 +251,21 @@ impl RunTable {
     }
 
     /// Returns the runs that match `filter`, newest first.
-    pub(super) fn list(&self, filter: &Filter) -> impl Iterator<Item = (RunId, &RunSummary)> {
+    pub(super) fn list(&self, filter: &Filter) -> impl Iterator<Item = (RunId, &RunSummary, &RunFacts)> {
         let newest_first = match filter.before {
             Some(before) => self.summaries.range(..before).rev(),
             None => self.summaries.range(..).rev(),
         };
-        let matching = newest_first.filter(|(_, summary)| {
+        let matching = newest_first.filter(|(_, (summary, _))| {
             filter.workflow.as_ref().is_none_or(|name| *summary.workflow == **name)
                 && filter.status.is_none_or(|status| summary.status == status)
         });
-        matching.map(|(run, summary)| (*run, summary))
+        matching.map(|(run, (summary, facts))| (*run, summary, facts))
     }
 
     /// Returns the ended runs, oldest first.
     pub(super) fn ended(&self) -> impl Iterator<Item = (RunId, Timestamp)> {
-        self.summaries.iter().filter_map(|(run, summary)| Some((*run, summary.ended?)))
+        self.summaries.iter().filter_map(|(run, (summary, _))| Some((*run, summary.ended?)))
     }
 
     /// Returns the ids of all runs.
@@ -367,7 +380,7 @@ mod tests {
         let mut table = RunTable::default();
         table.insert(A, summary(RunStatus::Completed));
         table.insert(B, RunSummary { workflow: "other".into(), key: None, ..summary(RunStatus::Failed) });
-        let runs = |filter: Filter| table.list(&filter).map(|(run, _)| run).collect::<Vec<_>>();
+        let runs = |filter: Filter| table.list(&filter).map(|(run, ..)| run).collect::<Vec<_>>();
         assert_eq!(runs(Filter::default()), [B, A]);
         assert_eq!(runs(Filter { before: Some(B), ..Filter::default() }), [A]);
         assert_eq!(runs(Filter { workflow: Some("other".into()), ..Filter::default() }), [B]);

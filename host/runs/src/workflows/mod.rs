@@ -305,7 +305,7 @@ impl Workflows {
         let error = Error::missing("workflow.unknown", format!("there is no workflow `{name:.200}`"));
         match kailash_core::nearest(name, names.iter().map(Text::as_str)) {
             Some(similar) => error.with_hint(format!("did you mean `{similar}`?")),
-            None => error.with_hint("GET /workflows lists them"),
+            None => error.with_hint("`kailash workflow list` shows them"),
         }
     }
 

@@ -18,6 +18,7 @@ mod detector;
 mod edges;
 mod errors;
 mod evaluation;
+mod faults;
 pub mod health;
 mod host;
 pub mod journal;
@@ -36,6 +37,8 @@ mod varint;
 mod tests;
 
 pub use detector::{Detector, Detectors, Judgement};
+#[doc(hidden)]
+pub use faults::FaultKind;
 pub use host::{LOCAL, Monitoring};
 pub use metric::{MetricType, Severity};
 pub use queries::{Health, MetricValue, Metrics, Query, RecentValues, Summary};

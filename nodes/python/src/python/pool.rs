@@ -79,6 +79,15 @@ impl PythonPool {
     ///
     /// As [`call`](Self::call).
     pub async fn call_timed(&self, call: Call) -> Result<(Reply, Duration), PythonError> {
+        self.call_printing(call, &mut String::new()).await
+    }
+
+    /// As [`call_timed`](Self::call_timed). If the code fails, `printed` gets what it has printed.
+    pub(crate) async fn call_printing(
+        &self,
+        call: Call,
+        printed: &mut String,
+    ) -> Result<(Reply, Duration), PythonError> {
         let _slot = self.inner.slots.acquire().await.map_err(|_| PythonError::Closed)?;
         let _busy = BusyGuard::new(&self.inner);
         let settings = &self.inner.settings;
@@ -90,7 +99,8 @@ impl PythonPool {
             };
             let startup = requested.elapsed();
             match worker.call(&call, settings).await {
-                Ok(CallOutcome { worker, result }) => {
+                Ok(CallOutcome { worker, result, printed_before_failure }) => {
+                    *printed = printed_before_failure;
                     if let Some(rejected) = worker.and_then(|worker| self.inner.checkin(worker)) {
                         rejected.kill().await;
                     }

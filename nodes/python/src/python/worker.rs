@@ -43,6 +43,14 @@ pub(super) struct CallOutcome {
     /// The worker, if it can serve more calls.
     pub(super) worker: Option<PythonWorker>,
     pub(super) result: Result<Reply, PythonError>,
+    /// What the code printed before it failed.
+    pub(super) printed_before_failure: String,
+}
+
+impl CallOutcome {
+    fn lost(error: PythonError) -> Self {
+        Self { worker: None, result: Err(error), printed_before_failure: String::new() }
+    }
 }
 
 /// The worker died while idle, so the call can be retried on another one.
@@ -140,12 +148,7 @@ impl PythonWorker {
         let (response, fully_sent) = match timeout(after, self.exchange(request, limits(settings))).await {
             Ok(Ok(received)) => received,
             Ok(Err(ExchangeError::NotSent)) if used => return Err(StaleWorker),
-            Ok(Err(failure)) => {
-                return Ok(CallOutcome {
-                    worker: None,
-                    result: Err(self.terminate(failure, settings).await),
-                });
-            }
+            Ok(Err(failure)) => return Ok(CallOutcome::lost(self.terminate(failure, settings).await)),
             Err(_) => {
                 tracing::warn!(
                     target: "kailash_nodes::code::python::worker",
@@ -154,12 +157,13 @@ impl PythonWorker {
                     "killed a python worker after a timeout"
                 );
                 self.supervisor.kill().await;
-                return Ok(CallOutcome { worker: None, result: Err(PythonError::Timeout { after }) });
+                return Ok(CallOutcome::lost(PythonError::Timeout { after }));
             }
         };
+        let mut printed = response.printed;
         let result = match response.body {
             Ok(value) => match serde_json::from_slice::<IgnoredAny>(&value) {
-                Ok(_) => Ok(Reply { value, printed: response.printed }),
+                Ok(_) => Ok(Reply { value, printed: std::mem::take(&mut printed) }),
                 Err(error) => Err(PythonError::NotJson { message: format!("result: {error}") }),
             },
             Err(failure) => Err(failure.into()),
@@ -170,10 +174,10 @@ impl PythonWorker {
             && !matches!(result, Err(PythonError::MemoryLimit));
         if reusable {
             self.idle_since = Instant::now();
-            return Ok(CallOutcome { worker: Some(self), result });
+            return Ok(CallOutcome { worker: Some(self), result, printed_before_failure: printed });
         }
         self.supervisor.kill().await;
-        Ok(CallOutcome { worker: None, result })
+        Ok(CallOutcome { worker: None, result, printed_before_failure: printed })
     }
 
     /// Returns whether the state after a call requires a new process.

@@ -1,19 +1,23 @@
-//! Commands for flows that run on hosts: `deploy`, `list`, `stop`, `restart`, `remove`, `logs` and `top`.
+//! Commands for flows that run on hosts.
 
 mod deploy;
 mod engines;
+mod follow;
 mod parts;
 
 use std::{io::Write, process::ExitCode};
 
 use anyhow::Result;
-use kailash_host_api::flows::{FlowHealth, FlowList, FlowNote, FlowOverview, FlowResponse};
+use kailash_host_api::flows::{FlowHealth, FlowList, FlowOverview, FlowResponse};
 use kailash_runtime::NodeStats;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
-pub(super) use self::deploy::{DeployArgs, main as deploy};
 use self::engines::EngineOptions;
+pub(super) use self::{
+    deploy::{DeployArgs, main as deploy},
+    follow::{LogsArgs, WaitArgs, logs, wait},
+};
 use super::{
     live::{LiveTable, REFRESH_INTERVAL},
     table,
@@ -51,6 +55,16 @@ impl FlowArgs {
     }
 }
 
+/// The arguments of `top` and `status`.
+#[derive(Debug, clap::Args)]
+pub(super) struct TopArgs {
+    #[command(flatten)]
+    flow: FlowArgs,
+    /// Print JSON once, one line for each host
+    #[arg(long)]
+    json: bool,
+}
+
 /// List the flows of a host
 #[derive(Debug, clap::Args)]
 pub(super) struct ListArgs {
@@ -61,7 +75,7 @@ pub(super) struct ListArgs {
     json: bool,
 }
 
-/// Runs `kailash flow stop`, `restart` or `remove`. Sends the request to every host, even if one of them fails.
+/// Runs `kailash flow start`, `stop`, `restart` or `remove`. Sends the request to every host, even if one of them fails.
 pub(super) fn change(args: &FlowArgs, action: &str) -> Result<ExitCode> {
     let path = format!("flows/{}", encode_segment(&args.name));
     let mut first_error = None;
@@ -70,9 +84,7 @@ pub(super) fn change(args: &FlowArgs, action: &str) -> Result<ExitCode> {
             let removed = block_on(client.send_empty(Method::DELETE, &path))?;
             removed.map(|()| writeln!(err(), "{} was removed", sanitize(&args.name)))
         } else {
-            let action_path = format!("{path}/{action}");
-            let changed = block_on(client.send_json::<FlowResponse>(Method::POST, &action_path, &json!({})))?;
-            changed.map(|flow| print_status(&flow.overview))
+            block_on(post(&client, &path, action))?.map(|flow| print_status(&flow.overview))
         };
         match changed {
             Ok(printed) => printed?,
@@ -80,6 +92,17 @@ pub(super) fn change(args: &FlowArgs, action: &str) -> Result<ExitCode> {
         }
     }
     first_error.map_or(Ok(ExitCode::SUCCESS), |error| Err(Refusal::from(error).into()))
+}
+
+async fn post(client: &HostClient, path: &str, mut action: &str) -> Result<FlowResponse, ClientError> {
+    if action == "start" {
+        let flow: FlowResponse = client.get_json(path, &[]).await?;
+        if flow.overview.status == "running" {
+            return Ok(flow);
+        }
+        action = "restart";
+    }
+    client.send_json(Method::POST, &format!("{path}/{action}"), &json!({})).await
 }
 
 /// Prints the status of a flow, and the hosts of a placed one.
@@ -140,41 +163,18 @@ pub(super) fn list(args: &ListArgs) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Runs `kailash flow logs`.
-pub(super) fn logs(args: &FlowArgs) -> Result<ExitCode> {
+/// Runs `kailash flow top` and `status`. If it `is_live` and stderr is a terminal, it updates its table until Ctrl-C.
+pub(super) fn top(TopArgs { flow: args, json }: &TopArgs, is_live: bool) -> Result<ExitCode> {
     let clients = args.engines.clients()?;
-    let flows = block_on(args.fetch(&clients))?.map_err(Refusal::from)?;
-    let mut out = out();
-    for (client, flow) in clients.iter().zip(flows) {
-        if clients.len() > 1 {
-            writeln!(out, "{}", sanitize(client.url()))?;
+    if *json {
+        for client in &clients {
+            let path = format!("flows/{}", encode_segment(&args.name));
+            let flow: Json = block_on(client.get_json(&path, &[]))?.map_err(Refusal::from)?;
+            crate::cli::file::write(None, &format!("{flow}\n"))?;
         }
-        let Some(flow) = flow else {
-            writeln!(out, "no response")?;
-            continue;
-        };
-        for FlowNote { at, what: message } in flow.notes {
-            writeln!(out, "{at}  {}", sanitize(&message))?;
-        }
-        for line in parts::lines(&flow.overview) {
-            writeln!(out, "node {}", line.trim_start())?;
-        }
-        for node in flow.nodes {
-            if let Some(error) = node.error {
-                let failed = node.failed;
-                let node = sanitize(&node.node);
-                writeln!(out, "node {node}: {failed} items failed, the last with {}", sanitize(&error))?;
-            }
-        }
+        return Ok(ExitCode::SUCCESS);
     }
-    out.flush()?;
-    Ok(ExitCode::SUCCESS)
-}
-
-/// Runs `kailash flow top`: updates a table in place until Ctrl-C, or prints it once if stderr is not a terminal.
-pub(super) fn top(args: &FlowArgs) -> Result<ExitCode> {
-    let clients = args.engines.clients()?;
-    let mut live = LiveTable::new();
+    let mut live = if is_live { LiveTable::new() } else { None };
     block_on(async {
         loop {
             let flows = args.fetch(&clients).await.map_err(Refusal::from)?;

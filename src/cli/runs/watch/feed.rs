@@ -11,7 +11,8 @@ use kailash_host_api::run_response::RunOverview;
 use reqwest::Response;
 use tokio::{sync::mpsc::Sender, time::Instant};
 
-use super::client::{PAGE_SIZE, UnitHistoryEntry};
+use super::client::UnitHistoryEntry;
+use crate::cli::remote::PAGE_SIZE;
 use crate::cli::remote::{ClientError, HostClient, MessageTooLong, SseMessage, SseParser};
 
 /// The backoff between connection attempts.

@@ -96,13 +96,7 @@ fn run_entry(
     started: i64,
     ended: Option<i64>,
 ) -> RunOverview {
-    RunOverview {
-        run_id,
-        workflow_id: workflow.into(),
-        status,
-        began: host_time(started),
-        ended: ended.map(host_time),
-    }
+    RunOverview::new(run_id, workflow.into(), status, host_time(started), ended.map(host_time))
 }
 
 fn busy() -> ModelFixture {

@@ -343,14 +343,16 @@ impl ClusterStorage {
         let until = tail.wait.as_ref().and_then(|wait| wait.until);
         let view =
             remote_view(tail.status(), until, owner, store.timer_now(), self.journals.jitter_millis(run));
-        let ended = tail.end.map(|end| end.at);
+        let ended = tail.end.as_ref().map(|end| end.at);
         let is_stale = store.state.locked().update_remote(run, new_entry, (tail.records, ended), view);
         if is_stale {
             self.journals.touch(run);
         }
+        let mut state = store.state.locked();
         if let Some(summary) = &summary {
-            store.state.locked().track_journaled(summary);
+            state.track_journaled(summary);
         }
+        state.table.set_error(run, tail.end.as_ref().and_then(|end| end.error.as_ref()));
         Ok(())
     }
 }

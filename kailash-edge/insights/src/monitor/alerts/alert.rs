@@ -28,7 +28,7 @@ pub struct Alert {
     pub message: String,
     /// The latest value.
     pub current_value: f64,
-    /// The breached threshold; `None` for an anomaly.
+    /// The breached threshold; `None` for an anomaly, and for a fault such as a failed run.
     pub threshold: Option<f64>,
     /// The tags of the series.
     pub tags: BTreeMap<String, String>,

@@ -99,12 +99,13 @@ impl AlertStore {
         self.outbox.advance_to(u64::try_from(now / 1000).unwrap_or_default());
     }
 
-    /// Raises an alert or updates the active one. Calls `message` only when the alert becomes active.
+    /// Raises an alert or updates the active one. Its message describes the latest finding.
     pub fn report(&mut self, now: i64, finding: &Finding<'_>, message: impl FnOnce() -> String) {
         let key = (finding.series.clone(), finding.cause, finding.severity);
         if let Some(alert) = self.active.get_mut(&key) {
             alert.occurrences += 1;
             alert.current_value = finding.value;
+            alert.message = message();
             alert.updated = now;
             return;
         }
@@ -297,6 +298,18 @@ mod tests {
         let alerts =
             store.alerts(&AlertFilter { severity: Some(Severity::Critical), ..AlertFilter::default() });
         assert_eq!((alerts.len(), alerts[0].occurrences), (1, 2));
+    }
+
+    #[test]
+    fn message_follows_the_latest_value() {
+        let mut store = AlertStore::default();
+        let series = &latency("api");
+        for value in [0.6, 1.0] {
+            let severity = Severity::Error;
+            let finding = Finding { series, cause: Cause::Threshold, severity, value, threshold: Some(0.5) };
+            store.report(SECOND, &finding, || format!("is {value}"));
+        }
+        assert_eq!(store.alerts(&AlertFilter::default())[0].message, "is 1");
     }
 
     #[test]

@@ -145,7 +145,7 @@ impl Replay {
             .into_iter()
             .cloned()
             .collect();
-        for alert in active {
+        for alert in active.into_iter().filter(|alert| !alert.is_fault()) {
             let Some(series) = alert.series() else { continue };
             let tags: Vec<_> = series.tags().collect();
             let id = monitor.store.find(series.metric(), series.edge(), tags).ok().flatten();

@@ -1,21 +1,29 @@
-//! Handlers that list, show, cancel, resume, signal and delete runs.
+//! Handlers that show, cancel, resume, signal and delete runs.
+
+mod list;
+mod nodes;
+mod retry;
 
 use axum::{
     extract::{Query, State, rejection::QueryRejection},
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use kailash_core::{Error, RunId, RunStatus, Text, Value};
+use kailash_core::{Error, Text, Value};
 use kailash_host_base::{
     caller_params::check_connected_code,
     keys::Scope::{Execute, Manage, Read},
 };
-use kailash_host_runs::runs::Filter;
 use kailash_runtime::TimedHistoryEntry;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+pub use self::{
+    list::RunPage,
+    nodes::{RunNode, RunNodeError, RunNodePage},
+    retry::RetryBody,
+};
 use crate::{
     access::Visibility::ByWorkflow,
     audit::Audit,
@@ -30,8 +38,11 @@ use crate::{
     state::App,
 };
 
-pub(crate) const TOPIC: Topic =
-    Topic { name: "runs", description: "The status, outputs and control of runs.", routes: &[routes] };
+pub(crate) const TOPIC: Topic = Topic {
+    name: "runs",
+    description: "The status, outputs and control of runs.",
+    routes: &[list::routes, routes, nodes::routes, retry::routes],
+};
 
 fn routes() -> Vec<Route> {
     vec![
@@ -44,11 +55,6 @@ fn routes() -> Vec<Route> {
         ),
         Route::get("/status/{run}", device::run_status).access(Read, ByWorkflow).describe(|api| {
             api.named("getStatus", "Get the status of a run").with(returns_status).with(device::extend_status)
-        }),
-        Route::get("/runs", list).access(Read, ByWorkflow).describe(|api| {
-            api.named("listRuns", "List runs, newest first")
-                .query::<ListRunsQuery>()
-                .returns::<RunPage<RunResponse<'_>>>(200, "A page of runs, without their outputs.")
         }),
         Route::get("/runs/{run}", status).access(Read, ByWorkflow).describe(|api| {
             api.named("getRun", "Get the status of a run")
@@ -107,17 +113,6 @@ fn returns_status(api: Operation) -> Operation {
         .returns::<RunResponse<'_>>(200, "The status of the run, with its outputs if it has ended.")
 }
 
-/// A page of runs.
-#[derive(Serialize, Deserialize, JsonSchema)]
-#[schemars(title = "Runs")]
-pub struct RunPage<R> {
-    /// The runs, newest first.
-    pub runs: Vec<R>,
-    /// The value of `before` for the next page; null on the last page.
-    #[schemars(with = "Option<String>", extend("format" = "uuid"))]
-    next: Option<RunId>,
-}
-
 /// A page of a run's history.
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[schemars(title = "History")]
@@ -130,41 +125,6 @@ pub struct HistoryPage<E> {
 
 const DEFAULT_PAGE_SIZE: usize = 50;
 const MAX_PAGE_SIZE: usize = 1000;
-
-/// The query parameters of `GET /runs`.
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct ListRunsQuery {
-    /// Only runs of this workflow.
-    workflow: Option<String>,
-    /// Only runs with this status.
-    status: Option<RunStatus>,
-    /// Only runs that started before this one: `next` of the previous page.
-    before: Option<RunId>,
-    /// The maximum number of runs in the page.
-    #[schemars(range(min = 1, max = MAX_PAGE_SIZE), extend("default" = DEFAULT_PAGE_SIZE))]
-    limit: Option<usize>,
-}
-
-async fn list(
-    caller: Caller,
-    State(app): State<App>,
-    params: Result<Query<ListRunsQuery>, QueryRejection>,
-) -> Result<Response, Problem> {
-    let params = parse_query(params)?;
-    let limit = page_limit(params.limit, DEFAULT_PAGE_SIZE, MAX_PAGE_SIZE)?;
-    let filter = Filter { workflow: params.workflow, status: params.status, before: params.before };
-    let runs =
-        app.0.host.runs.list_for_workflows(&filter, limit, |workflow| caller.can_see_workflow(workflow));
-    let next = runs.last().filter(|_| runs.len() == limit).map(|(run, _)| *run);
-    let page: Vec<RunResponse<'_>> = runs
-        .iter()
-        .map(|(run, summary)| {
-            RunResponse::from_summary(*run, summary).quarantined(app.0.host.runs.is_quarantined(*run))
-        })
-        .collect();
-    json_response(StatusCode::OK, &RunPage { runs: page, next })
-}
 
 async fn status(
     caller: Caller,

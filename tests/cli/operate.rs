@@ -1,0 +1,308 @@
+//! The commands that operate a host: `workflow`, `runs`, `schedule`, `flow`, `alert` and `status`.
+
+use kailash_test_support::{
+    process::{ChildProcess, KillOnDrop},
+    wait::Wait,
+};
+use serde_json::{Value, json};
+
+use crate::cli::support::{CommandOutput, Folder};
+
+/// `log` appends a line, and `share` then fails if `parts` is 0.
+const SHARES: &str = r#"
+format: "2.0"
+name: shares
+description: Divides a bill
+inputs:
+  guest: { type: string, default: "Ada", to: guest.item }
+  parts: { type: integer, default: 0, to: share.parts }
+outputs: { share: share.result }
+nodes:
+  guest: { type: Expression, config: { expression: "[{'guest': item, 'day': now()[:10]}]" } }
+  log: { type: JSONLinesLog, from: guest, config: { folder: log } }
+  share: { type: Expression, after: log, config: { expression: "12 // parts" } }
+"#;
+
+/// A host in a folder, and the commands for it.
+struct Site {
+    folder: Folder,
+    host: ChildProcess,
+    url: String,
+}
+
+impl Site {
+    fn start(folder: Folder, settings: &[&str]) -> Self {
+        let mut serve =
+            folder.command(&["serve", "--listen", "127.0.0.1:0", "--set", "monitor.interval_s=0"]);
+        let (host, url) = ChildProcess::serve(serve.args(settings));
+        Self { folder, host, url }
+    }
+
+    fn with(document: &str, settings: &[&str]) -> Self {
+        let site = Self::start(Folder::with("w.yaml", document), settings);
+        site.ok("workflow deploy w.yaml");
+        site
+    }
+
+    fn restarted(mut self, settings: &[&str]) -> Self {
+        self.host.kill_and_wait();
+        Self::start(self.folder, settings)
+    }
+
+    fn kailash(&self, line: &str) -> CommandOutput {
+        let words: Vec<String> = line.split(' ').map(|word| word.replace('~', " ")).collect();
+        let mut command = self.folder.command(&[]);
+        CommandOutput::from_output(command.args(words).env("KAILASH_URL", &self.url).output().unwrap())
+    }
+
+    fn expect(&self, code: i32, line: &str) -> CommandOutput {
+        let output = self.kailash(line);
+        assert_eq!(output.code, code, "{line}: {output:?}");
+        output
+    }
+
+    fn ok(&self, line: &str) -> String {
+        self.expect(0, line).out
+    }
+
+    fn json(&self, line: &str) -> Value {
+        self.expect(0, &format!("{line} --json")).json()
+    }
+
+    /// Returns the member `field` of each listed run.
+    fn listed(&self, filters: &str, field: &str) -> Value {
+        let runs = self.json(format!("runs list {filters}").trim_end());
+        runs.as_array().unwrap().iter().map(|run| run[field].clone()).collect()
+    }
+
+    fn wait_for(&self, line: &str, text: &str) {
+        Wait::new(text)
+            .logs(|| self.host.log())
+            .blocking(|| self.kailash(line).out.contains(text).then_some(()));
+    }
+}
+
+#[test]
+fn workflow_is_deployed_listed_shown_run_and_removed() {
+    let site = Site::with(SHARES, &[]);
+    assert_eq!(site.ok("workflow deploy w.yaml"), "shares: version 1 is unchanged\n");
+    assert!(site.ok("workflow list").ends_with("3      Divides a bill\n"));
+    site.folder.write("shown.yaml", site.ok("workflow show shares"));
+    assert_eq!(site.ok("workflow deploy shown.yaml"), "shares: version 1 is unchanged\n");
+    assert_eq!(site.ok("workflow run shares --param parts=4 --param guest=42 --output share"), "3\n");
+    assert_eq!(site.folder.logged("log")[0]["guest"], "42", "a declared string stays text");
+    assert!(
+        site.expect(1, "workflow run shares --param parts=4 --output typo").err.contains("no value `typo`")
+    );
+    assert!(site.expect(2, "workflow run shares --param prats=4").err.contains("parts"));
+    let failed = site.expect(1, "workflow run shares --json").json();
+    assert_eq!((&failed["status"], &failed["errors"][0]["node"]), (&json!("failed"), &json!("share")));
+    site.ok("workflow remove shares");
+    assert!(site.expect(2, "workflow run shares").err.contains("workflow.unknown"));
+}
+
+#[test]
+fn runs_are_found_by_status_time_trigger_and_error_also_after_a_restart() {
+    let site = Site::with(SHARES, &[]);
+    site.expect(1, "workflow run shares");
+    site.ok("schedule add yearly --workflow shares --cron 0~0~1~1~* --param parts=2");
+    site.ok("schedule run yearly");
+    let site = site.restarted(&[]);
+    assert_eq!(site.listed("", "trigger"), json!(["schedule yearly", "api"]));
+    for filters in ["--status failed", "--trigger api", "--error expression.", "--error calculate --since 1h"]
+    {
+        assert_eq!(site.listed(filters, "status"), json!(["failed"]), "{filters}");
+    }
+    assert_eq!(site.listed("--trigger schedule", "status"), json!(["completed"]));
+    for filters in ["--until 1h", "--trigger sched", "--error other", "--workflow share"] {
+        assert_eq!(site.listed(filters, "status"), json!([]), "{filters}");
+    }
+    let cut = site.expect(0, "runs list --limit 1");
+    assert_eq!((cut.out.lines().count(), cut.err.as_str()), (2, "there are more; raise --limit\n"));
+}
+
+#[test]
+fn retry_repeats_no_side_effect_unless_asked_and_happens_once() {
+    let site = Site::with(SHARES, &[]);
+    let first = site.expect(1, "workflow run shares --json").json()["run_id"].as_str().unwrap().to_owned();
+    let changed = site.expect(1, "runs retry last --param parts=3 --param guest=Bob");
+    assert!(changed.err.contains("retry.changed") && changed.err.contains("--repeat log"), "{changed:?}");
+    assert_eq!(site.ok("runs retry last --param guest=Ada --output share"), "4\n");
+    assert_eq!(site.folder.logged("log").len(), 1);
+    let site = site.restarted(&[]);
+    assert!(site.expect(2, &format!("runs retry {first}")).err.contains("retry.exists"));
+    assert!(site.expect(2, "runs retry last").err.contains("retry.status"));
+    let second = site.json(&format!("runs show {first}"))["retried_by"].as_str().unwrap().to_owned();
+    assert_eq!(site.json(&format!("runs show {second}"))["started_by"]["retry_of"], first);
+}
+
+#[test]
+fn all_failed_runs_are_retried_on_the_repaired_version() {
+    let site = Site::with(SHARES, &[]);
+    site.expect(1, "workflow run shares");
+    site.expect(1, "workflow run shares --param guest=Bob");
+    assert_eq!(site.expect(1, "runs retry --all").out.matches("failed: expression.eval").count(), 2);
+    site.folder.write("w.yaml", SHARES.replace("12 // parts", "12 // (parts or 1)"));
+    site.ok("workflow deploy w.yaml");
+    assert_eq!(site.ok("runs retry --all --workflow shares --dry-run").lines().count(), 3);
+    assert_eq!(site.ok("runs retry --all --workflow shares").matches("completed").count(), 2);
+    assert_eq!((site.ok("runs retry --all").as_str(), site.folder.logged("log").len()), ("", 2));
+}
+
+#[test]
+fn run_shows_what_python_printed_before_it_failed() {
+    let code = json!("print('reading 7')\nresult = 1 / 0");
+    let document = format!(
+        "format: '2.0'\nname: py\nnodes: {{ code: {{ type: PythonCode, config: {{ code: {code} }} }} }}"
+    );
+    let site = Site::with(&document, &[]);
+    site.expect(1, "workflow run py");
+    let shown = site.ok("runs show last");
+    assert!(shown.contains("= printed: reading 7") && shown.contains("ZeroDivisionError"), "{shown}");
+}
+
+#[test]
+fn suspended_run_is_awaited_with_a_limit_signalled_and_cancelled() {
+    let site = Site::with(
+        "format: '2.0'\nname: ask\nnodes: { wait: { type: SignalWait, config: { signal_name: go } } }",
+        &[],
+    );
+    let run = site.ok("workflow run ask --detach");
+    site.expect(124, &format!("runs wait {} --timeout 0.1", run.trim()));
+    site.ok("runs signal last go yes");
+    assert_eq!(site.ok("runs wait last --output wait.signal_data"), "yes\n");
+    site.expect(124, "workflow run ask --timeout 0.1");
+    site.ok("runs cancel last");
+    site.expect(1, "runs wait last");
+    site.ok("runs remove last");
+    assert_eq!(site.listed("", "status"), json!(["completed"]));
+}
+
+#[test]
+fn past_times_of_a_schedule_are_filled_once_and_each_run_knows_its_time() {
+    let site = Site::with(SHARES, &[]);
+    site.ok(
+        "schedule add daily --workflow shares --cron 0~12~1-3~1~* --timezone Europe/Vienna --param parts=2",
+    );
+    let shown = site.ok("schedule show daily");
+    assert_eq!(shown.matches("12:00:00 CET").count(), 5, "{shown}");
+    assert_eq!(
+        site.ok("schedule fill daily --since 2026-01-02T11:00:00Z --until 2026-02-01").lines().count(),
+        2
+    );
+    assert_eq!(
+        site.ok("schedule fill daily --since 2026-01-01 --until 2026-02-01").matches("before").count(),
+        2
+    );
+    let days: Vec<Value> = site.folder.logged("log").iter().map(|line| line["day"].clone()).collect();
+    assert_eq!(days, ["2026-01-02", "2026-01-03", "2026-01-01"]);
+}
+
+#[test]
+fn failure_is_an_alert_that_starts_a_workflow_but_never_in_a_loop() {
+    const TELL: &str = r#"
+format: "2.0"
+name: tell
+inputs: { message: { type: string, to: line.item } }
+nodes:
+  line: { type: Expression, config: { expression: "[{'told': item}]" } }
+  log: { type: JSONLinesLog, from: line, config: { folder: told } }
+  broken: { type: Expression, after: log, config: { expression: "1 // ([]|length)" } }
+"#;
+    let site = Site::with(SHARES, &["--set", "monitor.workflow=tell"]);
+    site.ok("status");
+    site.expect(1, "workflow run shares");
+    // The alert waits for its workflow, whose absence is an alert too.
+    site.wait_for("alert list", "`tell` cannot be started");
+    site.folder.write("tell.yaml", TELL);
+    site.ok("workflow deploy tell.yaml");
+    site.wait_for("alert list", "`tell` failed in node `broken`");
+    let told = site.folder.logged("told");
+    assert!(told[0]["told"].as_str().unwrap().contains("`shares` failed in node `share`"), "{told:?}");
+    assert_eq!(site.expect(1, "status").out.matches('✗').count(), 2);
+    site.ok("runs retry --all --workflow shares --param parts=1");
+    let active = site.json("alert list");
+    assert_eq!(active.as_array().unwrap().len(), 1, "{active}");
+    site.ok(&format!("alert acknowledge {}", active[0]["alert_id"]));
+    assert!(site.ok("status").contains("acknowledged alerts: 1"));
+    assert_eq!(site.listed("--trigger alert", "workflow_id"), json!(["tell"]));
+}
+
+#[test]
+fn failing_flow_and_schedule_are_alerts_and_stand_in_the_status() {
+    const FLOW: &str = r#"
+format: "2.0"
+name: line
+nodes:
+  clock: { type: Timer, config: { every: 0.2 } }
+  scale: { type: Expression, from: clock, config: { expression: "1 // (tick * 0)" } }
+"#;
+    let site = Site::with(SHARES, &[]);
+    site.folder.write("line.yaml", FLOW);
+    site.ok("flow deploy line.yaml");
+    assert!(site.expect(2, "schedule add never --workflow line --every 1h").err.contains("schedule.flow"));
+    site.ok("schedule add hourly --workflow shares --every 1h --attempts 1");
+    site.wait_for("alert list", "node `scale` of flow `line` is failing");
+    site.wait_for("alert list", "schedule `hourly` failed");
+    assert!(site.ok("schedule list").contains("failing"));
+    let status = site.expect(1, "status").out;
+    assert!(
+        status.contains("kailash flow status line") && status.contains("kailash schedule show hourly"),
+        "{status}"
+    );
+    assert_eq!(site.json("flow status line")["health"], "failing");
+    site.expect(124, "flow wait line --timeout 0.1");
+    assert!(site.expect(0, "flow start line").err.contains("is running"));
+    site.ok("runs retry last --param parts=1");
+    assert!(!site.ok("schedule list").contains("failing"));
+    site.ok("flow rm line");
+}
+
+#[test]
+fn flow_is_awaited_and_started_again() {
+    let flow = "format: '2.0'\nname: three\nnodes:\n  clock: { type: Timer, config: { every: 0.01, count: 3 } }\n  \
+                log: { type: JSONLinesLog, from: clock, config: { folder: log } }";
+    let site = Site::start(Folder::with("three.yaml", flow), &[]);
+    site.ok("flow deploy three.yaml");
+    site.ok("flow wait three");
+    assert_eq!(site.folder.logged("log").len(), 3);
+    let mut follower = site.folder.command(&["flow", "logs", "three", "--follow", "--url", &site.url]);
+    let log = std::fs::File::create(site.folder.path("followed")).unwrap();
+    let _follower = KillOnDrop(follower.stdout(log).spawn().unwrap());
+    Wait::new("the first lines").blocking(|| site.folder.read("followed").contains('\n').then_some(()));
+    site.ok("flow start three");
+    site.ok("flow wait three");
+    let log = site.ok("flow logs three");
+    Wait::new("each line once").blocking(|| (site.folder.read("followed") == log).then_some(()));
+}
+
+#[test]
+fn key_in_the_environment_is_sent_only_to_the_host_that_it_is_for() {
+    let site = Site::start(Folder::new(), &[]);
+    let token = site.ok("keys add ada --data kailash-data");
+    let list = |named: Option<&str>| {
+        let mut command = site.folder.command(&["workflow", "list", "--url", &site.url]);
+        command
+            .env("KAILASH_KEY", token.trim())
+            .env_remove("KAILASH_URL")
+            .envs(named.map(|url| ("KAILASH_URL", url)));
+        CommandOutput::from_output(command.output().unwrap())
+    };
+    Wait::new("the host needs a key").blocking(|| (list(None).code == 2).then_some(()));
+    assert_eq!(list(Some(&format!("{}/", site.url))).code, 0);
+    for other in ["http://127.0.0.1:1".to_owned(), format!("{}/tenant", site.url)] {
+        assert!(list(Some(&other)).err.contains("key.none"), "{other}");
+    }
+}
+
+#[test]
+fn local_run_prints_single_outputs() {
+    let folder = Folder::with("w.yaml", SHARES);
+    let run = |arguments: &[&str]| folder.kailash(&[&["run", "w.yaml"], arguments].concat());
+    assert!(run(&["--output", "shares"]).err.contains("did you mean `share`?"));
+    assert!(folder.logged("log").is_empty(), "a typo is refused before the run");
+    let printed = run(&["--param", "parts=5", "--output", "share", "--output", "guest.result.0.guest"]);
+    assert_eq!((printed.code, printed.out.as_str()), (0, "2\nAda\n"));
+    let failed = run(&["--output", "share"]);
+    assert_eq!((failed.code, failed.out.as_str(), failed.err.contains("expression.eval")), (1, "", true));
+}
