@@ -57,7 +57,7 @@ fn authentication_findings(config: &Config, keys: &Keys) -> Vec<Finding> {
             findings.push(Finding::open(
                 "keys.loopback",
                 message,
-                "create the first key: `kailash keys add NAME`",
+                format!("create the first key: `kailash keys add NAME --data {}`", keys.folder().display()),
             ));
         }
     }

@@ -25,7 +25,17 @@ const SCHEDULE_FAILED: FaultKind = FaultKind { name: "schedule_failed", tag: "sc
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The message of each faulty subject. It names only codes, because every key that reads may list alerts.
-type Faults = BTreeMap<Text, String>;
+pub(crate) type Faults = BTreeMap<Text, String>;
+
+/// Makes `faults` the active alerts of `kind`.
+pub(crate) fn set_faults(monitoring: &Monitoring, kind: FaultKind, faults: Faults) {
+    monitoring.with(|monitor, now| {
+        monitor.retain_faults(now, kind, |subject| faults.contains_key(subject));
+        for (subject, message) in faults {
+            monitor.raise_fault(now, kind, &subject, message);
+        }
+    });
+}
 
 /// Keeps one alert active for each flow and each schedule that fails.
 #[derive(Clone)]
@@ -65,12 +75,16 @@ impl FaultWatcher {
 
     async fn watch_until(self, stop: CancellationToken) -> Result<()> {
         while stop.run_until_cancelled(sleep(CHECK_INTERVAL)).await.is_some() {
-            self.set(FLOW_FAILED, self.flows.all().iter().filter_map(|flow| self.flow_fault(flow)).collect());
+            set_faults(
+                &self.monitoring,
+                FLOW_FAILED,
+                self.flows.all().iter().filter_map(|flow| self.flow_fault(flow)).collect(),
+            );
             // While the schedules cannot be read, their alerts stay as they are.
             if let Some(Ok(schedules)) = stop.run_until_cancelled(self.schedules.list(None)).await {
                 let faults =
                     schedules.into_iter().filter_map(|(name, schedule)| self.schedule_fault(name, schedule));
-                self.set(SCHEDULE_FAILED, faults.collect());
+                set_faults(&self.monitoring, SCHEDULE_FAILED, faults.collect());
             }
             // No later run can clear the alert of a workflow that was removed.
             let exists = |workflow: &str| {
@@ -79,15 +93,6 @@ impl FaultWatcher {
             self.monitoring.with(|monitor, now| monitor.retain_faults(now, RUN_FAILED, exists));
         }
         Ok(())
-    }
-
-    fn set(&self, kind: FaultKind, faults: Faults) {
-        self.monitoring.with(|monitor, now| {
-            monitor.retain_faults(now, kind, |subject| faults.contains_key(subject));
-            for (subject, message) in faults {
-                monitor.raise_fault(now, kind, &subject, message);
-            }
-        });
     }
 
     fn flow_fault(&self, flow: &FlowState) -> Option<(Text, String)> {

@@ -10,6 +10,7 @@
 mod alert_delivery;
 mod alert_workflow;
 mod confinement;
+mod device_faults;
 pub mod edge_runtime;
 pub mod exposure;
 mod faults;
@@ -26,5 +27,6 @@ pub mod preflight;
 pub mod prices;
 pub mod rollout_subjects;
 mod runtime;
+pub mod sets;
 mod warming;
 mod webhook;

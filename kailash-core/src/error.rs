@@ -276,7 +276,7 @@ impl Error {
     /// Sets the item that could not be processed. It is masked and cut like [`Error::inputs`].
     #[must_use]
     pub fn with_item(mut self, item: &Value) -> Self {
-        self.0.item = Some(preview::of_item(item));
+        self.0.item = Some(item.preview());
         self
     }
 

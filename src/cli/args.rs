@@ -40,7 +40,9 @@ pub(super) struct Cli {
 pub(super) enum Command {
     Run(run::Args),
     Resume(resume::Args),
+    Apply(super::apply::Args),
     Status(super::status::Args),
+    Doctor(super::doctor::Args),
     #[command(alias = "workflows")]
     Workflow(super::workflow::Args),
     Runs(runs::Args),

@@ -70,6 +70,8 @@ pub fn main() -> ExitCode {
     let result = match &cli.command {
         Command::Run(args) => run::main(args),
         Command::Resume(args) => resume::main(args),
+        Command::Apply(args) => super::apply::main(args),
+        Command::Doctor(args) => super::doctor::main(args),
         Command::Status(args) => super::status::main(args),
         Command::Workflow(args) => super::workflow::main(args),
         Command::Alert(args) => super::alert::main(args),

@@ -8,10 +8,13 @@ use clap::Command;
 const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Everyday commands",
-        &["new", "run", "serve", "status", "workflow", "runs", "flow", "schedule", "alert", "dlq"],
+        &["new", "run", "serve", "apply", "status", "workflow", "runs", "flow", "schedule", "alert", "dlq"],
     ),
     ("Document commands", &["validate", "test", "nodes", "eval", "graph", "convert", "schema", "resume"]),
-    ("Host commands", &["keys", "audit", "monitor", "backup", "restore", "fn", "artifact", "data", "mcp"]),
+    (
+        "Host commands",
+        &["doctor", "keys", "audit", "monitor", "backup", "restore", "fn", "artifact", "data", "mcp"],
+    ),
     (
         "Cluster and device commands",
         &["cluster", "fleet", "rollout", "place", "migrate", "worker", "workers", "queues", "edge", "hub"],

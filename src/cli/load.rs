@@ -4,18 +4,26 @@ use std::path::{Path, PathBuf};
 
 use kailash_core::{
     Error, Map, Registry, Result, Services, Workflow, WorkflowBuilder,
-    format::write,
+    format::{Syntax, write},
     path_text,
     validate::Issue,
     workflow::{Dialect, Document, Params, VAR_MISSING},
 };
+use kailash_host_api::rollouts::sets::StartedRollout;
 use kailash_nodes::{
     ServiceOptions,
     pipeline::{self, FolderSource},
     policy::NodePolicy,
 };
+use reqwest::{Method, StatusCode, header::CONTENT_TYPE};
 
-use super::{custom_tool::CustomTool, params::ParamArgs, refusal::Refusal, source::SourceText};
+use super::{
+    custom_tool::CustomTool,
+    params::ParamArgs,
+    refusal::Refusal,
+    remote::{ClientError, HostClient, encode_segment},
+    source::SourceText,
+};
 
 /// The arguments that select a workflow to run and its parameters.
 #[derive(Debug, clap::Args)]
@@ -70,6 +78,16 @@ pub(super) struct HostDocument {
     pub(super) workflow: Workflow,
     pub(super) document: serde_json::Value,
     pub(super) parameters: Map,
+    /// The text of the file, if it is YAML and means exactly `document`.
+    text: Option<String>,
+}
+
+/// What a host has done with a document.
+pub(super) enum Registration {
+    /// Its answer, and whether the version is new.
+    Stored(serde_json::Value, bool),
+    /// A set holds the name.
+    RolledOut(StartedRollout),
 }
 
 impl HostDocument {
@@ -79,6 +97,7 @@ impl HostDocument {
         if draft.name.is_empty() {
             draft.name = path.file_stem().unwrap_or_default().to_string_lossy().as_ref().into();
         }
+        let text = (source.syntax == Syntax::Yaml && params.is_empty()).then(|| source.text.clone());
         params.set_vars(&mut draft)?;
         let loaded = params.load_files()?;
         let (_, workflow) = workflow(source, draft).map_err(|mut refusal| {
@@ -94,7 +113,24 @@ impl HostDocument {
         let global = params.everywhere().iter().map(|(name, value)| (name.clone(), value.clone()));
         let parameters = global.chain(per_node).collect();
         let document = serde_json::to_value(write(workflow.document(), Dialect::Own)?)?;
-        Ok(Self { workflow, document, parameters })
+        let text =
+            text.filter(|_| !pipeline::is_translated(&workflow) && !workflow.document().is_translated());
+        Ok(Self { workflow, document, parameters, text })
+    }
+
+    /// Sends the document to a host, with its comments if it can.
+    pub(super) async fn register(&self, client: &HostClient) -> Result<Registration, ClientError> {
+        let path = format!("workflows/{}", encode_segment(self.workflow.name()));
+        let request = client.request(Method::PUT, &path, "application/json")?;
+        let request = match &self.text {
+            Some(text) => request.header(CONTENT_TYPE, "application/yaml").body(text.clone()),
+            None => request.json(&self.document),
+        };
+        let response = client.execute(request).await?;
+        Ok(match response.status() {
+            StatusCode::ACCEPTED => Registration::RolledOut(client.read_json(response).await?),
+            status => Registration::Stored(client.read_json(response).await?, status == StatusCode::CREATED),
+        })
     }
 }
 
@@ -125,7 +161,13 @@ pub(super) fn confined_nodes(policy: NodePolicy) -> Result<(Registry, Services)>
 
 /// Returns the services of a command that runs nodes outside a host.
 pub(super) fn services(policy: NodePolicy) -> Result<Services> {
+    services_in(None, policy)
+}
+
+/// Like [`services`], with relative paths that start at `folder`.
+pub(super) fn services_in(folder: Option<PathBuf>, policy: NodePolicy) -> Result<Services> {
     let services = kailash_nodes::services(ServiceOptions {
+        folder,
         #[cfg(feature = "wasm")]
         sandbox: Some(kailash_nodes::wasm::user_sandbox(&policy)),
         #[cfg(feature = "wasm")]

@@ -20,6 +20,7 @@
 //! ```
 
 mod alert;
+mod apply;
 mod args;
 mod artifact;
 mod audit;
@@ -33,6 +34,7 @@ mod custom_tool;
 mod data;
 mod detect;
 mod diagnostics;
+mod doctor;
 mod edge;
 mod entry;
 mod eval;

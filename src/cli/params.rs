@@ -9,7 +9,7 @@ use kailash_core::{
     format::{Syntax, keep_digits},
     path_text,
     validate::{Issue, Issues},
-    workflow::{Document, InputType, Params},
+    workflow::{Document, InputType, Params, VarDraft},
 };
 use kailash_nodes::pipeline;
 
@@ -82,16 +82,8 @@ impl ParamArgs {
     /// # Errors
     /// Fails for a malformed option or file, and for an unknown var. No error shows a value, which may be a secret.
     pub(super) fn set_vars(&self, document: &mut Document) -> Result<(), Refusal> {
-        let from_file = self.vars.vars.as_deref().map(read_vars).transpose()?.unwrap_or_default();
-        for (name, value) in from_file {
+        for (name, value) in self.vars.values(&document.vars)? {
             document.set_var(&name, |_| value)?;
-        }
-        for assignment in &self.vars.var {
-            let (name, text) = assignment.split_once('=').ok_or_else(|| {
-                let issue = Issue::error("var.form", "a `--var` is not of the form name=value");
-                Refusal::from_issue(issue.hint("write it as `--var limit=80`"))
-            })?;
-            document.set_var(name, |var| var.parse(text))?;
         }
         Ok(())
     }
@@ -103,6 +95,26 @@ impl ParamArgs {
     pub(super) fn load_files(&self) -> Result<LoadedParams<'_>, Refusal> {
         let file = self.inputs.params.as_deref().map(SourceText::read).transpose()?;
         Ok(LoadedParams { param: &self.inputs.param, file })
+    }
+}
+
+impl VarArgs {
+    /// Returns the values by name. A text is parsed as the first of the `declared` vars with its name demands.
+    pub(super) fn values<'v>(
+        &self,
+        declared: impl IntoIterator<Item = &'v VarDraft>,
+    ) -> Result<Map, Refusal> {
+        let declared: Vec<&VarDraft> = declared.into_iter().collect();
+        let mut values = self.vars.as_deref().map(read_vars).transpose()?.unwrap_or_default();
+        for assignment in &self.var {
+            let (name, text) = assignment.split_once('=').ok_or_else(|| {
+                let issue = Issue::error("var.form", "a `--var` is not of the form name=value");
+                Refusal::from_issue(issue.hint("write it as `--var limit=80`"))
+            })?;
+            let var = declared.iter().find(|var| var.name == name);
+            values.insert(name, var.map_or_else(|| text.into(), |var| var.parse(text)));
+        }
+        Ok(values)
     }
 }
 
@@ -232,7 +244,7 @@ fn read_vars(path: &Path) -> Result<Map, Refusal> {
     Err(Refusal::in_file(&source.name, issue.hint("write {name: value}")))
 }
 
-fn parse_file(source: &SourceText) -> Result<Value, Error> {
+pub(super) fn parse_file(source: &SourceText) -> Result<Value, Error> {
     match source.syntax {
         Syntax::Json => Value::from_json(&source.text),
         Syntax::Yaml => {

@@ -4,9 +4,15 @@ use std::{path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use futures_util::future::OptionFuture;
-use kailash_core::{Value, path_text, secrets, validate::Issue};
+use kailash_core::{
+    Registry, Value, Workflow, path_text, secrets,
+    validate::{Issue, Issues},
+};
 use kailash_host::{exposure, lifecycle::Host, preflight::check_files};
-use kailash_host_api::{ControlSocket, Listener, OwnerApi, Socket};
+use kailash_host_api::{
+    ControlSocket, Listener, OwnerApi, Socket,
+    workflows::{TrialReport, TrialRequest},
+};
 use kailash_host_base::{
     cluster_token::check_cluster_token,
     config::{Config, Layers, LogFormat},
@@ -52,6 +58,16 @@ const RESPONSE_DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
+    #[command(flatten)]
+    config: ConfigArgs,
+    /// Print the effective config, and its security findings on stderr, without starting the host
+    #[arg(long)]
+    check: bool,
+}
+
+/// The options that make up the config of a host.
+#[derive(Debug, clap::Args)]
+pub(super) struct ConfigArgs {
     /// Config file, TOML
     #[arg(long, value_name = "FILE", env = "KAILASH_CONFIG")]
     config: Option<PathBuf>,
@@ -70,13 +86,10 @@ pub(super) struct Args {
     /// Override any config key
     #[arg(long, value_name = "SECTION.KEY=VALUE", value_parser = super::params::text_with_paths())]
     set: Vec<String>,
-    /// Print the effective config, and its security findings on stderr, without starting the host
-    #[arg(long)]
-    check: bool,
 }
 
-impl Args {
-    fn config(&self) -> kailash_core::Result<Config> {
+impl ConfigArgs {
+    pub(super) fn config(&self) -> kailash_core::Result<Config> {
         // Quote the path so that a folder named `2026` is not parsed as a number.
         let quoted = |path: &PathBuf| toml::Value::from(&*path_text::encode(path)).to_string();
         let flags = [
@@ -109,19 +122,12 @@ pub(super) fn warn_of_variables(config: &Config) -> std::io::Result<()> {
 
 /// Runs the command.
 pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
-    let config = args.config().map_err(Refusal::from)?;
+    let config = args.config.config().map_err(Refusal::from)?;
     warn_of_variables(&config)?;
     if args.check {
         use std::io::Write;
-        logs::check_filter(&config.telemetry).map_err(Refusal::from)?;
         let tls = Tls::open(&config).map_err(Refusal::from)?;
-        check_cluster_token(&config).map_err(Refusal::from)?;
-        let mut registry = super::load::registry();
-        if !config.vars.is_empty() {
-            registry.set_vars(config.vars.clone());
-        }
-        let folder = config.host.folder.as_deref();
-        config.node_policy().and_then(|policy| policy.guard(&mut registry, folder)).map_err(Refusal::from)?;
+        let registry = checked_registry(&config).map_err(Refusal::from)?;
         let issues: Vec<Issue> = check_files(&config, &registry).iter().map(Issue::from_error).collect();
         if !issues.is_empty() {
             return Err(Refusal { name: None, source: None, issues }.into());
@@ -147,6 +153,23 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     run_host(config, verbose)
+}
+
+/// Checks what loading `config` has not, and returns the node types as a host with it has them.
+pub(super) fn checked_registry(config: &Config) -> kailash_core::Result<Registry> {
+    logs::check_filter(&config.telemetry)?;
+    check_cluster_token(config)?;
+    let mut registry = super::load::registry();
+    if !config.vars.is_empty() {
+        registry.set_vars(config.vars.clone());
+    }
+    config.node_policy()?.guard(&mut registry, config.host.folder.as_deref())?;
+    Ok(registry)
+}
+
+fn run_trial(host: &Host, workflow: &Workflow, request: &TrialRequest) -> Result<TrialReport, Issues> {
+    let services = super::load::services_in(host.config.host.folder.clone(), host.node_policy.clone())?;
+    crate::testing::trial::run(host, services, workflow, request)
 }
 
 /// Formats `config` without its literal secrets.
@@ -236,7 +259,8 @@ async fn serve(mut config: Config, telemetry: &TelemetryGuard) -> Result<ExitCod
     let registry = super::load::registry();
     let host = Arc::new(Host::start_with(config, registry).await.map_err(Refusal::from)?);
     telemetry.forward_warnings(&host);
-    let listener = Listener::on(socket, Arc::clone(&host)).map_err(Refusal::from)?;
+    let listener =
+        Listener::with_trials(socket, Arc::clone(&host), Some(run_trial)).map_err(Refusal::from)?;
     let stop = CancellationToken::new();
     let commands = serve_commands(&host, &stop);
     log_status(format, &format!("kailash serves {}", listener.url()))?;

@@ -11,16 +11,17 @@ use kailash_core::{
     workflow::Dialect,
 };
 use kailash_host_api::workflows::{VersionSummary, WorkflowPage, WorkflowResponse};
-use reqwest::{Method, StatusCode};
+use reqwest::Method;
 use serde_json::Value as Json;
 
 use super::{
     file,
     journal::block_on,
-    load::HostDocument,
+    load::{HostDocument, Registration},
     params::{InputArgs, ParamArgs, VarArgs},
     refusal::Refusal,
     remote::{HostOptions, encode_segment},
+    rollout::wait_for_set,
     runs::{RunReport, WaitOptions, print_started},
     term::{aligned, err, one_line, out, sanitize},
     time_argument,
@@ -72,7 +73,7 @@ enum WorkflowCommand {
         host: HostOptions,
     },
     /// Run a workflow on the host, and print its outputs
-    Run(Box<RunArgs>),
+    Run(Box<WorkflowRunArgs>),
     /// Delete a workflow with all its versions, or one version; runs that have started continue
     #[command(alias = "rm", alias = "delete")]
     Remove {
@@ -100,7 +101,7 @@ impl VersionArgs {
 }
 
 #[derive(Debug, clap::Args)]
-struct RunArgs {
+struct WorkflowRunArgs {
     #[command(flatten)]
     workflow: VersionArgs,
     #[command(flatten)]
@@ -116,7 +117,7 @@ struct RunArgs {
 pub(super) fn main(Args { json, command }: &Args) -> Result<ExitCode> {
     block_on(async {
         match command {
-            WorkflowCommand::Deploy { files, vars, host } => deploy(files, vars, host, *json).await?,
+            WorkflowCommand::Deploy { files, vars, host } => return deploy(files, vars, host, *json).await,
             WorkflowCommand::List(host) => list(host, *json).await?,
             WorkflowCommand::Show { workflow, host } => show(workflow, host, *json).await?,
             WorkflowCommand::Run(args) => return run(args, *json).await,
@@ -130,31 +131,33 @@ pub(super) fn main(Args { json, command }: &Args) -> Result<ExitCode> {
     })?
 }
 
-async fn deploy(files: &[PathBuf], vars: &VarArgs, host: &HostOptions, as_json: bool) -> Result<()> {
+async fn deploy(files: &[PathBuf], vars: &VarArgs, host: &HostOptions, as_json: bool) -> Result<ExitCode> {
     let client = host.client()?;
     let params = ParamArgs::from(vars.clone());
     // All are checked before the first is sent.
     let documents = files.iter().map(|file| HostDocument::load(file, &params)).collect::<Result<Vec<_>>>()?;
-    for HostDocument { workflow, document, .. } in documents {
-        let path = format!("workflows/{}", encode_segment(workflow.name()));
-        let sent = async {
-            let response = client
-                .execute(client.request(Method::PUT, &path, "application/json")?.json(&document))
-                .await?;
-            Ok((response.status(), client.read_json::<Json>(response).await?))
+    for document in documents {
+        let (body, is_new) = match document.register(&client).await.map_err(Refusal::from)? {
+            Registration::Stored(body, is_new) => (body, is_new),
+            Registration::RolledOut(started)
+                if wait_for_set(&client, &started).await? == ExitCode::SUCCESS =>
+            {
+                let path = format!("workflows/{}", encode_segment(document.workflow.name()));
+                (client.get_json(&path, &[]).await.map_err(Refusal::from)?, true)
+            }
+            Registration::RolledOut(_) => return Ok(ExitCode::FAILURE),
         };
-        let (status, body) = sent.await.map_err(|error: super::remote::ClientError| Refusal::from(error))?;
         let WorkflowResponse { summary: VersionSummary { name, version, .. }, warnings, .. } =
             client.decode(&body)?;
         warnings.iter().try_for_each(|warning| warn(&format!("{name}: {warning}")))?;
-        let line = match status {
+        let line = match is_new {
             _ if as_json => body.to_string(),
-            StatusCode::CREATED => format!("{}: deployed as version {version}", sanitize(&name)),
-            _ => format!("{}: version {version} is unchanged", sanitize(&name)),
+            true => format!("{}: deployed as version {version}", sanitize(&name)),
+            false => format!("{}: version {version} is unchanged", sanitize(&name)),
         };
         file::write(None, &(line + "\n"))?;
     }
-    Ok(())
+    Ok(ExitCode::SUCCESS)
 }
 
 async fn list(host: &HostOptions, as_json: bool) -> Result<()> {
@@ -206,7 +209,10 @@ async fn show(workflow: &VersionArgs, host: &HostOptions, as_json: bool) -> Resu
     file::write(None, &format!("# version {}, deployed {deployed}\n{}", summary.version, sanitize(&text)))
 }
 
-async fn run(RunArgs { workflow, inputs, detach, wait }: &RunArgs, as_json: bool) -> Result<ExitCode> {
+async fn run(
+    WorkflowRunArgs { workflow, inputs, detach, wait }: &WorkflowRunArgs,
+    as_json: bool,
+) -> Result<ExitCode> {
     let VersionArgs { name, workflow_version } = workflow;
     let client = wait.client()?;
     let inputs = inputs.for_host(&client, name, *workflow_version).await?;

@@ -85,8 +85,8 @@ pub(crate) struct FlowTestRun {
     pub(crate) errors: Vec<Error>,
     /// By `node.output`.
     emitted: BTreeMap<String, TimedItems>,
-    index: NodeIndex,
-    histories: Vec<NodeHistory>,
+    pub(super) index: NodeIndex,
+    pub(super) histories: Vec<NodeHistory>,
 }
 
 impl FlowTestRun {

@@ -20,6 +20,8 @@ mod real_body;
 pub(crate) mod render;
 mod snapshot;
 mod test_run;
+#[cfg(feature = "cli")]
+pub(crate) mod trial;
 mod workflow_test;
 
 pub use test_run::TestRun;

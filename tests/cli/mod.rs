@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
 
+mod apply;
 mod backlog;
 mod catalog;
 mod cluster;
@@ -11,6 +12,7 @@ mod convert;
 mod damaged_files;
 mod data;
 mod diagnostics;
+mod doctor;
 mod edge;
 mod editor_schema;
 mod expressions;
@@ -57,6 +59,7 @@ mod serve;
 mod short_form;
 mod signals;
 mod sink;
+pub(crate) mod site;
 mod stream_warnings;
 pub(crate) mod support;
 mod test_command;

@@ -1,12 +1,12 @@
 //! The commands that operate a host: `workflow`, `runs`, `schedule`, `flow`, `alert` and `status`.
 
-use kailash_test_support::{
-    process::{ChildProcess, KillOnDrop},
-    wait::Wait,
-};
-use serde_json::{Value, json};
+use kailash_test_support::{process::KillOnDrop, wait::Wait};
+use serde_json::json;
 
-use crate::cli::support::{CommandOutput, Folder};
+use crate::cli::{
+    site::Site,
+    support::{CommandOutput, Folder},
+};
 
 /// `log` appends a line, and `share` then fails if `parts` is 0.
 const SHARES: &str = r#"
@@ -14,73 +14,14 @@ format: "2.0"
 name: shares
 description: Divides a bill
 inputs:
-  guest: { type: string, default: "Ada", to: guest.item }
+  guest: { type: string, default: "Ada", to: log.actor }
   parts: { type: integer, default: 0, to: share.parts }
 outputs: { share: share.result }
 nodes:
-  guest: { type: Expression, config: { expression: "[{'guest': item, 'day': now()[:10]}]" } }
-  log: { type: JSONLinesLog, from: guest, config: { folder: log } }
+  day: { type: Expression, config: { expression: "now()[:10]" } }
+  log: { type: AuditLog, from: { action: day }, config: { file_path: log.jsonl } }
   share: { type: Expression, after: log, config: { expression: "12 // parts" } }
 "#;
-
-/// A host in a folder, and the commands for it.
-struct Site {
-    folder: Folder,
-    host: ChildProcess,
-    url: String,
-}
-
-impl Site {
-    fn start(folder: Folder, settings: &[&str]) -> Self {
-        let mut serve =
-            folder.command(&["serve", "--listen", "127.0.0.1:0", "--set", "monitor.interval_s=0"]);
-        let (host, url) = ChildProcess::serve(serve.args(settings));
-        Self { folder, host, url }
-    }
-
-    fn with(document: &str, settings: &[&str]) -> Self {
-        let site = Self::start(Folder::with("w.yaml", document), settings);
-        site.ok("workflow deploy w.yaml");
-        site
-    }
-
-    fn restarted(mut self, settings: &[&str]) -> Self {
-        self.host.kill_and_wait();
-        Self::start(self.folder, settings)
-    }
-
-    fn kailash(&self, line: &str) -> CommandOutput {
-        let words: Vec<String> = line.split(' ').map(|word| word.replace('~', " ")).collect();
-        let mut command = self.folder.command(&[]);
-        CommandOutput::from_output(command.args(words).env("KAILASH_URL", &self.url).output().unwrap())
-    }
-
-    fn expect(&self, code: i32, line: &str) -> CommandOutput {
-        let output = self.kailash(line);
-        assert_eq!(output.code, code, "{line}: {output:?}");
-        output
-    }
-
-    fn ok(&self, line: &str) -> String {
-        self.expect(0, line).out
-    }
-
-    fn json(&self, line: &str) -> Value {
-        self.expect(0, &format!("{line} --json")).json()
-    }
-
-    /// Returns the member `field` of each listed run.
-    fn listed(&self, filters: &str, field: &str) -> Value {
-        let runs = self.json(format!("runs list {filters}").trim_end());
-        runs.as_array().unwrap().iter().map(|run| run[field].clone()).collect()
-    }
-
-    fn wait_for(&self, line: &str, text: &str) {
-        Wait::new(text)
-            .logs(|| self.host.log())
-            .blocking(|| self.kailash(line).out.contains(text).then_some(()));
-    }
-}
 
 #[test]
 fn workflow_is_deployed_listed_shown_run_and_removed() {
@@ -90,7 +31,7 @@ fn workflow_is_deployed_listed_shown_run_and_removed() {
     site.folder.write("shown.yaml", site.ok("workflow show shares"));
     assert_eq!(site.ok("workflow deploy shown.yaml"), "shares: version 1 is unchanged\n");
     assert_eq!(site.ok("workflow run shares --param parts=4 --param guest=42 --output share"), "3\n");
-    assert_eq!(site.folder.logged("log")[0]["guest"], "42", "a declared string stays text");
+    assert_eq!(site.audited("actor")[0], "42", "a declared string stays text");
     assert!(
         site.expect(1, "workflow run shares --param parts=4 --output typo").err.contains("no value `typo`")
     );
@@ -128,7 +69,7 @@ fn retry_repeats_no_side_effect_unless_asked_and_happens_once() {
     let changed = site.expect(1, "runs retry last --param parts=3 --param guest=Bob");
     assert!(changed.err.contains("retry.changed") && changed.err.contains("--repeat log"), "{changed:?}");
     assert_eq!(site.ok("runs retry last --param guest=Ada --output share"), "4\n");
-    assert_eq!(site.folder.logged("log").len(), 1);
+    assert_eq!(site.audited("actor"), ["Ada"]);
     let site = site.restarted(&[]);
     assert!(site.expect(2, &format!("runs retry {first}")).err.contains("retry.exists"));
     assert!(site.expect(2, "runs retry last").err.contains("retry.status"));
@@ -146,7 +87,7 @@ fn all_failed_runs_are_retried_on_the_repaired_version() {
     site.ok("workflow deploy w.yaml");
     assert_eq!(site.ok("runs retry --all --workflow shares --dry-run").lines().count(), 3);
     assert_eq!(site.ok("runs retry --all --workflow shares").matches("completed").count(), 2);
-    assert_eq!((site.ok("runs retry --all").as_str(), site.folder.logged("log").len()), ("", 2));
+    assert_eq!((site.ok("runs retry --all").as_str(), site.audited("actor").len()), ("", 2));
 }
 
 #[test]
@@ -194,8 +135,7 @@ fn past_times_of_a_schedule_are_filled_once_and_each_run_knows_its_time() {
         site.ok("schedule fill daily --since 2026-01-01 --until 2026-02-01").matches("before").count(),
         2
     );
-    let days: Vec<Value> = site.folder.logged("log").iter().map(|line| line["day"].clone()).collect();
-    assert_eq!(days, ["2026-01-02", "2026-01-03", "2026-01-01"]);
+    assert_eq!(site.audited("action"), ["2026-01-02", "2026-01-03", "2026-01-01"]);
 }
 
 #[test]
@@ -203,11 +143,10 @@ fn failure_is_an_alert_that_starts_a_workflow_but_never_in_a_loop() {
     const TELL: &str = r#"
 format: "2.0"
 name: tell
-inputs: { message: { type: string, to: line.item } }
+inputs: { message: { type: string, to: note.action } }
 nodes:
-  line: { type: Expression, config: { expression: "[{'told': item}]" } }
-  log: { type: JSONLinesLog, from: line, config: { folder: told } }
-  broken: { type: Expression, after: log, config: { expression: "1 // ([]|length)" } }
+  note: { type: AuditLog, config: { file_path: log.jsonl } }
+  broken: { type: Expression, after: note, config: { expression: "1 // ([]|length)" } }
 "#;
     let site = Site::with(SHARES, &["--set", "monitor.workflow=tell"]);
     site.ok("status");
@@ -217,8 +156,8 @@ nodes:
     site.folder.write("tell.yaml", TELL);
     site.ok("workflow deploy tell.yaml");
     site.wait_for("alert list", "`tell` failed in node `broken`");
-    let told = site.folder.logged("told");
-    assert!(told[0]["told"].as_str().unwrap().contains("`shares` failed in node `share`"), "{told:?}");
+    let notes = site.audited("action");
+    assert!(notes[1].as_str().unwrap().contains("`shares` failed in node `share`"), "{notes:?}");
     assert_eq!(site.expect(1, "status").out.matches('✗').count(), 2);
     site.ok("runs retry --all --workflow shares --param parts=1");
     let active = site.json("alert list");
@@ -273,7 +212,10 @@ fn flow_is_awaited_and_started_again() {
     site.ok("flow start three");
     site.ok("flow wait three");
     let log = site.ok("flow logs three");
-    Wait::new("each line once").blocking(|| (site.folder.read("followed") == log).then_some(()));
+    Wait::new("the log of the second start")
+        .blocking(|| site.folder.read("followed").ends_with(&log).then_some(()));
+    let followed = site.folder.read("followed");
+    assert_eq!(followed.lines().collect::<std::collections::HashSet<_>>().len(), followed.lines().count());
 }
 
 #[test]
@@ -300,9 +242,68 @@ fn local_run_prints_single_outputs() {
     let folder = Folder::with("w.yaml", SHARES);
     let run = |arguments: &[&str]| folder.kailash(&[&["run", "w.yaml"], arguments].concat());
     assert!(run(&["--output", "shares"]).err.contains("did you mean `share`?"));
-    assert!(folder.logged("log").is_empty(), "a typo is refused before the run");
-    let printed = run(&["--param", "parts=5", "--output", "share", "--output", "guest.result.0.guest"]);
-    assert_eq!((printed.code, printed.out.as_str()), (0, "2\nAda\n"));
+    assert!(!folder.path("log.jsonl").exists(), "a typo is refused before the run");
+    let printed = run(&["--param", "parts=5", "--output", "share", "--output", "log.seq"]);
+    assert_eq!((printed.code, printed.out.as_str()), (0, "2\n1\n"));
     let failed = run(&["--output", "share"]);
     assert_eq!((failed.code, failed.out.as_str(), failed.err.contains("expression.eval")), (1, "", true));
+}
+
+#[test]
+fn tap_shows_masked_items_and_obeys_the_key() {
+    let flow = r#"
+format: "2.0"
+name: line
+nodes:
+  clock: { type: Timer, config: { every: 0.005 } }
+  login: { type: Expression, from: clock, config: { expression: "{'tick': item.tick, 'pass' ~ 'word': 'hush'}" } }
+"#;
+    let site = Site::start(Folder::with("line.yaml", flow), &[]);
+    site.ok("flow deploy line.yaml");
+    let items = site.ok("flow tap line login.result --limit 2");
+    assert_eq!((items.matches(r#""password":"***""#).count(), items.contains("hush")), (2, false), "{items}");
+    assert!(site.expect(2, "flow tap line logn").err.contains("choose one of: clock, login"));
+    site.folder.write("key", site.ok("keys add blind --scopes read --hide-outputs --data kailash-data"));
+    Wait::new("the key is known").blocking(|| (site.kailash("flow list").code == 2).then_some(()));
+    assert!(site.expect(2, "flow tap line login --key file:key").err.contains("key.outputs"));
+}
+
+#[test]
+fn stored_schedule_may_overlap_and_skip_missed_times() {
+    let waits =
+        "format: '2.0'\nname: ask\nnodes: { wait: { type: SignalWait, config: { signal_name: go } } }";
+    let site = Site::with(waits, &[]);
+    site.ok("schedule add many --workflow ask --every 0.1 --overlap allow --max-runs 3");
+    site.wait_for("schedule list", "completed");
+    assert_eq!(site.listed("", "trigger").as_array().unwrap().len(), 3);
+    assert!(
+        site.expect(2, "schedule add odd --workflow ask --every 1h --missed skip")
+            .err
+            .contains("only to `cron`")
+    );
+}
+
+#[test]
+fn schedule_of_the_config_waits_for_its_run_and_makes_up_for_a_missed_time() {
+    let waits =
+        "format: '2.0'\nname: ask\nnodes: { wait: { type: SignalWait, config: { signal_name: go } } }";
+    let table =
+        "schedules.slow={ workflow = 'ask', cron = '* * * * * *', overlap = 'wait', missed = 'latest' }";
+    let site = Site::with(waits, &["--set", table]);
+    site.wait_for("runs list", "suspended");
+    let first = site.listed("", "time")[0].as_str().unwrap().parse::<jiff::Timestamp>().unwrap();
+    let later = first + jiff::SignedDuration::from_millis(1100);
+    Wait::new("the next time").blocking(|| (jiff::Timestamp::now() > later).then_some(()));
+    assert_eq!(site.listed("", "status"), json!(["suspended"]));
+    site.ok("runs signal last go yes");
+    site.wait_for("runs list --status suspended", "ask");
+
+    // No time of this pattern lies after the restart, so only a missed one can start a run.
+    let missed = site.listed("", "time")[0].as_str().unwrap().parse::<jiff::Timestamp>().unwrap()
+        + jiff::SignedDuration::from_secs(1);
+    Wait::new("the missed time").blocking(|| (jiff::Timestamp::now() > missed).then_some(()));
+    let pattern = missed.strftime("%-S %-M %-H * * *").to_string();
+    let site =
+        site.restarted(&["--set", &table.replace("* * * * * *", &pattern).replace("'wait'", "'allow'")]);
+    Wait::new("its run").blocking(|| (site.listed("", "time")[0] == missed.to_string()).then_some(()));
 }

@@ -263,8 +263,8 @@ fn invalid_url_key_or_run_is_rejected_with_a_hint() {
     let added = folder.kailash(&["keys", "add", "see", "--scopes", "read"]);
     folder.write("key", &added.out);
     let unknown = "01890000-0000-7000-8000-000000000000";
-    refused(&["--url", &url, "--key", "file:key", unknown], "run.unknown", "runs watch");
-    refused(&["--url", &url, "--key", "file:key", "last"], "run.unknown", "runs watch");
+    refused(&["--url", &url, "--key", "file:key", unknown], "run.unknown", "runs list");
+    refused(&["--url", &url, "--key", "file:key", "last"], "run.unknown", "runs list");
 }
 
 #[test]

@@ -9,13 +9,11 @@ FOLDERS = ("host/base/src/config", "nodes/kit/src/policy")
 # Stands for the name that the user gives to a table, as in `[schedules.NAME]`.
 PLACEHOLDER = "NAME"
 # The fields of `Config` that are no tables with fixed keys.
-WITHOUT_KEYS = ("overlapping_schedules", "vars")
-# `Config` stores this key outside its table, in `overlapping_schedules`.
-OVERLAP = rust.Member(
-    "overlap",
-    "bool",
-    "Whether a run starts even if an earlier run of the schedule has not ended. Otherwise that occurrence is skipped.",
-    "",
+WITHOUT_KEYS = ("overlapping_schedules", "schedule_policies", "vars")
+# `Config` stores these keys of a schedule outside its table.
+SCHEDULE_POLICIES = (
+    rust.Member("overlap", "OverlapPolicy", "What a time gets while the previous run has not ended. `true` means `allow`.", ""),
+    rust.Member("missed", "MissedPolicy", "Whether the latest time at which no host was up gets a run.", ""),
 )
 
 
@@ -31,7 +29,7 @@ class Schema:
     def __init__(self, root):
         text = "\n".join(text for folder in FOLDERS for text in rust.sources(root / folder).values())
         self.items = rust.items(text)
-        self.items["ScheduleSection"].members.append(OVERLAP)
+        self.items["ScheduleSection"].members.extend(SCHEDULE_POLICIES)
         sections = [member for member in self.items["Config"].members if member.name not in WITHOUT_KEYS]
         self.tables = [table for section in sections for table in self.walk(section.name, section)]
         self.paths = {f"{table.name}.{key.name}" for table in self.tables for key in table.keys}

@@ -33,6 +33,7 @@ MINIMAL_CONFIG = f'[nodes]\n[edge]\n[devices]\n[schedules.{PLACEHOLDER}]\nworkfl
 MACHINE_DEFAULTS = {"nodes.python.max_processes": "the number of cores, at least 2"}
 # The default of a key that `--check` omits, by its Rust type.
 EMPTY_DEFAULTS = {"Option": "none", "Vec": "`[]`", "bool": "`false`", "Map": "`{}`", "BTreeMap": "`{}`"}
+EMPTY_DEFAULTS |= {"OverlapPolicy": '`"skip"`', "MissedPolicy": '`"skip"`'}
 # Keys without a default in tables that `--check` does not print.
 REQUIRED_KEYS = {"discovery.hosts.id"}
 TYPES = {

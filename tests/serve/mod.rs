@@ -14,6 +14,7 @@ mod device;
 mod edge_data_node;
 mod edge_models;
 mod edge_nodes;
+mod editing;
 mod events;
 mod execute;
 mod failed_run_status;

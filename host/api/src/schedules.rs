@@ -11,6 +11,7 @@ use kailash_host_base::keys::Scope::{self, Execute, Read};
 use kailash_host_fleet::schedules::{
     ListedSchedule, RequestedRun, ScheduleDefinition, machine::ScheduleFailure,
 };
+use kailash_host_runs::workflows::held_by_set;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -23,6 +24,7 @@ use crate::{
     openapi::Operation,
     path::{PathParams, page_limit, parse_query},
     problem::Problem,
+    rollouts::sets::{may_start_rollout, started_response},
     route::{Route, Topic},
     run_response::{RunResponse, json_response, with_status_location},
     state::App,
@@ -53,6 +55,7 @@ fn routes() -> Vec<Route> {
                 .body::<ScheduleDefinition>()
                 .example(&json!({ "workflow": "report", "cron": "30 6 * * *" }))
                 .returns::<ScheduleResponse>(201, "The schedule is new.")
+                .with(may_start_rollout)
                 .error(404, "There is no such workflow or function.")
         }),
         Route::delete("/schedules/{schedule}", remove).access(Execute, ByWorkflow).describe(|api| {
@@ -231,8 +234,19 @@ async fn put(
     content: RequestBody,
 ) -> Result<Response, Problem> {
     let definition = content.json()?;
+    let host = &app.0.host;
+    if let Some(set) = host.sets.holding_schedule(&name) {
+        // The schedules of a set run with all rights.
+        if !caller.allows(Scope::Manage) || caller.has_workflow_list() {
+            return Err(held_by_set(&set, &name).into());
+        }
+        return match host.sets.deploy_schedule(&set, &name, definition).boxed().await? {
+            Some(rollout) => started_response(rollout),
+            None => get(caller, State(app), PathParams(name)).await,
+        };
+    }
     let rights = caller.input_rights(&app.0.config);
-    let (record, is_new) = app.0.host.schedules.put(&name, definition, caller.key.as_deref(), rights).await?;
+    let (record, is_new) = host.schedules.put(&name, definition, caller.key.as_deref(), rights).await?;
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
     json_response(status, &schedule_response(&app, &name, &ListedSchedule::Stored(record.into()), &caller))
 }
@@ -242,6 +256,9 @@ async fn remove(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
 ) -> Result<StatusCode, Problem> {
+    if let Some(set) = app.0.host.sets.holding_schedule(&name) {
+        return Err(held_by_set(&set, &name).into());
+    }
     app.0.host.schedules.remove(&name, caller.key.as_deref()).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
-use crate::{app, connections::ClientConnection, state::App};
+use crate::{app, connections::ClientConnection, state::App, workflows::TrialRunner};
 
 /// The number of connections that may be open beyond `max_connections`, so that some are always idle. Evicting one of
 /// those admits a health check under any load.
@@ -78,11 +78,25 @@ impl Listener {
     ///
     /// # Errors
     /// Never in practice.
-    pub fn on(Socket { listener, address }: Socket, host: Arc<Host>) -> Result<Self> {
+    pub fn on(socket: Socket, host: Arc<Host>) -> Result<Self> {
+        Self::with_trials(socket, host, None)
+    }
+
+    /// Like [`Listener::on`], with the function that answers `POST /trial`.
+    #[doc(hidden)]
+    pub fn with_trials(
+        Socket { listener, address }: Socket,
+        host: Arc<Host>,
+        trials: Option<TrialRunner>,
+    ) -> Result<Self> {
         let tls = host.identity.tls.as_ref().map(Tls::acceptor).transpose()?;
         let stopping = CancellationToken::new();
         let limits = limits(&host.config.http);
         let router = app::router(App::new(host, address, stopping.clone()));
+        let router = match trials {
+            Some(trials) => router.layer(axum::Extension(trials)),
+            None => router,
+        };
         let server = HttpServer::new(router, limits, stopping, LogTarget::Host);
         Ok(Self { listener, address, server, head_timeout: limits.head_timeout, tls })
     }

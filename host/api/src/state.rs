@@ -27,6 +27,8 @@ pub(crate) struct AppState {
     pub(crate) guard: RequestGuard,
     pub(crate) streams: Mutex<StreamCounts>,
     pub(crate) render_limiter: RenderLimiter,
+    /// Held during a trial.
+    pub(crate) trial_turn: Arc<tokio::sync::Mutex<()>>,
     /// The part of the OpenAPI document that never changes, built at its first request.
     pub(crate) openapi: OnceLock<Json>,
     /// Cancelled when the server shuts down, which ends all open streams.
@@ -53,6 +55,7 @@ impl App {
             guard,
             streams: Mutex::default(),
             render_limiter: RenderLimiter::default(),
+            trial_turn: Arc::default(),
             openapi: OnceLock::new(),
             stopping,
         })))

@@ -19,7 +19,8 @@ const KEYS_REQUIRED: FormatVersion = FormatVersion::new(1, 0);
 const AUDIT: FormatVersion = FormatVersion::new(1, 0);
 const RESUMED: FormatVersion = FormatVersion::new(1, 0);
 const CLOCK: FormatVersion = FormatVersion::new(1, 0);
-const WORKFLOWS: FormatVersion = FormatVersion::new(1, 0);
+/// 1.1 adds the text of a workflow.
+const WORKFLOWS: FormatVersion = FormatVersion::new(1, 1);
 /// 1.1 marks a flow whose host has left its rollout.
 const FLOWS: FormatVersion = FormatVersion::new(1, 1);
 /// 1.1 lists in the map what a new member needs.
@@ -29,9 +30,10 @@ const PLACED: FormatVersion = FormatVersion::new(1, 1);
 const RESOURCES: FormatVersion = FormatVersion::new(1, 0);
 const WARMING: FormatVersion = FormatVersion::new(1, 0);
 const ARTIFACTS: FormatVersion = FormatVersion::new(1, 0);
-/// 1.1 adds unproven versions, and the marks of removed flows.
-const ROLLOUTS: FormatVersion = FormatVersion::new(1, 1);
-const SCHEDULES: FormatVersion = FormatVersion::new(1, 0);
+/// 1.1 adds unproven versions, and the marks of removed flows; 1.2 adds sets.
+const ROLLOUTS: FormatVersion = FormatVersion::new(1, 2);
+/// 1.1 adds `overlap` and `missed`. An earlier release does not run a schedule that has one of them.
+const SCHEDULES: FormatVersion = FormatVersion::new(1, 1);
 /// 1.1 tells a backup from a copy, and marks flows and replicas too.
 const ORIGIN: FormatVersion = FormatVersion::new(1, 1);
 

@@ -1,15 +1,20 @@
 //! The [`EdgeRuntime`] type: starts and stops a device, and offers its most used operations.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use kailash_core::{ErrorKind, Map, Registry, Result, RunId, RunStatus, Value};
 use kailash_host_base::config::Config;
-use kailash_host_devices::device::{CachedPipeline, Device, ExecuteOptions, PipelineRun, SyncReport};
+use kailash_host_devices::device::{
+    CachedPipeline, Device, ExecuteOptions, HubConnection, PipelineRun, SyncReport,
+};
 #[cfg(feature = "http")]
 use kailash_nodes::llm::files::{CachedModel, DownloadProgress, ModelDownload};
 use kailash_nodes::pipeline::Includes;
-use tokio::runtime::Handle;
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio::{runtime::Handle, time::timeout};
+use tokio_util::{
+    sync::{CancellationToken, DropGuard},
+    task::TaskTracker,
+};
 
 use super::{EdgeConfig, RunProgress, RuntimeStatus, progress};
 use crate::lifecycle::Host;
@@ -45,9 +50,11 @@ pub struct EdgeRuntime {
     host: Arc<Host>,
     device: Device,
     executor: Handle,
-    /// The tasks of [`EdgeRuntime::on_progress`].
+    /// The tasks that call listeners.
     listeners: TaskTracker,
     stopping: CancellationToken,
+    /// A listener holds the device, so it must also end when the runtime is dropped.
+    _stop_on_drop: DropGuard,
 }
 
 impl EdgeRuntime {
@@ -73,7 +80,8 @@ impl EdgeRuntime {
             device.ok_or_else(|| kailash_core::Error::internal("a host with `[edge]` has no device"))?;
         let listeners = TaskTracker::new();
         let stopping = CancellationToken::new();
-        Ok(Self { host, device, executor: Handle::current(), listeners, stopping })
+        let guard = stopping.clone().drop_guard();
+        Ok(Self { host, device, executor: Handle::current(), listeners, stopping, _stop_on_drop: guard })
     }
 
     /// Lets active runs finish or suspends them, stops the sync, and unloads the models that the runs have used.
@@ -198,6 +206,32 @@ impl EdgeRuntime {
     /// Returns whether the hub answers.
     pub async fn check_connectivity(&self) -> bool {
         self.device.check_connectivity().await
+    }
+
+    /// Calls `listener` whenever the hub starts or stops answering, and with the first result that is known.
+    ///
+    /// Between syncs, the device asks the hub every `ping_interval`, for which FlowMason's default is 30 s. With
+    /// `None`, only syncs notice a change. `listener` is called from an async task of its own, and should not block.
+    pub fn on_connection_change(
+        &self,
+        ping_interval: Option<Duration>,
+        mut listener: impl FnMut(HubConnection) + Send + 'static,
+    ) {
+        let device = self.device.clone();
+        let mut uplink = device.watch_uplink();
+        let reporting = async move {
+            let mut reported = HubConnection::Checking;
+            loop {
+                let connection = uplink.borrow_and_update().connection;
+                if connection != std::mem::replace(&mut reported, connection) {
+                    listener(connection);
+                }
+                if timeout(ping_interval.unwrap_or(Duration::MAX), uplink.changed()).await.is_err() {
+                    device.check_connectivity().await;
+                }
+            }
+        };
+        self.listeners.spawn_on(self.stopping.clone().run_until_cancelled_owned(reporting), &self.executor);
     }
 
     /// Calls `listener` at the start and the end of each stage, and at the end of each run.

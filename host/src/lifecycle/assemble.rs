@@ -56,12 +56,15 @@ use crate::models::{self, ModelTables};
 use crate::{
     alert_delivery::AlertDelivery,
     alert_workflow::AlertWorkflow,
-    confinement, exposure,
+    confinement,
+    device_faults::DeviceFaults,
+    exposure,
     faults::FaultWatcher,
     monitor::{self, MonitorSampler, MonitorSaver},
     peer_availability::PeerAvailability,
     persistence::StateSaver,
     rollout_subjects, runtime,
+    sets::Sets,
     warming::WorkflowWarmer,
     webhook::Webhook,
 };
@@ -213,6 +216,15 @@ impl Host {
         // Measurements.
         startup.add(MonitorSampler::new(&config, &monitoring, &flows)).await;
         startup.add(FaultWatcher::new(&config, &monitoring, &workflows, &flows, &schedules)).await;
+        startup
+            .add_optional(
+                device.as_ref().and_then(|device| DeviceFaults::of_device(&config, device, &monitoring)),
+            )
+            .await;
+        #[cfg(feature = "sql")]
+        startup
+            .add_optional(hub.as_ref().and_then(|hub| DeviceFaults::of_hub(&config, hub, &monitoring)))
+            .await;
         startup.add_optional(alert_delivery).await;
         startup.add_optional(PeerAvailability::of(&cluster, &monitoring)).await;
         #[cfg(feature = "otlp")]
@@ -221,7 +233,8 @@ impl Host {
             .await;
 
         // Last, because these give work to all others.
-        rollout_subjects::register(&rollouts, &workflows, &runs, &flows, device.as_ref());
+        let subjects = rollout_subjects::register(&rollouts, &workflows, &runs, &flows, device.as_ref());
+        let sets = Sets::new(&rollouts, subjects, &runs, &flows, &schedules, &placement);
         startup.add(rollouts.clone()).await;
         startup.add(schedules.clone()).await;
 
@@ -254,6 +267,8 @@ impl Host {
             cluster,
             monitoring,
             schedules,
+            sets,
+            node_policy: NodePolicy::of(&services),
             unusable,
         };
         host.report_ready();

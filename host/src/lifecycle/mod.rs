@@ -76,6 +76,11 @@ pub struct Host {
     #[doc(hidden)]
     pub schedules: Schedules,
     #[doc(hidden)]
+    pub sets: crate::sets::Sets,
+    /// The policy that confines the nodes, with what the host adds to `[nodes]`.
+    #[doc(hidden)]
+    pub node_policy: kailash_nodes::policy::NodePolicy,
+    #[doc(hidden)]
     pub key_rates: KeyRates,
     pub(crate) unusable: UnusableFiles,
     services: HostServices,

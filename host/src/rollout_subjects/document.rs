@@ -18,7 +18,7 @@ use kailash_runtime::task;
 /// The staged and the registered versions of one kind on this host.
 pub struct DocumentVersions {
     kind: DocumentKind,
-    pub(super) workflows: Workflows,
+    pub(crate) workflows: Workflows,
     device: Option<Device>,
     /// By name: the version, its hash and its workflow. Serving that very workflow reuses its cached plan.
     staged: Mutex<HashMap<Text, (Text, Text, Workflow)>>,
@@ -31,8 +31,8 @@ impl DocumentVersions {
     }
 
     /// Builds and checks the workflow of `version`, and keeps it for [`Self::serve`].
-    pub(super) async fn stage(&self, name: &str, version: &SubjectVersion) -> Result<Workflow> {
-        self.check_name(name)?;
+    pub(crate) async fn stage(&self, name: &str, version: &SubjectVersion) -> Result<Workflow> {
+        self.check_name(name, set_of(version))?;
         let workflow = self.staged_or_built(name, version).await?;
         // Between versions of rollouts, this was checked at the start. A rollback must not depend on it.
         if self.workflows.owner(name).is_none() {
@@ -43,7 +43,7 @@ impl DocumentVersions {
     }
 
     /// Makes `version` the one that new runs get.
-    pub(super) async fn serve(&self, name: &str, version: &SubjectVersion) -> Result<Version> {
+    pub(crate) async fn serve(&self, name: &str, version: &SubjectVersion) -> Result<Version> {
         self.workflows.serve_rollout(self.staged_or_built(name, version).await?).await
     }
 
@@ -70,10 +70,11 @@ impl DocumentVersions {
         task::blocking(move || Ok(build(&workflows, kind, name, &version))).await?
     }
 
-    /// Checks that a rollout of this kind may use `name`.
-    pub fn check_name(&self, name: &str) -> Result<()> {
+    /// Checks that a rollout of this kind may use `name`, by itself or as a member of `set`.
+    pub fn check_name(&self, name: &str, set: Option<&str>) -> Result<()> {
         check_name(name)?;
-        self.workflows.check_owner(name, Some(self.kind.as_str()))?;
+        let is_same_set = self.workflows.set_of(name).as_deref() == set;
+        self.workflows.check_owner(name, is_same_set.then_some(self.kind.as_str()))?;
         // The routes of a device would keep running its own copy.
         if self.device.as_ref().is_some_and(|device| device.pipeline(name).is_ok()) {
             let message = format!("this device has a pipeline `{name}` of its own or from its hub");
@@ -92,6 +93,10 @@ impl DocumentVersions {
     fn staged(&self) -> MutexGuard<'_, HashMap<Text, (Text, Text, Workflow)>> {
         self.staged.locked()
     }
+}
+
+fn set_of(version: &SubjectVersion) -> Option<&str> {
+    version.payload.get("set")?.as_str()
 }
 
 /// Builds the marked workflow of `version`. As with `PUT /workflows`, a pipeline cannot refer to other pipelines.
@@ -114,7 +119,7 @@ fn build(
             .into());
     }
     document.name = name;
-    mark_rollout(&mut document, kind.as_str(), &version.version, &version.hash);
+    mark_rollout(&mut document, kind.as_str(), &version.version, &version.hash, set_of(version));
     let workflow = workflows.build(document)?;
     if kind == DocumentKind::Pipeline && !pipeline::is_translated(&workflow) {
         let error = Error::invalid("rollout.request", "the document is not a FlowMason pipeline");

@@ -103,7 +103,9 @@ impl RolloutSubject for FlowSubject {
     }
 
     fn has_state(&self, name: &str) -> bool {
-        self.versions.workflows.owner(name).is_some_and(|kind| kind == DocumentKind::Flow.as_str())
+        let workflows = &self.versions.workflows;
+        workflows.owner(name).is_some_and(|kind| kind == DocumentKind::Flow.as_str())
+            && workflows.set_of(name).is_none()
     }
 
     async fn delete_state(&self, name: &str) -> Result<()> {

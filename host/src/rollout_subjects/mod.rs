@@ -11,11 +11,20 @@ mod workflow;
 use std::sync::Arc;
 
 use kailash_host_devices::device::Device;
-use kailash_host_fleet::rollouts::{DocumentKind, Rollouts};
+use kailash_host_fleet::rollouts::{DocumentKind, RolloutSubject, Rollouts};
 use kailash_host_runs::{flows::Flows, runs::Runs, workflows::Workflows};
 
 pub use self::document::DocumentVersions;
 use self::{flow::FlowSubject, workflow::WorkflowSubject};
+
+/// The subjects to which a set passes its documents.
+#[derive(Clone)]
+pub(crate) struct DocumentSubjects {
+    pub(crate) workflow: Arc<dyn RolloutSubject>,
+    pub(crate) flow: Arc<dyn RolloutSubject>,
+    /// Registers a document without planning a run of it.
+    pub(crate) plain: Arc<DocumentVersions>,
+}
 
 /// Registers the subject of each [`DocumentKind`] with `rollouts`.
 pub(crate) fn register(
@@ -24,11 +33,16 @@ pub(crate) fn register(
     runs: &Runs,
     flows: &Flows,
     device: Option<&Device>,
-) {
+) -> DocumentSubjects {
     let versions = |kind| DocumentVersions::new(kind, workflows, device);
-    for kind in [DocumentKind::Workflow, DocumentKind::Pipeline] {
-        rollouts.register(kind.as_str(), Arc::new(WorkflowSubject::new(versions(kind), runs)));
-    }
-    let subject = FlowSubject::new(versions(DocumentKind::Flow), flows.clone());
-    rollouts.register(DocumentKind::Flow.as_str(), Arc::new(subject));
+    let subjects = DocumentSubjects {
+        workflow: Arc::new(WorkflowSubject::new(versions(DocumentKind::Workflow), runs)),
+        flow: Arc::new(FlowSubject::new(versions(DocumentKind::Flow), flows.clone())),
+        plain: Arc::new(versions(DocumentKind::Workflow)),
+    };
+    rollouts.register(DocumentKind::Workflow.as_str(), Arc::clone(&subjects.workflow));
+    rollouts.register(DocumentKind::Flow.as_str(), Arc::clone(&subjects.flow));
+    let pipelines = WorkflowSubject::new(versions(DocumentKind::Pipeline), runs);
+    rollouts.register(DocumentKind::Pipeline.as_str(), Arc::new(pipelines));
+    subjects
 }

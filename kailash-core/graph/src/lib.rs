@@ -2,11 +2,12 @@
 //!
 //! ```text
 //! document ──> Picture (nodes, lines) ──> mermaid | dot
-//!                                   └───> layout ──> svg
+//!                                   └───> layout ──> svg | drawing
 //! ```
 //! Rendering uses the unvalidated document, so an invalid workflow can be drawn too.
 
 mod dot;
+mod drawing;
 mod layout;
 mod mermaid;
 mod picture;
@@ -14,4 +15,5 @@ mod style;
 mod svg;
 mod text_width;
 
+pub use drawing::Drawing;
 pub use picture::{Line, MAX_DRAWN, Picture, Shape};

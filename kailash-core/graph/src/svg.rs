@@ -45,7 +45,7 @@ pub(crate) fn render(picture: &Picture) -> String {
     svg
 }
 
-fn layout_edges(picture: &Picture) -> Vec<LayoutEdge> {
+pub(crate) fn layout_edges(picture: &Picture) -> Vec<LayoutEdge> {
     let mut numbers = HashMap::new();
     let to_edge = |line| {
         let Line { from, to, output, input, named, back, .. }: &Line = line;
@@ -79,7 +79,7 @@ fn truncate_label(label: &str) -> String {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "ports are few")]
-fn node_size(index: usize, node: &Shape, edges: &[LayoutEdge]) -> NodeSize {
+pub(crate) fn node_size(index: usize, node: &Shape, edges: &[LayoutEdge]) -> NodeSize {
     let text = (width(&node.id, ID_FONT_SIZE) * BOLD_WIDTH_FACTOR).max(width(&node.kind, TYPE_FONT_SIZE));
     let ports = |end: usize| {
         let attached =
@@ -183,22 +183,7 @@ fn draw_line(
         (false, true) => "e stream",
         (false, false) => "e",
     };
-    let Point { x, y } = path.start;
-    push(svg, format_args!("<path class=\"{class}\" d=\"M{x:.1} {y:.1}"));
-    for segment in &path.segments {
-        match segment {
-            PathSegment::Straight(to) => push(svg, format_args!("L{:.1} {:.1}", to.x, to.y)),
-            PathSegment::Curve(a, b, to) => {
-                push(
-                    svg,
-                    format_args!("C{:.1} {:.1} {:.1} {:.1} {:.1} {:.1}", a.x, a.y, b.x, b.y, to.x, to.y),
-                );
-            }
-            PathSegment::Corner(a, to) => {
-                push(svg, format_args!("Q{:.1} {:.1} {:.1} {:.1}", a.x, a.y, to.x, to.y));
-            }
-        }
-    }
+    push(svg, format_args!("<path class=\"{class}\" d=\"{}", path_data(path)));
     let from = &picture.nodes[line.from].id;
     let to = &picture.nodes[line.to].id;
     let tooltip = format!("{from}.{} → {to}.{}", line.output, line.input);
@@ -209,6 +194,26 @@ fn draw_line(
     if arrowheads.insert(position) {
         push(svg, format_args!("<path class=\"head\" d=\"M{x:.1} {y:.1}l-9-4.5v9z\"/>\n"));
     }
+}
+
+pub(crate) fn path_data(path: &EdgePath) -> String {
+    let Point { x, y } = path.start;
+    let mut data = format!("M{x:.1} {y:.1}");
+    for segment in &path.segments {
+        match segment {
+            PathSegment::Straight(to) => push(&mut data, format_args!("L{:.1} {:.1}", to.x, to.y)),
+            PathSegment::Curve(a, b, to) => {
+                push(
+                    &mut data,
+                    format_args!("C{:.1} {:.1} {:.1} {:.1} {:.1} {:.1}", a.x, a.y, b.x, b.y, to.x, to.y),
+                );
+            }
+            PathSegment::Corner(a, to) => {
+                push(&mut data, format_args!("Q{:.1} {:.1} {:.1} {:.1}", a.x, a.y, to.x, to.y));
+            }
+        }
+    }
+    data
 }
 
 fn draw_labels(svg: &mut String, line: &Line, path: &EdgePath, written: &mut HashSet<String>) {

@@ -39,9 +39,13 @@ impl Map {
     }
 }
 
-/// Returns the preview of an item.
-pub(super) fn of_item(item: &Value) -> Value {
-    Budget(MAX_ITEM_BYTES).value(item, 0)
+impl Value {
+    /// Returns the preview of an item.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn preview(&self) -> Self {
+        Budget(MAX_ITEM_BYTES).value(self, 0)
+    }
 }
 
 /// The bytes that a preview may still take.
@@ -151,13 +155,13 @@ mod tests {
     use crate::value;
 
     fn json(value: &Value) -> String {
-        of_item(value).to_json().unwrap()
+        value.preview().to_json().unwrap()
     }
 
     #[test]
     fn small_value_is_unchanged() {
         let order = value!({"id": 7, "lines": [{"sku": "a", "price": 1.5}], "note": null});
-        assert_eq!(of_item(&order), order);
+        assert_eq!(order.preview(), order);
     }
 
     #[test]
@@ -172,7 +176,7 @@ mod tests {
             "headers": {"X-Custom": "***"}, "url": "https://u:***@h/?api_key=***", "token": null,
             "dsn": "host=h password=*** user=u", "body": "{\"secret\": \"***\"}", "aws_secret_key": "***",
         });
-        assert_eq!(of_item(&value), expected);
+        assert_eq!(value.preview(), expected);
     }
 
     #[test]

@@ -225,6 +225,14 @@ impl Document {
         Ok(())
     }
 
+    /// Fixes each var that `values` has, unless it is fixed already.
+    #[doc(hidden)]
+    pub fn default_vars_to(&mut self, values: &Map) {
+        for var in self.vars.iter_mut().filter(|var| var.value.is_none()) {
+            var.value = values.get(&var.name).cloned();
+        }
+    }
+
     /// Returns whether the document was translated from one of the Kailash SDK for Python.
     #[must_use]
     pub fn is_translated(&self) -> bool {

@@ -19,6 +19,7 @@ use super::{
     remote::{LinkServer, LinkTransport, serve, when_woken},
     scope::{FlowPhase, FlowScope},
     stats::{ItemAges, NodeCounters, NodeHealth, NodeStats},
+    tap::Tap,
     wiring::LinkGauge,
 };
 
@@ -201,6 +202,33 @@ impl FlowControl {
     #[must_use]
     pub fn health(&self) -> Vec<NodeHealth> {
         self.counters.iter().map(|(_, counters)| counters.health()).collect()
+    }
+
+    /// Opens a tap on the items that the local node `node` emits by `output`, or by any of its outputs.
+    ///
+    /// # Errors
+    /// Code `flow.tap` if no such node runs here, or if it has no such output.
+    pub fn tap(&self, node: &str, output: Option<&str>) -> Result<Tap> {
+        let members = &self.scope.plan.members;
+        let unknown = |subject: String, known: Vec<&str>| {
+            Error::missing("flow.tap", subject).with_hint(format!("choose one of: {}", known.join(", ")))
+        };
+        let Some((index, counters)) = self.counters.iter().find(|(index, _)| members[*index].id == node)
+        else {
+            let nodes = self.counters.iter().map(|(index, _)| members[*index].id.as_str());
+            return Err(unknown(format!("no node `{node}` of the flow runs here"), nodes.collect()));
+        };
+        let outputs = &members[*index].outputs;
+        if let Some(output) = output.filter(|output| !outputs.iter().any(|name| name == output)) {
+            let names = outputs.iter().map(Text::as_str);
+            return Err(unknown(format!("node `{node}` has no output `{output}`"), names.collect()));
+        }
+        let selected = |name: &Text| output.is_none_or(|output| name == output).then(|| name.clone());
+        let tap = counters.taps.open(outputs.iter().map(selected).collect());
+        if counters.has_ended() {
+            counters.taps.close();
+        }
+        Ok(tap)
     }
 
     /// Serves a link to the process at the other end of `transport` until it disconnects. This also works after the

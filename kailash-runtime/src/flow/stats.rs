@@ -11,6 +11,8 @@ use std::{
 use kailash_core::{Error, Text, exec::Timestamp, locks::MutexExt, node::Item};
 use serde::{Deserialize, Serialize};
 
+use super::tap::Taps;
+
 /// The statistics of one node of a flow.
 #[derive(Clone, Debug)]
 pub struct NodeStats {
@@ -80,6 +82,7 @@ pub(super) struct NodeCounters {
     handled: AtomicU64,
     pub(super) dead_letters: AtomicU64,
     pub(super) is_blocked: AtomicBool,
+    pub(super) taps: Taps,
 }
 
 impl NodeCounters {
@@ -146,7 +149,9 @@ impl NodeCounters {
 
     /// Records that one replica has ended.
     pub(super) fn replica_ended(&self) {
-        self.running_replicas.fetch_sub(1, Relaxed);
+        if self.running_replicas.fetch_sub(1, Relaxed) == 1 {
+            self.taps.close();
+        }
     }
 
     pub(super) fn has_ended(&self) -> bool {

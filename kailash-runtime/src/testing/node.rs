@@ -30,6 +30,7 @@ pub(super) struct ScriptedNode {
     open: bool,
     /// Whether the node has a visible side effect, so that it must not run before it is scheduled.
     acts: bool,
+    appends: bool,
     /// Kinds of inputs; the other inputs accept any kind.
     #[schemars(with = "BTreeMap<String, String>")]
     kinds: BTreeMap<String, Kind>,
@@ -61,6 +62,9 @@ impl NodeType for ScriptedNode {
         let outputs = self.gives.iter().map(|name| Output::new(name, Kind::Any, "").streaming());
         if self.acts {
             setup.effect = Effect::Idempotent;
+        }
+        if self.appends {
+            setup.effect = Effect::Effectful;
         }
         setup.ports = Ports { inputs: inputs.collect(), outputs: outputs.collect(), open_inputs: self.open };
         Ok(())
@@ -212,6 +216,11 @@ impl TestNode {
     /// Declares that the node has a visible side effect, such as incrementing a counter.
     pub fn with_side_effect(self) -> Self {
         self.set("acts", true)
+    }
+
+    /// Declares a side effect that must not be repeated.
+    pub fn effectful(self) -> Self {
+        self.set("appends", true)
     }
 
     /// Sets a config value.

@@ -103,7 +103,7 @@ impl Retrier {
 /// `read` ──> `send`, which has a side effect ──> `store`, which fails while `service` is down.
 fn read_send_store(reads: &Counter, sends: &Counter, service: &Service) -> Retrier {
     let mut flow = TestWorkflow::new();
-    flow.node("read", counted(reads).set("x", 2)).node("send", counted(sends).with_side_effect());
+    flow.node("read", counted(reads).set("x", 2)).node("send", counted(sends).effectful());
     flow.node("store", service.node(ErrorKind::Unavailable))
         .wire("read.out", "send.x")
         .wire("send.out", "store.x");
@@ -149,7 +149,7 @@ async fn effect_with_other_inputs_is_repeated_only_on_request_however_often_the_
 async fn effect_in_doubt_is_repeated_only_on_request() {
     let service = Service::default();
     let mut timed_out = TestWorkflow::new();
-    timed_out.node("send", service.node(ErrorKind::Timeout).with_side_effect());
+    timed_out.node("send", service.node(ErrorKind::Timeout).effectful());
     // `send` has started when the other node ends the run.
     let mut abandoned = TestWorkflow::new();
     let is_up = Arc::clone(&service.0);
@@ -157,11 +157,11 @@ async fn effect_in_doubt_is_repeated_only_on_request() {
         let is_up = is_up.load(Ordering::Relaxed);
         async move { if is_up { one(1) } else { std::future::pending().await } }
     });
-    abandoned.node("send", hangs.with_side_effect()).node("other", service.node(ErrorKind::Invalid));
+    abandoned.node("send", hangs.effectful()).node("other", service.node(ErrorKind::Invalid));
     // A stream has had the effects of its first items.
     let mut streamed = TestWorkflow::new();
     streamed.node("count", kailash_runtime::testing::count_to().set("to", 3));
-    streamed.node("send", service.node(ErrorKind::Invalid).with_side_effect().lifted(StreamAdapter::PerItem));
+    streamed.node("send", service.node(ErrorKind::Invalid).effectful().lifted(StreamAdapter::PerItem));
     streamed.stream("count.out", "send.x");
 
     let mut failed = Vec::new();
@@ -181,7 +181,7 @@ async fn effect_in_doubt_is_repeated_only_on_request() {
 /// Sends each of three items, and then fails for the second one while `service` is down.
 fn for_each(sends: &Counter, service: &Service, on_error: OnItemError) -> TestWorkflow {
     let mut inner = TestWorkflow::new();
-    inner.node("send", counted(sends).with_side_effect()).node("store", service.node(ErrorKind::Invalid));
+    inner.node("send", counted(sends).effectful()).node("store", service.node(ErrorKind::Invalid));
     inner.wire("send.out", "store.x");
     let mut flow = TestWorkflow::new();
     flow.node("each", inner.each(&[(0, "send.x")], "store.out", 1, on_error).set("items", value!([1, 2, 3])));
@@ -220,9 +220,9 @@ async fn handled_failure_beside_effects_is_kept() {
     let mut step = TestWorkflow::new();
     step.node("charge", service.node(ErrorKind::Invalid));
     let mut saga = TestWorkflow::new();
-    saga.node("reserve", counted(&reserves).with_side_effect());
+    saga.node("reserve", counted(&reserves).effectful());
     saga.node("step", step.catching(&[], "charge.out").optional(&["x"])).wire("reserve.out", "step.x");
-    saga.node("undo", counted(&undos).with_side_effect()).wire("step.error", "undo.x");
+    saga.node("undo", counted(&undos).effectful()).wire("step.error", "undo.x");
     saga.node("raise", TestNode::fail("test.undone").optional(&["x"])).wire("undo.out", "raise.x");
     let mut flow = TestWorkflow::new();
     flow.node("saga", saga.nested(&[], &["step.out"], None));
@@ -244,7 +244,7 @@ async fn resumed_retry_still_knows_the_earlier_effects_and_its_time() {
         None => Ok(Outcome::Suspend(Wake::Signal("go".into()))),
     });
     let mut flow = TestWorkflow::new();
-    flow.node("wait", waits.suspending()).node("send", counted(&sends).with_side_effect());
+    flow.node("wait", waits.suspending()).node("send", counted(&sends).effectful());
     flow.node("store", service.node(ErrorKind::Invalid).set("x", 2).optional(&["x", "after"]));
     flow.wire("wait.out", "send.x").wire("send.out", "store.after");
     let retrier = Retrier::new(flow);

@@ -21,9 +21,9 @@ once (error `task.poison`) and fails or continues without it. `retry` executes t
 effect only; its outputs reach no run. To execute the rest of the workflow too, start a new run.
 
 With --flow or --keep, the commands work on the items on which a node of that flow has failed, and `retry`
-and `drop` also take `all` as the id.";
+and `remove` also take `all` as the id.";
 
-/// List, show, edit, retry and drop dead letters: failed items of flows, and tasks of workers
+/// List, show, edit, retry and remove dead letters: failed items of flows, and tasks of workers
 #[derive(Debug, clap::Args)]
 #[command(after_help = ABOUT)]
 pub(in crate::cli) struct Args {

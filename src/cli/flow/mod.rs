@@ -46,6 +46,7 @@ enum FlowCommand {
     Remove(host::FlowArgs),
     Wait(host::WaitArgs),
     Logs(host::LogsArgs),
+    Tap(host::tap::Args),
     /// Show live statistics for the nodes of a flow on a host
     Top(host::TopArgs),
     /// Run one node of an isolated flow
@@ -71,6 +72,7 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
         FlowCommand::Restart(args) => host::change(args, "restart"),
         FlowCommand::Remove(args) => host::change(args, "remove"),
         FlowCommand::Logs(args) => host::logs(args),
+        FlowCommand::Tap(args) => host::tap::main(args),
         FlowCommand::Top(args) => host::top(args, true),
         FlowCommand::Status(args) => host::top(args, false),
         FlowCommand::Start(args) => host::change(args, "start"),

@@ -1,4 +1,4 @@
-//! `kailash place hosts`: lists the directory of hosts.
+//! `kailash place hosts`, the former spelling of `kailash fleet list --placement`: lists the directory of hosts.
 
 use std::{io::Write, process::ExitCode};
 
@@ -28,10 +28,14 @@ pub(super) struct Args {
 
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
-    let client = args.host.client()?;
+    print(&args.host, args.json)
+}
+
+pub(in crate::cli) fn print(host: &HostOptions, as_json: bool) -> Result<ExitCode> {
+    let client = host.client()?;
     let listing: Json = block_on(client.get_json("hosts", &[]))?.map_err(Refusal::from)?;
     let mut out = out();
-    if args.json {
+    if as_json {
         writeln!(out, "{}", listing["hosts"])?;
     } else {
         let HostList { hosts } = client.decode(&listing)?;

@@ -1,7 +1,7 @@
 //! `kailash place`: shows where the nodes of a flow run or would run, and why.
 
 mod explanation;
-mod hosts;
+pub(super) mod hosts;
 mod rules;
 
 use std::{
@@ -33,7 +33,6 @@ Examples:
   kailash place counter.yaml                            where the nodes would run; deploys nothing
   kailash place counter.yaml --place count.zones=gdpr --explain
   kailash place counter --explain                       how the hosts rank for a deployed flow
-  kailash place hosts
 
 Exit status: 0 every part has a host, 1 a part fits on none, 2 the request was refused.";
 
@@ -63,6 +62,7 @@ pub(super) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum PlaceCommand {
+    #[command(hide = true)]
     Hosts(hosts::Args),
 }
 
@@ -74,7 +74,7 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let client = args.host.client()?;
     let placements = match &args.subject {
         Some(file) if is_file(file) => {
-            let HostDocument { workflow, document, parameters } = HostDocument::load(file, &args.params)?;
+            let HostDocument { workflow, document, parameters, .. } = HostDocument::load(file, &args.params)?;
             let place = parse_rules(&workflow, &args.place).map_err(Refusal::from)?;
             let question = json!({ "workflow": document, "parameters": parameters, "place": place });
             block_on(explain(&client, &question))?.map(|placement| vec![placement])

@@ -19,6 +19,31 @@ struct ProblemDetails {
     code: String,
     detail: String,
     hint: Option<String>,
+    #[serde(default)]
+    issues: Vec<ProblemIssue>,
+}
+
+#[derive(Deserialize)]
+struct ProblemIssue {
+    code: String,
+    message: String,
+    place: Option<String>,
+    hint: Option<String>,
+}
+
+impl ProblemDetails {
+    /// `detail` lists the issues without their places.
+    fn message(&self) -> String {
+        let describe = |ProblemIssue { code, message, place, hint }: &ProblemIssue| {
+            let place = place.as_ref().map(|place| format!("{place}: ")).unwrap_or_default();
+            let hint = hint.as_ref().map(|hint| format!("\n  hint: {hint}")).unwrap_or_default();
+            format!("{place}{message} [{code}]{hint}")
+        };
+        if self.issues.is_empty() || self.issues.iter().any(|issue| issue.place.is_none()) {
+            return self.detail.clone();
+        }
+        self.issues.iter().map(describe).collect::<Vec<_>>().join("\n")
+    }
 }
 
 impl ClientError {
@@ -53,6 +78,7 @@ impl ClientError {
         let Ok(problem) = serde_json::from_slice::<ProblemDetails>(body) else {
             return Self { transient, ..Self::not_a_host(url, &format!("it responded with {status}")) };
         };
+        let message = problem.message();
         let hint = match status {
             StatusCode::UNAUTHORIZED => Some(
                 "set KAILASH_URL and KAILASH_KEY, or pass `--key env:NAME` or `--key file:PATH`; `kailash keys add` creates a key"
@@ -61,7 +87,7 @@ impl ClientError {
             StatusCode::FORBIDDEN if problem.code == "key.scope" => Some(scope_hint(&problem.detail)),
             _ => problem.hint,
         };
-        let issue = Issue::error(&problem.code, problem.detail);
+        let issue = Issue::error(&problem.code, message);
         Self::new(hint.into_iter().fold(issue, Issue::hint), transient)
     }
 

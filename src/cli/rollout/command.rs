@@ -160,7 +160,8 @@ pub(in crate::cli) fn main(args: &Args) -> Result<ExitCode> {
 }
 
 fn start(args: &StartRolloutArgs) -> Result<ExitCode> {
-    let HostDocument { workflow, mut document, parameters } = HostDocument::load(&args.file, &args.params)?;
+    let HostDocument { workflow, mut document, parameters, .. } =
+        HostDocument::load(&args.file, &args.params)?;
     if args.kind == KindArgument::Pipeline && !pipeline::is_translated(&workflow) {
         return Err(usage(
             "the file is not a FlowMason pipeline",

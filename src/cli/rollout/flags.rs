@@ -24,7 +24,13 @@ impl RolloutFlags {
 
     /// Returns the options of a request, without those that were not passed.
     pub(in crate::cli) fn options(&self) -> serde_json::Value {
-        let mut options = serde_json::json!(self.options);
+        self.options.to_json()
+    }
+}
+
+impl OptionFlags {
+    pub(in crate::cli) fn to_json(&self) -> serde_json::Value {
+        let mut options = serde_json::json!(self);
         if let Some(fields) = options.as_object_mut() {
             fields.retain(|_, value| !value.is_null());
         }
@@ -51,7 +57,7 @@ struct SelectorFlags {
 
 #[derive(Debug, Default, clap::Args, Serialize)]
 #[command(next_help_heading = "Rollout")]
-struct OptionFlags {
+pub(in crate::cli) struct OptionFlags {
     /// Order in which the hosts switch [default: rolling]
     #[arg(long, value_enum)]
     strategy: Option<StrategyFlag>,

@@ -27,7 +27,7 @@ Examples:
 /// The width at which a cell with a list is cut.
 const MAX_LIST_COLUMNS: usize = 40;
 
-/// List, drain and rebalance the hosts that get rollouts
+/// List the hosts of a cluster, and drain or rebalance them
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(in crate::cli) struct Args {
@@ -38,7 +38,13 @@ pub(in crate::cli) struct Args {
 #[derive(Debug, Subcommand)]
 enum FleetCommand {
     /// List the hosts with their status, their load and what they serve
-    List(FleetOutputArgs),
+    List {
+        /// Show what placement sees instead: parts, region, zones and reserved resources
+        #[arg(long)]
+        placement: bool,
+        #[command(flatten)]
+        output: FleetOutputArgs,
+    },
     /// Give a host nothing new, and move its replicas to other hosts
     Drain(DrainArgs),
     /// Give a drained host work again
@@ -77,7 +83,10 @@ struct FleetRow {
 /// Runs the command.
 pub(in crate::cli) fn main(args: &Args) -> Result<ExitCode> {
     match &args.command {
-        FleetCommand::List(args) => print(args, Method::GET, "fleet", host_lines),
+        FleetCommand::List { placement: true, output } => {
+            crate::cli::place::hosts::print(&output.host, output.json)
+        }
+        FleetCommand::List { output, .. } => print(output, Method::GET, "fleet", host_lines),
         FleetCommand::Rebalance(args) => print(args, Method::POST, "fleet/rebalance", move_lines),
         FleetCommand::Drain(args) => {
             drain(args, Method::PUT, "is draining; `kailash fleet list` shows what it still serves")

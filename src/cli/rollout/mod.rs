@@ -8,7 +8,7 @@ mod report;
 
 pub(super) use self::{
     command::{Args, main},
-    flags::RolloutFlags,
+    flags::{OptionFlags, RolloutFlags},
     fleet::{Args as FleetArgs, main as fleet},
-    progress::wait,
+    progress::{wait, wait_for_set},
 };

@@ -7,6 +7,8 @@ use std::{
 };
 
 use anyhow::{Result, bail};
+use kailash_host_api::rollouts::sets::StartedRollout;
+use kailash_host_fleet::rollouts::SET_KIND;
 use serde_json::Value as Json;
 
 use super::report::RolloutReport;
@@ -26,6 +28,19 @@ pub(in crate::cli) async fn wait(client: &HostClient, kind: &str, name: &str) ->
     let (report, _) = follow(client, kind, name).await?;
     report.details().iter().try_for_each(|line| writeln!(err(), "{line}"))?;
     Ok(if report.state == "completed" { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Like [`wait`], for the rollout of a set. It fails if another version has replaced the one that was `started`.
+pub(in crate::cli) async fn wait_for_set(client: &HostClient, started: &StartedRollout) -> Result<ExitCode> {
+    let (report, status) = follow(client, SET_KIND, &started.set).await?;
+    if status["version"] != started.version.as_str() {
+        bail!("another rollout of the set has started; `kailash rollout status` shows it");
+    }
+    if report.state == "completed" {
+        return Ok(ExitCode::SUCCESS);
+    }
+    report.details().iter().try_for_each(|line| writeln!(err(), "{line}"))?;
+    Ok(ExitCode::FAILURE)
 }
 
 /// Polls a rollout until it has ended or is paused. Returns its last status, also as the host wrote it.

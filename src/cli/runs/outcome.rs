@@ -129,7 +129,7 @@ impl WaitOptions {
     }
 }
 
-/// Prints the id of a run that nobody waits for, or with `as_json` the response about it.
+/// Prints the id of a detached run, or with `as_json` the response about it.
 pub(in crate::cli) fn print_started(run: RunId, body: &Value, as_json: bool) -> Result<ExitCode> {
     let text = if as_json { json_text(body) } else { run.to_string() };
     exit_with(crate::cli::file::write(None, &(text + "\n")), ExitCode::SUCCESS)

@@ -5,14 +5,22 @@ mod on_request;
 use std::{io::Write, num::NonZeroU64, process::ExitCode, time::Duration};
 
 use anyhow::Result;
-use clap::{ArgGroup, Subcommand};
+use clap::{
+    ArgGroup, Subcommand,
+    builder::{PossibleValuesParser, TypedValueParser},
+};
 use kailash_core::{
     Value,
     exec::{RetryPolicy, Timestamp},
 };
-use kailash_host_api::schedules::{ScheduleList, ScheduleResponse, ScheduleTimes};
+use kailash_host_api::{
+    rollouts::sets::StartedRollout,
+    schedules::{ScheduleList, ScheduleResponse, ScheduleTimes},
+};
+use kailash_host_base::config::{MissedPolicy, OverlapPolicy};
 use kailash_host_fleet::schedules::{ScheduleDefinition, machine::DEFAULT_RETRY};
 use reqwest::Method;
+use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value as Json, json};
 
 use super::{
@@ -20,6 +28,7 @@ use super::{
     params::InputArgs,
     refusal::Refusal,
     remote::{HostClient, HostOptions, encode_segment},
+    rollout::wait_for_set,
     term::{aligned, err, one_line, out},
     time_argument,
     warning::warn_of_unreadable,
@@ -114,6 +123,12 @@ struct AddScheduleArgs {
     /// Attempts for each occurrence, including the first [default: 5]
     #[arg(long, value_name = "N")]
     attempts: Option<u32>,
+    /// At a time at which the previous run has not ended [default: wait]
+    #[arg(long, value_name = "POLICY", value_parser = policy::<OverlapPolicy>(&["skip", "wait", "allow"]))]
+    overlap: Option<OverlapPolicy>,
+    /// For the cron times at which no host was up [default: latest]
+    #[arg(long, value_name = "POLICY", value_parser = policy::<MissedPolicy>(&["skip", "latest"]))]
+    missed: Option<MissedPolicy>,
     #[command(flatten)]
     schedule: NamedScheduleArgs,
 }
@@ -135,8 +150,16 @@ impl AddScheduleArgs {
             timezone: self.timezone.clone(),
             max_runs: self.max_runs,
             retry: self.attempts.map(|max_attempts| RetryPolicy { max_attempts, ..DEFAULT_RETRY }),
+            overlap: self.overlap,
+            missed: self.missed,
         })
     }
+}
+
+fn policy<T: DeserializeOwned + Clone + Send + Sync + 'static>(
+    names: &'static [&'static str],
+) -> impl TypedValueParser<Value = T> {
+    PossibleValuesParser::new(names).try_map(|name| serde_json::from_value(name.into()))
 }
 
 fn parse_input(text: &str) -> Result<Value, String> {
@@ -151,8 +174,16 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
             ScheduleCommand::Add(add) => {
                 let client = add.schedule.options.host.client()?;
                 let definition = add.definition(&client).await?;
-                let stored = client.send_json(Method::PUT, &add.schedule.path(), &definition).await;
-                add.schedule.print(&client, &stored.map_err(Refusal::from)?)?;
+                let path = add.schedule.path();
+                let mut stored: Json =
+                    client.send_json(Method::PUT, &path, &definition).await.map_err(Refusal::from)?;
+                if let Ok(started) = StartedRollout::deserialize(&stored) {
+                    if wait_for_set(&client, &started).await? != ExitCode::SUCCESS {
+                        return Ok(ExitCode::FAILURE);
+                    }
+                    stored = client.get_json(&path, &[]).await.map_err(Refusal::from)?;
+                }
+                add.schedule.print(&client, &stored)?;
             }
             ScheduleCommand::Show(schedule) => show(schedule).await?,
             ScheduleCommand::Run(run) => return on_request::run(run).await,

@@ -114,7 +114,7 @@ def retry(root):
     """A suspended retry that carries a side effect of a deleted run, and a failed run with printed text."""
     nodes = {
         "wait": node("SignalWait", signal_name="go"),
-        "log": node("JSONLinesLog", folder="log", data=[{"booked": 1}]) | {"after": "wait"},
+        "log": node("AuditLog", file_path="log.jsonl", action="booked") | {"after": "wait"},
         "share": node("PythonCode", code="print('dividing')\nresult = 12 // parts") | {"after": "log"},
     }
     shares = {"format": "2.0", "name": "shares", "nodes": nodes, "inputs": {"parts": {"to": "share.parts"}}, "outputs": {"share": "share.result"}}
@@ -130,6 +130,22 @@ def retry(root):
         one.do("DELETE", f"/runs/{failed[0]}")
         one.stop()
     return {"kind": "retry", "runs": {"retried": failed[0], "suspended": suspended, "failed": failed[1]}}
+
+
+def applied(root):
+    """Two versions of a set with a workflow, its text, a flow, a var, and a schedule with both policies."""
+    source = '# Ten pieces.\nformat: "2.0"\nvars: {rate: 1}\nnodes: {total: {type: Expression, config: {expression: 10 * vars.rate}}}\n'
+    price = {"format": "2.0", "vars": {"rate": 1}, "nodes": {"total": node("Expression", expression="10 * vars.rate")}}
+    ticks = {"format": "2.0", "nodes": {"clock": node("Timer", every=3600), "count": node("Counter") | {"from": "clock"}}}
+    (root / "host.toml").write_text('[host]\ndata = "data"\nfolder = "work"\n')
+    with Host(PROGRAM, root, "--config", "host.toml") as one:
+        for rate in (2, 3):
+            yearly = {"workflow": "price", "cron": f"0 0 {rate} 1 *", "overlap": "skip", "missed": "skip"}
+            members = {"documents": {"price": price, "ticks": ticks}, "sources": {"price": source}, "schedules": {"yearly": yearly}}
+            one.do("POST", "/sets/plant/apply", members | {"vars": {"rate": rate}})
+            until("the set is served", lambda: one.get("/rollouts/set/plant")["state"] == "completed")
+        one.stop()
+    return {"kind": "applied", "source": source}
 
 
 def killed_flow(root, flow, is_halfway):
@@ -350,7 +366,7 @@ def formats_of(name):
     return {format: number for format, number, sets in rows if f"`{name}`" in sets}
 
 
-SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages, "keyed-0.2": keyed, "signature-0.2": signature, "retry-0.2": retry, "placed-0.2": placed, "data-0.2": edge_data,
+SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages, "keyed-0.2": keyed, "signature-0.2": signature, "retry-0.2": retry, "set-0.2": applied, "placed-0.2": placed, "data-0.2": edge_data,
         "devices-0.2": devices, "functions-0.2": functions, "recovery-0.2": recovery, "restored-0.2": restored}
 for name in sys.argv[2:] or SETS:
     with tempfile.TemporaryDirectory() as folder:

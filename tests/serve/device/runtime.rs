@@ -1,8 +1,22 @@
 //! `EdgeRuntime`, without a listener.
 
-use kailash::{EdgeConfig, EdgeRuntime, Map, RunId, RunStatus, Value, host::config::DeviceKey, value};
-use serde_json::Value as Json;
+use std::{sync::Arc, time::Duration};
+
+use kailash::{
+    EdgeConfig, EdgeRuntime, Map, RunId, RunStatus, Value,
+    host::{
+        Host,
+        config::{DeviceKey, Layers},
+        device::HubConnection,
+    },
+    http::Listener,
+    value,
+};
+use kailash_edge::monitor::alerts::AlertFilter;
+use kailash_test_support::wait::wait_until;
+use serde_json::{Value as Json, json};
 use tokio::{net::TcpListener, sync::mpsc};
+use tokio_util::sync::CancellationToken;
 
 use super::{DeviceSite, failing, label, waiting};
 
@@ -82,4 +96,52 @@ async fn runtime_works_while_its_hub_and_its_model_server_are_silent() {
     assert!(!runtime.check_connectivity().await);
     assert_eq!(runtime.sync().await.unwrap_err().code(), "hub.unreachable");
     assert_eq!(runtime.device().status().pending_results, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_link_is_reported_to_the_listener_and_is_an_alert_on_both_sides() {
+    let site = DeviceSite::new().await;
+    let data = format!("host.data={}", site.root.path().join("hub").display());
+    let settings = [data.as_str(), "http.listen=127.0.0.1:0", "devices.silent_alert_after_s=1"];
+    let hub =
+        Arc::new(Host::start(Layers::new().settings(settings).unwrap().config().unwrap()).await.unwrap());
+    let listener = Listener::bind(Arc::clone(&hub)).await.unwrap();
+    let added = hub
+        .hub
+        .as_ref()
+        .unwrap()
+        .add_device(serde_json::from_value(json!({ "name": "van" })).unwrap())
+        .await
+        .unwrap();
+    let edge = EdgeConfig {
+        cloud_url: Some(listener.url()),
+        api_key: Some(DeviceKey::new(&*added.key)),
+        ..site.config()
+    };
+    let stop = CancellationToken::new();
+    let serving = tokio::spawn(listener.serve(stop.clone(), Duration::ZERO));
+
+    let mut config = edge.host_config().unwrap();
+    config.edge.as_mut().unwrap().sync_alert_after_s = 1;
+    let runtime = EdgeRuntime::start_with(config, kailash::catalog()).await.unwrap();
+    runtime.sync().await.unwrap();
+    let (sender, mut changes) = mpsc::unbounded_channel();
+    runtime.on_connection_change(Some(Duration::from_millis(20)), move |connection| {
+        sender.send(connection).unwrap();
+    });
+    assert_eq!(changes.recv().await, Some(HubConnection::Connected));
+    stop.cancel();
+    serving.await.unwrap();
+    // The next sync is a minute away, so only a ping can notice this.
+    assert_eq!(changes.recv().await, Some(HubConnection::Disconnected));
+
+    runtime.sync().await.unwrap_err();
+    for (host, text) in
+        [(&hub, "device `van` has been silent"), (runtime.host(), "last with hub.unreachable")]
+    {
+        let alerts = || {
+            host.monitoring.with(|monitor, _| format!("{:?}", monitor.get_alerts(&AlertFilter::default())))
+        };
+        wait_until(text, || alerts().contains(text)).await;
+    }
 }

@@ -1,5 +1,6 @@
 //! Rollouts to three hosts. The checks share one cluster, and each has its own names.
 
+use kailash_test_support::wait::Wait;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
@@ -24,6 +25,7 @@ async fn rollouts_to_three_hosts_end_in_one_version() {
         Box::pin(flow_is_reloaded_and_a_failing_one_taken_back(&hosts)),
         Box::pin(flow_keeps_its_state_until_it_is_removed(&hosts)),
         Box::pin(flow_name_is_either_placed_or_local(&hosts)),
+        Box::pin(set_brings_its_schedule_and_its_placed_flow_and_takes_them_back(&hosts)),
         Box::pin(pipeline_is_translated_on_each_host(&hosts)),
     );
     Box::pin(slow_canary_is_taken_back(&hosts)).await;
@@ -165,6 +167,51 @@ async fn flow_name_is_either_placed_or_local(hosts: &[HostApi]) {
     deploy(&hosts[1], json!({})).await;
     assert_eq!(deploy(&hosts[0], json!({"place": {}})).await["code"], "flow.placed");
     hosts[1].call(Method::DELETE, "/flows/twice").await;
+}
+
+async fn set_brings_its_schedule_and_its_placed_flow_and_takes_them_back(hosts: &[HostApi]) {
+    let apply = async |number: u32, prune: bool| {
+        let mut belt = ticking_durably(&number.to_string());
+        belt["format"] = "1.1".into();
+        belt["place"] = json!({ "*": {} });
+        let mut request = json!({
+            "documents": { "member": computing(&number.to_string()) },
+            "schedules": { "yearly": { "workflow": "member", "cron": format!("0 0 {number} 1 *") } },
+            "prune": prune,
+        });
+        if !prune {
+            request["documents"]["belt"] = belt;
+        }
+        // A running flow may have an item on its way.
+        let wait = Wait::new("the set is accepted");
+        loop {
+            match hosts[1].send(Method::POST, "/sets/site/apply", &request).await {
+                (status, _) if status.is_success() => break,
+                (_, problem) if problem["issues"][0]["code"] == "set.waiting" => wait.pause(&problem).await,
+                (_, problem) => panic!("{problem}"),
+            }
+        }
+        hosts[2].expect_end("set/site", "completed", &[]).await;
+    };
+    let assert_serves = async |number: u32| {
+        assert_eq!(results(hosts, "member").await, json!([number, number, number]));
+        assert_eq!(
+            hosts[0].call(Method::GET, "/schedules/yearly").await["cron"],
+            format!("0 0 {number} 1 *")
+        );
+        let layout = hosts[2].call(Method::GET, "/flows/belt/layout").await;
+        let node = layout["nodes"].as_array().unwrap().iter().find(|node| node["id"] == "n").unwrap();
+        assert_eq!(node["settings"]["expression"], number.to_string());
+    };
+    apply(1, false).await;
+    assert_eq!(hosts[0].poll("/flows/belt", has_emitted, async || {}).await["placed"], true);
+    apply(2, false).await;
+    assert_serves(2).await;
+    hosts[0].call(Method::POST, "/rollouts/set/site/undo").await;
+    hosts[0].expect_end("set/site", "rolled_back", &[]).await;
+    assert_serves(1).await;
+    apply(3, true).await;
+    assert_eq!(hosts[2].send(Method::GET, "/flows/belt", &Json::Null).await.1["code"], "flow.unknown");
 }
 
 async fn pipeline_is_translated_on_each_host(hosts: &[HostApi]) {

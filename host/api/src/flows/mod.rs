@@ -2,6 +2,7 @@
 
 mod dead_letters;
 mod response;
+mod tap;
 
 use std::collections::BTreeMap;
 
@@ -19,6 +20,7 @@ use kailash_host_fleet::placement::{PartState, PlacedFlow};
 use kailash_host_runs::flows::{
     FlowState, FlowStatus, Isolate, NodePlacement, PROTOCOL, RemoteNodes, SECRET_HEADER,
 };
+use kailash_host_runs::workflows::held_by_set;
 use kailash_runtime::{NodeHealth, task};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -27,6 +29,7 @@ use serde_json::json;
 pub use self::dead_letters::{FlowLetter, FlowLetterList};
 pub use self::response::{FlowHealth, FlowList, FlowOverview, FlowResponse};
 pub use self::response::{FlowNote, PartResponse};
+pub use self::tap::FlowItem;
 use crate::{
     access::Visibility::ByWorkflow,
     body::RequestBody,
@@ -44,7 +47,7 @@ use crate::{
 pub(crate) const TOPIC: Topic = Topic {
     name: "flows",
     description: "Streaming workflows that the host keeps running.",
-    routes: &[routes, dead_letters::routes],
+    routes: &[routes, dead_letters::routes, tap::routes],
 };
 
 fn routes() -> Vec<Route> {
@@ -87,6 +90,13 @@ fn routes() -> Vec<Route> {
         Route::post("/flows/{name}/stop", stop)
             .access(Manage, ByWorkflow)
             .describe(|api| api.named("stopFlow", "Stop a flow until it is restarted").with(changes_flow)),
+        Route::post("/flows/{name}/update", update).access(Manage, ByWorkflow).describe(|api| {
+            api.named(
+                "updateFlow",
+                "Deploy the newest version, with the parameters and the placement that the flow has",
+            )
+            .with(changes_flow)
+        }),
         Route::post("/flows/{name}/restart", restart).access(Manage, ByWorkflow).describe(|api| {
             api.named("restartFlow", "Restart a flow, or start a stopped one").with(changes_flow)
         }),
@@ -105,7 +115,7 @@ The workflow cannot run as a flow with these parameters or hosts, other durable 
 owns the name. A placed flow is refused without a cluster (`place.no_cluster`), if no host satisfies its rules, or if \
 the name belongs to a flow of this host, and the reverse (`flow.placed`).";
 
-fn flow_in_path(api: Operation) -> Operation {
+pub(crate) fn flow_in_path(api: Operation) -> Operation {
     api.with(workflow_in_path).error(404, "There is no such flow.")
 }
 
@@ -208,6 +218,9 @@ async fn deploy(
 ) -> Result<Response, Problem> {
     let DeployFlowRequest { version, parameters, hosts, secret, isolate, place } = content.json()?;
     let host = &app.0.host;
+    if let Some((set, _)) = host.sets.holding_document(&name) {
+        return Err(held_by_set(&set, &name).into());
+    }
     let (workflow, version) = find_workflow(&app, &name, version)?;
     let remove_first = format!("remove it first: `kailash flow remove {name}`");
     if place.is_none() && workflow.document().place.is_none() {
@@ -230,6 +243,15 @@ async fn deploy(
     flow_response(&host.placement.deploy(&workflow, parameters, place.unwrap_or_default()).await?.into())
 }
 
+async fn update(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
+    let host = &app.0.host;
+    host.workflows.check_owner(&name, None)?;
+    flow_response(&match is_placed(host, &name) {
+        true => host.placement.update(&host.workflows.newest(&name)?.workflow).await?.into(),
+        false => FlowReport::local(host, host.flows.update(&name).await?).await,
+    })
+}
+
 async fn stop(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
     let host = &app.0.host;
     flow_response(&match is_placed(host, &name) {
@@ -248,6 +270,9 @@ async fn restart(State(app): State<App>, PathParams(name): PathParams<String>) -
 
 async fn remove(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
     let host = &app.0.host;
+    if let Some((set, _)) = host.sets.holding_document(&name) {
+        return Err(held_by_set(&set, &name).into());
+    }
     match is_placed(host, &name) {
         true => host.placement.remove(&name).await?,
         false => host.flows.remove(&name).await?,
@@ -257,7 +282,7 @@ async fn remove(State(app): State<App>, PathParams(name): PathParams<String>) ->
 
 /// Returns whether `name` means a placed flow. Another member may have placed a flow under the name of one of this host.
 /// The name then means the local flow, which no other host could reach.
-fn is_placed(host: &Host, name: &str) -> bool {
+pub(crate) fn is_placed(host: &Host, name: &str) -> bool {
     host.placement.has_flow(name) && host.flows.get(name).is_err()
 }
 

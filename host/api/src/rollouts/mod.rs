@@ -1,6 +1,7 @@
 //! Handlers that start, show and steer rollouts, and those of the fleet. No response contains a payload.
 
 pub mod fleet;
+pub mod sets;
 mod start;
 
 use axum::{
@@ -33,7 +34,7 @@ use crate::{
 pub(crate) const TOPIC: Topic = Topic {
     name: "rollouts",
     description: "Bringing versions to many hosts, and the hosts that get them.",
-    routes: &[routes, start::routes, fleet::routes],
+    routes: &[routes, start::routes, sets::routes, fleet::routes],
 };
 
 fn routes() -> Vec<Route> {
@@ -67,7 +68,7 @@ fn routes() -> Vec<Route> {
 }
 
 fn rollout_in_path(api: Operation) -> Operation {
-    let kinds = json!({ "enum": ["workflow", "flow", "pipeline", "function"] });
+    let kinds = json!({ "enum": ["workflow", "flow", "pipeline", "function", "set"] });
     api.parameter("path", "kind", "What is rolled out.", kinds)
         .path::<String>("name", "Its name.")
         .error(404, "There is no such rollout.")
@@ -167,7 +168,7 @@ async fn undo(
     respond(app.0.host.rollouts.undo(&kind, &name).await?, &caller)
 }
 
-/// A function is no workflow, so a key that lists its workflows does not see it.
+/// A function or a set is no workflow, so a key that lists its workflows does not see it.
 fn can_see(caller: &Caller, kind: &str, name: &str) -> bool {
     match DocumentKind::named(kind) {
         Some(_) => caller.can_see_workflow(name),

@@ -11,6 +11,7 @@ use kailash_host_base::{keys::Scope::Manage, object_only::object_only};
 use kailash_host_fleet::rollouts::{
     DocumentKind, HostSelector, RolloutOptions, RolloutRequest, RolloutStatus, SubjectVersion,
 };
+use kailash_host_runs::workflows::held_by_set;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
@@ -47,9 +48,6 @@ pub(super) fn routes() -> Vec<Route> {
             )
     })]
 }
-
-/// The number of digits of its hash that name a version by default.
-const DEFAULT_VERSION_DIGITS: usize = 12;
 
 /// The request to roll out a document.
 #[derive(Deserialize, JsonSchema)]
@@ -102,13 +100,14 @@ async fn start(caller: Caller, State(app): State<App>, content: RequestBody) -> 
             format!("update it with `kailash flow deploy`, or remove it: `kailash flow remove {name}`");
         return Err(placement_conflict(format!("the cluster places the flow `{name}`"), hint));
     }
-    let payload = Value::from(payload);
-    let hash = blake3::hash(payload.to_json()?.as_bytes()).to_hex();
-    let version = version.unwrap_or_else(|| hash[..DEFAULT_VERSION_DIGITS].into());
-    let version = SubjectVersion { version, hash: hash.as_str().into(), payload };
+    if let Some((set, _)) = host.sets.holding_document(&name) {
+        return Err(held_by_set(&set, &name).into());
+    }
+    let named_by_hash = SubjectVersion::of(payload.into())?;
+    let version = SubjectVersion { version: version.unwrap_or(named_by_hash.version), ..named_by_hash };
 
     let versions = DocumentVersions::new(document_kind, &host.workflows, host.device.as_ref());
-    versions.check_name(&name)?;
+    versions.check_name(&name, None)?;
     versions.check_masks(&versions.build(&name, &version).await?)?;
 
     let location = HeaderValue::try_from(format!("/rollouts/{kind}/{name}"));

@@ -7,7 +7,7 @@ use axum::{
     http::{HeaderValue, header},
     response::{IntoResponse, Response},
 };
-use kailash_core::{Error, ErrorKind, Retry};
+use kailash_core::{Error, ErrorKind, Retry, workflow::Document};
 use kailash_graph::Picture;
 use kailash_host_base::keys::Scope::Read;
 use kailash_runtime::task;
@@ -46,7 +46,22 @@ async fn render_svg(
     params: Result<Query<VersionQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let workflow = find_version(&app, &name, parse_query(params)?)?.workflow;
-    let document = workflow.document();
+    let svg = render(&app, workflow.document(), Picture::svg).await?;
+    let policy = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'; sandbox";
+    let headers = [
+        (header::CONTENT_TYPE, HeaderValue::from_static("image/svg+xml")),
+        (header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(policy)),
+        (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
+    ];
+    Ok((headers, svg).into_response())
+}
+
+/// Applies `draw` to the picture of `document`, one request at a time.
+pub(super) async fn render<T: Send + 'static>(
+    app: &App,
+    document: &Document,
+    draw: impl FnOnce(&Picture) -> T + Send + 'static,
+) -> Result<T, Problem> {
     if document.nodes.len() > MAX_NODES || document.connections.len() > MAX_CONNECTIONS {
         let message = format!("diagrams are limited to {MAX_NODES} nodes and {MAX_CONNECTIONS} connections");
         let error = Error::new(ErrorKind::Limit, "graph.limit", message).with_retry(Retry::Never);
@@ -56,21 +71,13 @@ async fn render_svg(
         tokio::time::timeout(RENDER_WAIT_TIMEOUT, Arc::clone(&app.0.render_limiter.0).acquire_owned()).await;
     let permit = permit.map_err(|_| busy())?;
     let (picture, _) = Picture::of(document, app.0.host.workflows.registry());
-    let render = move || {
-        let svg = picture.svg();
+    let drawn = task::spawn_blocking(move || {
+        let drawn = draw(&picture);
         // The permit is held until rendering ends, even if the client disconnects.
         drop(permit);
-        svg
-    };
-    let svg = task::spawn_blocking(render).await;
-    let svg = svg.map_err(|error| Error::internal(format!("cannot render the diagram: {error}")))?;
-    let policy = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'; sandbox";
-    let headers = [
-        (header::CONTENT_TYPE, HeaderValue::from_static("image/svg+xml")),
-        (header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(policy)),
-        (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
-    ];
-    Ok((headers, svg).into_response())
+        drawn
+    });
+    Ok(drawn.await.map_err(|error| Error::internal(format!("cannot render the diagram: {error}")))?)
 }
 
 fn busy() -> Error {

@@ -1,16 +1,22 @@
 //! Handlers that register, list, show and delete workflows.
 
 mod graph;
+mod layout;
 mod response;
+mod source;
+mod trial;
+mod validate;
 
 use axum::{
     extract::{Query, State, rejection::QueryRejection},
     http::{HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
+use futures_util::FutureExt;
 use kailash_core::{
     Error, Text,
-    workflow::{Document, OpenInputs},
+    format::{Syntax, write},
+    workflow::{Dialect, Document, OpenInputs},
 };
 use kailash_host_base::{
     caller_params::InputRights,
@@ -22,16 +28,17 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
-use self::response::{ValidationResponse, VersionList, returns_input_schema};
+use self::response::{VersionList, returns_input_schema};
 pub use self::response::{VersionSummary, WorkflowPage, WorkflowResponse};
+pub use self::trial::{TrialNode, TrialReport, TrialRequest, TrialRunner};
 use crate::{
-    access::Visibility::{ByWorkflow, WholeHost},
-    audit::Audit,
+    access::Visibility::ByWorkflow,
     body::RequestBody,
     caller::Caller,
     openapi::{Operation, ROLLED_OUT, example_document, reference, workflow_in_path},
     path::{PathParams, page_limit, parse_query},
     problem::Problem,
+    rollouts::sets::{may_start_rollout, started_response},
     route::{Route, Topic},
     run_response::json_response,
     state::App,
@@ -40,7 +47,7 @@ use crate::{
 pub(crate) const TOPIC: Topic = Topic {
     name: "workflows",
     description: "Registered workflows and their versions.",
-    routes: &[routes, graph::routes],
+    routes: &[routes, graph::routes, layout::routes, source::routes, validate::routes, trial::routes],
 };
 
 fn routes() -> Vec<Route> {
@@ -89,11 +96,6 @@ fn routes() -> Vec<Route> {
                 .with(selects_version)
                 .with(returns_input_schema)
         }),
-        Route::post("/validate", validate).access(Manage, WholeHost).audit(Audit::Activity).describe(|api| {
-            api.named("validateWorkflow", "Check a document without registering it")
-                .with(|api| takes_document(api, json!({})))
-                .returns::<ValidationResponse<'_>>(200, "The result, also for an invalid document.")
-        }),
     ]
 }
 
@@ -123,6 +125,7 @@ fn registers(api: Operation) -> Operation {
         .returns::<WorkflowResponse>(201, "A new version was created.")
         .header(201, "Location", "The URL of the new version, such as `/workflows/add?version=2`.")
         .links(201, &next, "name", "$response.body#/name")
+        .with(may_start_rollout)
         .error(409, ROLLED_OUT)
         .error(429, "Too many requests, or there are 10 000 workflows already (then `retry` is `never`).")
 }
@@ -173,7 +176,7 @@ async fn list(
 }
 
 async fn register(State(app): State<App>, content: RequestBody) -> Result<Response, Problem> {
-    register_document(&app, parse_document(&content)?).await
+    register_document(&app, parse_document(&content)?, &content).await
 }
 
 async fn put(
@@ -190,16 +193,7 @@ async fn put(
             format!("the document is named `{}`, which differs from the name in the path", document.name);
         return Err(Error::invalid("workflow.name", message).at("name").into());
     }
-    register_document(&app, document).await
-}
-
-/// Reports the issues that registering the document would report, and stores nothing.
-async fn validate(State(app): State<App>, content: RequestBody) -> Result<Response, Problem> {
-    let (text, syntax) = content.document()?;
-    let document = pipeline::read(text, syntax, &Includes::new());
-    let built = document.and_then(|document| app.0.host.workflows.build(document));
-    let issues = built.as_ref().map_or_else(|issues| issues.0.as_slice(), |workflow| workflow.warnings());
-    json_response(StatusCode::OK, &ValidationResponse { valid: built.is_ok(), issues })
+    register_document(&app, document, &content).await
 }
 
 /// Reads a workflow document, or translates a pipeline. That cannot use other pipelines: the caller's key may not be
@@ -209,12 +203,34 @@ fn parse_document(content: &RequestBody) -> Result<Document, Problem> {
     Ok(pipeline::read(text, syntax, &Includes::new())?)
 }
 
-async fn register_document(app: &App, document: Document) -> Result<Response, Problem> {
-    let workflows = &app.0.host.workflows;
-    let workflow = workflows.build(document)?;
-    let (version, is_new) = workflows.register(workflow).await?;
+async fn register_document(
+    app: &App,
+    document: Document,
+    content: &RequestBody,
+) -> Result<Response, Problem> {
+    let host = &app.0.host;
+    let name = document.name.clone();
+    let response = match host.sets.holding_document(&name) {
+        Some((set, _)) => {
+            match host.sets.deploy_document(&set, &name, write(&document, Dialect::Own)?).boxed().await? {
+                Some(rollout) => started_response(rollout),
+                None => registered_response(&host.workflows.newest(&name)?, false),
+            }
+        }
+        None => {
+            let (version, is_new) = host.workflows.register(host.workflows.build(document)?).await?;
+            registered_response(&version, is_new)
+        }
+    };
+    if let (text, Syntax::Yaml) = content.document()? {
+        host.workflows.keep_source(&name, text.to_owned()).await;
+    }
+    response
+}
+
+fn registered_response(version: &Version, is_new: bool) -> Result<Response, Problem> {
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
-    let mut response = json_response(status, &WorkflowResponse::of(&version)?)?;
+    let mut response = json_response(status, &WorkflowResponse::of(version)?)?;
     let location = format!("/workflows/{}?version={}", version.workflow.name(), version.number);
     if let (true, Ok(location)) = (is_new, HeaderValue::try_from(location)) {
         response.headers_mut().insert(header::LOCATION, location);

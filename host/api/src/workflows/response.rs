@@ -1,7 +1,11 @@
 //! The responses about registered workflows.
 
 use kailash_core::{
-    Error, Text, exec::Timestamp, format::write, secrets::mask_json, validate::Issue, workflow::Dialect,
+    Error, Text,
+    exec::Timestamp,
+    format::write,
+    secrets::mask_json,
+    workflow::{Dialect, Document},
 };
 use kailash_host_runs::workflows::Version;
 use schemars::JsonSchema;
@@ -85,22 +89,17 @@ pub struct WorkflowResponse {
 
 impl WorkflowResponse {
     pub(super) fn of(version: &Version) -> Result<Self, Problem> {
-        let document = write(version.workflow.document(), Dialect::Own)?;
-        let mut document =
-            serde_json::to_value(&document).map_err(|error| Error::internal(error.to_string()))?;
-        mask_json(&mut document);
+        let document = masked_document(version.workflow.document())?;
         let warnings = version.workflow.warnings().iter().map(|warning| warning.message.clone()).collect();
         Ok(Self { summary: VersionSummary::of(version), document, warnings })
     }
 }
 
-/// The errors and warnings of a document.
-#[derive(Serialize, JsonSchema)]
-#[schemars(title = "Validation")]
-pub(super) struct ValidationResponse<'a> {
-    /// Whether there are no errors.
-    pub(super) valid: bool,
-    pub(super) issues: &'a [Issue],
+pub(super) fn masked_document(document: &Document) -> Result<Json, Error> {
+    let document = write(document, Dialect::Own)?;
+    let mut document = serde_json::to_value(&document).map_err(|error| Error::internal(error.to_string()))?;
+    mask_json(&mut document);
+    Ok(document)
 }
 
 /// Describes a response that is itself a JSON Schema.

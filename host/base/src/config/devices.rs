@@ -23,6 +23,8 @@ pub struct DevicesSection {
     pub max_result_kb: u32,
     /// Size in MiB of a device's pipelines, settings and state from which the hub rejects the device's changes to them.
     pub max_entries_mb: u32,
+    /// Seconds without a contact after which the hub raises an alert for a device; 0 for never.
+    pub silent_alert_after_s: u64,
     /// Whether data is on disk before the hub acknowledges it. Disable it only for benchmarks and disposable hubs.
     pub sync: bool,
 }
@@ -35,6 +37,7 @@ impl Default for DevicesSection {
             keep_days: 90,
             max_result_kb: 1024,
             max_entries_mb: 16,
+            silent_alert_after_s: 3600,
             sync: true,
         }
     }

@@ -32,6 +32,8 @@ pub struct EdgeSection {
     pub auto_sync: bool,
     /// Time between two syncs in seconds. A backlog is sent at once.
     pub sync_interval: u64,
+    /// Seconds for which every sync must have failed before the device raises an alert; 0 for never.
+    pub sync_alert_after_s: u64,
     /// Folder of the pipelines, settings and state. The default is `pipelines` in the data folder.
     #[serde(skip_serializing_if = "Option::is_none", with = "path_text::optional")]
     pub pipeline_cache_dir: Option<PathBuf>,
@@ -108,6 +110,7 @@ impl Default for EdgeSection {
             ca_file: None,
             auto_sync: true,
             sync_interval: 60,
+            sync_alert_after_s: 3600,
             pipeline_cache_dir: None,
             pipeline_cache_size_mb: 100,
             pipeline_ttl_days: 30,

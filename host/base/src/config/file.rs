@@ -1,9 +1,9 @@
 //! The serde form of [`Config`], as written in a config file, and the conversions between the two.
 //!
-//! It differs from [`Config`] in one key. `overlap` is in a schedule's table, but a new field in [`ScheduleSection`]
-//! would break programs that construct one.
+//! It differs from [`Config`] in two keys. `overlap` and `missed` are in a schedule's table, but a new field in
+//! [`ScheduleSection`] would break programs that construct one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use kailash_core::Map;
 use kailash_nodes::policy::PolicySettings;
@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 use super::{
     ArtifactsSection, AuditSection, ClusterSection, Config, DataSection, DevicesSection, DiscoverySection,
     DistributedSection, EdgeSection, FlowsSection, FunctionsSection, HostSection, HttpSection,
-    IdentitySection, JournalSection, LlmSection, ModelCacheSection, ModelsSection, MonitorSection,
-    PlacementSection, ResourcesSection, RunsSection, ScheduleSection, TelemetrySection, WorkflowsSection,
-    schedules::utc,
+    IdentitySection, JournalSection, LlmSection, MissedPolicy, ModelCacheSection, ModelsSection,
+    MonitorSection, OverlapPolicy, PlacementSection, ResourcesSection, RunsSection, SchedulePolicies,
+    ScheduleSection, TelemetrySection, WorkflowsSection, schedules::utc,
 };
 
 #[derive(Serialize, Deserialize)]
@@ -24,10 +24,20 @@ struct ScheduleTable {
     cron: String,
     #[serde(default = "utc")]
     timezone: String,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    overlap: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    overlap: Option<OverlapSetting>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    missed: Option<MissedPolicy>,
     #[serde(default)]
     parameters: Map,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+#[serde(untagged, expecting = "expected `skip`, `wait` or `allow`")]
+enum OverlapSetting {
+    /// True means `allow`, and false `skip`.
+    Flag(bool),
+    Policy(OverlapPolicy),
 }
 
 /// Declares `ConfigFile` and its conversions from the sections that are the same in both forms.
@@ -42,14 +52,21 @@ macro_rules! config_file {
 
         impl From<ConfigFile> for Config {
             fn from(file: ConfigFile) -> Self {
-                let (schedules, overlapping_schedules) = split(file.schedules);
-                Self { $($name: file.$name,)* schedules, overlapping_schedules }
+                let mut config = Self {
+                    $($name: file.$name,)*
+                    schedules: BTreeMap::new(),
+                    overlapping_schedules: std::collections::BTreeSet::new(),
+                    schedule_policies: BTreeMap::new(),
+                };
+                file.schedules.into_iter().for_each(|(name, table)| add_schedule(&mut config, name, table));
+                config
             }
         }
 
         impl From<Config> for ConfigFile {
             fn from(config: Config) -> Self {
-                Self { $($name: config.$name,)* schedules: join(config.schedules, &config.overlapping_schedules) }
+                let schedules = schedule_tables(&config);
+                Self { $($name: config.$name,)* schedules }
             }
         }
     };
@@ -87,26 +104,37 @@ config_file! {
     vars: Map,
 }
 
-fn split(tables: BTreeMap<String, ScheduleTable>) -> (BTreeMap<String, ScheduleSection>, BTreeSet<String>) {
-    let overlapping =
-        tables.iter().filter(|(_, table)| table.overlap).map(|(name, _)| name.clone()).collect();
-    let sections =
-        tables.into_iter().map(|(name, ScheduleTable { workflow, cron, timezone, parameters, .. })| {
-            (name, ScheduleSection { workflow, cron, timezone, parameters })
-        });
-    (sections.collect(), overlapping)
+fn add_schedule(config: &mut Config, name: String, table: ScheduleTable) {
+    let ScheduleTable { workflow, cron, timezone, overlap, missed, parameters } = table;
+    let mut policies = SchedulePolicies::default();
+    match overlap {
+        Some(OverlapSetting::Flag(true) | OverlapSetting::Policy(OverlapPolicy::Allow)) => {
+            config.overlapping_schedules.insert(name.clone());
+        }
+        Some(OverlapSetting::Policy(policy)) => policies.overlap = policy,
+        Some(OverlapSetting::Flag(false)) | None => {}
+    }
+    policies.missed = missed.unwrap_or(policies.missed);
+    if policies != SchedulePolicies::default() {
+        config.schedule_policies.insert(name.clone(), policies);
+    }
+    config.schedules.insert(name, ScheduleSection { workflow, cron, timezone, parameters });
 }
 
-fn join(
-    sections: BTreeMap<String, ScheduleSection>,
-    overlapping: &BTreeSet<String>,
-) -> BTreeMap<String, ScheduleTable> {
-    let tables =
-        sections.into_iter().map(|(name, ScheduleSection { workflow, cron, timezone, parameters })| {
-            let overlap = overlapping.contains(&name);
-            (name, ScheduleTable { workflow, cron, timezone, overlap, parameters })
-        });
-    tables.collect()
+fn schedule_tables(config: &Config) -> BTreeMap<String, ScheduleTable> {
+    let table = |(name, section): (&String, &ScheduleSection)| {
+        let ScheduleSection { workflow, cron, timezone, parameters } = section.clone();
+        let policies = config.policies_of_schedule(name);
+        let overlap = match policies.overlap {
+            OverlapPolicy::Skip => None,
+            // Every release reads this spelling.
+            OverlapPolicy::Allow => Some(OverlapSetting::Flag(true)),
+            OverlapPolicy::Wait => Some(OverlapSetting::Policy(OverlapPolicy::Wait)),
+        };
+        let missed = Some(policies.missed).filter(|missed| *missed != MissedPolicy::Skip);
+        (name.clone(), ScheduleTable { workflow, cron, timezone, overlap, missed, parameters })
+    };
+    config.schedules.iter().map(table).collect()
 }
 
 #[cfg(test)]
@@ -115,12 +143,13 @@ mod tests {
     use crate::config::Layers;
 
     const TEXT: &str = "[schedules.a]\nworkflow = 'w'\ncron = '@daily'\noverlap = true\n\
-                        [schedules.b]\nworkflow = 'w'\ncron = '@daily'\n";
+                        [schedules.b]\nworkflow = 'w'\ncron = '@daily'\nmissed = 'latest'\n";
 
     #[test]
     fn overlap_is_read_from_the_table_of_a_schedule_and_written_back() {
         let config = Layers::new().text(TEXT).unwrap().config().unwrap();
-        assert_eq!(config.overlapping_schedules, BTreeSet::from(["a".to_owned()]));
+        assert_eq!(config.overlapping_schedules, ["a".to_owned()].into());
+        assert_eq!(config.policies_of_schedule("b").missed, MissedPolicy::Latest);
         assert_eq!(config.schedules["a"], config.schedules["b"]);
         assert_eq!(toml::from_str::<Config>(&toml::to_string(&config).unwrap()).unwrap(), config);
     }

@@ -55,7 +55,7 @@ pub use monitor::MonitorSection;
 pub use placement::PlacementSection;
 pub use profile::check_foreign_profile;
 pub(crate) use profile::validate_id;
-pub use schedules::ScheduleSection;
+pub use schedules::{MissedPolicy, OverlapPolicy, SchedulePolicies, ScheduleSection};
 pub use sections::{
     Config, FlowsSection, HostSection, HttpSection, IdentitySection, JournalSection, JournalStorage,
     ResourcesSection, RunsSection, RuntimeName, TlsSection, WorkflowsSection,

@@ -2,10 +2,12 @@
 
 use croner::Cron;
 use kailash_core::{Error, Map, Result};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A workflow that runs on a cron schedule. Its key `overlap` is in
-/// [`Config::overlapping_schedules`](super::Config::overlapping_schedules).
+use super::Config;
+
+/// A workflow that runs on a cron schedule. [`Config::policies_of_schedule`] has its keys `overlap` and `missed`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ScheduleSection {
@@ -41,5 +43,55 @@ impl ScheduleSection {
                 .with_hint("use a name such as `Europe/Vienna`; `Etc/GMT-2` is always two hours ahead of UTC")
         })?;
         Ok((cron, zone))
+    }
+}
+
+/// What a schedule does with a time at which its previous run has not ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum OverlapPolicy {
+    /// The time gets no run.
+    Skip,
+    /// The latest of these times gets a run when the previous one has ended.
+    Wait,
+    /// The time gets a run at once.
+    Allow,
+}
+
+/// What a schedule does with the times at which no host was up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum MissedPolicy {
+    /// They get no run.
+    Skip,
+    /// The latest of them gets a run.
+    Latest,
+}
+
+/// The policies of a schedule of the config.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SchedulePolicies {
+    /// `skip` by default.
+    pub overlap: OverlapPolicy,
+    /// `skip` by default.
+    pub missed: MissedPolicy,
+}
+
+impl Default for SchedulePolicies {
+    fn default() -> Self {
+        Self { overlap: OverlapPolicy::Skip, missed: MissedPolicy::Skip }
+    }
+}
+
+impl Config {
+    /// Returns the policies of the schedule `name`.
+    #[must_use]
+    pub fn policies_of_schedule(&self, name: &str) -> SchedulePolicies {
+        let mut policies = self.schedule_policies.get(name).copied().unwrap_or_default();
+        if self.overlapping_schedules.contains(name) {
+            policies.overlap = OverlapPolicy::Allow;
+        }
+        policies
     }
 }

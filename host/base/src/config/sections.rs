@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use super::{
     ArtifactsSection, AuditSection, ClusterSection, DataSection, DevicesSection, DiscoverySection,
     DistributedSection, EdgeSection, FailedRunStatus, FunctionsSection, LlmSection, ModelCacheSection,
-    ModelsSection, MonitorSection, PlacementSection, ScheduleSection, TelemetrySection, file::ConfigFile,
-    profile,
+    ModelsSection, MonitorSection, PlacementSection, SchedulePolicies, ScheduleSection, TelemetrySection,
+    file::ConfigFile, profile,
 };
 
 /// The complete config of a host.
@@ -73,9 +73,10 @@ pub struct Config {
     pub vars: Map,
     /// Cron schedules, by name. If several hosts of a cluster have the same schedule, each run starts only once.
     pub schedules: BTreeMap<String, ScheduleSection>,
-    /// The names of the schedules with `overlap = true`, which start a run even if an earlier one has not ended. Other
-    /// schedules skip that occurrence.
+    /// The names of the schedules with `overlap = "allow"`, which start a run even if an earlier one has not ended.
     pub overlapping_schedules: BTreeSet<String>,
+    /// The other policies of schedules, where they are not the default.
+    pub schedule_policies: BTreeMap<String, SchedulePolicies>,
 }
 
 /// Settings for the execution of flows.

@@ -184,7 +184,8 @@ impl Device {
             clock: parts.clock.clone(),
             interval: Duration::from_secs(section.sync_interval),
             session: tokio::sync::Mutex::default(),
-            state: Mutex::default(),
+            state: tokio::sync::watch::Sender::default(),
+            outage: Mutex::default(),
         });
         if credentials.has_hub() {
             log.expect_hub();

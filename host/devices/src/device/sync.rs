@@ -13,7 +13,10 @@ use kailash_core::{
 use kailash_edge::sync::{Batch, Cursor, Pull, Store};
 use kailash_host_base::{clock::HostClock, config::Endpoint};
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -69,7 +72,9 @@ pub(super) struct HubSync {
     pub(super) interval: Duration,
     /// Held during a sync.
     pub(super) session: tokio::sync::Mutex<HubSession>,
-    pub(super) state: Mutex<SyncState>,
+    pub(super) state: watch::Sender<SyncState>,
+    /// Since when every sync has failed, and the code of the last error.
+    pub(super) outage: Mutex<Option<(Instant, Text)>>,
 }
 
 impl HubSync {
@@ -95,8 +100,8 @@ impl HubSync {
         });
         let Ok(Some(client)) = client.await else { return false };
         let is_connected = client.check_health().await.is_ok();
-        self.state.locked().connection =
-            if is_connected { HubConnection::Connected } else { HubConnection::Disconnected };
+        let connection = if is_connected { HubConnection::Connected } else { HubConnection::Disconnected };
+        self.state.send_modify(|state| state.connection = connection);
         is_connected
     }
 
@@ -195,47 +200,54 @@ impl HubSync {
     fn note_success(&self) {
         let now = self.clock.wall();
         self.log.update_cursor(|cursor| cursor.synced_at = Some(now));
-        let mut state = self.state.locked();
-        state.status = SyncPhase::Idle;
-        state.connection = HubConnection::Connected;
-        if state.last_error.take().is_some() {
+        if self.outage.locked().take().is_some() {
             tracing::info!(target: "kailash::host::device::sync", "the device syncs with its hub again");
         }
+        self.state.send_modify(|state| {
+            state.status = SyncPhase::Idle;
+            state.connection = HubConnection::Connected;
+            state.last_error = None;
+        });
     }
 
     fn note_failure(&self, error: &Error) {
-        let mut state = self.state.locked();
-        let previous = (state.connection, state.last_error.is_some());
-        (state.status, state.connection) = match error.code() {
-            UNREACHABLE => (SyncPhase::Offline, HubConnection::Disconnected),
-            code if code.starts_with("hub.") => (SyncPhase::Error, HubConnection::Connected),
-            _ => (SyncPhase::Error, state.connection),
-        };
-        if previous != (state.connection, true) {
-            tracing::warn!(target: "kailash::host::device::sync", %error, "cannot sync with the hub; results are kept");
-        }
-        state.last_error = Some(error.to_string());
+        self.outage.locked().get_or_insert_with(|| (Instant::now(), Text::default())).1 = error.code().into();
+        self.state.send_modify(|state| {
+            let previous = (state.connection, state.last_error.is_some());
+            (state.status, state.connection) = match error.code() {
+                UNREACHABLE => (SyncPhase::Offline, HubConnection::Disconnected),
+                code if code.starts_with("hub.") => (SyncPhase::Error, HubConnection::Connected),
+                _ => (SyncPhase::Error, state.connection),
+            };
+            if previous != (state.connection, true) {
+                tracing::warn!(target: "kailash::host::device::sync", %error, "cannot sync with the hub; results are kept");
+            }
+            state.last_error = Some(error.to_string());
+        });
     }
 }
 
 /// Shows a sync as in progress. If the sync is cancelled, dropping it restores the earlier phase.
 struct SyncingPhase<'a> {
-    state: &'a Mutex<SyncState>,
+    state: &'a watch::Sender<SyncState>,
     earlier: SyncPhase,
 }
 
 impl<'a> SyncingPhase<'a> {
-    fn enter(state: &'a Mutex<SyncState>) -> Self {
-        Self { state, earlier: std::mem::replace(&mut state.locked().status, SyncPhase::Syncing) }
+    fn enter(state: &'a watch::Sender<SyncState>) -> Self {
+        let earlier = state.borrow().status;
+        state.send_modify(|state| state.status = SyncPhase::Syncing);
+        Self { state, earlier }
     }
 }
 
 impl Drop for SyncingPhase<'_> {
     fn drop(&mut self) {
-        let mut state = self.state.locked();
-        if state.status == SyncPhase::Syncing {
-            state.status = self.earlier;
-        }
+        self.state.send_modify(|state| {
+            if state.status == SyncPhase::Syncing {
+                state.status = self.earlier;
+            }
+        });
     }
 }
 

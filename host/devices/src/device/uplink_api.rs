@@ -28,6 +28,19 @@ impl Device {
         self.0.sync.check_connectivity().await
     }
 
+    /// Returns a receiver that gets each change of the uplink. Only its status, connection and error are set.
+    #[doc(hidden)]
+    pub fn watch_uplink(&self) -> tokio::sync::watch::Receiver<SyncState> {
+        self.0.sync.state.subscribe()
+    }
+
+    /// Returns the code of the last error, if every sync has failed for at least `duration`.
+    #[doc(hidden)]
+    pub fn sync_failing_for(&self, duration: std::time::Duration) -> Option<Text> {
+        let (since, code) = self.0.sync.outage.locked().clone()?;
+        (since.elapsed() >= duration).then_some(code)
+    }
+
     /// Returns the state. It reads a few records, and never waits for the hub.
     #[must_use]
     pub fn status(&self) -> DeviceStatus {
@@ -37,7 +50,7 @@ impl Device {
             hub: hub.as_str().to_owned(),
             device,
             last_sync: cursor.synced_at,
-            ..self.0.sync.state.locked().clone()
+            ..self.0.sync.state.borrow().clone()
         });
         DeviceStatus {
             cached_pipelines: self.0.pipelines.len(),

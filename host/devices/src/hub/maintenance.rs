@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kailash_core::Result;
+use kailash_core::{Result, Text};
 use kailash_host_base::clock::HostClock;
 use kailash_runtime::task;
 use tokio_util::sync::CancellationToken;
@@ -53,6 +53,16 @@ impl DatabaseMaintenance {
             conflicts: row.number("conflicts")?,
             pipelines: row.number("pipelines")?,
         })
+    }
+
+    pub(super) async fn silent_devices(&self, duration: Duration, limit: usize) -> Result<Vec<Text>> {
+        let sql = "SELECT name FROM hub_devices WHERE is_revoked = 0 AND contact_ms > 0 AND contact_ms < ? \
+                   ORDER BY name LIMIT ?";
+        self.contacts.flush().await;
+        let now = self.clock.wall().unix_millis();
+        let since = now.saturating_sub(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX));
+        let rows = self.database.read().await?.fetch(sql, params![since, limit]).await?;
+        rows.iter().map(|row| row.text("name")).collect()
     }
 
     pub(super) async fn backup(&self) -> Result<HubBackup> {

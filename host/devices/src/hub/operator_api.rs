@@ -100,6 +100,12 @@ impl Hub {
         self.0.maintenance.summary().await
     }
 
+    /// Returns up to `limit` devices that have had contact, but none for `duration`. Revoked ones are left out.
+    #[doc(hidden)]
+    pub async fn silent_devices(&self, duration: std::time::Duration, limit: usize) -> Result<Vec<Text>> {
+        self.0.maintenance.silent_devices(duration, limit).await
+    }
+
     /// Copies the SQLite database to a new file while the hub keeps working. To restore it, stop the host and replace
     /// the files `hub/hub.db*` with it, as `hub/hub.db`.
     ///

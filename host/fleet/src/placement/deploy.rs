@@ -87,6 +87,42 @@ impl Placement {
         settled(cluster, name).await
     }
 
+    /// Deploys `workflow` with the parameters that its placed flow has. Its rules stay too, unless `place` has changed.
+    #[doc(hidden)]
+    pub async fn update(&self, workflow: &Workflow) -> Result<PlacedFlow> {
+        let view = self.0.cluster()?.fresh_view().await?;
+        let current = &find_flow(&view, workflow.name())?.value;
+        let keeps_rules =
+            write(workflow.document(), Dialect::Own)?.get("place") == current.document.get("place");
+        let rules = current
+            .parts
+            .iter()
+            .filter(|_| keeps_rules)
+            .map(|(name, part)| (name.clone(), part.rules.clone()));
+        self.deploy(workflow, current.parameters.clone(), rules.collect()).await
+    }
+
+    /// Checks that [`Placement::deploy`] would accept `workflow`.
+    #[doc(hidden)]
+    pub async fn check_deployable(&self, workflow: &Workflow, parameters: Map) -> Result<()> {
+        let name = workflow.name();
+        let spec =
+            flow_spec(&self.0.agent()?.parts.builder, workflow, parameters, &PlaceSection::default()).await?;
+        let view = self.0.cluster()?.fresh_view().await?;
+        let next = match view.flows.get(name) {
+            Some(current) => updated(&current.value, spec)?,
+            None => check_name_is_free(self.0.cluster()?, name).await.map(|()| spec)?,
+        };
+        place_flow(&view, name, &next)?.values().try_for_each(|decision| decision.require().map(drop))
+    }
+
+    /// Returns the document and the parameters of the placed flow `name`, as far as this host knows.
+    #[doc(hidden)]
+    pub fn definition(&self, name: &str) -> Option<(Value, Map)> {
+        let view = self.0.cluster().ok()?.view();
+        view.flows.get(name).map(|flow| (flow.value.document.clone(), flow.value.parameters.clone()))
+    }
+
     /// Returns, for each part of `workflow`, where it would run and why. Deploys nothing.
     ///
     /// # Errors

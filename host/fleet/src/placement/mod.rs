@@ -47,7 +47,7 @@ use kailash_edge::{
 };
 use kailash_host_base::config::Config;
 use kailash_host_runs::{cluster::Cluster, flows::Flows, runs::Runs, workflows::Workflows};
-use kailash_runtime::DeadLetters;
+use kailash_runtime::{DeadLetters, FlowControl};
 
 pub(crate) use self::function_streams::FunctionServer;
 pub(crate) use self::rollout_links::{RolloutLinks, RolloutReporter};
@@ -127,6 +127,25 @@ impl Placement {
     #[must_use]
     pub fn has_flow(&self, name: &str) -> bool {
         self.0.agent.as_ref().is_some_and(|agent| agent.cluster.view().flows.contains_key(name))
+    }
+
+    /// Returns the control of the part of the placed flow `name` that runs `node` on this host.
+    ///
+    /// # Errors
+    /// Code `flow.away` if there is none; code `place.no_cluster`.
+    #[doc(hidden)]
+    pub fn control_of(&self, name: &str, node: &str) -> Result<FlowControl> {
+        let parts = self.0.agent()?.parts.handles.borrow();
+        let parts = parts.values().filter(|part| part.id.flow == name);
+        let mut controls = parts.filter_map(|part| part.control());
+        controls.find(|control| control.stats().iter().any(|stats| stats.node == node)).ok_or_else(|| {
+            Error::new(
+                ErrorKind::Unavailable,
+                "flow.away",
+                format!("node `{node}` does not run on this host"),
+            )
+            .with_hint("`kailash flow status` names the host of each node")
+        })
     }
 
     /// Returns the dead letters of the placed flow `name` on this host: the items on which its nodes failed here.

@@ -62,7 +62,7 @@ impl RolloutService {
     }
 
     /// Returns whether this host is alone, leads, or stands in for a leader whose release has no rollouts.
-    async fn is_controller(&self) -> bool {
+    pub(super) async fn is_controller(&self) -> bool {
         let Some(links) = &self.links else { return true };
         match links.coordinator().leader() {
             Some((_, leader)) if leader.host == self.profile.id => true,

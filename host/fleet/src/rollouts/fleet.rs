@@ -149,7 +149,7 @@ impl Rollouts {
         let mut recent = Vec::new();
         let mut done = Vec::new();
         for (key, record) in &view.rollouts {
-            let RolloutRecord { rollout, moves } = &*record.value;
+            let RolloutRecord { rollout, moves, .. } = &*record.value;
             let stable = settled_version(rollout)
                 .filter(|stable| stable.selector.replicas.is_some() && !rollout.needs_reports());
             selectors.extend(stable.map(|stable| (key.fleet_name(), stable.selector.clone())));

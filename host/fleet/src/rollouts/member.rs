@@ -9,7 +9,7 @@ use std::{
 
 use futures_util::FutureExt;
 use kailash_core::{Error, Result, Retry, Text, locks::MutexExt};
-use kailash_edge::desired::{FleetRollout, HostAssignment, HostReport, VersionRole};
+use kailash_edge::desired::{FleetRollout, HostAssignment, HostReport, RolloutState, VersionRole};
 use kailash_host_base::supervisor::RestartBackoff;
 use tokio::{
     task::JoinSet,
@@ -17,7 +17,7 @@ use tokio::{
 };
 
 use super::{
-    MemberReport, RolloutService, SubjectKey, SubjectVersion,
+    MemberReport, RolloutService, SET_KIND, SubjectKey, SubjectVersion,
     records::{RolloutView, SelectedVersion},
     store::unavailable,
     task_failed,
@@ -64,7 +64,7 @@ impl MemberState {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum MemberGoal {
     /// Follow this assignment of the rollout with this id.
-    Follow(u64, HostAssignment),
+    Follow { id: u64, assignment: HostAssignment, is_completed_set: bool },
     /// Serve nothing, but keep the saved state.
     Leave,
     /// Serve nothing, and delete the saved state.
@@ -80,9 +80,15 @@ impl RolloutService {
         if !view.is_current || rollout.is_some_and(|rollout| self.has_former_id(rollout)) {
             return MemberGoal::Hold;
         }
+        // Until it is settled, a set may still be undone for its placed flows.
+        let is_completed_set = key.kind == SET_KIND
+            && view
+                .rollouts
+                .get(key)
+                .is_some_and(|record| record.value.state(key) == RolloutState::Completed);
         match rollout.map(|rollout| (rollout.id(), rollout.assignment(&self.profile.id))) {
             Some((id, assignment)) if assignment != HostAssignment::default() => {
-                MemberGoal::Follow(id, assignment)
+                MemberGoal::Follow { id, assignment, is_completed_set }
             }
             _ if view.unreadable.contains_key(key) => MemberGoal::Hold,
             None if view.removed.contains(key) => MemberGoal::Remove,
@@ -132,7 +138,7 @@ impl RolloutService {
             let view = Arc::clone(&views.borrow_and_update());
             let known: Vec<_> = self.members.locked().keys().cloned().collect();
             let assigned =
-                view.rollouts.keys().filter(|key| matches!(self.goal(&view, key), MemberGoal::Follow(..)));
+                view.rollouts.keys().filter(|key| matches!(self.goal(&view, key), MemberGoal::Follow { .. }));
             let removed = view
                 .removed
                 .iter()
@@ -158,8 +164,8 @@ impl RolloutService {
             let view = self.store.view();
             let goal = self.goal(&view, &key);
             let error = match (goal, view.rollouts.get(&key)) {
-                (MemberGoal::Follow(_, assignment), Some(record)) => {
-                    self.follow(&key, &record.value.rollout, assignment).await.err()
+                (MemberGoal::Follow { assignment, .. }, Some(record)) => {
+                    self.follow(&key, &record.value.rollout, assignment, goal).await.err()
                 }
                 (MemberGoal::Leave | MemberGoal::Remove, _) => match self.leave(&key, goal).await {
                     Ok(()) => {
@@ -226,8 +232,8 @@ impl RolloutService {
         key: &SubjectKey,
         rollout: &FleetRollout<SelectedVersion>,
         assignment: HostAssignment,
+        goal: MemberGoal,
     ) -> Result<()> {
-        let goal = MemberGoal::Follow(rollout.id(), assignment);
         let wanted =
             assignment.serving.and_then(|role| rollout.version(role)).map(|version| &version.subject);
         let served = self.serve_holding(key, wanted, goal, assignment.holds_failed_items).await;
@@ -241,7 +247,13 @@ impl RolloutService {
         let of_candidate = if is_candidate { &served } else { &staged };
         let has_failed = of_candidate.as_ref().is_err_and(|error| error.retry() == Retry::Never);
         self.member(key, |member| member.failed_rollout = has_failed.then(|| rollout.id()));
-        staged.and(served)
+        staged.and(served)?;
+        match (goal, self.subject(&key.kind), wanted) {
+            (MemberGoal::Follow { is_completed_set: true, .. }, Some(subject), Some(version)) => {
+                subject.complete(&key.name, version).await
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Serves `version`. The hold on failed items starts before a candidate does, and outlasts one that is taken back.
@@ -287,7 +299,8 @@ impl RolloutService {
         goal: MemberGoal,
     ) -> Result<()> {
         let state = self.member(key, |member| member.clone());
-        let keeps_staged = matches!(goal, MemberGoal::Follow(_, assignment) if assignment.stages_candidate);
+        let keeps_staged =
+            matches!(goal, MemberGoal::Follow { assignment, .. } if assignment.stages_candidate);
         let is_served = state.served() == version && state.is_installed == version.is_some();
         if is_served && (keeps_staged || state.staged.is_none()) {
             return Ok(());
@@ -382,7 +395,7 @@ impl RolloutService {
     }
 }
 
-fn describe(error: &Error) -> Text {
+pub(super) fn describe(error: &Error) -> Text {
     let hint = error.hint().map(|hint| format!(" ({hint})")).unwrap_or_default();
     format!("{error}{hint}").chars().take(MAX_ERROR_CHARS).collect::<String>().into()
 }

@@ -16,6 +16,7 @@ mod overview;
 mod records;
 mod requests;
 mod service;
+mod sets;
 mod status;
 mod store;
 mod subject;
@@ -40,6 +41,7 @@ pub(crate) use self::overview::SubjectOverview;
 pub use self::{
     fleet::FleetMember,
     requests::RolloutRequest,
+    sets::{SET_KIND, StableSet},
     status::{RolloutHostStatus, RolloutStatus},
     subject::{DocumentKind, RolloutSubject, SubjectVersion},
 };
@@ -116,6 +118,7 @@ impl RolloutService {
         tasks.spawn(async move { service.store.follow().await }.boxed());
         tasks.spawn(Arc::clone(&self).run_members().boxed());
         tasks.spawn(Arc::clone(&self).control().boxed());
+        tasks.spawn(Arc::clone(&self).settle_sets().boxed());
         tasks.spawn(Arc::clone(&self).track_statuses().boxed());
         let ended = tokio::select! {
             () = stop.cancelled() => Ok(()),

@@ -9,7 +9,7 @@ use std::{
 
 use kailash_core::{Result, Text, exec::Timestamp, from_value, to_ordered_value};
 use kailash_edge::{
-    desired::{DesiredRecord, DesiredState, FleetRollout, Revised},
+    desired::{DesiredRecord, DesiredState, FleetRollout, Revised, VersionRole},
     fleet::{FunctionMove, HostSelector},
 };
 use serde::{Deserialize, Serialize};
@@ -44,6 +44,9 @@ pub(super) struct RolloutRecord {
     /// The recent moves of rebalancing, which must not be reversed.
     #[serde(default)]
     pub(super) moves: Vec<(Timestamp, FunctionMove)>,
+    /// The version that the schedules and placed flows of a set have followed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) settled: Option<VersionRole>,
 }
 
 impl RolloutRecord {
@@ -134,7 +137,7 @@ mod tests {
         let version = SelectedVersion { subject, selector: HostSelector::default() };
         let now = Timestamp::from_unix_millis(5);
         let rollout = FleetRollout::new(version, vec!["a".into()], RolloutOptions::default(), now).unwrap();
-        let record = RolloutRecord { rollout, moves: Vec::new() };
+        let record = RolloutRecord { rollout, moves: Vec::new(), settled: None };
         let key = SubjectKey::new("flow", "f");
         let later = SubjectKey::new("flow", "later");
         let records = [

@@ -42,6 +42,20 @@ impl Rollouts {
     /// Code `rollout.in_progress` while another version is rolled out; `rollout.no_hosts`, `rollout.unknown_host`,
     /// `rollout.request`, `rollout.options`, `rollout.limit`, `rollout.unreadable`; no quorum.
     pub async fn start(&self, request: RolloutRequest) -> Result<RolloutStatus> {
+        self.start_if(request, |_| true).await
+    }
+
+    /// Like [`start`](Self::start), for a version that was derived from the stable one with the hash `base`.
+    #[doc(hidden)]
+    pub async fn start_after(&self, request: RolloutRequest, base: Option<Text>) -> Result<RolloutStatus> {
+        self.start_if(request, |stable| stable == base.as_ref()).await
+    }
+
+    async fn start_if(
+        &self,
+        request: RolloutRequest,
+        accepts_stable: impl Fn(Option<&Text>) -> bool,
+    ) -> Result<RolloutStatus> {
         let RolloutRequest { kind, name, version, selector, options } = request;
         let key = SubjectKey { kind, name };
         let candidate = SelectedVersion { subject: version, selector };
@@ -64,7 +78,7 @@ impl Rollouts {
                 }
                 let targets = choose_targets(&key, &hosts, &candidate.selector, &[])?;
                 let rollout = FleetRollout::new(candidate.clone(), targets, options.clone(), now)?;
-                return Ok(RolloutRecord { rollout, moves: Vec::new() });
+                return Ok(RolloutRecord { rollout, moves: Vec::new(), settled: None });
             };
             let is_abandoned = matches!(
                 last.rollout.state(),
@@ -73,11 +87,19 @@ impl Rollouts {
             if *last.rollout.candidate() == candidate && !is_abandoned {
                 return Ok(last.clone());
             }
+            if last.unsettled(&key).is_some()
+                || !accepts_stable(last.rollout.stable().map(|stable| &stable.subject.hash))
+            {
+                let error =
+                    conflict("rollout.in_progress", format!("another rollout of `{key}` is just ending"));
+                return Err(error.with_hint("repeat the request"));
+            }
             let targets = choose_targets(&key, &hosts, &candidate.selector, last.rollout.stable_hosts())?;
             let rollout = last.rollout.successor(candidate.clone(), targets, options.clone(), now);
             Ok(RolloutRecord {
                 rollout: rollout.map_err(|error| error.at(key.to_string()))?,
                 moves: last.moves.clone(),
+                settled: None,
             })
         };
         self.update(&key, decide).await
@@ -163,6 +185,9 @@ impl Rollouts {
             let revision = revision.or_else(|| view.unreadable.get(&key).copied());
             if revision.is_none() && !self.0.has_state(&key) {
                 return Err(not_found(&key));
+            }
+            if let Some(record) = view.rollouts.get(&key) {
+                self.0.dissolve(&key, &record.value).await?;
             }
             match store.remove(&key, revision).await {
                 Ok(()) => break,
@@ -280,7 +305,7 @@ fn choose_targets(
     Ok(targets)
 }
 
-fn check_readable(view: &RolloutView, key: &SubjectKey) -> Result<()> {
+pub(super) fn check_readable(view: &RolloutView, key: &SubjectKey) -> Result<()> {
     if !view.unreadable.contains_key(key) {
         return Ok(());
     }

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::{
     MemberReport, ReportReply, ReportRequest, RolloutService, SubjectKey,
-    records::{RolloutView, SelectedVersion},
+    records::{RolloutRecord, RolloutView, SelectedVersion},
     store::unavailable,
 };
 
@@ -153,14 +153,15 @@ impl RolloutService {
     pub(super) async fn statuses(&self, view: &RolloutView, keys: &[SubjectKey]) -> Vec<RolloutStatus> {
         let reports = self.collect_reports(view, keys).await;
         let statuses = keys.iter().zip(reports).filter_map(|(key, reports)| {
-            Some(RolloutStatus::new(key, &view.rollouts.get(key)?.value.rollout, &reports))
+            Some(RolloutStatus::new(key, &view.rollouts.get(key)?.value, &reports))
         });
         statuses.collect()
     }
 }
 
 impl RolloutStatus {
-    fn new(key: &SubjectKey, rollout: &FleetRollout<SelectedVersion>, reports: &MemberReports) -> Self {
+    fn new(key: &SubjectKey, record: &RolloutRecord, reports: &MemberReports) -> Self {
+        let rollout = &record.rollout;
         let host_status = |id: &Text| {
             let assignment = rollout.assignment(id);
             let report = reports.get(id);
@@ -198,7 +199,7 @@ impl RolloutStatus {
             })
         };
         let SelectedVersion { subject, selector } = rollout.candidate();
-        let state = match rollout.state() {
+        let state = match record.state(key) {
             // A rollback does not wait for a host that is away.
             RolloutState::RolledBack if return_failure(rollout, reports).is_some() => RolloutState::Failed,
             state => state,

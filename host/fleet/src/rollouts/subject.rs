@@ -18,6 +18,18 @@ pub struct SubjectVersion {
     pub payload: Value,
 }
 
+/// The number of digits of its hash that name a version by default.
+const DEFAULT_VERSION_DIGITS: usize = 12;
+
+impl SubjectVersion {
+    /// Returns the version with `payload`, named after its hash.
+    #[doc(hidden)]
+    pub fn of(payload: Value) -> Result<Self> {
+        let hash = blake3::hash(payload.to_json()?.as_bytes()).to_hex();
+        Ok(Self { version: hash[..DEFAULT_VERSION_DIGITS].into(), hash: hash.as_str().into(), payload })
+    }
+}
+
 impl fmt::Debug for SubjectVersion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SubjectVersion")
@@ -39,9 +51,12 @@ pub enum DocumentKind {
 }
 
 impl DocumentKind {
+    /// All kinds.
+    pub const ALL: [Self; 3] = [Self::Workflow, Self::Flow, Self::Pipeline];
+
     /// Returns the kind that has this name.
     pub fn named(name: &str) -> Option<Self> {
-        [Self::Workflow, Self::Flow, Self::Pipeline].into_iter().find(|kind| kind.as_str() == name)
+        Self::ALL.into_iter().find(|kind| kind.as_str() == name)
     }
 
     /// Returns the name of the kind.
@@ -68,6 +83,22 @@ pub trait RolloutSubject: Send + Sync {
     /// `None` removes what rollouts have staged or served under `name`, also before a restart, and nothing else. A
     /// subject with saved state only stops.
     async fn serve(&self, name: &str, version: Option<&SubjectVersion>) -> Result<()>;
+
+    /// Deletes on this host what `version` has pruned, after its rollout has completed. Only sets prune. Idempotent.
+    async fn complete(&self, _name: &str, _version: &SubjectVersion) -> Result<()> {
+        Ok(())
+    }
+
+    /// Replaces what exists once in a cluster for the version `left` with that of `wanted`. One host calls it, after the
+    /// end of the rollout of a set. Idempotent. An error that allows no retry undoes the rollout.
+    async fn settle(
+        &self,
+        _left: Option<&SubjectVersion>,
+        _wanted: Option<&SubjectVersion>,
+        _is_undo: bool,
+    ) -> Result<()> {
+        Ok(())
+    }
 
     /// Returns whether this host may have saved state of a rollout of `name`. Only flows have some.
     fn has_state(&self, _name: &str) -> bool {

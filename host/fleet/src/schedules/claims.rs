@@ -13,6 +13,7 @@ use kailash_edge::coordination::{
     Consistency, Coordinator,
     state::{Command, Encoded, Entry, Expect},
 };
+use kailash_host_base::config::OverlapPolicy;
 
 use super::{scheduler::cluster_time, timetable::Timetable};
 
@@ -54,23 +55,32 @@ impl ClusterClaims {
         Self { coordinator, last_key, lock_key, renewed_ttl, renew_at: Some(Instant::now()) }
     }
 
-    /// Claims the occurrence `at`, unless another host has. With `exclusive`, acquires the lock first.
+    /// Returns the entry of the last claimed occurrence, and its time.
+    pub(super) async fn last(&self) -> Result<(Option<Entry>, Option<Timestamp>)> {
+        let entry = self.coordinator.get(&self.last_key, Consistency::Linearizable).await?.value;
+        let last = entry.as_ref().map(|entry| entry.value.value()).transpose()?;
+        Ok((entry, last.and_then(|last| Timestamp::from_millisecond(last.as_i64()?).ok())))
+    }
+
+    /// Claims the occurrence `at`, unless another host has. Acquires the lock first, unless runs may overlap. An
+    /// occurrence that has to wait for the lock stays unclaimed.
     pub(super) async fn claim(
         &mut self,
         timetable: &Timetable,
         at: Timestamp,
-        exclusive: bool,
+        overlap: OverlapPolicy,
     ) -> Result<ClaimResult> {
-        let entry = self.coordinator.get(&self.last_key, Consistency::Linearizable).await?.value;
-        let last = entry.as_ref().map(|entry| entry.value.value()).transpose()?;
-        let last = last.and_then(|last| Timestamp::from_millisecond(last.as_i64()?).ok());
+        let (entry, last) = self.last().await?;
         // Read the time after the entry: a host that was paused must not mistake newer occurrences for a clock that was
         // set back.
         let now = cluster_time(&self.coordinator).unwrap_or(at).max(at);
         if !timetable.should_run(at, last, now) {
             return Ok(ClaimResult::AlreadyClaimed);
         }
-        let claim = if exclusive { self.lock(at).await? } else { ClaimResult::Won };
+        let claim = if overlap == OverlapPolicy::Allow { ClaimResult::Won } else { self.lock(at).await? };
+        if claim == ClaimResult::Overlaps && overlap == OverlapPolicy::Wait {
+            return Ok(claim);
+        }
         let is_won = claim != ClaimResult::AlreadyClaimed
             && self.put(&self.last_key, &at.as_millisecond().into(), entry.as_ref(), None).await?;
         Ok(if is_won { claim } else { ClaimResult::AlreadyClaimed })

@@ -10,7 +10,8 @@ use futures_util::future::join_all;
 use jiff::Timestamp;
 use kailash_core::{Result, RunId};
 use kailash_host_base::{
-    config::{Config, ScheduleSection},
+    clock::is_set,
+    config::{Config, MissedPolicy, OverlapPolicy, SchedulePolicies, ScheduleSection},
     metrics::LabelText,
 };
 use kailash_host_runs::runs::{Request, Runs, SubmitKey, SubmittedRun};
@@ -42,7 +43,7 @@ pub(super) struct ConfigEntry {
     pub(super) definition: ScheduleDefinition,
     workflow: String,
     timetable: Timetable,
-    pub(super) overlap: bool,
+    policies: SchedulePolicies,
     skipped: Counter,
 }
 
@@ -50,6 +51,7 @@ impl ConfigEntry {
     pub(super) fn all(config: &Config, skips: &Family<ScheduleLabel, Counter>) -> Result<Arc<[Self]>> {
         let entry = |(name, section): (&String, &ScheduleSection)| {
             let (cron, zone) = section.times()?;
+            let policies = config.policies_of_schedule(name);
             Ok(Self {
                 name: name.clone(),
                 definition: ScheduleDefinition {
@@ -57,11 +59,13 @@ impl ConfigEntry {
                     input: section.parameters.clone().into(),
                     cron: Some(section.cron.clone()),
                     timezone: Some(section.timezone.clone()),
+                    overlap: Some(policies.overlap),
+                    missed: Some(policies.missed),
                     ..ScheduleDefinition::default()
                 },
                 workflow: section.workflow.clone(),
                 timetable: Timetable::new(cron, zone),
-                overlap: config.overlapping_schedules.contains(name),
+                policies,
                 skipped: skips
                     .get_or_create_owned(&ScheduleLabel { schedule: LabelText(name.as_str().into()) }),
             })
@@ -96,7 +100,7 @@ pub(super) async fn run_configured(
 ) -> Result<()> {
     let started = Instant::now();
     // Without the runs of the cluster, an open one would be overlooked.
-    while entries.iter().any(|entry| !entry.overlap)
+    while entries.iter().any(|entry| !entry.definition.may_overlap())
         && let Some(Err(error)) = stop.run_until_cancelled(scheduler.runs.discover_all()).await
     {
         tracing::debug!(
@@ -115,7 +119,8 @@ async fn run_entry(scheduler: &Scheduler, entry: &ConfigEntry, started: Instant,
     let claims = scheduler.coordinator.clone().map_or(ClaimStore::Host(None), |coordinator| {
         ClaimStore::Cluster(ClusterClaims::new(coordinator, &entry.name, scheduler.runs.is_in_cluster()))
     });
-    let mut schedule = ConfigSchedule { scheduler, entry, started, claims, cursor: None, locked_for: None };
+    let mut schedule =
+        ConfigSchedule { scheduler, entry, started, claims, cursor: None, waiting: None, locked_for: None };
     scheduler.run(&mut schedule, stop).await;
     if timeout(UNLOCK_TIMEOUT, schedule.maintain_lock()).await.is_err() {
         tracing::debug!(
@@ -140,6 +145,8 @@ struct ConfigSchedule<'s> {
     claims: ClaimStore,
     /// `None` until the time is known.
     cursor: Option<TimetableCursor>,
+    /// The occurrence that waits for the end of a run.
+    waiting: Option<DueOccurrence>,
     /// The open run that the cluster lock is held for.
     locked_for: Option<RunId>,
 }
@@ -149,11 +156,15 @@ impl Schedule for ConfigSchedule<'_> {
     async fn advance(&mut self, now: Timestamp, stop: &CancellationToken) -> Option<Duration> {
         let timetable = &self.entry.timetable;
         let uptime = self.started.elapsed();
-        let start = now.checked_sub(uptime).unwrap_or(now);
-        let cursor = self.cursor.get_or_insert_with(|| TimetableCursor::new(timetable, start));
+        if self.cursor.is_none() {
+            let Some(start) = stop.run_until_cancelled(self.first_time(now)).await? else {
+                return Some(MAX_SLEEP);
+            };
+            self.cursor = Some(TimetableCursor::new(timetable, start));
+        }
+        let due = self.cursor.as_mut()?.advance(timetable, now, uptime).or(self.waiting.take());
         // A stopping host would claim the occurrence and then reject its run.
-        if let Some(due) =
-            cursor.advance(timetable, now, uptime).filter(|_| !self.scheduler.runs.is_draining())
+        if let Some(due) = due.filter(|_| !self.scheduler.runs.is_draining())
             && let Err(error) = self.start_occurrence(due).await
         {
             tracing::error!(
@@ -179,10 +190,32 @@ impl Schedule for ConfigSchedule<'_> {
 }
 
 impl ConfigSchedule<'_> {
+    /// Returns the time after which occurrences are due, or `None` while that is unknown.
+    async fn first_time(&self, now: Timestamp) -> Option<Timestamp> {
+        let start = now.checked_sub(self.started.elapsed()).unwrap_or(now);
+        if self.entry.policies.missed == MissedPolicy::Skip {
+            return Some(start);
+        }
+        if !is_set(kailash_core::exec::Timestamp::from_unix_micros(now.as_microsecond())) {
+            return None;
+        }
+        let last = match &self.claims {
+            ClaimStore::Host(_) => {
+                let last = self.scheduler.runs.last_scheduled_time(&self.entry.name);
+                last.and_then(|last| Timestamp::from_microsecond(last.unix_micros()).ok())
+            }
+            ClaimStore::Cluster(claims) => claims.last().await.ok()?.1,
+        };
+        // A schedule without an earlier run is new, and has missed nothing.
+        Some(last.map_or(start, |last| last.min(start)))
+    }
+
     /// Synchronizes the cluster lock with the runs of the schedule. Returns the open run that the lock is held for.
     async fn maintain_lock(&mut self) -> Option<RunId> {
         let entry = self.entry;
-        let (ClaimStore::Cluster(claims), false) = (&mut self.claims, entry.overlap) else { return None };
+        let (ClaimStore::Cluster(claims), false) = (&mut self.claims, entry.definition.may_overlap()) else {
+            return None;
+        };
         let open = self.scheduler.runs.open_scheduled(&entry.name);
         if let Err(error) = claims.maintain_lock(open.is_some()).await {
             tracing::debug!(
@@ -200,10 +233,19 @@ impl ConfigSchedule<'_> {
         let name = entry.name.as_str();
         let at = due.at;
         self.scheduler.check_runnable(&entry.workflow)?;
+        let overlap = entry.policies.overlap;
+        if overlap == OverlapPolicy::Wait && self.scheduler.runs.open_scheduled(name).is_some() {
+            self.waiting = Some(due);
+            return Ok(());
+        }
         let claim = match &mut self.claims {
             ClaimStore::Host(last) => entry.claim_on_host(&self.scheduler.runs, last, at),
-            ClaimStore::Cluster(claims) => claims.claim(&entry.timetable, at, !entry.overlap).await?,
+            ClaimStore::Cluster(claims) => claims.claim(&entry.timetable, at, overlap).await?,
         };
+        if claim == ClaimResult::Overlaps && overlap == OverlapPolicy::Wait {
+            self.waiting = Some(due);
+            return Ok(());
+        }
         if claim == ClaimResult::AlreadyClaimed {
             tracing::debug!(
                 target: "kailash::host::schedules::configured",
@@ -219,10 +261,10 @@ impl ConfigSchedule<'_> {
                 schedule = name,
                 %from,
                 before = %at,
-                "missed scheduled runs: the clock jumped, or the host was stalled"
+                "missed scheduled runs: the clock jumped, or the host was stalled or down"
             );
         }
-        let open = self.scheduler.runs.open_scheduled(name).filter(|_| !entry.overlap);
+        let open = self.scheduler.runs.open_scheduled(name).filter(|_| overlap == OverlapPolicy::Skip);
         if open.is_some() || claim == ClaimResult::Overlaps {
             entry.skipped.inc();
             let run = open.map(tracing::field::display);

@@ -18,6 +18,7 @@ use kailash_edge::desired::{
 };
 use kailash_host_base::{
     clock::is_set,
+    config::{MissedPolicy, OverlapPolicy},
     keys::{Key, KeyRates, Keys},
 };
 use kailash_host_runs::runs::SubmitError;
@@ -141,6 +142,10 @@ impl Schedule for StoredSchedule<'_> {
         // A clock that is not set yet was not set back.
         if is_set(now) {
             record.progress.follow_clock(rule, now);
+        }
+        // Each host decides this for itself, and the next claim writes it.
+        if record.definition.missed == Some(MissedPolicy::Skip) {
+            record.progress.skip_missed(rule, now, self.driver.scheduler.up_since(now));
         }
         let remaining = match &record.claim {
             Some(claim) => self.driver.until_settling(claim, &mut self.decoded.absent_since),
@@ -277,6 +282,7 @@ impl RecordDriver {
         // A key that is gone does not come back, so a retry is of no use.
         let is_key_gone = started.as_ref().is_err_and(|error| error.code() == "schedule.key");
         let result = match started {
+            Ok(_) if known.record.definition.may_overlap() => Ok(()),
             Ok(run) => self.wait_for_end(run, &claim).await?,
             Err(error) => Err(error),
         };
@@ -294,7 +300,11 @@ impl RecordDriver {
             let progress = &mut record.progress;
             match &result {
                 _ if own.is_replaced => {}
-                Ok(()) => progress.succeed(&rule),
+                Ok(()) => {
+                    progress.succeed(&rule);
+                    let skips = record.definition.overlap == Some(OverlapPolicy::Skip);
+                    progress.resolve_overlap(&rule, self.scheduler.now(), skips);
+                }
                 Err(error) => progress.fail(&rule, self.scheduler.now(), error.clone(), jitter()),
             }
             progress.paused |= is_key_gone && !own.is_replaced;

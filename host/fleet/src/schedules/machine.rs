@@ -254,6 +254,26 @@ impl ScheduleProgress {
         self.planned_at = now;
     }
 
+    /// Applies the policy for overlap after a successful run. A time that has passed is dropped, or becomes due `now`.
+    pub(super) fn resolve_overlap(&mut self, rule: &ScheduleRule, now: Timestamp, skips: bool) {
+        if self.next_run.is_some_and(|next| next <= now) {
+            self.next_run = if skips { rule.next(now) } else { Some(now) };
+            self.planned_at = now;
+        }
+    }
+
+    /// Drops the due times if all of them lie before `up_since`, when this host started. Returns whether it did.
+    pub(super) fn skip_missed(&mut self, rule: &ScheduleRule, now: Timestamp, up_since: Timestamp) -> bool {
+        let is_missed = self.retries == 0
+            && self.due_at().is_some_and(|due| due < up_since)
+            && rule.latest(now).is_some_and(|latest| latest < up_since);
+        if is_missed {
+            self.next_run = rule.next(now);
+            self.planned_at = now;
+        }
+        is_missed
+    }
+
     /// Pauses or resumes. A cron schedule skips the times that passed during the pause.
     #[doc(hidden)]
     pub fn set_paused(&mut self, rule: &ScheduleRule, paused: bool, now: Timestamp) {
@@ -300,6 +320,28 @@ mod tests {
     fn failures_back_off_until_the_last_attempt_of_an_occurrence() {
         assert_eq!(failing_runs(ScheduleRule::once(at(5)), 9), [5, 7, 11]);
         assert_eq!(failing_runs(ScheduleRule::cron("* * * * *", "UTC").unwrap(), 5), [60, 62, 66, 120, 122]);
+    }
+
+    #[test]
+    fn time_during_a_run_is_skipped_or_waits_and_is_not_missed() {
+        let rule = ScheduleRule::cron("* * * * *", "UTC").unwrap();
+        for (skips, due) in [(true, 180), (false, 130)] {
+            let mut progress = ScheduleProgress::new(&rule, at(0));
+            progress.begin(&rule, at(60));
+            progress.succeed(&rule);
+            progress.resolve_overlap(&rule, at(130), skips);
+            assert!(!progress.skip_missed(&rule, at(130), at(125)));
+            assert_eq!(progress.due_at(), Some(at(due)));
+        }
+    }
+
+    #[test]
+    fn times_before_the_start_of_the_host_are_missed() {
+        let rule = ScheduleRule::cron("* * * * *", "UTC").unwrap();
+        let mut progress = ScheduleProgress::new(&rule, at(0));
+        assert!(!progress.skip_missed(&rule, at(601), at(590)), "the host was up at the latest time");
+        assert!(progress.skip_missed(&rule, at(611), at(610)));
+        assert_eq!(progress.due_at(), Some(at(660)));
     }
 
     #[test]

@@ -3,10 +3,10 @@
 //! The `scheduler` times every schedule and submits its runs. In a cluster, its clock is the cluster time. The source of
 //! a schedule decides how one host claims an occurrence:
 //!
-//! | source | state | claim | missed occurrences |
-//! |---|---|---|---|
-//! | the config (`configured`) | none but the last claim | `claims`, which every release reads | are skipped |
-//! | the API (`stored`, `driver`) | a `record` in the `store`, advanced by `machine` | a write of the record | make one run |
+//! | source | state | claim |
+//! |---|---|---|
+//! | the config (`configured`) | none but the last claim | `claims`, which every release reads |
+//! | the API (`stored`, `driver`) | a `record` in the `store`, advanced by `machine` | a write of the record |
 
 mod claims;
 mod configured;

@@ -77,7 +77,7 @@ impl Schedules {
         }
         let is_claimed = matches!(&schedule, ListedSchedule::Stored(record) if record.running_on().is_some());
         let open = scheduler.runs.open_scheduled(name);
-        if !self.may_overlap(name) && (open.is_some() || is_claimed && time.is_none()) {
+        if !schedule.definition().may_overlap() && (open.is_some() || is_claimed && time.is_none()) {
             let message = format!("the schedule `{name}` has a run that has not ended");
             let error = Error::new(ErrorKind::Conflict, "schedule.running", message).with_retry(Retry::Now);
             return Err(error.with_hint(format!("`kailash runs list --trigger 'schedule {name}'` shows it")));

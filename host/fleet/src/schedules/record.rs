@@ -3,12 +3,16 @@
 use std::{num::NonZeroU64, time::Duration};
 
 use kailash_core::{
-    Error, Result, RunId, Text, Value,
+    Error, Map, Result, RunId, Text, Value,
     exec::{RetryPolicy, Timestamp},
     from_value, to_ordered_value,
 };
 use kailash_edge::desired::{DesiredRecord, RecordKey};
-use kailash_host_base::{caller_params::InputRights, keys::Restrictions};
+use kailash_host_base::{
+    caller_params::InputRights,
+    config::{MissedPolicy, OverlapPolicy},
+    keys::Restrictions,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +50,13 @@ pub struct ScheduleDefinition {
     /// How a failed run is retried. Without it: five attempts, with delays that double from 1 s.
     #[schemars(extend("properties" = { "max_attempts": { "minimum": 1, "maximum": 1000 } }))]
     pub retry: Option<RetryPolicy>,
+    /// What happens at a time at which the previous run has not ended; `wait` by default. With `allow`, a run counts
+    /// as a success when it has started, and is not retried.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub overlap: Option<OverlapPolicy>,
+    /// What happens to the times of `cron` at which no host was up; `latest` by default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missed: Option<MissedPolicy>,
 }
 
 /// What a schedule runs.
@@ -68,6 +79,12 @@ impl ScheduleDefinition {
         if self.timezone.is_some() && self.cron.is_none() {
             return Err(invalid("`timezone` applies only to `cron`").at("timezone"));
         }
+        if self.missed.is_some() && self.cron.is_none() {
+            return Err(invalid("`missed` applies only to `cron`").at("missed"));
+        }
+        if self.may_overlap() && self.retry.is_some() {
+            return Err(invalid("a schedule whose runs may overlap does not retry them").at("retry"));
+        }
         let rule = match (self.at, self.every_s, &self.cron) {
             (Some(at), None, None) => ScheduleRule::once(at),
             (None, Some(seconds), None) if seconds >= MIN_INTERVAL_S => {
@@ -85,6 +102,22 @@ impl ScheduleDefinition {
         match self.retry.clone() {
             Some(retry) => rule.with_retry(retry),
             None => Ok(rule),
+        }
+    }
+
+    pub(super) fn may_overlap(&self) -> bool {
+        self.overlap == Some(OverlapPolicy::Allow)
+    }
+
+    /// Returns the inputs of its workflow.
+    pub(super) fn inputs(&self) -> Result<Map> {
+        match &self.input {
+            Value::Null => Ok(Map::new()),
+            Value::Map(inputs) => Ok(Map::clone(inputs)),
+            other => {
+                Err(invalid(format!("the input of a workflow must be a map, not {}", other.kind()))
+                    .at("input"))
+            }
         }
     }
 

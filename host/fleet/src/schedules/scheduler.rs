@@ -1,11 +1,15 @@
 //! [`Scheduler`]: wakes each schedule when it is due, and submits its runs.
 
-use std::{fmt::Display, sync::Arc, time::Duration};
+use std::{
+    fmt::Display,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use async_trait::async_trait;
 use jiff::Timestamp;
 use kailash_core::{
-    Error, ErrorKind, Map, Result, SyncBox, Text, Value,
+    Error, ErrorKind, Result, SyncBox, Text,
     exec::{self, Priority},
 };
 use kailash_edge::coordination::Coordinator;
@@ -22,10 +26,7 @@ use kailash_host_runs::{
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    machine::invalid,
-    record::{ScheduleDefinition, ScheduleOwner, ScheduleTarget},
-};
+use super::record::{ScheduleDefinition, ScheduleOwner, ScheduleTarget};
 use crate::functions::Functions;
 
 /// The longest time between two readings of the clock, which may jump.
@@ -54,6 +55,7 @@ pub struct Scheduler {
     pub(super) coordinator: Option<Coordinator>,
     pub(super) workflows: Workflows,
     functions: SyncBox<Functions>,
+    started: Instant,
     /// `http.execute_overrides_config`.
     execute_overrides_config: bool,
 }
@@ -74,6 +76,7 @@ impl Scheduler {
             coordinator: cluster.coordination().if_started().cloned(),
             workflows: workflows.clone(),
             functions: SyncBox::new(functions.clone()),
+            started: Instant::now(),
             execute_overrides_config: config.http.execute_overrides_config,
         }
     }
@@ -105,6 +108,12 @@ impl Scheduler {
         exec::Timestamp::from_unix_micros(self.synced_now().unwrap_or_else(Timestamp::now).as_microsecond())
     }
 
+    /// Returns when this host started, by a clock that shows `now`.
+    pub(super) fn up_since(&self, now: exec::Timestamp) -> exec::Timestamp {
+        let uptime = i64::try_from(self.started.elapsed().as_micros()).unwrap_or(i64::MAX);
+        exec::Timestamp::from_unix_micros(now.unix_micros().saturating_sub(uptime))
+    }
+
     /// Returns whether another host of the cluster is up.
     pub(super) fn is_present(&self, host: &str) -> bool {
         self.coordinator.as_ref().is_some_and(|coordinator| {
@@ -134,17 +143,13 @@ impl Scheduler {
                 format!("the API key does not list `{name}`"),
             ));
         }
-        let (workflow, inputs) = match (target, &definition.input) {
-            (ScheduleTarget::Function(name), input) => {
-                return self.functions.run_request(name, input.clone()).await;
+        let workflow = match target {
+            ScheduleTarget::Function(name) => {
+                return self.functions.run_request(name, definition.input.clone()).await;
             }
-            (ScheduleTarget::Workflow(name), Value::Null) => (name, Map::new()),
-            (ScheduleTarget::Workflow(name), Value::Map(inputs)) => (name, Map::clone(inputs)),
-            (_, other) => {
-                return Err(invalid(format!("the input of a workflow must be a map, not {}", other.kind()))
-                    .at("input"));
-            }
+            ScheduleTarget::Workflow(name) => name,
         };
+        let inputs = definition.inputs()?;
         let version = self.workflows.newest(workflow)?;
         let rights = match owner.map_or(InputRights::All, |owner| owner.rights) {
             // The key had this right from a setting, which may have changed since.

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use kailash_core::{Error, ErrorKind, Result, Retry, RunId, RunStatus, SyncBox, Text, exec::Timestamp};
+use kailash_core::{
+    Error, ErrorKind, Result, Retry, RunId, RunStatus, SyncBox, Text, Workflow, exec::Timestamp,
+};
 use kailash_edge::desired::{DesiredState, RecordKey, is_stale_write};
 use kailash_host_base::{
-    caller_params::InputRights,
-    config::Config,
+    caller_params::{self, InputRights},
+    config::{Config, MissedPolicy},
     keys::{Key, KeyRates, Keys, Scope},
     metrics::Metrics,
     service::{HostPurpose, HostService, Startup},
@@ -19,7 +21,7 @@ use prometheus_client::metrics::{counter::Counter, family::Family};
 use super::{
     configured::{ConfigEntry, ScheduleLabel, run_configured},
     driver::RecordDriver,
-    machine::{ScheduleFailure, ScheduleProgress, invalid},
+    machine::{ScheduleFailure, ScheduleProgress, ScheduleRule, invalid},
     record::{KIND, ScheduleDefinition, ScheduleOwner, ScheduleRecord},
     scheduler::{Scheduler, allows_target},
     store::{ScheduleStore, unknown},
@@ -117,7 +119,8 @@ impl Schedules {
         for (key, stored) in
             self.0.store.load().await?.iter().filter(|(key, _)| !self.is_configured(&key.name))
         {
-            let record = ScheduleRecord::decode(&stored.value);
+            let record =
+                ScheduleRecord::decode(&stored.value).map(|record| self.as_of(now, &key.name, record));
             schedules.push((key.name.clone(), record.map(|record| ListedSchedule::Stored(record.into()))));
         }
         // The reason why a record is unreadable may quote its input.
@@ -126,6 +129,21 @@ impl Schedules {
         });
         schedules.sort_by(|(a, _), (b, _)| a.cmp(b));
         Ok(schedules)
+    }
+
+    /// Adds to a record what no claim has written: skipped times, and the end of a run that it does not wait for.
+    fn as_of(&self, now: Timestamp, name: &str, mut record: ScheduleRecord) -> ScheduleRecord {
+        let scheduler = &self.0.scheduler;
+        if let (Some(MissedPolicy::Skip), Ok(rule)) = (record.definition.missed, record.definition.rule()) {
+            record.progress.skip_missed(&rule, now, scheduler.up_since(now));
+        }
+        let awaits_no_run = record.definition.may_overlap() && record.progress.last_error.is_none();
+        if let Some((run, error)) = awaits_no_run.then(|| scheduler.runs.last_scheduled_error(name)).flatten()
+        {
+            record.last_run_id = Some(run);
+            record.progress.last_error = Some(error.into());
+        }
+        record
     }
 
     /// Returns the schedule `name`, if `key` may see it.
@@ -143,13 +161,7 @@ impl Schedules {
         key: Option<&Key>,
         rights: InputRights,
     ) -> Result<(ScheduleRecord, bool)> {
-        check_name(name).map_err(|error| {
-            let hint = error.hint().unwrap_or_default();
-            invalid(format!("`{name:.100}` cannot be the name of a schedule")).with_hint(hint)
-        })?;
-        self.check_writable(name)?;
-        let rule = definition.rule()?;
-        definition.check_input_size()?;
+        self.check_form(name, &definition)?;
         let owner = key.map(|key| ScheduleOwner {
             key: key.id.clone(),
             host: self.0.scheduler.host.clone(),
@@ -158,12 +170,77 @@ impl Schedules {
         });
         let request = self.0.scheduler.request(&definition, owner.as_ref()).await?;
         let runs = &self.0.scheduler.runs;
-        runs.check_not_flow(&request)?;
+        runs.check_not_flow(&request.workflow, &request.params)?;
         runs.check_journal_zones(&request.workflow)?;
         if owner.is_some() {
             // The schedule of a key runs on the host of that key.
             runs.check_place(&request.workflow)?;
         }
+        self.store(name, &definition, owner, key).await
+    }
+
+    /// Checks a schedule of a set. `workflow` is the version that the set brings, and the pattern of one that
+    /// `is_new` must have a time in the future.
+    pub async fn check(
+        &self,
+        name: &str,
+        definition: &ScheduleDefinition,
+        workflow: Option<&Workflow>,
+        is_new: bool,
+    ) -> Result<()> {
+        let rule = self.check_form(name, definition)?;
+        if is_new && ScheduleProgress::new(&rule, self.0.scheduler.now()).next_run.is_none() {
+            return Err(never_runs_error());
+        }
+        let (workflow, params) = match workflow {
+            Some(workflow) => {
+                (workflow.clone(), caller_params::params(workflow, definition.inputs()?, InputRights::All)?)
+            }
+            None => self
+                .0
+                .scheduler
+                .request(definition, None)
+                .await
+                .map(|request| (request.workflow, request.params))?,
+        };
+        self.0.scheduler.runs.check_not_flow(&workflow, &params)?;
+        self.0.scheduler.runs.check_journal_zones(&workflow)
+    }
+
+    /// Stores a schedule of a set, which was [checked](Self::check). This host need not have its workflow.
+    pub async fn set(&self, name: &str, definition: &ScheduleDefinition) -> Result<()> {
+        if self.definition(name).await?.as_ref() == Some(definition) {
+            return Ok(());
+        }
+        self.store(name, definition, None, None).await.map(drop)
+    }
+
+    /// Returns the definition of the stored schedule `name`.
+    pub async fn definition(&self, name: &str) -> Result<Option<ScheduleDefinition>> {
+        let state = self.0.store.load().await?;
+        let record =
+            state.get(&RecordKey::new(KIND, name)).map(|stored| ScheduleRecord::decode(&stored.value));
+        Ok(record.transpose()?.map(|record| record.definition))
+    }
+
+    fn check_form(&self, name: &str, definition: &ScheduleDefinition) -> Result<ScheduleRule> {
+        check_name(name).map_err(|error| {
+            let hint = error.hint().unwrap_or_default();
+            invalid(format!("`{name:.100}` cannot be the name of a schedule")).with_hint(hint)
+        })?;
+        self.check_writable(name)?;
+        let rule = definition.rule()?;
+        definition.check_input_size().map(|()| rule)
+    }
+
+    async fn store(
+        &self,
+        name: &str,
+        definition: &ScheduleDefinition,
+        owner: Option<ScheduleOwner>,
+        key: Option<&Key>,
+    ) -> Result<(ScheduleRecord, bool)> {
+        let rule = definition.rule()?;
         loop {
             let state = self.0.store.load().await?;
             let stored = state.get(&RecordKey::new(KIND, name));
@@ -181,7 +258,7 @@ impl Schedules {
                 check_owner(name, &previous, key)?;
                 record.claim = previous.claim;
                 record.progress.paused = previous.progress.paused;
-                if previous.definition == definition {
+                if previous.definition == *definition {
                     record.progress = previous.progress;
                     record.last_run_id = previous.last_run_id;
                     never_runs = false;
@@ -192,8 +269,7 @@ impl Schedules {
                 check_room(&state, key)?;
             }
             if never_runs {
-                let error = Error::invalid("schedule.cron", "the pattern matches no time in the future");
-                return Err(error.at("cron").with_hint("check its day, month and year"));
+                return Err(never_runs_error());
             }
             let store = self.0.store.open().await?;
             match store.put(&record.encode(name)?, stored.map(|stored| stored.revision)).await {
@@ -248,10 +324,6 @@ impl Schedules {
         self.0.configured.iter().any(|schedule| schedule.name == name)
     }
 
-    pub(super) fn may_overlap(&self, name: &str) -> bool {
-        self.0.configured.iter().any(|schedule| schedule.name == name && schedule.overlap)
-    }
-
     fn check_writable(&self, name: &str) -> Result<()> {
         if !self.is_configured(name) {
             return Ok(());
@@ -283,6 +355,11 @@ impl HostService for Schedules {
             shared.driver.clone().run(Arc::clone(&shared.configured), stop)
         });
     }
+}
+
+fn never_runs_error() -> Error {
+    let error = Error::invalid("schedule.cron", "the pattern matches no time in the future");
+    error.at("cron").with_hint("check its day, month and year")
 }
 
 /// Returns the id of a key that may change only its own schedules.

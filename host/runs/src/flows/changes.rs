@@ -68,6 +68,25 @@ impl Flows {
         .await
     }
 
+    /// Deploys the newest version of the flow `name`, with the parameters and the isolation that it has.
+    ///
+    /// # Errors
+    /// As [`Flows::deploy`]; code `flow.hosts` for a flow that was spread over several hosts by hand.
+    #[doc(hidden)]
+    pub async fn update(&self, name: &str) -> Result<FlowState> {
+        self.find(name)?;
+        let current = self.load_deployment(&name.into()).await?;
+        if current.is_multi_host() {
+            let error =
+                Error::new(ErrorKind::Conflict, "flow.hosts", "the flow also has nodes on other hosts");
+            return Err(error
+                .with_retry(Retry::Never)
+                .with_hint("update all of them with `kailash flow deploy`"));
+        }
+        let placement = NodePlacement { elsewhere: current.remote, isolate: current.isolate };
+        self.deploy(name, None, current.parameters, placement).await
+    }
+
     pub(super) fn check_capacity(&self, name: &str) -> Result<()> {
         let flows = self.0.flows.locked();
         if flows.len() >= MAX_FLOWS && !flows.contains_key(name) {

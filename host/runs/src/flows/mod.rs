@@ -171,6 +171,16 @@ impl Flows {
         Ok(self.find(name)?.health())
     }
 
+    /// Returns the control of flow `name`.
+    ///
+    /// # Errors
+    /// As [`Flows::get`]; code `flow.away` unless it runs in this process.
+    #[doc(hidden)]
+    pub fn control(&self, name: &str) -> Result<FlowControl> {
+        let hint = "it must be running, and be deployed without `--isolate`";
+        self.find(name)?.links().map_err(|error| error.with_hint(hint))
+    }
+
     /// Returns the dead letters of flow `name` on this host.
     ///
     /// # Errors

@@ -1,9 +1,11 @@
 //! What a schedule checks before it submits a run: its open runs, its earlier keys, and where the run may execute.
 
-use kailash_core::{Error, Result, RunId, RunStatus, Workflow, exec::Timestamp, locks::MutexExt};
+use kailash_core::{
+    Error, Result, RunId, RunStatus, Workflow, exec::Timestamp, locks::MutexExt, workflow::Params,
+};
 use kailash_runtime::{RunError, Summary};
 
-use super::{BriefError, Filter, Request, RunOrigin, Runs, RunsState, SubmitKey, Submitter, cluster};
+use super::{BriefError, Filter, RunOrigin, Runs, RunsState, SubmitKey, Submitter, cluster};
 
 /// The prefix of the route of a scheduled run.
 const ROUTE_PREFIX: &str = "schedule ";
@@ -70,6 +72,16 @@ impl Runs {
         candidates.into_iter().map(|run| self.last_retry_of(run)).find(|run| !has_failed(run))
     }
 
+    /// Returns the latest time for which the schedule `name` has a run.
+    #[doc(hidden)]
+    pub fn last_scheduled_time(&self, name: &str) -> Option<Timestamp> {
+        let trigger = Submitter::schedule(name).route;
+        let state = self.0.store.state.locked();
+        let all = Filter::default();
+        let own = state.table.list(&all).filter(|(.., facts)| *facts.trigger == *trigger);
+        own.filter_map(|(.., facts)| facts.logical_time).max()
+    }
+
     /// Returns a later run of the same schedule for the same time, if `run` is a scheduled one.
     pub(super) fn later_attempt(&self, run: RunId) -> Option<RunId> {
         let mut state = self.0.store.state.locked();
@@ -98,13 +110,17 @@ impl Runs {
 
     /// Refuses a workflow that works only as a flow, which no run could start.
     #[doc(hidden)]
-    pub fn check_not_flow(&self, request: &Request) -> Result<()> {
-        let Err(RunError::Refused(issues)) = self.runtime().check(&request.workflow, &request.params) else {
+    pub fn check_not_flow(&self, workflow: &Workflow, params: &Params) -> Result<()> {
+        let Err(RunError::Refused(issues)) = self.runtime().check(workflow, params) else {
             return Ok(());
         };
         let needs_flow = |code: &str| matches!(code, "node.streams_only" | "connection.stream");
         let Some(issue) = issues.0.iter().find(|issue| needs_flow(&issue.code)) else { return Ok(()) };
-        let message = format!("`{}` works only as a flow: {}", request.workflow.name(), issue.message);
+        let message = format!(
+            "`{}` works only as a flow, because of {}",
+            workflow.name(),
+            issue.place.as_deref().unwrap_or("its streams")
+        );
         Err(Error::invalid("schedule.flow", message).with_hint("`kailash flow deploy` keeps it running"))
     }
 

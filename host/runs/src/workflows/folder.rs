@@ -15,6 +15,9 @@ use super::{name, store};
 /// The reported consequence for a document that cannot be registered.
 pub(super) const SKIPPED: &str = "the document is skipped; previously registered versions remain";
 
+/// The name of the manifest of `kailash apply`, without its extension.
+pub const MANIFEST_STEM: &str = "kailash";
+
 /// Builds the workflows in `folder`, each paired with its file. A document without a name gets the file's stem. Blocks.
 pub(super) fn workflows(
     folder: &Path,

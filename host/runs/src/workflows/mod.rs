@@ -3,6 +3,7 @@
 mod folder;
 mod name;
 mod rollout;
+mod source;
 mod store;
 
 use std::{
@@ -17,10 +18,14 @@ use kailash_core::{
     validate::Issues,
     workflow::Document,
 };
-use kailash_host_base::{config::Config, unusable_files::UnusableFiles};
+use kailash_host_base::{config::Config, keys::Keys, unusable_files::UnusableFiles};
 use kailash_runtime::task;
 
-pub use self::{name::check as check_name, rollout::mark as mark_rollout};
+pub use self::{
+    folder::MANIFEST_STEM,
+    name::check as check_name,
+    rollout::{held_by_set, mark as mark_rollout, without_mark},
+};
 use self::{
     rollout::{ObservedRuns, rollout_kind},
     store::WorkflowStore,
@@ -324,6 +329,20 @@ pub fn check(registry: &Registry, config: &Config, unusable: &UnusableFiles) {
     if let Some(folder) = &config.workflows.folder {
         folder::workflows(folder, registry, unusable);
     }
+}
+
+/// Returns the newest version of each workflow that a host with `config` would have. Changes nothing. Blocks.
+pub fn newest_stored(registry: &Registry, config: &Config) -> Vec<Workflow> {
+    let unusable = UnusableFiles::new(Keys::open_unchecked(&config.host.data));
+    let stored = stored_versions(&store_of(config), registry, &unusable).into_values();
+    let stored = stored.filter_map(|mut versions| Some(versions.pop()?.workflow));
+    let of_folder =
+        config.workflows.folder.iter().flat_map(|folder| folder::workflows(folder, registry, &unusable));
+    let all = stored.chain(of_folder.map(|(_, workflow)| workflow));
+    all.map(|workflow| (workflow.name().clone(), workflow))
+        .collect::<BTreeMap<_, _>>()
+        .into_values()
+        .collect()
 }
 
 fn store_of(config: &Config) -> WorkflowStore {

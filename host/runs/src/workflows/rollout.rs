@@ -6,7 +6,7 @@
 use std::{collections::HashMap, sync::Mutex, time::Duration};
 
 use kailash_core::{
-    Error, ErrorKind, Result, Retry, Text, Value, Workflow, locks::MutexExt, value, workflow::Document,
+    Error, ErrorKind, Map, Result, Retry, Text, Value, Workflow, locks::MutexExt, workflow::Document,
 };
 use kailash_functions::CallStats;
 
@@ -18,12 +18,30 @@ const MARK: &str = "kailash_rollout";
 #[derive(Default)]
 pub(super) struct ObservedRuns(Mutex<HashMap<Text, (u32, CallStats)>>);
 
-/// Marks `document` as `version` of a rollout of `kind`.
-pub fn mark(document: &mut Document, kind: &str, version: &str, hash: &str) {
+/// Marks `document` as `version` of a rollout of `kind`, which may be that of a whole `set`.
+pub fn mark(document: &mut Document, kind: &str, version: &str, hash: &str, set: Option<&str>) {
     let mut metadata = document.extra.get("metadata").and_then(Value::as_map).cloned().unwrap_or_default();
     let name = document.name.clone();
-    metadata.insert(MARK, value!({"kind": kind, "name": name, "version": version, "hash": hash}));
+    let fields = [("kind", kind), ("name", &name), ("version", version), ("hash", hash)];
+    let fields = fields.into_iter().chain(set.map(|set| ("set", set)));
+    metadata.insert(MARK, fields.map(|(field, text)| (field.into(), text.into())).collect::<Map>());
     document.extra.insert("metadata", metadata);
+}
+
+/// Returns a copy of `document` without its mark.
+pub fn without_mark(document: &Document) -> Document {
+    let mut document = document.clone();
+    if mark_of(&document).is_some() {
+        let mut metadata =
+            document.extra.get("metadata").and_then(Value::as_map).cloned().unwrap_or_default();
+        metadata.remove(MARK);
+        if metadata.is_empty() {
+            document.extra.remove("metadata");
+        } else {
+            document.extra.insert("metadata", metadata);
+        }
+    }
+    document
 }
 
 /// Returns the mark of `document`. A copy under another name is an ordinary workflow.
@@ -37,6 +55,17 @@ pub(super) fn rollout_kind(workflow: &Workflow) -> Option<&str> {
     mark_of(workflow.document())?.get("kind")?.as_str()
 }
 
+fn set_in(workflow: &Workflow) -> Option<&str> {
+    mark_of(workflow.document())?.get("set")?.as_str()
+}
+
+/// Returns the refusal of a change that only the rollout of `set` may make.
+pub fn held_by_set(set: &str, name: &str) -> Error {
+    Error::new(ErrorKind::Conflict, "workflow.rolled_out", format!("`{name}` belongs to the set `{set}`"))
+        .with_retry(Retry::Never)
+        .with_hint("change the folder of the set, and run `kailash apply`; with `--prune` it also deletes")
+}
+
 impl Workflows {
     /// Returns the kind of the rollout that owns `name`.
     #[doc(hidden)]
@@ -44,10 +73,30 @@ impl Workflows {
         rollout_kind(&self.read().get(name)?.last()?.workflow).map(Text::from)
     }
 
+    /// Returns the set whose rollout owns `name`.
+    #[doc(hidden)]
+    pub fn set_of(&self, name: &str) -> Option<Text> {
+        set_in(&self.read().get(name)?.last()?.workflow).map(Text::from)
+    }
+
+    /// Returns the names that the rollout of `set` owns, each with its kind.
+    #[doc(hidden)]
+    pub fn members_of(&self, set: &str) -> Vec<(Text, Text)> {
+        let names = self.read();
+        let newest = names.values().filter_map(|versions| Some(&versions.last()?.workflow));
+        let members = newest.filter(|workflow| set_in(workflow) == Some(set));
+        members
+            .filter_map(|workflow| Some((workflow.name().clone(), rollout_kind(workflow)?.into())))
+            .collect()
+    }
+
     /// Rejects a change of `name` while a rollout owns it, unless that is of the kind `except`.
     #[doc(hidden)]
     pub fn check_owner(&self, name: &str, except: Option<&str>) -> Result<()> {
         let Some(kind) = self.owner(name).filter(|kind| Some(kind.as_str()) != except) else { return Ok(()) };
+        if let Some(set) = self.set_of(name) {
+            return Err(held_by_set(&set, name));
+        }
         let message = format!("the rollout `{kind}/{name}` owns the name `{name}`");
         let hint = format!(
             "change it with `kailash rollout start {kind} FILE`, or release it with `kailash rollout remove {kind}/{name}`"
@@ -62,12 +111,7 @@ impl Workflows {
         if mark_of(workflow.document()).is_none() {
             return Ok(workflow);
         }
-        let mut document = workflow.document().clone();
-        let mut metadata =
-            document.extra.get("metadata").and_then(Value::as_map).cloned().unwrap_or_default();
-        metadata.remove(MARK);
-        document.extra.insert("metadata", metadata);
-        Ok(self.build(document)?)
+        Ok(self.build(without_mark(workflow.document()))?)
     }
 
     /// Makes the [marked](mark) `workflow` the newest version, unless it is, and counts its runs.

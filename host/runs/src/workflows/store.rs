@@ -1,4 +1,5 @@
-//! Stores registered workflows on disk as `NAME/VERSION.json`, each written atomically.
+//! Stores registered workflows on disk as `NAME/VERSION.json`, and the latest YAML text as `NAME/source.yaml`.
+//! Each file is written atomically.
 
 use std::{
     ffi::OsStr,
@@ -20,6 +21,8 @@ use kailash_nodes::pipeline::{self, FolderSource};
 
 /// The maximum size of a document.
 const MAX_BYTES: u64 = 64 << 20;
+
+const SOURCE_FILE: &str = "source.yaml";
 
 /// A folder of workflows.
 pub(super) struct WorkflowStore(PathBuf);
@@ -100,11 +103,27 @@ impl WorkflowStore {
         let path = self.path(name, number);
         fs::remove_file(&path).map_err(|error| Error::io(&path, error))?;
         if let Some(folder) = path.parent()
-            && list_entries(folder)?.is_empty()
+            && list_entries(folder)?.iter().all(|file| file.ends_with(SOURCE_FILE))
         {
+            self.save_source(name, None)?;
             fs::remove_dir(folder).map_err(|error| Error::io(folder, error))?;
         }
         Ok(())
+    }
+
+    /// Stores the text of the workflow `name`, or deletes it. The caller has validated `name`.
+    pub(super) fn save_source(&self, name: &str, text: Option<&String>) -> Result<()> {
+        let folder = self.0.join(name);
+        let path = folder.join(SOURCE_FILE);
+        match text {
+            Some(text) => private_folder(&folder).and_then(|()| write_atomically(&path, text.as_bytes())),
+            None if path.exists() => fs::remove_file(&path).map_err(|error| Error::io(&path, error)),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn load_source(&self, name: &str) -> Result<String> {
+        read_text(&self.0.join(name).join(SOURCE_FILE))
     }
 
     /// Returns the path of a version. The caller has validated `name`.

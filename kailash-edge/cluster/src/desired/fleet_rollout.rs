@@ -310,6 +310,18 @@ impl<V> FleetRollout<V> {
         }
     }
 
+    /// Records a `problem` that has come up after the end. A completed rollout is undone, and a rollback has failed.
+    pub fn fail(&mut self, problem: &str, now: Timestamp) {
+        if self.phase == RolloutPhase::RolledBack {
+            let cause = self.reason.take().unwrap_or_default();
+            self.reason = Some(format!("{cause}; the rollback has failed: {problem}").into());
+            self.enter(RolloutPhase::Halted, now);
+        } else {
+            self.reason = Some(problem.into());
+            self.undo(now);
+        }
+    }
+
     /// Moves the stable version to `hosts`. A host that it leaves serves until these are ready or the deadline passes.
     ///
     /// Returns whether that is a change. Only a completed or rolled back rollout with a stable version changes.

@@ -46,7 +46,8 @@ impl CallSample {
         self.errors as f64 / self.calls.max(1) as f64
     }
 
-    pub(super) fn merge(samples: impl Iterator<Item = Self>) -> Self {
+    /// Returns the sum of `samples`, with the weighted mean of their latencies.
+    pub fn merge(samples: impl Iterator<Item = Self>) -> Self {
         let mut total = Self::default();
         for sample in samples {
             total.calls = total.calls.saturating_add(sample.calls);

@@ -61,7 +61,7 @@ impl NodeType for JsonLinesLog {
                 ),
             ])
             .outputs([Output::new("rows_written", Kind::Int, "The number of lines written.")])
-            .effect(Effect::Idempotent)
+            .effect(Effect::Effectful)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

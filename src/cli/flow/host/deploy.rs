@@ -7,7 +7,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use kailash_core::{
     Error, ErrorKind, Retry, Text, Workflow,
     validate::Issue,
@@ -15,21 +15,23 @@ use kailash_core::{
 };
 use kailash_host_api::flows::FlowResponse;
 use kailash_host_base::files::random_hex;
+use kailash_host_runs::workflows::held_by_set;
 use kailash_nodes::policy::NodePolicy;
 use kailash_runtime::FlowRuntime;
 use reqwest::Method;
 use serde::de::IgnoredAny;
-use serde_json::json;
+use serde_json::{Value as Json, json};
 
 use super::{super::IsolationMode, engines::EngineOptions, print_status};
 use crate::cli::{
     entry::report_error,
     journal::block_on,
-    load::HostDocument,
+    load::{HostDocument, Registration},
     params,
     place::parse_rules,
     refusal::Refusal,
     remote::{ClientError, HostClient, encode_segment},
+    rollout::wait_for_set,
     term::err,
     warning::warn,
 };
@@ -152,15 +154,42 @@ fn modified_time(file: &Path) -> Option<SystemTime> {
 
 fn deploy(args: &DeployArgs, file: &Path, rules: Option<&[String]>) -> Result<()> {
     let loaded = HostDocument::load(file, &args.params)?;
+    if deploy_to_set(args, &loaded, rules.is_some())? {
+        return Ok(());
+    }
     match rules {
-        None if loaded.workflow.document().place.is_none() => deploy_to_engines(args, loaded),
-        rules => deploy_to_cluster(args, loaded, rules.unwrap_or_default()),
+        None if loaded.workflow.document().place.is_none() => deploy_to_engines(args, &loaded),
+        rules => deploy_to_cluster(args, &loaded, rules.unwrap_or_default()),
     }
 }
 
+/// Rolls out the set that holds the flow, and returns false if none does.
+fn deploy_to_set(args: &DeployArgs, loaded: &HostDocument, has_rules: bool) -> Result<bool> {
+    let has_options =
+        has_rules || args.engines.has_engines() || args.isolate.is_some() || !loaded.parameters.is_empty();
+    let client = &args.engines.clients()?[0];
+    let name = encode_segment(loaded.workflow.name());
+    block_on(async {
+        // Any error comes up again in the deployment.
+        let source: Json =
+            client.get_json(&format!("workflows/{name}/source"), &[]).await.unwrap_or_default();
+        let Some(set) = source["set"].as_str() else { return Ok(false) };
+        if has_options {
+            return Err(Refusal::from(held_by_set(set, loaded.workflow.name())).into());
+        }
+        if let Registration::RolledOut(started) = loaded.register(client).await.map_err(Refusal::from)? {
+            ensure!(wait_for_set(client, &started).await? == ExitCode::SUCCESS, "the flow was not deployed");
+        }
+        let flow: FlowResponse =
+            client.get_json(&format!("flows/{name}"), &[]).await.map_err(Refusal::from)?;
+        print_status(&flow.overview)?;
+        Ok(true)
+    })?
+}
+
 /// Sends the flow to one member of a cluster, which places its nodes.
-fn deploy_to_cluster(args: &DeployArgs, loaded: HostDocument, rules: &[String]) -> Result<()> {
-    let HostDocument { workflow, document, parameters } = loaded;
+fn deploy_to_cluster(args: &DeployArgs, loaded: &HostDocument, rules: &[String]) -> Result<()> {
+    let HostDocument { workflow, parameters, .. } = loaded;
     if args.engines.has_engines() || !args.at.is_empty() || args.over_redis || args.isolate.is_some() {
         let error = Error::new(
             ErrorKind::Conflict,
@@ -170,14 +199,14 @@ fn deploy_to_cluster(args: &DeployArgs, loaded: HostDocument, rules: &[String]) 
         let hint = "omit --engines, --at, --over-redis and --isolate, or remove `place`";
         return Err(Refusal::from(error.with_retry(Retry::Never).with_hint(hint)).into());
     }
-    let place = parse_rules(&workflow, rules).map_err(Refusal::from)?;
-    warn_of_unpinned_files(&workflow, &place)?;
+    let place = parse_rules(workflow, rules).map_err(Refusal::from)?;
+    warn_of_unpinned_files(workflow, &place)?;
     let clients = args.engines.clients()?;
     let name = encode_segment(workflow.name());
     let deployed = async {
         let client = &clients[0];
         let path = format!("flows/{name}");
-        let _: IgnoredAny = client.send_json(Method::PUT, &format!("workflows/{name}"), &document).await?;
+        loaded.register(client).await?;
         let request = json!({ "parameters": parameters, "place": place });
         client.send_json::<FlowResponse>(Method::PUT, &path, &request).await
     };
@@ -203,12 +232,12 @@ fn warn_of_unpinned_files(workflow: &Workflow, overrides: &PlaceSection) -> Resu
 }
 
 /// Assigns the nodes to the engines, and sends each engine its share.
-fn deploy_to_engines(args: &DeployArgs, loaded: HostDocument) -> Result<()> {
-    let HostDocument { workflow, document, parameters } = loaded;
+fn deploy_to_engines(args: &DeployArgs, loaded: &HostDocument) -> Result<()> {
+    let HostDocument { workflow, parameters, .. } = loaded;
     let nodes: Vec<Text> = workflow.nodes().iter().map(|node| node.id.clone()).collect();
     let placement = args
         .engines
-        .assign_nodes(&nodes, &FlowRuntime::cycle_groups(&workflow), &args.at)
+        .assign_nodes(&nodes, &FlowRuntime::cycle_groups(workflow), &args.at)
         .map_err(Refusal::from)?;
     let clients = args.engines.clients()?;
     let secret = random_hex::<32>().map_err(Refusal::from)?;
@@ -216,8 +245,7 @@ fn deploy_to_engines(args: &DeployArgs, loaded: HostDocument) -> Result<()> {
     let deployed = async {
         // Register the workflow on all hosts first, so that an unsupported one fails before any host starts the flow.
         for client in &clients {
-            let _: IgnoredAny =
-                client.send_json(Method::PUT, &format!("workflows/{name}"), &document).await?;
+            loaded.register(client).await?;
         }
         let path = format!("flows/{name}");
         let active = remove_if_ended(&clients, &path).await?;

@@ -4,6 +4,7 @@ mod deploy;
 mod engines;
 mod follow;
 mod parts;
+pub(super) mod tap;
 
 use std::{io::Write, process::ExitCode};
 

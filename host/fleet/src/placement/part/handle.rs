@@ -125,6 +125,10 @@ impl PartHandle {
         self.wait_for(|snapshot| (snapshot.activity != PartActivity::Running).then_some(())).await;
     }
 
+    pub(in super::super) fn control(&self) -> Option<FlowControl> {
+        self.snapshot.borrow().control.clone()
+    }
+
     /// Returns the size of the copy.
     pub(in super::super) fn bytes(&self) -> u64 {
         self.snapshot.borrow().copy.iter().flatten().map(PartCopy::bytes).sum()

@@ -1,0 +1,109 @@
+//! The handler that streams a sample of the items of a flow's node.
+
+use std::time::Duration;
+
+use axum::{
+    extract::{Query, State, rejection::QueryRejection},
+    response::{Response, sse::Event as SseEvent},
+};
+use futures_util::stream;
+use kailash_core::{Text, Value, exec::Timestamp};
+use kailash_host_base::keys::Scope::{Manage, Read};
+use kailash_runtime::TappedItem;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::time::sleep;
+
+use super::{flow_in_path, is_placed};
+use crate::{
+    access::Visibility::ByWorkflow,
+    caller::{Caller, denied},
+    events::{event_stream, returns_stream, sent_event_schema},
+    path::{PathParams, parse_query},
+    problem::Problem,
+    route::Route,
+    state::App,
+    streams::StreamPermit,
+};
+
+/// The pause after each item. It bounds what a tap costs, because the node skips what finds no room.
+const ITEM_INTERVAL: Duration = Duration::from_millis(50);
+
+const DESCRIPTION: &str = "\
+At most 20 items a second; the others are skipped. The stream ends with the node. It is refused for a key that hides \
+outputs, and without the scope `manage` if the document declares its outputs.";
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![Route::get("/flows/{name}/tap", tap).access(Read, ByWorkflow).describe(|mut api| {
+        let event = sent_event_schema(&json!(["item"]), &[api.response_schema::<FlowItem>()]);
+        returns_stream(api, "SentFlowItem", event)
+            .named("tapFlow", "Stream the items that a node of a flow emits")
+            .description(DESCRIPTION)
+            .with(flow_in_path)
+            .query::<TapQuery>()
+            .error(503, "The node does not run in the process of this host.")
+    })]
+}
+
+/// An item that a node of a flow has emitted.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct FlowItem {
+    /// The output by which it left.
+    pub output: Text,
+    /// When it left.
+    pub at: Timestamp,
+    /// Its value, masked and cut to about a kilobyte.
+    pub value: Value,
+    /// How many items were skipped since the one before.
+    pub skipped: u64,
+}
+
+impl From<TappedItem> for FlowItem {
+    fn from(item: TappedItem) -> Self {
+        Self { output: item.output, at: item.at, value: item.value, skipped: item.skipped }
+    }
+}
+
+/// The query parameters of `GET /flows/{name}/tap`.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct TapQuery {
+    /// `NODE` for all its outputs, or `NODE.OUTPUT`.
+    from: String,
+}
+
+async fn tap(
+    caller: Caller,
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+    params: Result<Query<TapQuery>, QueryRejection>,
+) -> Result<Response, Problem> {
+    let TapQuery { from } = parse_query(params)?;
+    let (node, output) = from.split_once('.').map_or((&*from, None), |(node, output)| (node, Some(output)));
+    if !caller.can_see_outputs() {
+        return Err(denied("key.outputs", "this API key may not see the items of a flow".to_owned()));
+    }
+    let host = &app.0.host;
+    let (control, declares_outputs) = if is_placed(host, &name) {
+        let definition = host.placement.definition(&name);
+        (
+            host.placement.control_of(&name, node)?,
+            definition.is_none_or(|(document, _)| document.get("outputs").is_some()),
+        )
+    } else {
+        let version = host.workflows.version(&name, host.flows.get(&name)?.version).ok();
+        (host.flows.control(&name)?, version.is_none_or(|version| version.workflow.outputs().is_some()))
+    };
+    // Declared outputs promise that the other values stay on the host.
+    if declares_outputs {
+        caller.require(Manage)?;
+    }
+    let permit = StreamPermit::acquire(&app, &caller)?;
+    let items = stream::unfold((control.tap(node, output)?, Duration::ZERO), async |(mut tap, pause)| {
+        sleep(pause).await;
+        let item = FlowItem::from(tap.next().await?);
+        Some((SseEvent::default().event("item").json_data(item), (tap, ITEM_INTERVAL)))
+    });
+    Ok(event_stream(permit, items))
+}

@@ -1,0 +1,126 @@
+//! The graph of a document as positions and paths, from which the page draws it.
+
+use axum::{
+    extract::{Query, State, rejection::QueryRejection},
+    http::StatusCode,
+    response::Response,
+};
+use kailash_core::{Map, format::document_of, secrets::mask_json, workflow::Document};
+use kailash_graph::{Line, Picture};
+use kailash_host_base::keys::Scope::Read;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Value as Json, json};
+
+use super::{VersionQuery, find_version, graph::render, selects_version};
+use crate::{
+    access::Visibility::ByWorkflow,
+    flows::{flow_in_path, is_placed},
+    path::{PathParams, parse_query},
+    problem::Problem,
+    route::Route,
+    run_response::json_response,
+    state::App,
+};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/workflows/{name}/layout", of_workflow).access(Read, ByWorkflow).describe(|api| {
+            api.named("getLayout", "Get the positions of a workflow's nodes and connections")
+                .with(selects_version)
+                .returns::<GraphLayout>(200, "The layout.")
+        }),
+        Route::get("/flows/{name}/layout", of_flow).access(Read, ByWorkflow).describe(|api| {
+            api.named("getFlowLayout", "Get the positions of a flow's nodes and links")
+                .with(flow_in_path)
+                .returns::<GraphLayout>(200, "The layout.")
+        }),
+    ]
+}
+
+/// A diagram, in pixels.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct GraphLayout {
+    /// Its left, top, width and height.
+    frame: [f64; 4],
+    nodes: Vec<LaidOutNode>,
+    lines: Vec<LaidOutLine>,
+}
+
+/// A node in a diagram.
+#[derive(Serialize, JsonSchema)]
+struct LaidOutNode {
+    id: String,
+    /// The name of its type.
+    #[serde(rename = "type")]
+    type_name: String,
+    /// Its left, top, width and height.
+    frame: [f64; 4],
+    /// Its config, with secrets masked.
+    #[schemars(with = "Map")]
+    settings: Json,
+}
+
+/// A connection in a diagram.
+#[derive(Serialize, JsonSchema)]
+struct LaidOutLine {
+    /// The id of the node at its start.
+    from: String,
+    /// The id of the node at its end.
+    to: String,
+    /// The data of an SVG path.
+    path: String,
+    /// The coordinates of its start and its end.
+    ends: [[f64; 2]; 2],
+    /// The names of its output and its input, or empty where they say nothing.
+    labels: [String; 2],
+    /// Whether it closes a cycle.
+    back: bool,
+}
+
+impl GraphLayout {
+    pub(super) async fn of(app: &App, document: &Document) -> Result<Self, Problem> {
+        let configs: Vec<Map> = document.nodes.iter().map(|node| node.config.clone()).collect();
+        render(app, document, move |picture| Self::new(picture, &configs)).await
+    }
+
+    fn new(picture: &Picture, configs: &[Map]) -> Self {
+        let drawing = picture.drawing();
+        let nodes = picture.nodes.iter().zip(drawing.boxes).zip(configs).map(|((node, frame), config)| {
+            let mut settings = serde_json::to_value(config).unwrap_or_else(|_| json!({}));
+            mask_json(&mut settings);
+            LaidOutNode { id: node.id.clone(), type_name: node.kind.clone(), frame, settings }
+        });
+        let lines = picture.lines.iter().zip(drawing.paths).map(|(line, (path, ends))| {
+            let Line { from, to, output, input, named, back, .. } = line;
+            let label = |name: &String, is_shown: bool| if is_shown { name.clone() } else { String::new() };
+            LaidOutLine {
+                from: picture.nodes[*from].id.clone(),
+                to: picture.nodes[*to].id.clone(),
+                path,
+                ends,
+                labels: [label(output, named[0]), label(input, named[1])],
+                back: back.is_some(),
+            }
+        });
+        Self { frame: drawing.frame, nodes: nodes.collect(), lines: lines.collect() }
+    }
+}
+
+async fn of_workflow(
+    State(app): State<App>,
+    PathParams(name): PathParams<String>,
+    params: Result<Query<VersionQuery>, QueryRejection>,
+) -> Result<Response, Problem> {
+    let workflow = find_version(&app, &name, parse_query(params)?)?.workflow;
+    json_response(StatusCode::OK, &GraphLayout::of(&app, workflow.document()).await?)
+}
+
+async fn of_flow(State(app): State<App>, PathParams(name): PathParams<String>) -> Result<Response, Problem> {
+    let host = &app.0.host;
+    let document = match host.placement.definition(&name).filter(|_| is_placed(host, &name)) {
+        Some((document, _)) => document_of(&document)?,
+        None => host.workflows.version(&name, host.flows.get(&name)?.version)?.workflow.document().clone(),
+    };
+    json_response(StatusCode::OK, &GraphLayout::of(&app, &document).await?)
+}

@@ -1,0 +1,161 @@
+//! What the rollout of a set adds: after its end, the leader settles the members that exist once in a cluster.
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use kailash_core::{Result, Retry, Text};
+use kailash_edge::{
+    desired::{RolloutOptions, RolloutState, VersionRole, is_stale_write},
+    fleet::HostSelector,
+};
+use tokio::time::sleep;
+
+use super::{
+    RolloutService, Rollouts, SubjectKey, SubjectVersion, member::describe, records::RolloutRecord,
+    requests::check_readable,
+};
+
+/// The kind of the rollouts of sets.
+pub const SET_KIND: &str = "set";
+
+/// How soon a set is settled again after a failure, and a follower checks whether it leads.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The last version of a set that has completed its rollout and was not undone.
+pub struct StableSet {
+    /// Its content.
+    pub version: SubjectVersion,
+    /// Its hosts.
+    pub selector: HostSelector,
+    /// The options of the latest rollout.
+    pub options: RolloutOptions,
+    /// False while some hosts may serve another version.
+    pub is_served: bool,
+}
+
+impl RolloutRecord {
+    /// Returns the version to which the shared members of a set still have to follow.
+    pub(super) fn unsettled(&self, key: &SubjectKey) -> Option<VersionRole> {
+        let role = match self.rollout.state() {
+            RolloutState::Completed => VersionRole::Candidate,
+            RolloutState::RolledBack => VersionRole::Previous,
+            _ => return None,
+        };
+        (key.kind == SET_KIND && self.settled != Some(role)).then_some(role)
+    }
+
+    /// Returns the state that users see. A set has not ended before it is settled.
+    pub(super) fn state(&self, key: &SubjectKey) -> RolloutState {
+        match self.unsettled(key) {
+            Some(VersionRole::Candidate) => RolloutState::InProgress,
+            Some(VersionRole::Previous) => RolloutState::RollingBack,
+            None => self.rollout.state(),
+        }
+    }
+}
+
+impl Rollouts {
+    /// Returns the stable version of the set `name`, if it has one.
+    #[doc(hidden)]
+    pub async fn stable_set(&self, name: &str) -> Result<Option<StableSet>> {
+        let key = SubjectKey::new(SET_KIND, name);
+        let view = self.0.store.fresh_view().await?;
+        check_readable(&view, &key)?;
+        Ok(view.rollouts.get(&key).and_then(|record| {
+            let stable = record.value.rollout.stable()?;
+            Some(StableSet {
+                version: stable.subject.clone(),
+                selector: stable.selector.clone(),
+                options: record.value.rollout.options().clone(),
+                is_served: matches!(
+                    record.value.state(&key),
+                    RolloutState::Completed | RolloutState::RolledBack
+                ),
+            })
+        }))
+    }
+
+    /// Returns each set with its stable version, and with one that is being rolled out. It asks no other host.
+    #[doc(hidden)]
+    pub fn set_versions(&self) -> Vec<(Text, SubjectVersion)> {
+        let view = self.0.store.view();
+        let mut versions = Vec::new();
+        for (key, record) in view.rollouts.iter().filter(|(key, _)| key.kind == SET_KIND) {
+            let rollout = &record.value.rollout;
+            let has_ended = matches!(rollout.state(), RolloutState::Completed | RolloutState::RolledBack);
+            let candidate = Some(rollout.candidate()).filter(|_| !has_ended);
+            let held = rollout.stable().into_iter().chain(candidate);
+            versions.extend(held.map(|version| (key.name.clone(), version.subject.clone())));
+        }
+        versions
+    }
+
+    /// Returns whether there is a rollout of this kind and name, as far as this host knows.
+    #[doc(hidden)]
+    pub fn exists(&self, kind: &str, name: &str) -> bool {
+        self.0.store.view().rollouts.contains_key(&SubjectKey::new(kind, name))
+    }
+}
+
+impl RolloutService {
+    /// Has a task of its own, because a placed flow may take seconds to start.
+    pub(super) async fn settle_sets(self: Arc<Self>) -> Result<Infallible> {
+        let mut views = self.store.views.subscribe();
+        loop {
+            let view = Arc::clone(&views.borrow_and_update());
+            let mut is_due = false;
+            for (key, stored) in &view.rollouts {
+                let Some(role) = stored.value.unsettled(key) else { continue };
+                is_due = true;
+                if view.is_current
+                    && self.is_controller().await
+                    && let Err(error) = self.settle(key, role).await
+                {
+                    tracing::warn!(
+                        target: "kailash::host::rollouts::sets",
+                        rollout = %key,
+                        %error,
+                        "cannot change the schedules or placed flows of a set; retrying"
+                    );
+                }
+            }
+            tokio::select! {
+                _ = views.changed() => {}
+                () = sleep(RETRY_INTERVAL), if is_due => {}
+            }
+        }
+    }
+
+    async fn settle(&self, key: &SubjectKey, role: VersionRole) -> Result<()> {
+        let view = self.store.fresh_view().await?;
+        let stored = view.rollouts.get(key).filter(|stored| stored.value.unsettled(key) == Some(role));
+        let (Some(stored), Some(subject)) = (stored, self.subject(&key.kind)) else { return Ok(()) };
+        let rollout = &stored.value.rollout;
+        let is_undo = role == VersionRole::Previous;
+        let left = if is_undo { VersionRole::Candidate } else { VersionRole::Previous };
+        let version = |role| rollout.version(role).map(|version| &version.subject);
+        let failure = match subject.settle(version(left), version(role), is_undo).await {
+            Err(error) if error.retry() != Retry::Never => return Err(error),
+            settled => settled.err(),
+        };
+        let mut record = RolloutRecord::clone(&stored.value);
+        record.settled = Some(role);
+        if let Some(failure) = failure {
+            record.rollout.fail(&describe(&failure), self.store.now().await?);
+        }
+        // After a change of the record, the next round decides again.
+        self.store
+            .put(key, &record, Some(stored.revision))
+            .await
+            .or_else(|error| if is_stale_write(&error) { Ok(()) } else { Err(error) })
+    }
+
+    /// Removes the shared members of a set whose rollout is about to be deleted.
+    pub(super) async fn dissolve(&self, key: &SubjectKey, record: &RolloutRecord) -> Result<()> {
+        match self.subject(&key.kind) {
+            Some(subject) => {
+                subject.settle(record.rollout.stable().map(|stable| &stable.subject), None, false).await
+            }
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Raises alerts for a device that cannot sync, and on a hub for devices that have gone silent.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use kailash_core::Result;
+use kailash_edge::monitor::{FaultKind, Monitoring};
+use kailash_host_base::{
+    config::Config,
+    service::{HostService, Startup},
+    supervisor::FailurePolicy,
+};
+use kailash_host_devices::device::Device;
+#[cfg(feature = "sql")]
+use kailash_host_devices::hub::Hub;
+use tokio::time::sleep;
+
+use crate::faults::{Faults, set_faults};
+
+const SYNC_FAILED: FaultKind = FaultKind { name: "sync_failed", tag: "peer" };
+#[cfg(feature = "sql")]
+const DEVICE_SILENT: FaultKind = FaultKind { name: "device_silent", tag: "device" };
+
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// How long devices have to report after a start, because they were not silent while their hub was down.
+const MAX_START_DELAY: Duration = Duration::from_secs(600);
+
+/// An outage of a whole fleet must not fill the monitor.
+#[cfg(feature = "sql")]
+const MAX_SILENT_ALERTS: usize = 100;
+
+/// Watches one side of the link between devices and their hub.
+#[derive(Clone)]
+pub(crate) struct DeviceFaults {
+    side: Side,
+    /// How long a fault lasts before it is an alert.
+    patience: Duration,
+    monitoring: Monitoring,
+}
+
+#[derive(Clone)]
+enum Side {
+    Device(Device),
+    #[cfg(feature = "sql")]
+    Hub(Hub),
+}
+
+impl DeviceFaults {
+    pub(crate) fn of_device(config: &Config, device: &Device, monitoring: &Monitoring) -> Option<Self> {
+        Self::new(Side::Device(device.clone()), config.edge.as_ref()?.sync_alert_after_s, monitoring)
+    }
+
+    #[cfg(feature = "sql")]
+    pub(crate) fn of_hub(config: &Config, hub: &Hub, monitoring: &Monitoring) -> Option<Self> {
+        Self::new(Side::Hub(hub.clone()), config.devices.as_ref()?.silent_alert_after_s, monitoring)
+    }
+
+    fn new(side: Side, seconds: u64, monitoring: &Monitoring) -> Option<Self> {
+        (seconds > 0).then(|| Self {
+            side,
+            patience: Duration::from_secs(seconds),
+            monitoring: monitoring.clone(),
+        })
+    }
+
+    async fn watch(self) -> Result<()> {
+        sleep(self.patience.min(MAX_START_DELAY)).await;
+        loop {
+            self.check().await;
+            sleep((self.patience / 4).min(MAX_CHECK_INTERVAL)).await;
+        }
+    }
+
+    #[cfg_attr(not(feature = "sql"), expect(clippy::unused_async, reason = "only a hub waits"))]
+    async fn check(&self) {
+        let seconds = self.patience.as_secs();
+        match &self.side {
+            Side::Device(device) => {
+                let code = device.sync_failing_for(self.patience);
+                let message = code
+                    .map(|code| format!("the device has failed to sync for {seconds} s, last with {code}"));
+                set_faults(
+                    &self.monitoring,
+                    SYNC_FAILED,
+                    message.map(|message| ("hub".into(), message)).into_iter().collect::<Faults>(),
+                );
+            }
+            #[cfg(feature = "sql")]
+            Side::Hub(hub) => {
+                // While the database cannot be read, the alerts stay as they are.
+                let Ok(silent) = hub.silent_devices(self.patience, MAX_SILENT_ALERTS + 1).await else {
+                    return;
+                };
+                let mut faults = Faults::new();
+                for (count, name) in silent.into_iter().enumerate() {
+                    match count {
+                        MAX_SILENT_ALERTS => {
+                            faults.insert("*".into(), format!("more than {count} devices are silent"))
+                        }
+                        _ => faults.insert(
+                            name.clone(),
+                            format!("device `{name}` has been silent for more than {seconds} s"),
+                        ),
+                    };
+                }
+                set_faults(&self.monitoring, DEVICE_SILENT, faults);
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl HostService for DeviceFaults {
+    async fn start(&self, startup: &mut Startup<'_>) {
+        let name = match self.side {
+            Side::Device(_) => "sync faults",
+            #[cfg(feature = "sql")]
+            Side::Hub(_) => "silent devices",
+        };
+        let watcher = self.clone();
+        startup.tasks.start(name, FailurePolicy::Restart, move |stop| {
+            let watching = stop.run_until_cancelled_owned(watcher.clone().watch());
+            async move { watching.await.unwrap_or(Ok(())) }
+        });
+    }
+}

@@ -1,0 +1,104 @@
+//! The payload of a version of a set. Field names are stored, and travel between hosts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kailash_core::{
+    Map, Result, Text, Value,
+    format::{document_of, write},
+    from_value, to_ordered_value, value,
+    workflow::Dialect,
+};
+use kailash_host_fleet::{rollouts::SubjectVersion, schedules::ScheduleDefinition};
+use serde::{Deserialize, Serialize};
+
+/// What the hosts do with a document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum MemberKind {
+    Workflow,
+    /// Each host runs all of it.
+    Flow,
+    /// It runs once, on the hosts that the cluster chooses.
+    PlacedFlow,
+}
+
+impl MemberKind {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Workflow => "workflow",
+            Self::Flow => "flow",
+            Self::PlacedFlow => "placed flow",
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct SetDocument {
+    pub(super) kind: MemberKind,
+    pub(super) document: Value,
+}
+
+/// A placed flow as the cluster has it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct PlacedDefinition {
+    pub(super) document: Value,
+    pub(super) parameters: Map,
+}
+
+/// All members of a set.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct SetContent {
+    pub(super) documents: BTreeMap<Text, SetDocument>,
+    pub(super) schedules: BTreeMap<Text, ScheduleDefinition>,
+    pub(super) vars: Map,
+    pub(super) step: SetStep,
+}
+
+/// How a version differs from the one before it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct SetStep {
+    /// The hash of that version.
+    pub(super) base: Option<Text>,
+    /// The documents that are new or differ. The gates judge only their calls.
+    pub(super) changed: BTreeSet<Text>,
+    pub(super) pruned: BTreeMap<Text, MemberKind>,
+    /// What the set has taken over, and gives back if this version is undone.
+    pub(super) adopted_schedules: BTreeMap<Text, ScheduleDefinition>,
+    pub(super) adopted_flows: BTreeMap<Text, PlacedDefinition>,
+}
+
+impl SetContent {
+    pub(super) fn decode(version: &SubjectVersion) -> Result<Self> {
+        from_value(&version.payload)
+    }
+
+    pub(super) fn encode(&self) -> Result<SubjectVersion> {
+        SubjectVersion::of(to_ordered_value(self)?)
+    }
+
+    /// Returns a document with the vars of the set. A value that the document has fixed itself stays.
+    pub(super) fn with_vars(&self, member: &SetDocument) -> Result<Value> {
+        let mut document = document_of(&member.document)?;
+        document.default_vars_to(&self.vars);
+        write(&document, Dialect::Own)
+    }
+
+    /// Returns the version of one document. It stays the same while others change, so that its flow keeps running.
+    pub(super) fn member_version(&self, set: &str, member: &SetDocument) -> Result<SubjectVersion> {
+        SubjectVersion::of(value!({ "document": (self.with_vars(member)?), "set": set }))
+    }
+
+    pub(super) fn placed_flows(&self) -> Result<BTreeMap<Text, PlacedDefinition>> {
+        let placed = self.documents.iter().filter(|(_, member)| member.kind == MemberKind::PlacedFlow);
+        placed
+            .map(|(name, member)| {
+                Ok((
+                    name.clone(),
+                    PlacedDefinition { document: self.with_vars(member)?, parameters: Map::new() },
+                ))
+            })
+            .collect()
+    }
+}

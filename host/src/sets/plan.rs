@@ -1,0 +1,348 @@
+//! Checks a request, and derives the next content of a set and its changes from it.
+
+use std::collections::BTreeMap;
+
+use kailash_core::{
+    Error, Result, Text, Workflow,
+    format::{document_of, write},
+    nearest,
+    validate::{Issue, Issues},
+    workflow::{Dialect, Params},
+};
+use kailash_host_fleet::{
+    rollouts::{DocumentKind, StableSet},
+    schedules::ScheduleDefinition,
+};
+use kailash_host_runs::workflows::check_name;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    SetRequest, Sets, conflict,
+    content::{MemberKind, SetContent, SetDocument, SetStep},
+    difference::describe,
+    subject::check_drained,
+};
+
+/// What a request does with one member of a set.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SetChange {
+    /// What happens to it.
+    pub action: ChangeAction,
+    /// What it is.
+    #[schemars(extend("enum" = ["workflow", "flow", "placed flow", "schedule", "hosts"]))]
+    pub kind: String,
+    /// Its name.
+    pub name: Text,
+    /// The places at which it changes, with secrets masked.
+    pub details: Vec<String>,
+}
+
+/// What happens to a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ChangeAction {
+    /// It is new.
+    Add,
+    /// It existed outside of the set, which takes it over.
+    Adopt,
+    /// It changes.
+    Change,
+    /// It stays as it is.
+    Unchanged,
+    /// The request lacks it, and it stays because that does not prune.
+    Keep,
+    /// It is pruned.
+    Remove,
+}
+
+impl SetChange {
+    fn new(action: ChangeAction, kind: &str, name: &str) -> Self {
+        Self { action, kind: kind.to_owned(), name: name.into(), details: Vec::new() }
+    }
+
+    /// Compares a member with its `own` version in the set, or else with one `outside`.
+    fn between<T: Serialize + PartialEq>(
+        kind: &str,
+        name: &str,
+        own: Option<&T>,
+        outside: Option<&T>,
+        new: &T,
+    ) -> Self {
+        let action = match (own, outside) {
+            (Some(own), _) if own == new => ChangeAction::Unchanged,
+            (Some(_), _) => ChangeAction::Change,
+            (None, Some(_)) => ChangeAction::Adopt,
+            (None, None) => ChangeAction::Add,
+        };
+        let details = own.or(outside).map(|old| describe(old, new)).unwrap_or_default();
+        Self { details, ..Self::new(action, kind, name) }
+    }
+
+    fn kept_unless(mut self, is_requested: bool) -> Self {
+        if !is_requested && self.action == ChangeAction::Unchanged {
+            self.action = ChangeAction::Keep;
+        }
+        self
+    }
+}
+
+pub(super) struct SetPlan {
+    pub(super) content: SetContent,
+    pub(super) changes: Vec<SetChange>,
+    pub(super) needs_rollout: bool,
+}
+
+/// A plan in the making.
+struct Planner<'p> {
+    sets: &'p Sets,
+    name: &'p str,
+    request: &'p SetRequest,
+    current: SetContent,
+    next: SetContent,
+    workflows: BTreeMap<Text, Workflow>,
+    changes: Vec<SetChange>,
+}
+
+impl Sets {
+    pub(super) async fn plan(
+        &self,
+        name: &str,
+        stable: Option<&StableSet>,
+        request: &SetRequest,
+    ) -> Result<SetPlan, Issues> {
+        check_name(name).map_err(|error| error.at("name"))?;
+        request.options.validate()?;
+        let current =
+            stable.map(|stable| SetContent::decode(&stable.version)).transpose()?.unwrap_or_default();
+        let mut next = if request.prunes { SetContent::default() } else { current.clone() };
+        next.step = SetStep { base: stable.map(|stable| stable.version.hash.clone()), ..SetStep::default() };
+        let mut planner = Planner {
+            sets: self,
+            name,
+            request,
+            current,
+            next,
+            workflows: BTreeMap::new(),
+            changes: Vec::new(),
+        };
+        planner.add_request()?;
+        planner.plan_members().await?;
+        let Planner { current, next, mut changes, .. } = planner;
+        if let Some(stable) = stable.filter(|stable| stable.selector != request.selector) {
+            changes.push(SetChange::between("hosts", name, Some(&stable.selector), None, &request.selector));
+        }
+        let is_change =
+            |change: &SetChange| !matches!(change.action, ChangeAction::Unchanged | ChangeAction::Keep);
+        let needs_rollout = changes.iter().any(is_change)
+            || next.vars != current.vars
+            || stable.is_some_and(|stable| !stable.is_served);
+        Ok(SetPlan { content: next, changes, needs_rollout })
+    }
+}
+
+impl Planner<'_> {
+    fn add_request(&mut self) -> Result<(), Issues> {
+        let request = self.request;
+        for (name, document) in &request.documents {
+            let mut document = document_of(document).map_err(|issues| within(name, issues))?;
+            if document.name.is_empty() {
+                document.name = name.clone();
+            }
+            let kind = self.current.documents.get(name).map_or(MemberKind::Workflow, |member| member.kind);
+            self.next
+                .documents
+                .insert(name.clone(), SetDocument { kind, document: write(&document, Dialect::Own)? });
+        }
+        self.next.schedules.extend(request.schedules.clone());
+        if let Some(flow) = request.flows.iter().find(|flow| !request.documents.contains_key(*flow)) {
+            let error = Error::invalid("set.invalid", format!("there is no document for the flow `{flow}`"));
+            return Err(suggest(error.at("flows"), flow, request.documents.keys()).into());
+        }
+        let documents = self.next.documents.values().filter_map(|member| document_of(&member.document).ok());
+        let declared: Vec<Text> = documents.flat_map(|document| document.vars).map(|var| var.name).collect();
+        let is_new = |name: &Text| self.current.vars.get(name).is_none();
+        if let Some(var) = request.vars.keys().find(|name| is_new(name) && !declared.contains(name)) {
+            let error = Error::invalid("var.unknown", format!("no document of the set has a var `{var}`"));
+            return Err(suggest(error.at("vars"), var, declared.iter()).into());
+        }
+        // A secret that no document checks would be stored as it is.
+        let used = request.vars.iter().filter(|(name, _)| declared.contains(name));
+        self.next.vars = used.map(|(name, value)| (name.clone(), value.clone())).collect();
+        Ok(())
+    }
+
+    /// Reports the issues of all members at once.
+    async fn plan_members(&mut self) -> Result<(), Issues> {
+        let mut issues: Vec<Issue> = Vec::new();
+        for (name, member) in self.next.documents.clone() {
+            issues.extend(
+                self.plan_document(&name, member)
+                    .await
+                    .err()
+                    .into_iter()
+                    .flat_map(|found| within(&name, found).0),
+            );
+        }
+        if issues.is_empty() {
+            for (name, definition) in self.next.schedules.clone() {
+                let planned = self.plan_schedule(&name, &definition).await;
+                issues.extend(
+                    planned
+                        .err()
+                        .into_iter()
+                        .flat_map(|error| within(&format!("schedules.{name}"), error.into()).0),
+                );
+            }
+        }
+        for (name, member) in
+            self.current.documents.iter().filter(|(name, _)| !self.next.documents.contains_key(*name))
+        {
+            let drained = match member.kind {
+                MemberKind::Workflow => Ok(()),
+                MemberKind::Flow => check_drained(&self.sets.flows, name).await,
+                MemberKind::PlacedFlow => self.sets.shared.check_drained(name).await,
+            };
+            issues.extend(drained.err().as_ref().map(Issue::from_error));
+            self.next.step.pruned.insert(name.clone(), member.kind);
+            self.changes.push(SetChange::new(ChangeAction::Remove, member.kind.name(), name));
+        }
+        let pruned = self.current.schedules.keys().filter(|name| !self.next.schedules.contains_key(*name));
+        self.changes.extend(pruned.map(|name| SetChange::new(ChangeAction::Remove, "schedule", name)));
+        if issues.is_empty() { Ok(()) } else { Err(Issues(issues)) }
+    }
+
+    async fn plan_document(&mut self, name: &Text, mut member: SetDocument) -> Result<(), Issues> {
+        let sets = self.sets;
+        let versions = &sets.subjects.plain;
+        check_name(name)?;
+        let workflow = versions.build(name, &self.next.member_version(self.name, &member)?).await?;
+        versions.check_masks(&workflow)?;
+        member.kind = self.kind_of(name, &workflow)?;
+        self.check_free(name, member.kind)?;
+
+        let document = self.next.with_vars(&member)?;
+        let own = self.current.documents.get(name).map(|own| self.current.with_vars(own)).transpose()?;
+        let mut outside = sets
+            .workflows
+            .newest(name)
+            .ok()
+            .map(|newest| write(newest.workflow.document(), Dialect::Own))
+            .transpose()?;
+        if member.kind == MemberKind::PlacedFlow {
+            sets.shared.check_placeable(&workflow).await?;
+            if let Some(adopted) = sets.shared.placed_definition(name).filter(|_| own.is_none()) {
+                outside = Some(adopted.document.clone());
+                self.next.step.adopted_flows.insert(name.clone(), adopted);
+            }
+        }
+        let change = SetChange::between(member.kind.name(), name, own.as_ref(), outside.as_ref(), &document);
+        if change.action != ChangeAction::Unchanged {
+            if member.kind == MemberKind::Flow {
+                sets.flows.check_rollout(&workflow, kailash_core::Map::new()).await?;
+            }
+            self.next.step.changed.insert(name.clone());
+        }
+        self.changes.push(change.kept_unless(self.request.documents.contains_key(name)));
+        self.next.documents.insert(name.clone(), member);
+        self.workflows.insert(name.clone(), workflow);
+        Ok(())
+    }
+
+    fn kind_of(&self, name: &Text, workflow: &Workflow) -> Result<MemberKind> {
+        let before = self.current.documents.get(name).map(|member| member.kind);
+        let is_flow = self.request.flows.contains(name)
+            || before.is_some_and(|kind| kind != MemberKind::Workflow)
+            || self.sets.runs.check_not_flow(workflow, &Params::default()).is_err();
+        let kind = match (is_flow, workflow.document().place.is_some()) {
+            (false, _) => MemberKind::Workflow,
+            (true, false) => MemberKind::Flow,
+            (true, true) => MemberKind::PlacedFlow,
+        };
+        match before.filter(|before| *before != kind) {
+            None => Ok(kind),
+            Some(before) => {
+                let message = format!("the {} `{name}` cannot become a {}", before.name(), kind.name());
+                Err(conflict("set.taken", message).with_hint("give it another name, or prune it first"))
+            }
+        }
+    }
+
+    fn check_free(&self, name: &str, kind: MemberKind) -> Result<()> {
+        let sets = self.sets;
+        if let Some((other, _)) = sets.holding_document(name).filter(|(other, _)| other != self.name) {
+            return Err(held_by(&other, name));
+        }
+        if let Some(rollout) =
+            DocumentKind::ALL.into_iter().find(|kind| sets.rollouts.exists(kind.as_str(), name))
+        {
+            let rollout = format!("{}/{name}", rollout.as_str());
+            let message = format!("the rollout `{rollout}` owns the name `{name}`");
+            return Err(conflict("set.taken", message)
+                .with_hint(format!("remove it: `kailash rollout remove {rollout}`")));
+        }
+        if kind != MemberKind::PlacedFlow && sets.shared.placement.has_flow(name) {
+            let message = format!("the cluster places the flow `{name}`");
+            return Err(conflict("set.taken", message)
+                .with_hint("give the document `place`, and list it under `flows`"));
+        }
+        let owner = if kind == MemberKind::Flow { DocumentKind::Flow } else { DocumentKind::Workflow };
+        let is_own = sets.workflows.set_of(name).is_some_and(|set| set == self.name);
+        sets.workflows.check_owner(name, is_own.then_some(owner.as_str()))
+    }
+
+    async fn plan_schedule(&mut self, name: &Text, definition: &ScheduleDefinition) -> Result<()> {
+        if let Some(other) = self.sets.holding_schedule(name).filter(|other| other != self.name) {
+            return Err(held_by(&other, name));
+        }
+        let target = definition.workflow.as_ref();
+        if let Some(target) = target {
+            let message = match self.next.documents.get(target) {
+                Some(member) if member.kind != MemberKind::Workflow => {
+                    Some(format!("`{target}` is a flow, which no run can start"))
+                }
+                None if self.current.documents.contains_key(target) => {
+                    Some(format!("its workflow `{target}` is pruned"))
+                }
+                _ => None,
+            };
+            message.map_or(Ok(()), |message| Err(Error::invalid("set.invalid", message).at("workflow")))?;
+        }
+        let schedules = &self.sets.shared.schedules;
+        let own = self.current.schedules.get(name);
+        schedules
+            .check(
+                name,
+                definition,
+                target.and_then(|target| self.workflows.get(target)),
+                own != Some(definition),
+            )
+            .await?;
+        let outside = if own.is_none() { schedules.definition(name).await? } else { None };
+        let change = SetChange::between("schedule", name, own, outside.as_ref(), definition);
+        self.changes.push(change.kept_unless(self.request.schedules.contains_key(name)));
+        self.next.step.adopted_schedules.extend(outside.map(|outside| (name.clone(), outside)));
+        Ok(())
+    }
+}
+
+fn held_by(set: &str, name: &str) -> Error {
+    conflict("set.taken", format!("`{name}` belongs to the set `{set}`"))
+        .with_hint("use another name, or prune it there")
+}
+
+fn suggest<'n>(error: Error, name: &str, known: impl Iterator<Item = &'n Text>) -> Error {
+    match nearest(name, known.map(Text::as_str)) {
+        Some(similar) => error.with_hint(format!("did you mean `{similar}`?")),
+        None => error,
+    }
+}
+
+/// Prefixes the places of `issues` with the member that has them.
+fn within(member: &str, mut issues: Issues) -> Issues {
+    for issue in &mut issues.0 {
+        issue.place =
+            Some(issue.place.take().map_or_else(|| member.to_owned(), |place| format!("{member}: {place}")));
+    }
+    issues
+}

@@ -1,0 +1,200 @@
+//! Rolls out a set on this host, by passing each of its documents to the subject of its kind.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, Weak},
+};
+
+use async_trait::async_trait;
+use kailash_core::{Error, ErrorKind, Result, Text, locks::MutexExt};
+use kailash_edge::desired::CallSample;
+use kailash_host_fleet::rollouts::{DocumentKind, RolloutSubject, SubjectVersion};
+use kailash_host_runs::flows::{FlowStatus, Flows};
+use kailash_runtime::task;
+
+use super::{
+    conflict,
+    content::{MemberKind, SetContent},
+    shared::SharedMembers,
+};
+use crate::rollout_subjects::DocumentSubjects;
+
+pub(super) struct SetSubject {
+    subjects: DocumentSubjects,
+    flows: Flows,
+    /// Weak, because schedules hold the rollouts that hold this subject.
+    shared: Weak<SharedMembers>,
+    sets: Mutex<HashMap<Text, LocalSet>>,
+}
+
+/// What this host has of a set.
+#[derive(Default)]
+struct LocalSet {
+    served_hash: Option<Text>,
+    /// The changed documents of the version that was staged or served last.
+    judged: Vec<(Text, MemberKind)>,
+}
+
+impl SetSubject {
+    pub(super) fn new(subjects: DocumentSubjects, flows: &Flows, shared: &Arc<SharedMembers>) -> Self {
+        Self { subjects, flows: flows.clone(), shared: Arc::downgrade(shared), sets: Mutex::default() }
+    }
+
+    /// The hosts only register a placed flow. The cluster deploys it when the rollout has completed.
+    fn subject(&self, kind: MemberKind) -> Option<&dyn RolloutSubject> {
+        match kind {
+            MemberKind::Workflow => Some(&*self.subjects.workflow),
+            MemberKind::Flow => Some(&*self.subjects.flow),
+            MemberKind::PlacedFlow => None,
+        }
+    }
+
+    fn judged(&self, set: &str) -> impl Iterator<Item = (Text, &dyn RolloutSubject)> {
+        let judged = self.sets.locked().get(set).map(|local| local.judged.clone()).unwrap_or_default();
+        judged.into_iter().filter_map(|(name, kind)| Some((name, self.subject(kind)?)))
+    }
+
+    fn judge(&self, set: &str, content: &SetContent) {
+        let changed = content.documents.iter().filter(|(name, _)| content.step.changed.contains(*name));
+        self.sets.locked().entry(set.into()).or_default().judged =
+            changed.map(|(name, member)| (name.clone(), member.kind)).collect();
+    }
+
+    /// Releases the documents of `set` that `content` lacks. A flow with durable links only stops.
+    async fn release_others(&self, set: &str, content: &SetContent) -> Result<()> {
+        for (name, kind) in self.subjects.plain.workflows.members_of(set) {
+            if !content.documents.contains_key(&name) {
+                let is_flow = kind == DocumentKind::Flow.as_str();
+                let subject = if is_flow { &self.subjects.flow } else { &self.subjects.workflow };
+                subject.serve(&name, None).await.map_err(|error| within(&name, error))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl RolloutSubject for SetSubject {
+    async fn stage(&self, set: &str, version: &SubjectVersion) -> Result<()> {
+        let content = SetContent::decode(version)?;
+        for (name, member) in &content.documents {
+            let version = content.member_version(set, member)?;
+            let staged = match self.subject(member.kind) {
+                Some(subject) => subject.stage(name, &version).await,
+                None => self.subjects.plain.stage(name, &version).await.map(drop),
+            };
+            staged.map_err(|error| within(name, error))?;
+        }
+        // A restart or a return to this version stages it too, and must not depend on flows that it has pruned before.
+        let served = self.sets.locked().get(set).and_then(|local| local.served_hash.clone());
+        if served.is_some() && served == content.step.base {
+            for (name, _) in content.step.pruned.iter().filter(|(_, kind)| **kind == MemberKind::Flow) {
+                check_drained(&self.flows, name).await?;
+            }
+        }
+        self.judge(set, &content);
+        Ok(())
+    }
+
+    async fn serve(&self, set: &str, version: Option<&SubjectVersion>) -> Result<()> {
+        let content = version.map(SetContent::decode).transpose()?.unwrap_or_default();
+        let mut members: Vec<_> = content.documents.iter().collect();
+        // A flow may start runs of the workflows.
+        members.sort_by_key(|(_, member)| member.kind == MemberKind::Flow);
+        // First, because a renamed flow needs the port or the files of its former self.
+        self.release_others(set, &content).await?;
+        for (name, member) in members {
+            let version = content.member_version(set, member)?;
+            let served = match self.subject(member.kind) {
+                Some(subject) => subject.serve(name, Some(&version)).await,
+                None => self.subjects.plain.serve(name, &version).await.map(drop),
+            };
+            served.map_err(|error| within(name, error))?;
+        }
+        self.judge(set, &content);
+        let mut sets = self.sets.locked();
+        match version {
+            Some(version) => sets.entry(set.into()).or_default().served_hash = Some(version.hash.clone()),
+            None => drop(sets.remove(set)),
+        }
+        Ok(())
+    }
+
+    async fn complete(&self, set: &str, version: &SubjectVersion) -> Result<()> {
+        let pruned = SetContent::decode(version)?.step.pruned;
+        for (name, _) in self.subjects.plain.workflows.members_of(set) {
+            // A flow that has got items since it was checked stays, stopped.
+            let is_idle = self.flows.get(&name).is_ok_and(|flow| flow.standing != FlowStatus::Running);
+            if pruned.contains_key(&name) && is_idle && check_drained(&self.flows, &name).await.is_ok() {
+                self.subjects.flow.delete_state(&name).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn settle(
+        &self,
+        left: Option<&SubjectVersion>,
+        wanted: Option<&SubjectVersion>,
+        is_undo: bool,
+    ) -> Result<()> {
+        let stopping = || Error::new(ErrorKind::Unavailable, "host.stopping", "the host is stopping");
+        let shared = self.shared.upgrade().ok_or_else(stopping)?;
+        let left = left.map(SetContent::decode).transpose()?.unwrap_or_default();
+        let wanted = wanted.map(SetContent::decode).transpose()?.unwrap_or_default();
+        shared.switch(&left, &wanted, is_undo).await
+    }
+
+    fn serves_own_version(&self, set: &str) -> bool {
+        self.judged(set).any(|(name, subject)| subject.serves_own_version(&name))
+    }
+
+    fn observed(&self, set: &str) -> CallSample {
+        CallSample::merge(self.judged(set).map(|(name, subject)| subject.observed(&name)))
+    }
+
+    async fn hold_failed_items(&self, set: &str, holds: bool) -> Result<()> {
+        let judged: Vec<Text> = self.judged(set).map(|(name, _)| name).collect();
+        let members = self.subjects.plain.workflows.members_of(set).into_iter().map(|(name, _)| name);
+        for name in members.chain(judged.clone()).filter(|name| self.flows.get(name).is_ok()) {
+            self.subjects.flow.hold_failed_items(&name, holds && judged.contains(&name)).await?;
+        }
+        Ok(())
+    }
+
+    fn held_failure(&self, set: &str) -> Option<Error> {
+        self.judged(set).find_map(|(name, subject)| Some(within(&name, subject.held_failure(&name)?)))
+    }
+}
+
+fn within(member: &str, error: Error) -> Error {
+    let place = error.place().map_or_else(|| format!("`{member}`"), |place| format!("`{member}`, {place}"));
+    error.at(place)
+}
+
+/// Refuses to prune the flow `name` while it has items or dead letters on this host.
+pub(super) async fn check_drained(flows: &Flows, name: &str) -> Result<()> {
+    let Ok(flow) = flows.get(name) else { return Ok(()) };
+    let letters = flows.dead_letters(name)?;
+    let letters = task::blocking(move || letters.ids()).await?.len();
+    // A flow that has not run since the host started has not counted its links.
+    let is_known = !flow.nodes.is_empty() || flow.standing == FlowStatus::Ended;
+    let waiting: usize = flow.nodes.iter().map(|node| node.waiting).sum();
+    check_none_wait(name, is_known.then_some((waiting + letters) as u64))
+}
+
+/// Refuses a flow with `items`, or with an unknown number of them.
+pub(super) fn check_none_wait(name: &str, items: Option<u64>) -> Result<()> {
+    let (message, hint) = match items {
+        Some(0) => return Ok(()),
+        Some(items) => (
+            format!("the flow `{name}` has {items} waiting items or dead letters"),
+            "let it process them, and send or remove its dead letters with `kailash dlq`".to_owned(),
+        ),
+        None => (
+            format!("the flow `{name}` does not run, and may have waiting items"),
+            format!("start it first: `kailash flow start {name}`"),
+        ),
+    };
+    Err(conflict("set.waiting", message).with_hint(hint))
+}

@@ -1,0 +1,112 @@
+//! Reads the documents and the manifest of a folder for `kailash apply`.
+
+use std::{
+    collections::BTreeMap,
+    ffi::OsStr,
+    path::{Path, PathBuf},
+};
+
+use kailash_core::{
+    Error, Map, Text,
+    format::{Syntax, write},
+    from_value,
+    validate::Issue,
+    workflow::{Dialect, Document, VAR_MISSING},
+};
+use kailash_host_api::rollouts::sets::ApplyRequest;
+use kailash_host_fleet::{rollouts::HostSelector, schedules::ScheduleDefinition};
+use kailash_host_runs::workflows::MANIFEST_STEM;
+use serde::Deserialize;
+
+use crate::cli::{
+    load,
+    params::{VarArgs, parse_file},
+    refusal::Refusal,
+    source::SourceText,
+};
+
+/// The file `kailash.yaml`.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Manifest {
+    name: Option<Text>,
+    flows: Vec<Text>,
+    schedules: BTreeMap<Text, ScheduleDefinition>,
+    vars: Map,
+    hosts: HostSelector,
+}
+
+/// Returns the name of the set, and what it should hold.
+pub(super) fn read(folder: &Path, var_args: &VarArgs) -> Result<(Text, ApplyRequest), Refusal> {
+    let (manifests, files): (Vec<_>, Vec<_>) =
+        list_files(folder)?.into_iter().partition(|file| file.file_stem() == Some(MANIFEST_STEM.as_ref()));
+    let manifest = match manifests.as_slice() {
+        [] if files.is_empty() => {
+            let issue = Issue::error("set.invalid", format!("`{}` holds no documents", folder.display()));
+            return Err(Refusal::from_issue(issue.hint("its files must end in .yaml, .yml or .json")));
+        }
+        [] => Manifest::default(),
+        [file] => read_manifest(file)?,
+        [first, second, ..] => return Err(twice(first, second, "are both manifests")),
+    };
+    let mut documents: BTreeMap<Text, (&Path, SourceText, Document)> = BTreeMap::new();
+    for file in &files {
+        let (source, mut document) = load::document(file)?;
+        if document.name.is_empty() {
+            document.name = file.file_stem().unwrap_or_default().to_string_lossy().as_ref().into();
+        }
+        if let Some((other, ..)) = documents.insert(document.name.clone(), (file, source, document)) {
+            return Err(twice(other, file, "have the same name"));
+        }
+    }
+    let Manifest { name, flows, schedules, mut vars, hosts } = manifest;
+    vars.extend(var_args.values(documents.values().flat_map(|(.., document)| &document.vars))?);
+    let mut request = ApplyRequest { flows, schedules, vars, selector: hosts, ..ApplyRequest::default() };
+    for (name, (_, source, document)) in documents {
+        request.documents.insert(name.clone(), write(&document, Dialect::Own)?);
+        if source.syntax == Syntax::Yaml {
+            request.sources.insert(name, source.text.clone());
+        }
+        check(source, document, &request.vars)?;
+    }
+    let of_folder = || {
+        let folder = folder.canonicalize().map_err(|error| Error::io(folder, error))?;
+        Ok::<Text, Error>(folder.file_name().unwrap_or_default().to_string_lossy().as_ref().into())
+    };
+    Ok((name.map_or_else(of_folder, Ok)?, request))
+}
+
+/// Lists the documents, without hidden files and the cases of `kailash test`.
+fn list_files(folder: &Path) -> Result<Vec<PathBuf>, Error> {
+    let entries = folder.read_dir().and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
+    let mut files: Vec<PathBuf> = entries.map_err(|error| Error::io(folder, error))?;
+    files.retain(|file| {
+        let stem = file.file_stem().unwrap_or_default().as_encoded_bytes();
+        let extension = file.extension().and_then(OsStr::to_str).map(str::to_ascii_lowercase);
+        matches!(extension.as_deref(), Some("json" | "yaml" | "yml"))
+            && !stem.starts_with(b".")
+            && !stem.ends_with(b".test")
+    });
+    files.sort_unstable();
+    Ok(files)
+}
+
+fn read_manifest(file: &Path) -> Result<Manifest, Refusal> {
+    let source = SourceText::read(file)?;
+    let parsed = parse_file(&source).and_then(|value| from_value::<Option<Manifest>>(&value));
+    parsed.map(Option::unwrap_or_default).map_err(|error| Refusal::in_source(source, error.into()))
+}
+
+/// Validates a document here, where errors have lines. A var may be set by the host alone, which then decides.
+fn check(source: SourceText, mut document: Document, vars: &Map) -> Result<(), Refusal> {
+    document.default_vars_to(vars);
+    match load::workflow(source, document) {
+        Err(refusal) if refusal.issues.iter().all(|issue| issue.code != VAR_MISSING) => Err(refusal),
+        _ => Ok(()),
+    }
+}
+
+fn twice(first: &Path, second: &Path, problem: &str) -> Refusal {
+    let message = format!("`{}` and `{}` {problem}", first.display(), second.display());
+    Refusal::from_issue(Issue::error("workflow.twice", message).hint("remove or rename one of them"))
+}

@@ -1,0 +1,99 @@
+//! `kailash apply`: makes a host or a cluster run what a folder holds.
+
+mod folder;
+
+use std::{io::Write, path::PathBuf, process::ExitCode};
+
+use anyhow::Result;
+use kailash_host::sets::{ChangeAction, SetChange};
+use kailash_host_api::rollouts::sets::{ApplyRequest, ApplyResponse, StartedRollout};
+use reqwest::Method;
+use serde_json::{Value as Json, json};
+
+use super::{
+    journal::block_on,
+    params::VarArgs,
+    refusal::Refusal,
+    remote::{HostOptions, encode_segment},
+    rollout::{OptionFlags, wait_for_set},
+    term::{TermPainter, err, out, sanitize},
+};
+
+const EXAMPLES: &str = "\
+Examples:
+  kailash apply plant --dry-run          show the difference
+  kailash apply plant --var limit=95
+  kailash apply plant --prune            also delete what the folder no longer holds
+  kailash rollout undo set/plant         return to what was applied before
+
+The folder holds workflow documents, and may have a `kailash.yaml` with `name`, `flows`, `schedules`, `vars` and `hosts`.
+Exit status: 0 the hosts run the folder, 1 the rollout has failed, 2 refused.";
+
+/// Make a host or a cluster run the workflows, flows and schedules of a folder
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct Args {
+    /// Folder of the documents
+    folder: PathBuf,
+    /// Show the difference, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Delete what was applied before and is no longer in the folder; a flow with waiting items is refused
+    #[arg(long)]
+    prune: bool,
+    #[command(flatten)]
+    vars: VarArgs,
+    #[command(flatten)]
+    host: HostOptions,
+    /// Print the changes as JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    options: OptionFlags,
+}
+
+/// Runs the command.
+pub(super) fn main(args: &Args) -> Result<ExitCode> {
+    let (set, request) = folder::read(&args.folder, &args.vars)?;
+    let options = serde_json::from_value(args.options.to_json())?;
+    let request = ApplyRequest { options, prune: args.prune, dry_run: args.dry_run, ..request };
+    let client = args.host.client()?;
+    block_on(async {
+        let path = format!("sets/{}/apply", encode_segment(&set));
+        let response: ApplyResponse<Json> =
+            client.send_json(Method::POST, &path, &request).await.map_err(Refusal::from)?;
+        print_changes(&response.changes, args.json)?;
+        match response.rollout {
+            Some(rollout) => {
+                let version = rollout["version"].as_str().unwrap_or_default().into();
+                return wait_for_set(&client, &StartedRollout { set, version }).await;
+            }
+            None if args.dry_run => writeln!(err(), "dry run: nothing was changed")?,
+            None => writeln!(err(), "the hosts run this already")?,
+        }
+        Ok(ExitCode::SUCCESS)
+    })?
+}
+
+fn print_changes(changes: &[SetChange], as_json: bool) -> Result<()> {
+    let mut out = out();
+    if as_json {
+        writeln!(out, "{}", json!(changes))?;
+        return Ok(out.flush()?);
+    }
+    let paint = TermPainter::stdout();
+    for SetChange { action, kind, name, details } in changes {
+        let member = format!("{} {}", sanitize(kind), sanitize(name));
+        let line = match action {
+            ChangeAction::Add => paint.green(format!("+ {member}")),
+            ChangeAction::Adopt => paint.yellow(format!("~ {member} (taken over)")),
+            ChangeAction::Change => paint.yellow(format!("~ {member}")),
+            ChangeAction::Unchanged => paint.dim(format!("= {member}")),
+            ChangeAction::Keep => paint.dim(format!("? {member} is not in the folder; --prune deletes it")),
+            ChangeAction::Remove => paint.red(format!("- {member}")),
+        };
+        writeln!(out, "{line}")?;
+        details.iter().try_for_each(|detail| writeln!(out, "    {}", sanitize(detail)))?;
+    }
+    Ok(out.flush()?)
+}

@@ -1,0 +1,154 @@
+//! `kailash apply` on a single host.
+
+use kailash_test_support::wait::Wait;
+use serde_json::json;
+
+use crate::cli::{site::Site, support::Folder};
+
+const PRICE: &str = r#"
+format: "2.0"
+vars: { rate: 1 }
+outputs: { euros: total.result }
+nodes:
+  # The price of ten pieces.
+  total: { type: Expression, config: { expression: "10 * vars.rate" } }
+"#;
+
+const TICKS: &str = r#"
+format: "2.0"
+nodes:
+  clock: { type: Timer, config: { every: 3600 } }
+  share: { type: Expression, from: clock, config: { expression: "1 // item.tick" } }
+"#;
+
+const MANIFEST: &str = "vars: { rate: 2 }\nschedules:\n  yearly: { workflow: price, cron: 0 0 1 1 * }\n";
+
+fn plant() -> Site {
+    let site = Site::start(Folder::new(), &[]);
+    std::fs::create_dir(site.folder.path("plant")).unwrap();
+    for (name, text) in [
+        ("price.yaml", PRICE),
+        ("ticks.yaml", TICKS),
+        ("kailash.yaml", MANIFEST),
+        ("price.test.yaml", "cases: []"),
+    ] {
+        site.folder.write(&format!("plant/{name}"), text);
+    }
+    site
+}
+
+fn euros(site: &Site) -> String {
+    site.ok("workflow run price --output euros").trim().to_owned()
+}
+
+fn cron(site: &Site) -> serde_json::Value {
+    site.json("schedule show yearly")["cron"].take()
+}
+
+#[test]
+fn folder_is_applied_changed_and_undone_as_a_whole() {
+    let site = plant();
+    assert_eq!(site.ok("apply plant --dry-run"), "+ workflow price\n+ flow ticks\n+ schedule yearly\n");
+    assert_eq!(site.ok("workflow list"), "");
+    site.ok("apply plant");
+    assert_eq!((euros(&site).as_str(), cron(&site)), ("20", json!("0 0 1 1 *")));
+    let started = site.json("flow status ticks")["since"].take();
+    assert!(site.expect(0, "apply plant").err.contains("run this already"));
+
+    site.folder.write("plant/kailash.yaml", MANIFEST.replace("0 0 1 1", "0 0 2 1"));
+    let changes = site.ok("apply plant --var rate=3");
+    assert!(
+        changes.contains("~ workflow price\n    vars.rate.value: 2 -> 3\n= flow ticks\n~ schedule yearly"),
+        "{changes}"
+    );
+    assert_eq!((euros(&site).as_str(), cron(&site)), ("30", json!("0 0 2 1 *")));
+    assert_eq!(site.json("flow status ticks")["since"], started, "an unchanged flow keeps running");
+
+    let site = site.restarted(&[]);
+    site.ok("rollout undo set/plant --wait");
+    assert_eq!((euros(&site).as_str(), cron(&site)), ("20", json!("0 0 1 1 *")));
+    site.ok("rollout remove set/plant");
+    assert_eq!(site.ok("schedule list"), "");
+    site.expect(2, "workflow run price");
+}
+
+#[test]
+fn mistake_in_one_member_changes_none() {
+    let site = plant();
+    site.ok("apply plant");
+    site.folder.write("plant/price.yaml", PRICE.replace("10 *", "11 *"));
+    for (manifest, cause) in [
+        (
+            MANIFEST.replace("workflow: price", "workflow: ticks"),
+            "schedules.yearly: workflow: `ticks` is a flow",
+        ),
+        (MANIFEST.replace("rate", "rat"), "did you mean `rate`?"),
+        (MANIFEST.replace("schedules", "schedule"), "kailash.yaml"),
+    ] {
+        site.folder.write("plant/kailash.yaml", manifest);
+        let refusal = site.expect(2, "apply plant").err;
+        assert!(refusal.contains(cause), "{refusal}");
+    }
+    assert_eq!(euros(&site), "20");
+}
+
+#[test]
+fn deploying_a_member_rolls_out_its_set_and_removing_one_is_refused() {
+    let site = plant();
+    site.ok("apply plant");
+    site.folder.write("price.yaml", PRICE.replace("10 *", "11 *"));
+    assert!(site.expect(0, "workflow deploy price.yaml").err.contains("set/plant: completed"));
+    assert_eq!(euros(&site), "22", "it gets the vars of the set");
+    site.ok("schedule add yearly --workflow price --cron 0~0~3~1~*");
+    site.folder.write("ticks.yaml", TICKS.replace("1 //", "2 //"));
+    assert!(site.expect(0, "flow deploy ticks.yaml").err.contains("ticks (version 2) is running"));
+    assert_eq!((euros(&site).as_str(), cron(&site)), ("22", json!("0 0 3 1 *")));
+    for line in [
+        "workflow remove price",
+        "flow remove ticks",
+        "schedule remove yearly",
+        "rollout start workflow price.yaml",
+    ] {
+        assert!(site.expect(2, line).err.contains("belongs to the set `plant`"), "{line}");
+    }
+    site.folder.write("plant/kailash.yaml", format!("name: other\n{MANIFEST}"));
+    assert!(site.expect(2, "apply plant").err.contains("set.taken"));
+}
+
+#[test]
+fn only_prune_deletes_and_never_a_flow_with_items() {
+    let site = plant();
+    site.folder.write("plant/ticks.yaml", TICKS.replace("item.tick", "(item.tick - 1)"));
+    assert!(site.expect(1, "apply plant").err.contains("the error rate is 100.0%"));
+    assert_eq!(site.ok("workflow list"), "", "the other members are undone with the flow");
+    site.ok("apply plant --max-error-increase 1");
+    site.wait_for("flow list", "dead letters: 1");
+    std::fs::remove_file(site.folder.path("plant/ticks.yaml")).unwrap();
+    site.folder.write("plant/kailash.yaml", "");
+    let kept = site.ok("apply plant");
+    assert!(
+        kept.contains("? flow ticks is not in the folder") && kept.contains("? schedule yearly"),
+        "{kept}"
+    );
+    assert!(site.expect(2, "apply plant --prune").err.contains("1 waiting items or dead letters"));
+
+    let letters = site.json("dlq list --flow ticks");
+    site.ok(&format!("dlq remove {} --flow ticks", letters[0]["id"].as_str().unwrap()));
+    assert!(site.ok("apply plant --prune").ends_with("- flow ticks\n- schedule yearly\n"));
+    Wait::new("the flow is gone").blocking(|| site.ok("flow list").is_empty().then_some(()));
+    assert_eq!((site.ok("schedule list").as_str(), euros(&site).as_str()), ("", "10"));
+}
+
+#[test]
+fn first_version_that_fails_gives_back_what_it_took_over() {
+    let site = plant();
+    site.ok("workflow deploy plant/price.yaml");
+    site.ok("schedule add yearly --workflow price --cron 0~0~9~9~*");
+    let failed = site.expect(1, "apply plant --min-calls 5 --deadline 0.5");
+    assert!(
+        failed.out.contains("~ workflow price (taken over)") && failed.err.contains("rolled back"),
+        "{failed:?}"
+    );
+    assert_eq!((euros(&site).as_str(), cron(&site)), ("10", json!("0 0 9 9 *")));
+    assert!(site.ok("flow list").contains("stopped"), "a flow with durable links keeps them");
+}
