@@ -11,7 +11,7 @@ use crate::page::{
 };
 
 /// A script that finds text with too little contrast (WCAG 2.2, 1.4.3) and content that is wider than the viewport.
-pub(crate) const FIND_LAYOUT_FAULTS: &str = r"(() => {
+const FIND_LAYOUT_FAULTS: &str = r"(() => {
     const channels = (color) => color.match(/[\d.]+/g).map(Number);
     const luminance = ([r, g, b]) => [r, g, b].map((v) => v / 255).map((v) => (v <= 0.04045 ? v / 12.92 : ((v + 0.055) / 1.055) ** 2.4))
         .reduce((sum, v, at) => sum + v * [0.2126, 0.7152, 0.0722][at], 0);
@@ -40,6 +40,17 @@ pub(crate) const FIND_LAYOUT_FAULTS: &str = r"(() => {
     return faults;
 })()";
 
+/// Checks the open view on a dark phone and a light desktop, and saves a screenshot of each.
+pub(crate) fn assert_readable(browser: &mut Browser, view: &str) {
+    for (device, width, height, dark) in [("phone", 360, 740, true), ("desk", 1200, 900, false)] {
+        browser.set_viewport(width, height);
+        browser.set_dark_mode(dark);
+        browser.screenshot(&format!("{device}-{}-{view}", if dark { "dark" } else { "light" }));
+        assert_eq!(browser.js(FIND_LAYOUT_FAULTS), json!([]), "{device} {view}");
+    }
+    assert_eq!(browser.js("document.images.length"), 0, "{view}");
+}
+
 #[test]
 fn every_page_is_readable_in_both_themes_on_desktop_and_phone() {
     let host = TestHost::with(&[REPORT, APPROVAL, ORDERS, SEARCH]);
@@ -56,7 +67,8 @@ fn every_page_is_readable_in_both_themes_on_desktop_and_phone() {
     execute(&mut browser, "threshold-search", "{}");
     let pages = [
         ("home", "#/", ".runs tbody tr"),
-        ("workflow", "#/workflows/daily-report", "#picture"),
+        ("workflows", "#/workflows", ".card"),
+        ("workflow", "#/workflows/daily-report", ".node"),
         ("run", &run, ".tree"),
         ("waits", &suspended, ".notice form"),
         ("failed", &failed, ".problem"),
@@ -70,7 +82,6 @@ fn every_page_is_readable_in_both_themes_on_desktop_and_phone() {
             for (name, fragment, selector) in pages {
                 browser.js(&format!("location.hash = {}", json!(fragment)));
                 browser.wait_until(&format!("document.querySelector('{selector}')"));
-                browser.wait_until("[...document.images].every((image) => image.complete)");
                 let scheme = if dark { "dark" } else { "light" };
                 browser.screenshot(&format!("{device}-{scheme}-{name}"));
                 assert_eq!(browser.js(FIND_LAYOUT_FAULTS), json!([]), "{device} {scheme} {name}");
@@ -86,7 +97,7 @@ fn every_page_is_readable_in_both_themes_on_desktop_and_phone() {
 fn workflow_can_be_executed_with_the_keyboard_alone() {
     let host = TestHost::with(&[SEARCH]);
     let mut browser = Browser::start();
-    browser.open(&host.url(""));
+    browser.open(&host.url("#/workflows"));
     browser.wait_until("document.querySelector('.card')");
     browser.press("Tab", 9);
     assert_eq!(browser.js("document.activeElement.id"), "skip");
@@ -97,7 +108,7 @@ fn workflow_can_be_executed_with_the_keyboard_alone() {
     let outline = browser.js("getComputedStyle(document.activeElement).outlineStyle");
     assert_eq!(outline, "solid", "the focus is visible");
     browser.press("Enter", 13);
-    browser.wait_until("document.querySelector('#picture').naturalWidth > 0");
+    browser.wait_until("document.querySelector('.node')");
     assert_eq!(browser.js("document.activeElement.tagName"), "H1", "a screen reader announces the new page");
     browser.wait_until("document.activeElement.innerText === 'threshold-search'");
     for _ in 0..40 {

@@ -127,7 +127,7 @@ impl Browser {
     }
 
     /// Waits until the browser has sent an event with this method.
-    pub(crate) fn wait_for_event(&mut self, method: &str) {
+    fn wait_for_event(&mut self, method: &str) {
         let has_event = |received: &mut ReceivedMessages| {
             received.events.iter().any(|event| event["method"] == method).then_some(())
         };
@@ -203,6 +203,18 @@ impl Browser {
         }
         // A click that navigated to another page counts as a hit.
         self.js("window.landed ?? true") == json!(true)
+    }
+
+    /// Clicks a button that asks a question, and agrees.
+    pub(crate) fn confirm(&mut self, selector: &str) {
+        const OPENING: &str = "Page.javascriptDialogOpening";
+        let button = format!("document.querySelector({})", json!(selector));
+        self.wait_until(&button);
+        self.inbox.received.lock().unwrap().events.retain(|event| event["method"] != OPENING);
+        // The dialog blocks the page until it is closed.
+        self.js(&format!("void setTimeout(() => {button}.click())"));
+        self.wait_for_event(OPENING);
+        self.call("Page.handleJavaScriptDialog", &json!({"accept": true}));
     }
 
     /// Types `text` into the field that matches `selector`.

@@ -3,7 +3,7 @@
 use kailash_test_support::free_address;
 use serde_json::{Value, json};
 
-use crate::page::{appearance::FIND_LAYOUT_FAULTS, browser::Browser, flows::wait_for_api, host::TestHost};
+use crate::page::{appearance::assert_readable, browser::Browser, flows::wait_for_api, host::TestHost};
 
 /// A key that is markup, and that a path must encode.
 const KEY: &str = "<img src=x>/bolt m8?";
@@ -45,7 +45,7 @@ fn conflict_is_shown_side_by_side_and_settled_with_a_click() {
     assert_eq!(browser.js(loaded), 0);
     browser.click("nav a[href='#/data']");
     browser.wait_for_text("No collection is defined yet");
-    assert_eq!(browser.js(loaded), 2);
+    assert_eq!(browser.js(loaded), 1);
     send(&mut browser, "PUT", "/data/products", &json!({}));
     browser.wait_until("document.querySelector('.card').innerText.includes('shop, van')");
     browser.open(&van.url(""));
@@ -73,12 +73,7 @@ fn conflict_is_shown_side_by_side_and_settled_with_a_click() {
         [version.dataset.host, ...[...version.querySelectorAll('.differs')].map((line) => line.innerText)])";
     assert_eq!(browser.js(marked), json!([["van", "cents: 18"], ["shop", "cents: 25"]]));
     assert_eq!(browser.text(".version[data-host=shop] .badge"), "shown");
-    for (device, width, height, dark) in [("phone", 360, 740, true), ("desk", 1200, 900, false)] {
-        browser.set_viewport(width, height);
-        browser.set_dark_mode(dark);
-        browser.screenshot(&format!("{device}-{}-data", if dark { "dark" } else { "light" }));
-        assert_eq!(browser.js(FIND_LAYOUT_FAULTS), json!([]), "{device}");
-    }
+    assert_readable(&mut browser, "data");
     let metrics = browser.js("fetch('/metrics').then((response) => response.text())");
     for series in [
         r#"kailash_data_conflicts{collection="products"} 1"#,
@@ -91,6 +86,10 @@ fn conflict_is_shown_side_by_side_and_settled_with_a_click() {
 
     browser.click(".version[data-host=van] button");
     browser.wait_for_text("No conflicts");
+    browser.enter("#entry-key", "nut");
+    browser.enter("#entry-value", "7");
+    browser.click("#entries .pair button");
+    browser.wait_until("document.querySelectorAll('#entries tbody tr').length === 2");
     assert_eq!(browser.take_errors(), [""; 0]);
     browser.open(&van.url(""));
     wait_for_api(

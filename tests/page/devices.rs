@@ -3,7 +3,7 @@
 use kailash::host::{Host, config::Layers};
 use serde_json::{Value, json};
 
-use crate::page::{appearance::FIND_LAYOUT_FAULTS, browser::Browser, host::TestHost};
+use crate::page::{appearance::assert_readable, browser::Browser, host::TestHost};
 
 const MARKUP: &str = "<img src=x onerror=hacked=1>";
 
@@ -39,16 +39,6 @@ fn write_on_device(hub: &TestHost, key: &str) {
         device.sync().await.unwrap();
         host.stop().await;
     });
-}
-
-fn assert_readable(browser: &mut Browser, view: &str) {
-    for (device, width, height, dark) in [("phone", 360, 740, true), ("desk", 1200, 900, false)] {
-        browser.set_viewport(width, height);
-        browser.set_dark_mode(dark);
-        browser.screenshot(&format!("{device}-{}-{view}", if dark { "dark" } else { "light" }));
-        assert_eq!(browser.js(FIND_LAYOUT_FAULTS), json!([]), "{device} {view}");
-    }
-    assert_eq!(browser.js("document.images.length"), 0, "{view}");
 }
 
 #[test]

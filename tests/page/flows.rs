@@ -3,7 +3,7 @@
 use kailash_test_support::free_address;
 use serde_json::{Value, json};
 
-use crate::page::{appearance::FIND_LAYOUT_FAULTS, browser::Browser, host::TestHost};
+use crate::page::{appearance::assert_readable, browser::Browser, host::TestHost};
 
 const COUNTER: (&str, &str) = (
     "counter.yaml",
@@ -19,6 +19,8 @@ connections:
   - { from: count.counts, to: log.data, stream: durable }
 "#,
 );
+
+const COUNT_HAS_A_RATE: &str = "parseFloat(document.querySelector('[data-node=count] .note').innerText) > 0";
 
 /// Starts edge-1, edge-2 and edge-3 as a cluster.
 pub(crate) fn start_cluster() -> [TestHost; 3] {
@@ -60,7 +62,7 @@ fn deploy(browser: &mut Browser, request: &Value) {
 fn wait_for_count_on(browser: &mut Browser, host: &str) {
     let part = format!("document.querySelector('[data-host={host}] [data-part=count]')");
     browser.wait_until(&format!("{part}.querySelector('.badge').innerText === 'running'"));
-    browser.wait_until(&format!("parseInt({part}.querySelector('.counts').innerText) > 0"));
+    browser.wait_until(COUNT_HAS_A_RATE);
 }
 
 fn move_count_to(browser: &mut Browser, host: &str) {
@@ -112,14 +114,7 @@ fn node_of_a_placed_flow_moves_with_a_click() {
     );
     assert_eq!(browser.js("document.querySelector('[role=alert]')"), Value::Null);
     assert_eq!(browser.js("document.activeElement.ariaLabel"), "Move count", "the focus follows the node");
-    for (device, width, height) in [("desk", 1200, 900), ("phone", 360, 740)] {
-        browser.set_viewport(width, height);
-        for (scheme, dark) in [("light", false), ("dark", true)] {
-            browser.set_dark_mode(dark);
-            browser.screenshot(&format!("{device}-{scheme}-flow"));
-            assert_eq!(browser.js(FIND_LAYOUT_FAULTS), json!([]), "{device} {scheme}");
-        }
-    }
+    assert_readable(&mut browser, "placed-flow");
     assert_eq!(browser.take_errors(), [""; 0]);
 
     let key = hosts[0].add_key("read");
@@ -133,23 +128,25 @@ fn node_of_a_placed_flow_moves_with_a_click() {
 fn view_is_loaded_on_demand_and_shows_a_flow_of_one_host() {
     let host = TestHost::with(&[COUNTER]);
     let mut browser = Browser::start();
-    browser.open(&host.url(""));
+    browser.open(&host.url("#/workflows"));
     browser.wait_until("document.querySelector('.card')");
     let loaded =
         "performance.getEntriesByType('resource').filter(({ name }) => name.includes('/page/flows.')).length";
     assert_eq!(browser.js(loaded), 0);
     browser.click("nav a[href='#/flows']");
     browser.wait_for_text("No flow is deployed yet");
-    assert_eq!(browser.js(loaded), 2);
+    assert_eq!(browser.js(loaded), 1);
     deploy(&mut browser, &json!({}));
     browser.click(".card");
-    browser.wait_until("parseInt(document.querySelector('[data-part=count] .counts').innerText) > 0");
-    assert_eq!(browser.text("[data-host] h2"), "This host");
+    browser.wait_until(COUNT_HAS_A_RATE);
+    browser.click("[data-node=count]");
+    browser.wait_until("document.querySelector('#items code').innerText.includes('count')");
+    assert_eq!(browser.js("location.hash"), "#/flows/counter?node=count");
     assert_eq!(browser.js("document.querySelectorAll('.move').length"), 0);
     assert_eq!(browser.take_errors(), [""; 0]);
 
     browser.js("location.hash = `#/flows/${encodeURIComponent('<img src=x>')}`");
-    browser.wait_for_text("there is no flow `<img src=x>`");
+    browser.wait_for_text("there is no flow <img src=x>");
     assert_eq!(browser.text("h1"), "<img src=x>");
     assert_eq!(browser.js("document.images.length"), 0);
 }

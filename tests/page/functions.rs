@@ -5,7 +5,7 @@ use std::process::Command;
 use serde_json::json;
 
 use crate::page::{
-    appearance::FIND_LAYOUT_FAULTS,
+    appearance::assert_readable,
     browser::Browser,
     flows::{start_cluster, wait_for_api},
     host::TestHost,
@@ -30,16 +30,6 @@ fn wait_for_hosts(browser: &mut Browser, expected: &str) {
         "[...document.querySelectorAll('.members li')]
             .map((host) => `${{host.className}} ${{host.querySelector('.serves').innerText}}`).sort().join() === '{expected}'"
     ));
-}
-
-fn assert_readable(browser: &mut Browser, view: &str) {
-    for (device, width, height, dark) in [("phone", 360, 740, true), ("desk", 1200, 900, false)] {
-        browser.set_viewport(width, height);
-        browser.set_dark_mode(dark);
-        browser.screenshot(&format!("{device}-{}-{view}", if dark { "dark" } else { "light" }));
-        assert_eq!(browser.js(FIND_LAYOUT_FAULTS), json!([]), "{device} {view}");
-    }
-    assert_eq!(browser.js("document.images.length"), 0, "{view}");
 }
 
 #[test]
@@ -71,6 +61,9 @@ fn canary_and_rollback_are_drawn_host_by_host() {
         text.contains("2.0 (new) on 1 of 3") && text.contains("TOKEN") && !text.contains("hunter2"),
         "{text}"
     );
+    browser.enter("#input", "[100]");
+    browser.click("[aria-label='Call the function']");
+    browser.wait_until("document.querySelector('#result').innerText.includes('212')");
     assert_readable(&mut browser, "function");
 
     kailash(host, "", "rollout undo function/convert");
@@ -88,5 +81,9 @@ fn canary_and_rollback_are_drawn_host_by_host() {
     browser.click("nav a[href='#/schedules']");
     browser.wait_for_text("0 6 1 1 * UTC");
     assert_readable(&mut browser, "schedules");
+    browser.click("nav a[href='#/hosts']");
+    browser.confirm("[aria-label='Drain edge-2']");
+    browser.wait_for_text("draining");
+    assert_readable(&mut browser, "hosts");
     assert_eq!(browser.take_errors(), [""; 0]);
 }

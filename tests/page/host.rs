@@ -49,6 +49,17 @@ impl TestHost {
         format!("http://{}/{path}", self.address)
     }
 
+    /// Runs a command against the host, in its folder.
+    pub(crate) fn command(&self, arguments: &str) {
+        let mut command = kailash(&self.folder, &arguments.split(' ').collect::<Vec<_>>());
+        let output = command.env("KAILASH_URL", self.url("")).output().unwrap();
+        assert!(output.status.success(), "{arguments}: {output:?}");
+    }
+
+    pub(crate) fn path(&self, name: &str) -> std::path::PathBuf {
+        self.folder.path().join(name)
+    }
+
     /// Creates an API key.
     pub(crate) fn add_key(&self, scopes: &str) -> String {
         let output =

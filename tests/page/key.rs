@@ -14,7 +14,7 @@ fn key_is_prompted_for_and_stored_only_for_the_tab() {
     let host = TestHost::with_settings(&[REPORT], &["http.require_key=true"]);
     let key = host.add_key("read,execute");
     let mut browser = Browser::start();
-    browser.open(&host.url(""));
+    browser.open(&host.url("#/workflows"));
     browser.wait_until("document.querySelector('dialog').open");
     assert!(browser.text("#key-why").contains("This host requires an API key"));
     browser.screenshot("key");
@@ -35,7 +35,7 @@ fn key_is_prompted_for_and_stored_only_for_the_tab() {
     assert_eq!(browser.js(&format!("document.documentElement.outerHTML.includes('{key}')")), false);
     open_workflow(&mut browser, &host, "daily-report");
     browser.reload();
-    browser.wait_until("document.querySelector('#picture').naturalWidth > 0");
+    browser.wait_until("document.querySelector('.node')");
     assert_eq!(browser.js("document.querySelector('dialog').open"), false);
     browser.click("#forget");
     browser.wait_until("document.querySelector('dialog').open");
@@ -56,7 +56,7 @@ fn missing_scope_is_shown() {
     browser.enter("#key-input", &key);
     browser.press("Enter", 13);
     browser.click("#execute button[type=submit]");
-    browser.wait_for_text("the API key lacks the scope `execute`");
+    browser.wait_for_text("the API key lacks the scope execute");
 }
 
 #[test]

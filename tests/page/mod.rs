@@ -15,6 +15,7 @@ pub(crate) mod host;
 mod key;
 mod runs;
 mod safety;
+mod tasks;
 mod workflows;
 
 use browser::Browser;
@@ -28,10 +29,10 @@ fn execute(browser: &mut Browser, name: &str, inputs: &str) {
     ));
 }
 
-/// Opens the page of a workflow and waits for its diagram.
+/// Opens the page of a workflow and waits for its graph.
 fn open_workflow(browser: &mut Browser, host: &TestHost, name: &str) {
     browser.open(&host.url(&format!("#/workflows/{name}")));
-    browser.wait_until("document.querySelector('#picture').naturalWidth > 0");
+    browser.wait_until("document.querySelector('.node')");
 }
 
 /// Submits the execute form and waits until the run has `status`.

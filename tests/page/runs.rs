@@ -15,12 +15,12 @@ fn run_started_from_the_page_shows_its_outputs_and_timeline() {
     let host = TestHost::with(&[REPORT, SEARCH]);
     let mut browser = Browser::start();
     browser.open(&host.url(""));
-    browser.wait_until("document.querySelectorAll('.card').length === 2");
     browser.wait_for_text("No matching runs.");
+    browser.click("nav a[href='#/workflows']");
+    browser.wait_until("document.querySelectorAll('.card').length === 2");
     assert!(browser.text(".card").contains("6 nodes"));
-    browser.screenshot("home");
     browser.click(".card");
-    browser.wait_until("document.querySelector('#picture').naturalWidth > 0");
+    browser.wait_until("document.querySelector('.node')");
     assert!(browser.text("h1").contains("daily-report"));
     browser.click("form summary");
     // The form has no fields for connected inputs; values are entered by name.
@@ -70,7 +70,7 @@ fn inputs_are_sent_verbatim_and_errors_appear_next_to_their_field() {
     // A value that the host rejects.
     browser.enter(&seconds, "\"soon\"");
     browser.click("#execute button[type=submit]");
-    browser.wait_for_text("`seconds` expects number");
+    browser.wait_for_text("seconds expects number");
     let error_is_at_field =
         format!("document.querySelector('{seconds}').closest('.field').innerText.includes('expects number')");
     assert_eq!(browser.js(&error_is_at_field), true);
@@ -118,12 +118,9 @@ fn suspended_run_can_be_signalled_or_cancelled() {
     browser.wait_for_text("approved by Ada");
     open_workflow(&mut browser, &host, "approval");
     press_execute(&mut browser, "suspended");
-    // The confirmation dialog blocks the page until it is closed.
-    browser.js("void setTimeout(() => document.querySelector('#cancel').click())");
-    browser.wait_for_event("Page.javascriptDialogOpening");
-    browser.call("Page.handleJavaScriptDialog", &json!({"accept": true}));
+    browser.confirm("[aria-label='Cancel the run']");
     browser.wait_until("document.querySelector('#status').innerText === 'cancelled'");
-    browser.wait_until("!document.querySelector('#cancel')");
+    browser.wait_until("!document.querySelector('[aria-label^=Cancel]')");
     assert_eq!(browser.take_errors(), [""; 0]);
 }
 
@@ -153,11 +150,15 @@ fn run_list_filters_pages_and_updates() {
     browser.wait_until(
         "[...document.querySelectorAll('.runs tbody tr')].every((row) => row.innerText.includes('failed'))",
     );
+    browser.open(&host.url("#/runs?workflow=ORDER&error=directory&hours=1"));
+    browser.wait_until("document.querySelector('#by-error').value && document.querySelectorAll('.runs tbody tr').length === 3");
+    browser.open(&host.url("#/runs?status=failed"));
+    browser.wait_until("document.querySelector('#by-status').value === 'failed'");
     browser.enter("#by-workflow", "threshold-search");
     browser.press("Enter", 13);
     browser.wait_for_text("No matching runs.");
     assert_eq!(browser.js("location.hash"), "#/runs?status=failed&workflow=threshold-search");
-    browser.click("nav a:nth-child(2)");
+    browser.click("nav a[href='#/runs']");
     browser.wait_until("document.querySelectorAll('.runs tbody tr').length === 50");
     // The whole row links to its run.
     browser.click(".runs tbody tr td:last-child");
@@ -180,7 +181,7 @@ fn declared_inputs_become_form_fields() {
         )
     };
     browser.click("#execute button[type=submit]");
-    browser.wait_for_text("required input `city` has no value");
+    browser.wait_for_text("required input city has no value");
     let city = field("city");
     assert_eq!(browser.js(&format!("{city}.getAttribute('aria-invalid')")), "true");
     browser.screenshot("declared");

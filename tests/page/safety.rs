@@ -30,7 +30,7 @@ fn hostile_text_is_shown_as_text() {
     open_workflow(&mut browser, &host, "hostile-failure");
     press_execute(&mut browser, "failed");
     browser.wait_for_text("<b onclick=hacked=1>: No such file");
-    browser.click("nav a:nth-child(3)");
+    browser.click("nav a[href='#/events']");
     browser.wait_until(
         "document.querySelector('.happening')?.innerText.includes('</title><script>hacked=1</script>')",
     );

@@ -1,90 +1,73 @@
-//! The static files of the web UI, embedded from `web`.
+//! The static files of the web UI, embedded from `web` and `vendor`.
+
+use std::{io::Write, sync::OnceLock};
+
+use flate2::{Compression, write::GzEncoder};
 
 /// A static file of the web UI.
 pub(super) struct StaticFile {
     /// The file name in the URL.
     pub(super) name: &'static str,
-    pub(super) media_type: &'static str,
     pub(super) text: &'static str,
+    compressed: OnceLock<Vec<u8>>,
 }
 
-const HTML: &str = "text/html; charset=utf-8";
-const STYLE: &str = "text/css; charset=utf-8";
-const SCRIPT: &str = "text/javascript; charset=utf-8";
-const SVG: &str = "image/svg+xml";
+impl StaticFile {
+    pub(super) fn media_type(&self) -> &'static str {
+        match self.name.rsplit('.').next() {
+            Some("html") => "text/html; charset=utf-8",
+            Some("css") => "text/css; charset=utf-8",
+            Some("js") => "text/javascript; charset=utf-8",
+            Some("svg") => "image/svg+xml",
+            _ => "text/plain; charset=utf-8",
+        }
+    }
+
+    pub(super) fn gzip(&self) -> &[u8] {
+        self.compressed.get_or_init(|| {
+            let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+            let written = encoder.write_all(self.text.as_bytes()).and_then(|()| encoder.finish());
+            written.unwrap_or_else(|_| unreachable!("writing to memory cannot fail"))
+        })
+    }
+}
 
 macro_rules! files {
-    ($($media:ident $name:literal)*) => {
-        [$(StaticFile { name: $name, media_type: $media, text: include_str!(concat!("web/", $name)) },)*]
+    ($folder:literal: $($name:literal)*) => {
+        [$(StaticFile { name: $name, text: include_str!(concat!($folder, "/", $name)), compressed: OnceLock::new() },)*]
     };
 }
 
-/// The files that every visitor loads. All but the first are served under `/page/`.
-pub(super) static FILES: [StaticFile; 20] = files! {
-    HTML "index.html"
-    SVG "icon.svg"
-    STYLE "base.css"
-    STYLE "parts.css"
-    SCRIPT "main.js"
-    SCRIPT "api.js"
-    SCRIPT "dom.js"
-    SCRIPT "events.js"
-    SCRIPT "fields.js"
-    SCRIPT "form.js"
-    SCRIPT "format.js"
-    SCRIPT "host.js"
-    SCRIPT "key.js"
-    SCRIPT "problem.js"
-    SCRIPT "run.js"
-    SCRIPT "runs.js"
-    SCRIPT "timeline.js"
-    SCRIPT "tree.js"
-    SCRIPT "workflow.js"
-    SCRIPT "workflows.js"
+/// The page's own files. All but the first are served under `/page/`.
+pub(super) static FILES: [StaticFile; 46] = files! {
+    "web": "index.html"
+    "alerts.js" "api.js" "base.css" "catalog.js" "cluster.css" "data.js" "deploy.js" "devices.js"
+    "difference.js" "dom.js" "editor.js" "entries.js" "events.js" "fields.js" "fleet.js" "flow.js"
+    "flows.js" "form.js" "format.js" "functions.js" "graph.js" "home.js" "host.js" "hosts.js" "icon.svg"
+    "key.js" "letters.js" "live.js" "main.js" "parts.css" "placement.js" "plot.js" "problem.js"
+    "rollouts.js" "run.js" "runs.js" "schedules.js" "states.js" "timeline.js" "tree.js" "trial.js"
+    "view.js" "views.css" "workflow.js" "workflows.js"
 };
 
-/// The files that only some views load. They are served under `/page/`, too.
-pub(super) static ON_DEMAND_FILES: [StaticFile; 13] = files! {
-    SCRIPT "view.js"
-    SCRIPT "live.js"
-    SCRIPT "devices.js"
-    STYLE "devices.css"
-    SCRIPT "data.js"
-    STYLE "data.css"
-    SCRIPT "flows.js"
-    STYLE "flows.css"
-    SCRIPT "functions.js"
-    SCRIPT "rollouts.js"
-    SCRIPT "schedules.js"
-    SCRIPT "fleet.js"
-    STYLE "fleet.css"
+/// CodeMirror, which only the editor loads. It is served under `/page/`, too.
+pub(super) static VENDOR_FILES: [StaticFile; 4] = files! {
+    "vendor/codemirror": "codemirror.js" "codemirror.css" "yaml.js" "LICENSE"
 };
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// No view loads more than all own files.
     #[test]
-    fn files_total_less_than_60_kb() {
-        let bytes: usize = FILES.iter().map(|file| file.text.len()).sum();
-        assert!(bytes < 60_000, "{bytes} bytes");
-    }
-
-    #[test]
-    fn each_view_on_demand_loads_less_than_12_kb() {
-        for view in
-            ["flows", "data", "devices", "live", "functions fleet", "rollouts fleet", "schedules fleet"]
-        {
-            let is_loaded = |name: &str| view.split(' ').chain(["view"]).any(|stem| name.starts_with(stem));
-            let files = ON_DEMAND_FILES.iter().filter(|file| is_loaded(file.name));
-            let bytes: usize = files.map(|file| file.text.len()).sum();
-            assert!(bytes < 12_000, "{view}: {bytes} bytes");
-        }
+    fn first_load_is_less_than_150_kb_compressed() {
+        let bytes: usize = FILES.iter().map(|file| file.gzip().len()).sum();
+        assert!(bytes < 150_000, "{bytes} bytes");
     }
 
     #[test]
     fn files_use_no_markup_injection_inline_styles_or_external_urls() {
-        for file in FILES.iter().chain(&ON_DEMAND_FILES) {
+        for file in &FILES {
             for forbidden in
                 ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval(", "style=\""]
             {
@@ -95,15 +78,12 @@ mod tests {
         }
     }
 
-    /// A file that every visitor loads must not import a file on demand statically.
     #[test]
-    fn every_imported_module_is_served() {
-        let has = |files: &[StaticFile], name: &str| files.iter().any(|file| file.name == name);
-        for file in FILES.iter().chain(&ON_DEMAND_FILES).filter(|file| file.media_type == SCRIPT) {
-            for import in file.text.lines().filter(|line| line.starts_with("import ")) {
-                let name = import.split("\"./").nth(1).and_then(|rest| rest.split('"').next()).unwrap();
-                let is_on_demand = has(&ON_DEMAND_FILES, file.name) && has(&ON_DEMAND_FILES, name);
-                assert!(has(&FILES, name) || is_on_demand, "{} imports {name}", file.name);
+    fn every_named_module_is_served() {
+        for file in &FILES {
+            for name in file.text.split("\"./").skip(1).filter_map(|rest| rest.split('"').next()) {
+                let mut served = FILES.iter().chain(&VENDOR_FILES);
+                assert!(served.any(|file| file.name == name), "{} imports {name}", file.name);
             }
         }
     }

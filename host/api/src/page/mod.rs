@@ -1,4 +1,4 @@
-//! The web UI at `/`, which shows the host's activity and executes workflows.
+//! The web UI at `/`, which shows what a host does, and edits, deploys and runs its workflows.
 //!
 //! ```text
 //! web/*.html, *.css, *.js ──(embedded in the binary)──> files ──> serve ──> browser ──> the public HTTP API

@@ -7,12 +7,12 @@ use axum::{
 };
 use kailash_core::Error;
 
-use super::files::{FILES, ON_DEMAND_FILES, StaticFile};
+use super::files::{FILES, StaticFile, VENDOR_FILES};
 use crate::{problem::Problem, route::Route};
 
-/// Allows scripts, styles and connections only from this host, and images also from blobs. Scripts cannot turn text
+/// Allows scripts, styles, images and connections only from this host. Scripts cannot turn text
 /// into markup (Trusted Types), and no other page may frame this one.
-const SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob:; \
+const SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
     require-trusted-types-for 'script'; trusted-types 'none'";
 
@@ -34,24 +34,29 @@ async fn index(headers: HeaderMap) -> Response {
 }
 
 async fn file(Path(name): Path<String>, headers: HeaderMap) -> Result<Response, Problem> {
-    let found = FILES[1..].iter().chain(&ON_DEMAND_FILES).find(|file| file.name == name);
+    let found = FILES[1..].iter().chain(&VENDOR_FILES).find(|file| file.name == name);
     let file = found.ok_or_else(|| Error::missing("http.path", "the page has no such file"))?;
     Ok(file_response(file, &headers))
 }
 
 /// Returns the file, or 304 if the client's ETag matches.
-fn file_response(file: &StaticFile, request_headers: &HeaderMap) -> Response {
-    let tag = format!("\"{}\"", &blake3::hash(file.text.as_bytes()).to_hex()[..16]);
+fn file_response(file: &'static StaticFile, request_headers: &HeaderMap) -> Response {
+    let encodings = request_headers.get(header::ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
+    let takes_gzip = encodings.is_some_and(|list| list.split(',').any(|encoding| encoding.trim() == "gzip"));
+    let body = if takes_gzip { file.gzip() } else { file.text.as_bytes() };
+    let tag = format!("\"{}\"", &blake3::hash(body).to_hex()[..16]);
     let is_cached =
         request_headers.get(header::IF_NONE_MATCH).is_some_and(|etag| etag.as_bytes() == tag.as_bytes());
     let mut response = match is_cached {
         true => StatusCode::NOT_MODIFIED.into_response(),
         false => {
-            ([(header::CONTENT_TYPE, HeaderValue::from_static(file.media_type))], file.text).into_response()
+            ([(header::CONTENT_TYPE, HeaderValue::from_static(file.media_type()))], body).into_response()
         }
     };
     let headers = response.headers_mut();
     headers.extend(SECURITY_HEADERS);
+    headers.extend(takes_gzip.then_some((header::CONTENT_ENCODING, HeaderValue::from_static("gzip"))));
+    headers.insert(header::VARY, HeaderValue::from_static("accept-encoding"));
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     headers.extend(HeaderValue::try_from(tag).ok().map(|tag| (header::ETAG, tag)));
     response

@@ -1,6 +1,6 @@
 // HTTP client of the host's API.
 
-import { promptKey, key } from "./key.js";
+import { key, promptKeyUnlessDeclined } from "./key.js";
 
 /** An error response: status and problem details (RFC 9457). */
 export class Problem extends Error {
@@ -27,7 +27,7 @@ export async function request(path, options = {}) {
     if (response.status !== 401) return response;
     const problem = await problemOf(response);
     if (used !== key()) continue;
-    if (!(await promptKey())) throw problem;
+    if (!(await promptKeyUnlessDeclined())) throw problem;
   }
 }
 
@@ -38,7 +38,16 @@ export async function api(path, options) {
   return response.status === 204 ? null : exact(await response.text());
 }
 
-export const send = (path, body) => api(path, { method: "POST", body, headers: { "content-type": "application/json" } });
+/** Sends JSON text. */
+export const send = (path, body, method = "POST") =>
+  api(path, { method, body, headers: { "content-type": "application/json" } });
+
+export const sendYaml = (path, body, options) =>
+  api(path, { method: "POST", body, headers: { "content-type": "application/yaml" }, ...options });
+
+export const post = (path) => api(path, { method: "POST" });
+
+export const pathOf = (...segments) => `/${segments.map(encodeURIComponent).join("/")}`;
 
 export async function problemOf(response) {
   const { status } = response;
@@ -46,7 +55,9 @@ export async function problemOf(response) {
 }
 
 // Browsers that expose a number's source also have `rawJSON`.
-BigInt.prototype.toJSON = function () { return JSON.rawJSON(String(this)); };
+BigInt.prototype.toJSON = function () {
+  return JSON.rawJSON(String(this));
+};
 
 /** Parses JSON; integers that would be rounded become BigInts. */
 function exact(text) {

@@ -1,51 +1,93 @@
-// The devices of a hub, with their results, events and conflicts. Loaded on demand, with its own style sheet.
+// The devices of a hub, with their results, events and conflicts.
 
 import { api, send } from "./api.js";
-import { RAW, add, announce, fact, fill, h, link } from "./dom.js";
-import { ago, badge, moment, span } from "./format.js";
+import { add, announce, fact, fill, h, link, RAW, rich } from "./dom.js";
+import { ago, badge, cut, mark, moment, span } from "./format.js";
 import { attempt } from "./problem.js";
 import { polledPage, redraw, table } from "./view.js";
 
 const DEVICES = 100;
 const ROWS = 20;
-const MAX_CHARS = 300;
 const STYLES = { online: "good", offline: "wait", pending: "busy", expired: "bad", revoked: "bad" };
 
-export const page = polledPage("/page/devices.css", listView, deviceView);
+export const page = polledPage(listView, deviceView);
 
-const mark = (style, text) => h(`span.badge.${style}`, text);
 const stateOf = ({ status }) => mark(STYLES[status] ?? "none", status);
-const cut = (text) => (text.length > MAX_CHARS ? `${text.slice(0, MAX_CHARS)}…` : text);
 const json = (value) => h("code", cut(JSON.stringify(value)));
-const pairs = (map, separator) => cut(Object.entries(map).map((pair) => pair.join(separator)).join(", ")) || "none";
+const pairs = (map, separator) =>
+  cut(
+    Object.entries(map)
+      .map((pair) => pair.join(separator))
+      .join(", "),
+  ) || "none";
 const contactOf = ({ last_contact }) => (last_contact ? ago(last_contact) : "never");
 const pendingOf = ({ report }) => report?.pending_results ?? "unknown";
 const search = (query) => new URLSearchParams(Object.entries(query).filter(([, value]) => value));
 
 /** Links to the first and the next page of a list, whose cursor is the query parameter `name`. */
 function pager(parts, wanted, name, next, [first, more]) {
-  const to = (cursor, text) => h("a", { href: link(parts, { ...wanted, [name]: cursor }), "data-focus": `${name} ${text}` }, text);
+  const to = (cursor, text) =>
+    h("a", { href: link(parts, { ...wanted, [name]: cursor }), "data-focus": `${name} ${text}` }, text);
   return (wanted[name] || next) && h("p.actions", wanted[name] && to("", first), next && to(next, more));
 }
 
 function listView(main, signal, query) {
   const wanted = { label: query.get("label"), after: query.get("after") };
   const [tiles, list] = [h("dl.tiles"), h("section.sheet")];
-  const label = h("input#by-label", { value: wanted.label ?? "", placeholder: "KEY=VALUE", ...RAW,
-    onchange: () => (location.hash = link(["devices"], { label: label.value.trim() })) });
-  const body = h("div.stack", { hidden: true }, tiles, h("div.filters", h("div", h("label", { for: "by-label" }, "Label"), label)), list);
-  const showCounts = redraw(tiles, (counts) => ["Devices", "Online", "Results", "Conflicts", "Pipelines"]
-    .map((name) => h("div.tile", h("dt", name), h("dd", {}, counts[name.toLowerCase()]))));
-  const row = (device) => [h("a", { href: link(["devices", device.name]), "data-focus": device.name }, device.name), stateOf(device),
-    contactOf(device), pairs(device.labels, "="), pendingOf(device), device.results, pairs(device.assigned, " v"),
-    device.conflicts > 0 ? mark("wait", device.conflicts) : 0];
-  const showList = redraw(list, ({ devices, next }) => (devices.length === 0 && !wanted.label && !wanted.after
-    ? h("p.empty", "No device is enrolled yet: run ", h("code", "kailash hub code NAME"), ".")
-    : [table("devices", ["Device", "State", "Last contact", "Labels", "Pending", "Results", "Pipelines", "Conflicts"], devices.map(row)),
-      pager(["devices"], wanted, "after", next, ["First", "More"])]));
+  const label = h("input#by-label", {
+    value: wanted.label ?? "",
+    placeholder: "KEY=VALUE",
+    ...RAW,
+    onchange: () => {
+      location.hash = link(["devices"], { label: label.value.trim() });
+    },
+  });
+  const body = h(
+    "div.stack",
+    { hidden: true },
+    tiles,
+    h("div.filters", h("div", h("label", { for: "by-label" }, "Label"), label)),
+    list,
+  );
+  const showCounts = redraw(tiles, (counts) =>
+    ["Devices", "Online", "Results", "Conflicts", "Pipelines"].map((name) =>
+      h("div.tile", h("dt", name), h("dd", {}, counts[name.toLowerCase()])),
+    ),
+  );
+  const row = (device) => [
+    h("a", { href: link(["devices", device.name]), "data-focus": device.name }, device.name),
+    stateOf(device),
+    contactOf(device),
+    pairs(device.labels, "="),
+    pendingOf(device),
+    device.results,
+    pairs(device.assigned, " v"),
+    device.conflicts > 0 ? mark("wait", device.conflicts) : 0,
+  ];
+  const showList = redraw(list, ({ devices, next }) =>
+    devices.length === 0 && !wanted.label && !wanted.after
+      ? h("p.empty", "No device is enrolled yet: run ", h("code", "kailash hub code NAME"), ".")
+      : [
+          table(
+            "devices",
+            ["Device", "State", "Last contact", "Labels", "Pending", "Results", "Pipelines", "Conflicts"],
+            devices.map(row),
+          ),
+          pager(["devices"], wanted, "after", next, ["First", "More"]),
+        ],
+  );
   add(main, body);
   return async () => {
-    showCounts(await api("/hub", { signal }));
+    try {
+      showCounts(await api("/hub", { signal }));
+    } catch (problem) {
+      if (!["hub.disabled", "http.path"].includes(problem.body?.code)) throw problem;
+      add(
+        main,
+        h("p.sheet.empty", rich("This host is no hub of devices. A section `[devices]` in its config makes it one.")),
+      );
+      return false;
+    }
     body.hidden = false;
     showList(await api(`/devices?${search({ ...wanted, limit: DEVICES })}`, { signal }));
   };
@@ -55,32 +97,81 @@ function deviceView(main, name, signal, query) {
   const [path, parts] = [`/devices/${encodeURIComponent(name)}`, ["devices", name]];
   const wanted = Object.fromEntries(["before", "kind", "events"].map((name) => [name, query.get(name)]));
   const sheet = (id) => h(`section.sheet#${id}`, { hidden: true, tabindex: "-1" });
-  const [facts, refusal, pipelines, conflicts, results, events] = [h("dl.facts"), h("div.notices"), ...["pipelines", "conflicts", "results", "events"].map(sheet)];
-  const section = (into, heading, draw) => redraw(into, (data) => ((into.hidden = false), [h("h2", heading), draw(data)]));
+  const [facts, refusal, pipelines, conflicts, results, events] = [
+    h("dl.facts"),
+    h("div.notices"),
+    ...["pipelines", "conflicts", "results", "events"].map(sheet),
+  ];
+  const section = (into, heading, draw) =>
+    redraw(into, (data) => {
+      into.hidden = false;
+      return [h("h2", heading), draw(data)];
+    });
 
-  const showFacts = redraw(facts, (device) => factsOf(device).filter(Boolean).map(([label, value]) => fact(label, value)));
-  const showPipelines = section(pipelines, "Pipelines", ([assigned, installed]) => table("pipelines", ["Pipeline", "Assigned", "On the device"],
-    [...new Set([...assigned.map(([name]) => name), ...(installed ?? []).map(([name]) => name)])].map((name) => [cut(name), new Map(assigned).get(name) ?? "no",
-      installed ? cut(new Map(installed).get(name) ?? "no") || "yes" : "unknown"])));
-  const keep = ({ key, id }, version) => attempt(refusal, signal, async () => {
-    fill(refusal);
-    await send(`${path}/conflicts/${encodeURIComponent(key)}`, JSON.stringify({ keep: version.id, id }));
-    announce(`Kept the version of ${key} from the ${version.host}`);
-    conflicts.focus({ preventScroll: true });
-    await refresh();
-  });
-  const showConflicts = section(conflicts, "Conflicts", (found) => table("conflicts", ["Key", "Written by", "Time", "Value", "Action"],
-    found.slice(0, ROWS).flatMap((conflict) => conflict.versions.map((version) => [h("code", conflict.key), version.host, moment(version.timestamp),
-      version.is_deleted ? "(deleted)" : json(version.value),
-      h("button", { onclick: () => keep(conflict, version), "aria-label": `Keep this version of ${conflict.key}, from the ${version.host}`, "data-focus": `${version.id} ${conflict.key}` }, "Keep")]))));
+  const showFacts = redraw(facts, (device) =>
+    factsOf(device)
+      .filter(Boolean)
+      .map(([label, value]) => fact(label, value)),
+  );
+  const showPipelines = section(pipelines, "Pipelines", ([assigned, installed]) =>
+    table(
+      "pipelines",
+      ["Pipeline", "Assigned", "On the device"],
+      [...new Set([...assigned.map(([name]) => name), ...(installed ?? []).map(([name]) => name)])].map((name) => [
+        cut(name),
+        new Map(assigned).get(name) ?? "no",
+        installed ? cut(new Map(installed).get(name) ?? "no") || "yes" : "unknown",
+      ]),
+    ),
+  );
+  const keep = ({ key, id }, version) =>
+    attempt(refusal, signal, async () => {
+      fill(refusal);
+      await send(`${path}/conflicts/${encodeURIComponent(key)}`, JSON.stringify({ keep: version.id, id }));
+      announce(`Kept the version of ${key} from the ${version.host}`);
+      conflicts.focus({ preventScroll: true });
+      await refresh();
+    });
+  const showConflicts = section(conflicts, "Conflicts", (found) =>
+    table(
+      "conflicts",
+      ["Key", "Written by", "Time", "Value", "Action"],
+      found.slice(0, ROWS).flatMap((conflict) =>
+        conflict.versions.map((version) => [
+          h("code", conflict.key),
+          version.host,
+          moment(version.timestamp),
+          version.is_deleted ? "(deleted)" : json(version.value),
+          h(
+            "button",
+            {
+              onclick: () => keep(conflict, version),
+              "aria-label": `Keep this version of ${conflict.key}, from the ${version.host}`,
+              "data-focus": `${version.id} ${conflict.key}`,
+            },
+            "Keep",
+          ),
+        ]),
+      ),
+    ),
+  );
   const showResults = section(results, "Results", (found) => [
     table("results", ["Status", "Pipeline", "Received", "Duration", "Output"], found.results.map(resultRow)),
-    pager(parts, wanted, "before", found.next, ["Newest", "Older"])]);
-  const kindLink = (kind) => (kind === (wanted.kind ?? "") ? h("strong", kind || "all")
-    : h("a", { href: link(parts, { ...wanted, kind, events: "" }), "data-focus": `kind ${kind}` }, kind || "all"));
-  const showEvents = section(events, "Events", (found) => [h("p.actions", ["", "alert", "log", "sample"].map(kindLink)),
-    table("events", ["Kind", "Device time", "Content"], found.events.map(({ kind, at, content }) => [kind, moment(at), json(content)])),
-    pager(parts, wanted, "events", found.next, ["Newest", "Older"])]);
+    pager(parts, wanted, "before", found.next, ["Newest", "Older"]),
+  ]);
+  const kindLink = (kind) =>
+    kind === (wanted.kind ?? "")
+      ? h("strong", kind || "all")
+      : h("a", { href: link(parts, { ...wanted, kind, events: "" }), "data-focus": `kind ${kind}` }, kind || "all");
+  const showEvents = section(events, "Events", (found) => [
+    h("p.actions", ["", "alert", "log", "sample"].map(kindLink)),
+    table(
+      "events",
+      ["Kind", "Device time", "Content"],
+      found.events.map(({ kind, at, content }) => [kind, moment(at), json(content)]),
+    ),
+    pager(parts, wanted, "events", found.next, ["Newest", "Older"]),
+  ]);
   add(main, facts, pipelines, refusal, conflicts, results, events);
 
   let loaded;
@@ -89,9 +180,12 @@ function deviceView(main, name, signal, query) {
     showFacts(device);
     showPipelines([Object.entries(device.assigned), device.report && Object.entries(device.report.pipelines)]);
     // Results can be large, so they are fetched only if their number has changed.
-    if (loaded !== device.results) showResults(await api(`${path}/results?${search({ before: wanted.before, limit: ROWS })}`, { signal }));
+    if (loaded !== device.results)
+      showResults(await api(`${path}/results?${search({ before: wanted.before, limit: ROWS })}`, { signal }));
     loaded = device.results;
-    showEvents(await api(`${path}/events?${search({ kind: wanted.kind, before: wanted.events, limit: ROWS })}`, { signal }));
+    showEvents(
+      await api(`${path}/events?${search({ kind: wanted.kind, before: wanted.events, limit: ROWS })}`, { signal }),
+    );
     showConflicts(device.conflicts > 0 ? (await api(`${path}/conflicts`, { signal })).conflicts : []);
   }
   return refresh;
@@ -100,14 +194,27 @@ function deviceView(main, name, signal, query) {
 function factsOf(device) {
   const { report, location: at, clock_offset_ms, expires_at, lost_records } = device;
   const offset = Number(clock_offset_ms);
-  return [["State", stateOf(device)], ["Last contact", contactOf(device)], ["Labels", pairs(device.labels, "=")], at && ["Location", `${at.latitude}, ${at.longitude}`],
-    ["Results", device.results], ["Pending", pendingOf(device)], lost_records > 0 && ["Lost records", mark("bad", lost_records)],
+  return [
+    ["State", stateOf(device)],
+    ["Last contact", contactOf(device)],
+    ["Labels", pairs(device.labels, "=")],
+    at && ["Location", `${at.latitude}, ${at.longitude}`],
+    ["Results", device.results],
+    ["Pending", pendingOf(device)],
+    lost_records > 0 && ["Lost records", mark("bad", lost_records)],
     report?.dead_letters > 0 && ["Dead letters", mark("bad", report.dead_letters)],
     Math.abs(offset) >= 5000 && ["Clock", `${span(Math.abs(offset))} ${offset < 0 ? "behind" : "ahead"}`],
-    expires_at && ["Key expires", moment(expires_at)], report?.release && ["Release", cut(report.release)]];
+    expires_at && ["Key expires", moment(expires_at)],
+    report?.release && ["Release", cut(report.release)],
+  ];
 }
 
 function resultRow({ status, pipeline, version, received_at, duration_us, output, error }) {
-  return [badge(status), [cut(pipeline), version && h("span.quiet", ` ${cut(version)}`)], ago(received_at), duration_us === null ? "" : span(Number(duration_us) / 1000),
-    error ? h("span.fault", cut([error.stage, error.message || error.code].filter(Boolean).join(": "))) : json(output)];
+  return [
+    badge(status),
+    [cut(pipeline), version && h("span.quiet", ` ${cut(version)}`)],
+    ago(received_at),
+    duration_us === null ? "" : span(Number(duration_us) / 1000),
+    error ? h("span.fault", cut([error.stage, error.message || error.code].filter(Boolean).join(": "))) : json(output),
+  ];
 }

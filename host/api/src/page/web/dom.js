@@ -21,6 +21,19 @@ export function h(name, ...children) {
   return add(element, children);
 }
 
+export function svg(name, attributes, ...children) {
+  const element = document.createElementNS("http://www.w3.org/2000/svg", name);
+  for (const [key, value] of Object.entries(attributes)) element.setAttribute(key, value);
+  return add(element, children);
+}
+
+/** Shows the parts of a message that stand in backticks as code. */
+export function rich(text) {
+  return String(text)
+    .split(/`([^`]*)`/)
+    .map((part, at) => (at % 2 === 1 ? h("code", part) : part));
+}
+
 export function add(element, ...children) {
   const present = children.flat(9).filter((child) => (child ?? false) !== false);
   element.append(...present.map((child) => (child instanceof Node ? child : String(child))));
@@ -47,6 +60,17 @@ export function link(parts, query = {}) {
   return `#/${parts.map(encodeURIComponent).join("/")}${text && `?${text}`}`;
 }
 
+/** Changes the query of the current link without showing the view again, so that the link can be shared. */
+export function rememberInLink(changes) {
+  const [path, text] = location.hash.split("?");
+  const query = new URLSearchParams(text);
+  for (const [name, value] of Object.entries(changes)) {
+    if (value) query.set(name, value);
+    else query.delete(name);
+  }
+  history.replaceState(null, "", query.size > 0 ? `${path}?${query}` : path);
+}
+
 /** Announces `text` to screen readers. */
 export function announce(text) {
   byId("said").textContent = text;
@@ -58,10 +82,13 @@ export function throttle(act, pause, signal) {
   let last = 0;
   return () => {
     if (timer || signal?.aborted) return;
-    timer = setTimeout(() => {
-      timer = 0;
-      last = performance.now();
-      if (!signal?.aborted) act();
-    }, Math.max(pause / 4, last + pause - performance.now()));
+    timer = setTimeout(
+      () => {
+        timer = 0;
+        last = performance.now();
+        if (!signal?.aborted) act();
+      },
+      Math.max(pause / 4, last + pause - performance.now()),
+    );
   };
 }

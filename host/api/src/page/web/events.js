@@ -38,13 +38,14 @@ function gap(text) {
   bus.dispatchEvent(new Event("runs"));
 }
 
-function onEvent(name, data) {
+function onHostEvent(name, data) {
   if (name === "lagged") return gap(`${data.missed} events were missed: this page fell behind`);
   hostTime(data.at);
   record(data);
   let events = byRun.get(data.run);
   if (!events) {
-    byRun.set(data.run, (events = []));
+    events = [];
+    byRun.set(data.run, events);
     if (byRun.size > RUNS) byRun.delete(byRun.keys().next().value);
   }
   const ofRun = data.type.startsWith("run.");
@@ -53,8 +54,8 @@ function onEvent(name, data) {
   if (ofRun) bus.dispatchEvent(new Event("runs"));
 }
 
-/** Reads until the stream ends; calls `alive` for each chunk. */
-async function read(body, alive) {
+/** Passes each server-sent event to `onEvent` until the stream ends. Calls `alive` for each chunk. */
+export async function readEvents(body, onEvent, alive = () => {}) {
   const reader = body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
   let name = "";
@@ -103,10 +104,11 @@ export async function follow() {
       const response = await request("/events", { signal: stop.signal });
       if (!response.ok) throw await problemOf(response);
       if (before) gap("the connection was lost: events may be missing");
-      [before, failures] = [true, 0];
+      before = true;
+      failures = 0;
       set("live");
       alive();
-      await read(response.body, alive);
+      await readEvents(response.body, onHostEvent, alive);
     } catch (error) {
       if (error.status === 401 || error.status === 403) {
         set("refused");

@@ -3,8 +3,24 @@
 import { h } from "./dom.js";
 
 const STYLES = {
-  completed: "good", ready: "good", live: "good", failed: "bad", stopping: "bad", unreachable: "bad", refused: "bad", waits_for_room: "bad",
-  running: "busy", connecting: "busy", suspended: "wait", waiting: "wait",
+  completed: "good",
+  ready: "good",
+  live: "good",
+  failed: "bad",
+  stopping: "bad",
+  unreachable: "bad",
+  refused: "bad",
+  waits_for_room: "bad",
+  running: "busy",
+  connecting: "busy",
+  suspended: "wait",
+  waiting: "wait",
+  failing: "bad",
+  ended: "good",
+  in_sync: "good",
+  starting: "busy",
+  joining: "busy",
+  pending: "wait",
 };
 let skew = 0;
 
@@ -18,9 +34,11 @@ export const now = () => Date.now() + skew;
 
 export const plural = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
 
-export function badge(state, text = state) {
-  return h("span", { class: `badge ${STYLES[state] ?? "none"}` }, text);
-}
+export const mark = (style, text) => h(`span.badge.${style}`, text);
+
+export const badge = (state, text = state.replaceAll("_", " ")) => mark(STYLES[state] ?? "none", text);
+
+export const cut = (text, length = 300) => (text.length > length ? `${text.slice(0, length)}…` : text);
 
 /** Formats a duration in milliseconds. */
 export function span(ms) {
@@ -37,7 +55,15 @@ export function span(ms) {
 /** Date and time in the browser's time zone. */
 export const moment = (at) => new Date(at).toLocaleString("sv");
 
-export const clock = (at) => new Date(at).toLocaleTimeString("en-GB", { hour: "2-digit", minute: "2-digit", second: "2-digit", fractionalSecondDigits: 3 });
+export const zonedMoment = (at) => new Date(at).toLocaleString("sv", { timeZoneName: "short" });
+
+export const clock = (at) =>
+  new Date(at).toLocaleTimeString("en-GB", {
+    hour: "2-digit",
+    minute: "2-digit",
+    second: "2-digit",
+    fractionalSecondDigits: 3,
+  });
 
 export function ago(at) {
   return h("time", { datetime: at, title: moment(at), "data-ago": at }, agoText(at));

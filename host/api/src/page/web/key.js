@@ -7,6 +7,8 @@ const dialog = byId("key");
 const input = byId("key-input");
 let cached = null;
 let pending = null;
+/** After "Not now", the other requests of the view do not prompt again. */
+let isDeclined = false;
 
 export function key() {
   try {
@@ -32,19 +34,29 @@ export function promptKey() {
   pending ??= new Promise((resolve) => {
     byId("key-why").textContent = key() ? "The host rejected the key." : "This host requires an API key.";
     dialog.returnValue = "";
-    dialog.addEventListener("close", () => {
-      const entered = dialog.returnValue && input.value.trim();
-      input.value = "";
-      pending = null;
-      if (entered) setKey(entered);
-      resolve(Boolean(entered));
-    }, { once: true });
+    dialog.addEventListener(
+      "close",
+      () => {
+        const entered = dialog.returnValue && input.value.trim();
+        input.value = "";
+        pending = null;
+        isDeclined = !entered;
+        if (entered) setKey(entered);
+        resolve(Boolean(entered));
+      },
+      { once: true },
+    );
     dialog.showModal();
     input.focus();
   });
   return pending;
 }
 
+export const promptKeyUnlessDeclined = () => (isDeclined && !pending ? false : promptKey());
+
+addEventListener("hashchange", () => {
+  isDeclined = false;
+});
 dialog.querySelector("form").addEventListener("submit", (event) => {
   event.preventDefault();
   dialog.close("given");

@@ -1,19 +1,31 @@
-// The live event list of all runs. Loaded on demand.
+// The live event list of all runs.
 
-import { RAW, add, throttle, fill, h, link } from "./dom.js";
+import { add, fill, h, link, RAW, throttle } from "./dom.js";
 import { bus, recent } from "./events.js";
 import { clock, short, span } from "./format.js";
 
 const SHOWN = 250;
-const STYLES = { finished: "good", failed: "bad", retrying: "bad", started: "busy", woken: "busy", suspended: "wait", skipped: "none" };
+const STYLES = {
+  finished: "good",
+  failed: "bad",
+  retrying: "bad",
+  started: "busy",
+  woken: "busy",
+  suspended: "wait",
+  skipped: "none",
+};
 
 function line(event) {
   const time = h("time", { datetime: event.at }, clock(event.at));
   if (event.gap) return h("li", time, h("span.gap.type.wait", event.gap));
   const style = event.data?.status === "failed" ? "bad" : STYLES[event.type.split(".")[1]];
-  return h("li", time, h("span", { class: `type ${style ?? ""}` }, event.type),
+  return h(
+    "li",
+    time,
+    h("span", { class: `type ${style ?? ""}` }, event.type),
     h("a.mono", { href: link(["runs", event.run]), title: event.run }, short(event.run)),
-    h("span.what", event.unit && h("code", event.unit), ` ${text(event)}`));
+    h("span.what", event.unit && h("code", event.unit), ` ${text(event)}`),
+  );
 }
 
 function text({ attempt = 1, data = {} }) {
@@ -26,23 +38,42 @@ function text({ attempt = 1, data = {} }) {
 }
 
 export function page(main, { query }, signal) {
-  if (signal.aborted) return;
   let paused = null;
   const list = h("ol.happening");
-  const wanted = h("input#wanted", { type: "search", value: query.get("with") ?? "", placeholder: "a type, node, run or message", ...RAW });
+  const wanted = h("input#wanted", {
+    type: "search",
+    value: query.get("with") ?? "",
+    placeholder: "a type, node, run or message",
+    ...RAW,
+  });
   const draw = () => {
     const text = wanted.value.trim().toLowerCase();
     const found = (paused ?? recent).filter((event) => event.gap || JSON.stringify(event).toLowerCase().includes(text));
-    fill(list, found.slice(-SHOWN).reverse().map(line), found.length === 0 && h("li", h("span.what.quiet", "No matching events since this page was opened.")));
+    fill(
+      list,
+      found.slice(-SHOWN).reverse().map(line),
+      found.length === 0 && h("li", h("span.what.quiet", "No matching events since this page was opened.")),
+    );
   };
-  const pause = h("button", { "aria-pressed": "false", onclick: () => {
-    paused = paused ? null : [...recent];
-    pause.ariaPressed = String(paused !== null);
-    draw();
-  } }, "Pause");
+  const pause = h(
+    "button",
+    {
+      "aria-pressed": "false",
+      onclick: () => {
+        paused = paused ? null : [...recent];
+        pause.ariaPressed = String(paused !== null);
+        draw();
+      },
+    },
+    "Pause",
+  );
   const soon = throttle(draw, 250, signal);
   wanted.addEventListener("input", soon);
   bus.addEventListener("event", soon, { signal });
-  add(main, h("div.filters", h("div", h("label", { for: "wanted" }, "Filter"), wanted), pause), h("section.sheet", list));
+  add(
+    main,
+    h("div.filters", h("div", h("label", { for: "wanted" }, "Filter"), wanted), pause),
+    h("section.sheet", list),
+  );
   draw();
 }

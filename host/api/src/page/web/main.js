@@ -1,53 +1,69 @@
-// Router: selects the page from the URL fragment.
+// Router: selects the view from the URL fragment, and loads it when it is first shown.
 
 import { byId, fill, title } from "./dom.js";
 import { follow } from "./events.js";
 import { watchHost } from "./host.js";
 import { problemBox } from "./problem.js";
-import { runPage } from "./run.js";
-import { runsPage } from "./runs.js";
-import { workflowPage } from "./workflow.js";
-import { workflowsPage } from "./workflows.js";
+
+/** By the first segment of the route: the title, the module of the list, and that of one item. */
+const VIEWS = new Map([
+  ["", ["Overview", "./home.js"]],
+  ["workflows", ["Workflows", "./workflows.js", "./workflow.js"]],
+  ["edit", ["New workflow", "./editor.js", "./editor.js"]],
+  ["runs", ["Runs", "./runs.js", "./run.js"]],
+  ["flows", ["Flows", "./flows.js", "./flow.js"]],
+  ["schedules", ["Schedules", "./schedules.js"]],
+  ["alerts", ["Alerts", "./alerts.js"]],
+  ["dead-letters", ["Dead letters", "./letters.js"]],
+  ["functions", ["Functions", "./functions.js", "./functions.js"]],
+  ["data", ["Data", "./data.js", "./data.js"]],
+  ["hosts", ["Hosts", "./hosts.js"]],
+  ["rollouts", ["Rollouts", "./rollouts.js"]],
+  ["devices", ["Devices", "./devices.js", "./devices.js"]],
+  ["events", ["Events", "./live.js"]],
+]);
 
 const main = byId("main");
 let shown = null;
 
-const onDemand = (file, name) => [async (...args) => {
-  fill(main, title(name));
-  await (await import(file)).page(...args);
-}, name];
-
-function pageOf(first, second) {
-  if (first === "flows") return onDemand("./flows.js", second || "Flows");
-  if (first === "functions") return onDemand("./functions.js", second || "Functions");
-  if (first === "rollouts") return onDemand("./rollouts.js", "Rollouts");
-  if (first === "schedules") return onDemand("./schedules.js", "Schedules");
-  if (first === "data") return onDemand("./data.js", second || "Data");
-  if (first === "devices") return onDemand("./devices.js", second || "Devices");
-  if (first === "events") return onDemand("./live.js", "Events");
-  if (first === "workflows" && second) return [workflowPage, second];
-  if (first === "runs") return second ? [runPage, `Run ${second}`] : [runsPage, "Runs"];
-  return [workflowsPage, "Workflows"];
+function decode(segment) {
+  try {
+    return decodeURIComponent(segment);
+  } catch {
+    return segment;
+  }
 }
 
-async function show(moved) {
+function markCurrent(section) {
+  for (const link of document.querySelectorAll("nav a")) {
+    const isCurrent = link.hash.slice(2) === (section === "edit" ? "workflows" : section);
+    link.ariaCurrent = isCurrent ? "page" : null;
+    // `scrollIntoView` would also move the start of the tab order.
+    if (isCurrent) link.parentElement.scrollLeft = link.offsetLeft - innerWidth / 3;
+  }
+}
+
+async function show(hasMoved) {
   shown?.abort();
   shown = new AbortController();
   const { signal } = shown;
   const [path, query] = location.hash.slice(2).split("?");
-  const parts = path.split("/").map((part) => decodeURIComponent(part.replace(/%(?![\da-f]{2})/gi, "%25")));
-  const [page, name] = pageOf(...parts);
-  document.title = `${name} · Kailash`;
-  const links = [...document.querySelectorAll("nav a")];
-  const here = links.find((link) => link.hash.slice(2) === parts[0]) ?? links[0];
-  for (const link of links) link.ariaCurrent = link === here ? "page" : null;
-  const done = page(main, { parts, query: new URLSearchParams(query) }, signal);
-  if (moved) {
+  const parts = path.split("/").map(decode);
+  const section = VIEWS.has(parts[0]) ? parts[0] : "";
+  const [listTitle, listModule, itemModule] = VIEWS.get(section);
+  const item = itemModule && parts[1];
+  const heading = item ? `${{ runs: "Run ", edit: "Edit " }[section] ?? ""}${item}` : listTitle;
+  document.title = `${heading} · Kailash`;
+  markCurrent(section);
+  main.className = section === "edit" ? "broad" : "";
+  fill(main, title(heading));
+  if (hasMoved) {
     scrollTo(0, 0);
     main.querySelector("h1").focus({ preventScroll: true });
   }
   try {
-    await done;
+    const { page } = await import(item ? itemModule : listModule);
+    if (!signal.aborted) await page(main, { parts, query: new URLSearchParams(query) }, signal);
   } catch (problem) {
     if (!signal.aborted) main.append(problemBox(problem));
   }

@@ -33,9 +33,9 @@ function rowsOf(events) {
   };
   const close = ({ unit, data }, to, state, note = "") => {
     const row = rows.of(unit);
-    let bar = open.get(unit);
-    // The node started before the page was opened.
-    if (!bar) row.bars.push((bar = { from: to - (data?.duration_ms ?? 0) }));
+    // A node without an open bar started before the page was opened.
+    const bar = open.get(unit) ?? { from: to - (data?.duration_ms ?? 0) };
+    if (!open.has(unit)) row.bars.push(bar);
     const took = state === "done" ? data?.duration_ms : undefined;
     Object.assign(bar, { to, state, from: took === undefined ? bar.from : Math.max(bar.from, to - took) });
     Object.assign(row, { state, note, took: row.took + (took ?? to - bar.from) });
@@ -55,7 +55,8 @@ function rowsOf(events) {
       start(event, at, "waiting");
       rows.of(unit).note = data.signal ? `waits for ${data.signal}` : "waits";
     } else if (type === "node.woken" && open.has(unit)) close(event, at, "waiting");
-    else if (type === "node.progress") rows.of(unit).note = data.total ? `${data.message} (${data.done} of ${data.total})` : data.message;
+    else if (type === "node.progress")
+      rows.of(unit).note = data.total ? `${data.message} (${data.done} of ${data.total})` : data.message;
     else if (type === "run.finished") end = at;
   }
   if (end !== null) for (const bar of open.values()) bar.to = end;
@@ -71,7 +72,8 @@ export function drawEvents(target, events) {
 
 function drawRows(target, rows, begin, last, timed = true) {
   const all = Math.max(last - begin, 0.001);
-  const text = ({ state, took, units }) => (timed && state === "done" ? (units.size > 1 ? `${units.size} × · ` : "") + span(took) : state);
+  const text = ({ state, took, units }) =>
+    timed && state === "done" ? (units.size > 1 ? `${units.size} × · ` : "") + span(took) : state;
   const bar = ({ from, to, state }) => bit(state, (from - begin) / all, ((to ?? last) - from) / all);
   fill(target, timed && axis(all), items(rows, text, bar));
 }
@@ -94,10 +96,18 @@ export function drawHistory(target, history) {
 }
 
 function items(rows, text, bar) {
-  const item = (row) => h("li", { title: [row.name, row.note].filter(Boolean).join(": ") }, h("span.name", row.name),
-    h("span.track", { "aria-hidden": "true" }, row.bars.slice(-MAX_BARS).map(bar)),
-    h("span", { class: `took ${row.state === "failed" ? "bad" : ""}` }, text(row), h("span.away", ` ${row.note}`)));
-  return [rows.slice(0, MAX_ROWS).map(item), rows.length > MAX_ROWS && h("li", `and ${rows.length - MAX_ROWS} more nodes`)];
+  const item = (row) =>
+    h(
+      "li",
+      { title: [row.name, row.note].filter(Boolean).join(": ") },
+      h("span.name", row.name),
+      h("span.track", { "aria-hidden": "true" }, row.bars.slice(-MAX_BARS).map(bar)),
+      h("span", { class: `took ${row.state === "failed" ? "bad" : ""}` }, text(row), h("span.away", ` ${row.note}`)),
+    );
+  return [
+    rows.slice(0, MAX_ROWS).map(item),
+    rows.length > MAX_ROWS && h("li", `and ${rows.length - MAX_ROWS} more nodes`),
+  ];
 }
 
 function bit(state, from, wide) {

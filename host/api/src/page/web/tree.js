@@ -20,8 +20,12 @@ function branch(key, value, open) {
   const entries = Object.entries(value);
   const inner = h("div");
   const count = Array.isArray(value) ? `[ ${entries.length} ]` : `{ ${entries.length} }`;
-  const folded = h("details", { ontoggle: () => folded.open && !inner.hasChildNodes() && grow(inner, entries, open - 1) },
-    h("summary", name, h("span.size", count)), inner);
+  const folded = h(
+    "details",
+    { ontoggle: () => folded.open && !inner.hasChildNodes() && grow(inner, entries, open - 1) },
+    h("summary", name, h("span.size", count)),
+    inner,
+  );
   if (open > 0 && entries.length <= CHUNK) {
     grow(inner, entries, open - 1);
     folded.open = true;
@@ -36,12 +40,23 @@ function grow(inner, entries, open, from = 0) {
 }
 
 function scalar(value) {
-  if (typeof value !== "string") return h("span", { class: typeof value }, Array.isArray(value) ? "[ ]" : value && typeof value === "object" ? "{ }" : String(value));
+  if (typeof value !== "string")
+    return h(
+      "span",
+      { class: typeof value },
+      Array.isArray(value) ? "[ ]" : value && typeof value === "object" ? "{ }" : String(value),
+    );
   const shown = h("span.string", JSON.stringify(value.slice(0, LONG)));
-  return [shown, value.length > LONG && more(`all ${value.length} characters`, () => (shown.textContent = JSON.stringify(value)))];
+  return [
+    shown,
+    value.length > LONG && more(`all ${value.length} characters`, () => shown.replaceChildren(JSON.stringify(value))),
+  ];
 }
 
 function more(text, act) {
-  const button = h("button.plain", { onclick: () => (button.remove(), act()) }, text);
-  return button;
+  const onclick = ({ target }) => {
+    target.remove();
+    act();
+  };
+  return h("button.plain", { onclick }, text);
 }

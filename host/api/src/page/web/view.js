@@ -1,6 +1,7 @@
-// What the views on demand share: polling, and drawing without losing the focus.
+// What the views share: polling, tables, actions, and drawing without losing the focus.
 
-import { add, fill, h } from "./dom.js";
+import { add, announce, fill, h } from "./dom.js";
+import { refreshHost } from "./host.js";
 import { problemBox } from "./problem.js";
 
 const POLL_MS = 1000;
@@ -13,17 +14,56 @@ export function size(bytes) {
 /** On a phone, each cell shows the name of its column. */
 export function table(label, columns, rows) {
   if (rows.length === 0) return h("p.empty", `No ${label}.`);
-  return h("table.records", { "aria-label": label }, h("thead", h("tr", columns.map((name) => h("th", { scope: "col" }, name)))),
-    h("tbody", rows.map((cells) => h("tr", cells.map((cell, at) => h("td", { "data-column": columns[at] }, h("span", cell)))))));
+  const heads = columns.map((name) => h("th", { scope: "col" }, name));
+  const row = (cells) =>
+    h(
+      "tr",
+      cells.map((cell, at) => h("td", { "data-column": columns[at] }, h("span", cell))),
+    );
+  return h("table.records", { "aria-label": label }, h("thead", h("tr", heads)), h("tbody", rows.map(row)));
+}
+
+/** Shows pairs of a name and a value. */
+export function tiles(pairs) {
+  return h(
+    "dl.tiles",
+    pairs.map(([name, value]) => h("div.tile", h("dt", name), h("dd", {}, value ?? "–"))),
+  );
+}
+
+/** Returns a place for refusals, and a function that makes the buttons whose refusals it shows.
+ * A button runs `act` after the `question`, if it has one. Its `subject` tells it from those with the same text. */
+export function actions(signal) {
+  const refusal = h("div.notices");
+  const running = new Set();
+  const button = (text, subject, act, question) => {
+    const label = `${text} ${subject}`;
+    async function onclick() {
+      if (running.has(label) || (question && !confirm(question))) return;
+      running.add(label);
+      fill(refusal);
+      try {
+        await act();
+        announce(`${label}: done`);
+        refreshHost();
+      } catch (problem) {
+        if (!signal.aborted) fill(refusal, problemBox(problem)).scrollIntoView({ block: "nearest" });
+      }
+      running.delete(label);
+    }
+    return h(
+      question ? "button.grave" : "button",
+      { type: "button", onclick, "aria-label": label, "data-focus": label },
+      text,
+    );
+  };
+  return { refusal, button };
 }
 
 /** Returns a page that shows a list, or the item that the route names. Each view fills `main`, which has its heading,
  * and returns a function that refreshes it. */
-export function polledPage(styles, listView, itemView) {
-  const styled = new Promise((done) => add(document.head, h("link", { rel: "stylesheet", href: styles, onload: done, onerror: done })));
+export function polledPage(listView, itemView) {
   return async (main, { parts: [, name], query }, signal) => {
-    await styled;
-    if (signal.aborted) return;
     const notice = h("div.notices");
     add(main, notice);
     await poll(name && itemView ? itemView(main, name, signal, query) : listView(main, signal, query), notice, signal);
@@ -31,13 +71,20 @@ export function polledPage(styles, listView, itemView) {
 }
 
 async function poll(refresh, notice, signal) {
+  let shown = null;
   for (let first = true; !signal.aborted; first = false) {
     try {
-      if (first || !document.hidden) await refresh().then(() => fill(notice));
+      if (first || !document.hidden) {
+        // A view returns false if nothing will change.
+        if ((await refresh()) === false) return;
+        shown = null;
+        if (notice.hasChildNodes()) fill(notice);
+      }
     } catch (problem) {
       if (signal.aborted) return;
       // An alert that is replaced is read out again.
-      if (notice.querySelector("strong")?.textContent !== problem.message) fill(notice, problemBox(problem));
+      if (shown !== problem.message) fill(notice, problemBox(problem));
+      shown = problem.message;
       // A new key shows the page again.
       if (problem.status === 401 || problem.status === 403) return;
     }
@@ -49,9 +96,12 @@ async function poll(refresh, notice, signal) {
 export function redraw(into, draw) {
   let shown;
   return (data) => {
-    if (shown === (shown = JSON.stringify(data))) return;
+    const text = JSON.stringify(data);
+    if (text === shown) return;
+    shown = text;
     const focused = into.contains(document.activeElement) && document.activeElement.dataset.focus;
     fill(into, draw(data));
-    [...into.querySelectorAll("[data-focus]")].find((element) => element.dataset.focus === focused)?.focus({ preventScroll: true });
+    const successor = [...into.querySelectorAll("[data-focus]")].find((element) => element.dataset.focus === focused);
+    successor?.focus({ preventScroll: true });
   };
 }

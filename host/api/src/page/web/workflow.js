@@ -1,53 +1,86 @@
-// The workflow page: graph, execute form and document.
+// A workflow: its graph with the states of the latest run, the form that starts one, and its document.
 
-import { api, problemOf, request } from "./api.js";
-import { add, fact, fill, h, link, title } from "./dom.js";
+import { api, pathOf } from "./api.js";
+import { add, fact, h, link, rich } from "./dom.js";
+import { bus, eventsOf } from "./events.js";
 import { executeForm } from "./form.js";
-import { moment, plural } from "./format.js";
-import { attempt } from "./problem.js";
+import { moment, span } from "./format.js";
+import { graphView } from "./graph.js";
+import { lastHour } from "./plot.js";
+import { statesOfEvents } from "./states.js";
 import { tree } from "./tree.js";
 
-export async function workflowPage(main, { parts: [, name], query }, signal) {
-  const path = `/workflows/${encodeURIComponent(name)}`;
-  fill(main, title(name));
-  const which = query.get("version");
-  const [info, { versions }] = await Promise.all([
-    api(which ? `${path}?version=${encodeURIComponent(which)}` : path, { signal }), api(`${path}/versions`, { signal }),
+export async function page(main, { parts: [, name], query }, signal) {
+  const path = pathOf("workflows", name);
+  const wanted = query.get("version");
+  const [info, { versions }, { flows }] = await Promise.all([
+    api(wanted ? `${path}?version=${encodeURIComponent(wanted)}` : path, { signal }),
+    api(`${path}/versions`, { signal }),
+    api("/flows", { signal }),
   ]);
   const at = `version=${info.version}`;
   const schema = await api(`${path}/schema?${at}`, { signal });
-  const chosen = h("select#version", { onchange: () => (location.hash = link(["workflows", name], { version: chosen.value })) },
-    versions.toReversed().map(({ version }) => h("option", { selected: version === info.version }, version)));
-  const picture = h("div.sheet.picture");
-  add(main,
-    h("dl.facts", fact(h("label", { for: "version" }, "Version"), chosen), fact("Registered", moment(info.registered)),
-      fact("Nodes", info.nodes), fact("Connections", info.connections),
-      fact("Runs", h("a", { href: link(["runs"], { workflow: name }) }, "of this workflow"))),
-    info.warnings.map((warning) => h("div.notice", warning)),
-    picture, executeForm(name, info.version, info.document.inputs ? { "": schema } : schema.properties, connected(info.document)),
+  const chooseVersion = ({ target }) => {
+    location.hash = link(["workflows", name], { version: target.value });
+  };
+  const options = versions
+    .toReversed()
+    .map(({ version }) => h("option", { selected: version === info.version }, version));
+  const graph = graphView(query.get("node"), signal);
+  const fields = info.document.inputs ? { "": schema } : schema.properties;
+  add(
+    main,
+    info.description && h("p#description", info.description),
+    h(
+      "div.head",
+      h(
+        "dl.facts",
+        fact(h("label", { for: "version" }, "Version"), h("select#version", { onchange: chooseVersion }, options)),
+        fact("Deployed", moment(info.registered)),
+        fact("Runs", h("a", { href: link(["runs"], { workflow: name }) }, "of this workflow")),
+      ),
+      h("a.button.end#edit", { href: link(["edit", name]) }, "Edit"),
+    ),
+    info.warnings.map((warning) => h("div.notice", h("p", rich(warning)))),
+    graph.element,
+    flows.some((flow) => flow.name === name)
+      ? h("div.notice", h("p", "It is deployed as ", h("a", { href: link(["flows", name]) }, "a flow"), "."))
+      : executeForm(name, info.version, fields, connected(info.document)),
     schema.$defs?.outputs && outputList(schema.$defs.outputs),
-    h("details.sheet", h("summary", "Document"), tree(info.document, 2)));
-  const alt = `The graph of ${name}: ${plural(info.nodes, "node")}, ${plural(info.connections, "connection")}`;
-  await attempt(picture, signal, () => draw(picture, `${path}/graph?${at}`, alt, signal));
+    durationPlot(name, signal),
+    h("details.sheet", h("summary", "Document"), tree(info.document, 2)),
+  );
+  followLatestRun(name, graph, signal);
+  await graph.load(`${path}/layout?${at}`);
+}
+
+export function durationPlot(workflow, signal) {
+  const label = (tags) => tags.workflow === workflow && workflow;
+  return lastHour({ title: "Duration of runs", metric: "run_duration", label, format: (s) => span(s * 1000) }, signal);
+}
+
+function followLatestRun(name, graph, signal) {
+  let latest = null;
+  const show = graph.throttled(() => graph.showStates(statesOfEvents(eventsOf(latest))));
+  const onEvent = ({ detail: { type, run, data } }) => {
+    if (type === "run.started" && data.workflow === name) latest = run;
+    if (latest && run === latest) show();
+  };
+  bus.addEventListener("event", onEvent, { signal });
 }
 
 /** The declared outputs, with their types and descriptions. */
 function outputList({ properties }) {
   const facts = Object.entries(properties).map(([name, { type = "any", description }]) =>
-    fact(name, [[type].flat().join(" or "), description].filter(Boolean).join(": ")));
-  return h("section.sheet#outputs", h("h2", "Outputs"), facts.length > 0 ? h("dl.facts", facts) : h("p.quiet", "This workflow returns no outputs."));
-}
-
-/** Shows the SVG as a blob image, so it cannot run scripts or load resources. */
-async function draw(into, path, alt, signal) {
-  const response = await request(path, { signal });
-  if (!response.ok) throw await problemOf(response);
-  const src = URL.createObjectURL(new Blob([await response.arrayBuffer()], { type: "image/svg+xml" }));
-  signal.addEventListener("abort", () => URL.revokeObjectURL(src));
-  fill(into, h("img#picture", { src, alt }));
+    fact(name, [[type].flat().join(" or "), description].filter(Boolean).join(": ")),
+  );
+  const list = facts.length > 0 ? h("dl.facts", facts) : h("p.quiet", "This workflow returns no outputs.");
+  return h("section.sheet#outputs", h("h2", "Outputs"), list);
 }
 
 /** The connected inputs, as `node\ninput`. */
 function connected({ connections = [] }) {
-  return new Set(connections.map(({ to }) => (typeof to === "string" ? to.replace(".", "\n") : `${to.node}\n${to.input}`)));
+  return new Set(
+    connections.map(({ to }) => (typeof to === "string" ? to.replace(".", "\n") : `${to.node}\n${to.input}`)),
+  );
 }

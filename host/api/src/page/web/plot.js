@@ -1,0 +1,67 @@
+// Plots of the last hour, from the samples of the monitor.
+
+import { api } from "./api.js";
+import { fill, h, svg } from "./dom.js";
+import { now } from "./format.js";
+
+const HOUR_MS = 3_600_000;
+const STEP_S = 30;
+const REFRESH_MS = 15_000;
+/** Each has a pattern as well as a colour. */
+const MAX_SERIES = 5;
+/** A line is not drawn across a longer time without samples. */
+const GAP_MS = 3 * STEP_S * 1000;
+
+/** The smallest of 1, 2 or 5 times a power of ten that is at least `value`. */
+function roundUp(value) {
+  const power = 10 ** Math.floor(Math.log10(value || 1));
+  return power * ([1, 2, 5].find((times) => times * power >= value) ?? 10);
+}
+
+function draw(series, { title, format, max }) {
+  const start = now() - HOUR_MS;
+  const top = max ?? roundUp(Math.max(...series.flatMap(([, points]) => points.map(({ value }) => value))));
+  const step = ({ at, value }, index, points) => {
+    const point = `${(Math.max(at - start, 0) / HOUR_MS) * 100} ${100 - (value / top) * 100}`;
+    // A line without length is drawn as a dot.
+    return index > 0 && at - points[index - 1].at <= GAP_MS ? `L${point}` : `M${point}h0`;
+  };
+  const lines = series.map(([, points], index) =>
+    svg("path", { class: `series-${index}`, d: points.map(step).join("") }),
+  );
+  const legend = series.map(([name, points], index) =>
+    h(`span.series-${index}`, `${name} ${format(points.at(-1).value)}`),
+  );
+  return [
+    h("div.head", h("h2", title), h("p.actions.quiet.legend.end", legend)),
+    h(
+      "div.plot",
+      { "aria-hidden": "true" },
+      h("div.scale.quiet", h("span", format(top)), h("span", "0")),
+      svg("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none" }, lines),
+      h("div.times.quiet", h("span", "1 h ago"), h("span", "30 min"), h("span", "now")),
+    ),
+  ];
+}
+
+/** Returns a plot of `metric` that follows the monitor, and is hidden without samples or the right to read them.
+ * `label(tags)` names the series of a sample, or returns nothing to leave it out. */
+export function lastHour(options, signal) {
+  const element = h("section.sheet.chart", { hidden: true });
+  async function refresh() {
+    const query = new URLSearchParams({ metric: options.metric, edge: "local", step_s: STEP_S, limit: 10_000 });
+    const series = new Map();
+    for (const { tags, timestamp, value } of (await api(`/monitor/metrics?${query}`, { signal })).metrics) {
+      const name = options.label(tags);
+      if (name && !series.has(name)) series.set(name, []);
+      series.get(name)?.push({ at: Date.parse(timestamp), value: Number(value) });
+    }
+    element.hidden = series.size === 0;
+    if (!element.hidden) fill(element, draw([...series].slice(0, MAX_SERIES), options));
+  }
+  const update = () => refresh().catch((problem) => problem.status === 403 && clearInterval(timer));
+  const timer = setInterval(() => document.hidden || update(), REFRESH_MS);
+  signal.addEventListener("abort", () => clearInterval(timer));
+  update();
+  return element;
+}
