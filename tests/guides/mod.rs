@@ -172,6 +172,7 @@ macro_rules! guides {
 guides! {
     mod pages {
         allocation_works_as_written: "allocation.md";
+        apply_works_as_written: "apply.md";
         architecture_works_as_written: "architecture.md";
         capacity_works_as_written: "capacity.md";
         cli_works_as_written: "cli.md";
@@ -183,6 +184,7 @@ guides! {
         databases_works_as_written: "databases.md";
         dead_letters_works_as_written: "dead-letters.md";
         debugging_works_as_written: "debugging.md";
+        deploying_flows_works_as_written: "deploying-flows.md";
         design_decisions_works_as_written: "design-decisions.md";
         durability_works_as_written: "durability.md";
         edge_data_works_as_written: "edge-data.md";
@@ -201,6 +203,7 @@ guides! {
         functions_library_works_as_written: "functions-library.md";
         getting_started_works_as_written: "getting-started.md";
         glossary_works_as_written: "glossary.md";
+        index_works_as_written: "README.md";
         inputs_works_as_written: "inputs.md";
         installing_works_as_written: "installing.md";
         joins_works_as_written: "joins.md";
@@ -229,9 +232,12 @@ guides! {
         state_works_as_written: "state.md";
         streaming_nodes_works_as_written: "streaming-nodes.md";
         tables_works_as_written: "tables.md";
+        terms_works_as_written: "terms.md";
         testing_works_as_written: "testing.md";
         text_and_numbers_works_as_written: "text-and-numbers.md";
+        upgrading_works_as_written: "upgrading.md";
         vars_works_as_written: "vars.md";
+        web_page_works_as_written: "web-page.md";
         webassembly_works_as_written: "webassembly.md";
         workflow_documents_works_as_written: "workflow-documents.md";
         writing_a_node_works_as_written: "writing-a-node.md";
@@ -239,7 +245,6 @@ guides! {
     mod needs_curl {
         artifacts_works_as_written: "artifacts.md";
         confinement_works_as_written: "confinement.md";
-        deploying_flows_works_as_written: "deploying-flows.md";
         functions_works_as_written: "functions.md";
         hub_works_as_written: "hub.md";
         keys_works_as_written: "keys.md";
