@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use kailash_core::{Map, Result, Text, Value, Workflow, exec::Priority};
 use kailash_edge::monitor::{
-    Monitoring,
+    FaultKind, Monitoring,
     alerts::{Alert, Event, Notification},
 };
 use kailash_host_base::{
@@ -20,6 +20,9 @@ use tokio::sync::Mutex;
 
 /// The route in the origin of its runs.
 const ROUTE: &str = "alert";
+
+/// Not `run_failed`, whose cooldown would then delay the first failure of a real run.
+const CANNOT_NOTIFY: FaultKind = FaultKind { name: "notification_failed", tag: "workflow" };
 
 /// Starts one run for each notification of a raised alert.
 #[derive(Clone)]
@@ -74,18 +77,23 @@ impl AlertWorkflow {
                     let message =
                         format!("workflow `{workflow}` cannot be started for alerts: {}", error.code());
                     self.monitoring
-                        .with(|monitor, now| monitor.raise_fault(now, RUN_FAILED, workflow, message));
+                        .with(|monitor, now| monitor.raise_fault(now, CANNOT_NOTIFY, workflow, message));
                 }
                 break;
             }
             progress.handled = Some(notification.sequence);
+        }
+        if !progress.is_failing {
+            self.monitoring.with(|monitor, now| monitor.retain_faults(now, CANNOT_NOTIFY, |_| false));
         }
         progress.handled
     }
 
     async fn start(&self, Notification { event, alert, .. }: &Notification) -> Result<()> {
         // Its own failure would start it again, without end.
-        if *event != Event::Raised || RUN_FAILED.subject_of(alert) == Some(self.name.as_str()) {
+        let is_own =
+            [RUN_FAILED, CANNOT_NOTIFY].iter().any(|kind| kind.subject_of(alert) == Some(self.name.as_str()));
+        if *event != Event::Raised || is_own {
             return Ok(());
         }
         let version = self.workflows.newest(&self.name)?;

@@ -1,17 +1,22 @@
-//! Turns failing flows and schedules into alerts of the monitor. A failed run raises its own.
+//! Turns failing flows, schedules and rollouts into alerts of the monitor. A failed run raises its own.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use async_trait::async_trait;
 use kailash_core::{Result, Text};
-use kailash_edge::monitor::{FaultKind, Monitoring};
+use kailash_edge::{
+    desired::RolloutState,
+    monitor::{FaultKind, Monitoring},
+};
 use kailash_host_base::{
-    config::Config,
     run_usage::RUN_FAILED,
     service::{HostService, Startup},
     supervisor::FailurePolicy,
 };
-use kailash_host_fleet::schedules::{ListedSchedule, Schedules};
+use kailash_host_fleet::{
+    rollouts::Rollouts,
+    schedules::{ListedSchedule, Schedules},
+};
 use kailash_host_runs::{
     flows::{FlowState, FlowStatus, Flows},
     workflows::Workflows,
@@ -21,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 
 const FLOW_FAILED: FaultKind = FaultKind { name: "flow_failed", tag: "flow" };
 const SCHEDULE_FAILED: FaultKind = FaultKind { name: "schedule_failed", tag: "schedule" };
+const ROLLOUT_FAILED: FaultKind = FaultKind { name: "rollout_failed", tag: "rollout" };
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -37,15 +43,14 @@ pub(crate) fn set_faults(monitoring: &Monitoring, kind: FaultKind, faults: Fault
     });
 }
 
-/// Keeps one alert active for each flow and each schedule that fails.
+/// Keeps one alert active for each flow, schedule and rollout that fails.
 #[derive(Clone)]
 pub(crate) struct FaultWatcher {
     monitoring: Monitoring,
     workflows: Workflows,
     flows: Flows,
     schedules: Schedules,
-    /// `monitor.workflow`, whose absence is itself a fault.
-    alert_workflow: Option<String>,
+    rollouts: Rollouts,
 }
 
 #[async_trait]
@@ -58,18 +63,18 @@ impl HostService for FaultWatcher {
 
 impl FaultWatcher {
     pub(crate) fn new(
-        config: &Config,
         monitoring: &Monitoring,
         workflows: &Workflows,
         flows: &Flows,
         schedules: &Schedules,
+        rollouts: &Rollouts,
     ) -> Self {
         Self {
             monitoring: monitoring.clone(),
             workflows: workflows.clone(),
             flows: flows.clone(),
             schedules: schedules.clone(),
-            alert_workflow: config.monitor.workflow.clone(),
+            rollouts: rollouts.clone(),
         }
     }
 
@@ -80,6 +85,11 @@ impl FaultWatcher {
                 FLOW_FAILED,
                 self.flows.all().iter().filter_map(|flow| self.flow_fault(flow)).collect(),
             );
+            set_faults(
+                &self.monitoring,
+                ROLLOUT_FAILED,
+                self.rollouts.failures().into_iter().map(rollout_fault).collect(),
+            );
             // While the schedules cannot be read, their alerts stay as they are.
             if let Some(Ok(schedules)) = stop.run_until_cancelled(self.schedules.list(None)).await {
                 let faults =
@@ -87,9 +97,7 @@ impl FaultWatcher {
                 set_faults(&self.monitoring, SCHEDULE_FAILED, faults.collect());
             }
             // No later run can clear the alert of a workflow that was removed.
-            let exists = |workflow: &str| {
-                self.workflows.newest(workflow).is_ok() || self.alert_workflow.as_deref() == Some(workflow)
-            };
+            let exists = |workflow: &str| self.workflows.newest(workflow).is_ok();
             self.monitoring.with(|monitor, now| monitor.retain_faults(now, RUN_FAILED, exists));
         }
         Ok(())
@@ -123,4 +131,10 @@ impl FaultWatcher {
         };
         Some((name, message))
     }
+}
+
+fn rollout_fault((name, state): (Text, RolloutState)) -> (Text, String) {
+    let outcome = if state == RolloutState::RolledBack { "was rolled back" } else { "has failed" };
+    let message = format!("the rollout `{name}` {outcome}");
+    (name, message)
 }

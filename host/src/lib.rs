@@ -7,6 +7,7 @@
 //! `lifecycle/assemble.rs` lists the services in the order of their start. This crate also has what joins several
 //! layers, such as the monitor and [`rollout_subjects`], and [`edge_runtime`], a device inside another program.
 
+mod activity;
 mod alert_delivery;
 mod alert_workflow;
 mod confinement;

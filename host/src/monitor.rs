@@ -3,6 +3,7 @@
 //! ```text
 //! the machine ──interval_s──┐
 //! runs that ended ──────────┤
+//! functions, collections ───┤
 //! flows ──every 15 s────────┼──> Monitoring ──> `monitor/` in the data folder
 //! nodes ────────────────────┘        └─ notifications ──> AlertDelivery
 //! ```
@@ -11,7 +12,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use kailash_core::Result;
-use kailash_edge::monitor::{Detectors, LOCAL, Monitoring, alerts::AlertSettings};
+use kailash_edge::{
+    data::DataService,
+    monitor::{Detectors, LOCAL, Monitoring, alerts::AlertSettings},
+};
 use kailash_host_base::{
     config::Config,
     folder_lock::when_unlocked,
@@ -20,10 +24,13 @@ use kailash_host_base::{
     supervisor::FailurePolicy,
     unusable_files::UnusableFiles,
 };
+use kailash_host_fleet::functions::Functions;
 use kailash_host_runs::flows::{FlowSampler, Flows};
 use kailash_runtime::task;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
+
+use crate::activity::{ActivitySampler, sample_collections};
 
 /// How often the monitor evaluates its checks and saves its history, even if the machine is not sampled.
 const TICK_INTERVAL: Duration = Duration::from_secs(15);
@@ -61,18 +68,53 @@ pub(crate) async fn open(config: &Config, unusable: &UnusableFiles) -> Result<Mo
     }
 }
 
-/// Samples the machine and the flows.
+/// Samples the machine, the flows, the functions and the collections.
+#[derive(Clone)]
 pub(crate) struct MonitorSampler {
     monitoring: Monitoring,
     flows: Flows,
+    functions: Functions,
+    data: DataService,
     /// Older readings of the machine are not exported.
     max_age_micros: i64,
 }
 
 impl MonitorSampler {
-    pub(crate) fn new(config: &Config, monitoring: &Monitoring, flows: &Flows) -> Self {
-        let max_age_micros = config.monitor.settings().health.silence;
-        Self { monitoring: monitoring.clone(), flows: flows.clone(), max_age_micros }
+    pub(crate) fn new(
+        config: &Config,
+        monitoring: &Monitoring,
+        flows: &Flows,
+        functions: &Functions,
+        data: &DataService,
+    ) -> Self {
+        Self {
+            monitoring: monitoring.clone(),
+            flows: flows.clone(),
+            functions: functions.clone(),
+            data: data.clone(),
+            max_age_micros: config.monitor.settings().health.silence,
+        }
+    }
+
+    /// Periodically takes samples, evaluates the checks and saves the history, until `stop`.
+    async fn tick_until(self, stop: CancellationToken) -> Result<()> {
+        let monitoring = &self.monitoring;
+        let mut flow_sampler = FlowSampler::start();
+        let mut activity = ActivitySampler::start();
+        while stop.run_until_cancelled(sleep(TICK_INTERVAL)).await.is_some() {
+            flow_sampler.sample(&self.flows, monitoring);
+            activity.sample_functions(&self.functions, monitoring);
+            let owned = self.clone();
+            stop.run_until_cancelled(task::spawn_blocking(move || {
+                sample_collections(&owned.data, &owned.monitoring);
+            }))
+            .await;
+            monitoring.with(|monitor, now| monitor.tick(now));
+            if let Some(Err(error)) = stop.run_until_cancelled(monitoring.write()).await {
+                tracing::warn!(target: "kailash::host::monitor", %error, "cannot save the monitor's history");
+            }
+        }
+        Ok(())
     }
 }
 
@@ -83,11 +125,8 @@ impl HostService for MonitorSampler {
     }
 
     async fn start(&self, startup: &mut Startup<'_>) {
-        let handle = self.monitoring.clone();
-        let flows = self.flows.clone();
-        startup.tasks.start("monitor", FailurePolicy::Restart, move |stop| {
-            tick_until(handle.clone(), flows.clone(), stop)
-        });
+        let sampler = self.clone();
+        startup.tasks.start("monitor", FailurePolicy::Restart, move |stop| sampler.clone().tick_until(stop));
         let section = &startup.config.monitor;
         if section.every_s > 0
             && let Err(error) = self.monitoring.watch_always(LOCAL, Duration::from_secs(section.every_s))
@@ -95,19 +134,6 @@ impl HostService for MonitorSampler {
             tracing::warn!(target: "kailash::host::monitor", %error, "cannot monitor this machine");
         }
     }
-}
-
-/// Periodically samples the flows, evaluates the checks and saves the history, until `stop`.
-async fn tick_until(monitoring: Monitoring, flows: Flows, stop: CancellationToken) -> Result<()> {
-    let mut sampler = FlowSampler::start();
-    while stop.run_until_cancelled(sleep(TICK_INTERVAL)).await.is_some() {
-        sampler.sample(&flows, &monitoring);
-        monitoring.with(|monitor, now| monitor.tick(now));
-        if let Some(Err(error)) = stop.run_until_cancelled(monitoring.write()).await {
-            tracing::warn!(target: "kailash::host::monitor", %error, "cannot save the monitor's history");
-        }
-    }
-    Ok(())
 }
 
 /// Ends the monitor and saves its new samples, once the services that feed it have closed.

@@ -9,9 +9,10 @@ use std::{
     process,
     sync::{
         Arc, OnceLock,
-        mpsc::{Sender, channel},
+        mpsc::{Receiver, Sender, channel},
     },
     thread,
+    time::Duration,
 };
 
 use rustix::process::Signal as Number;
@@ -93,6 +94,9 @@ fn may_ignore_hang_up() -> bool {
     }
 }
 
+/// How long a signal waits for the work that it cancels to have started.
+const START_GRACE: Duration = Duration::from_secs(2);
+
 type SignalHandler = OnceLock<Box<dyn Fn() + Send + Sync>>;
 
 #[derive(Default)]
@@ -102,34 +106,41 @@ struct SignalHandlers {
 }
 
 /// The handle of the signal thread. It is a separate thread because a CPU-bound node may block the thread of the run.
-pub(in crate::cli) struct SignalListener(Arc<SignalHandlers>);
+pub(in crate::cli) struct SignalListener {
+    handlers: Arc<SignalHandlers>,
+    callback_set: Sender<()>,
+}
 
 impl SignalListener {
     /// Sets the callback that cancels the run.
     pub(in crate::cli) fn on_cancel(&self, cancel: impl Fn() + Send + Sync + 'static) {
         // Called once per process, so a second callback can be ignored.
-        drop(self.0.cancel.set(Box::new(cancel)));
+        drop(self.handlers.cancel.set(Box::new(cancel)));
+        self.callback_set.send(()).ok();
     }
 
     /// Sets the callback that SIGHUP invokes instead of cancelling.
     pub(in crate::cli) fn on_hang_up(&self, stop: impl Fn() + Send + Sync + 'static) {
-        drop(self.0.hang_up.set(Box::new(stop)));
+        drop(self.handlers.hang_up.set(Box::new(stop)));
     }
 }
 
-/// Starts the signal thread. A signal that arrives before a cancel callback is set exits the process.
+/// Starts the signal thread. A signal exits the process if no cancel callback is set soon after it.
 pub(in crate::cli) fn install() -> io::Result<SignalListener> {
     let handlers = Arc::new(SignalHandlers::default());
     let (ready, installed) = channel();
+    let (callback_set, has_callback) = channel();
     let shared = Arc::clone(&handlers);
-    thread::Builder::new().name("kailash-signals".into()).spawn(move || listen(&shared, &ready))?;
+    thread::Builder::new()
+        .name("kailash-signals".into())
+        .spawn(move || listen(&shared, &ready, &has_callback))?;
     match installed.recv() {
-        Ok(result) => result.map(|()| SignalListener(handlers)),
+        Ok(result) => result.map(|()| SignalListener { handlers, callback_set }),
         Err(_) => Err(io::Error::other("the signal thread exited unexpectedly")),
     }
 }
 
-fn listen(handlers: &SignalHandlers, ready: &Sender<io::Result<()>>) {
+fn listen(handlers: &SignalHandlers, ready: &Sender<io::Result<()>>, has_callback: &Receiver<()>) {
     let setup = Builder::new_current_thread().enable_io().build().and_then(|executor| {
         let _guard = executor.enter();
         Ok((StopSignals::new()?, executor))
@@ -142,7 +153,12 @@ fn listen(handlers: &SignalHandlers, ready: &Sender<io::Result<()>>) {
         return;
     }
     loop {
-        let handler = match executor.block_on(signals.next()) {
+        let request = executor.block_on(signals.next());
+        // The work may have begun a moment before its callback is set.
+        if handlers.cancel.get().is_none() && has_callback.recv_timeout(START_GRACE).is_err() {
+            process::exit(1);
+        }
+        let handler = match request {
             StopRequest::HangUp => handlers.hang_up.get().or(handlers.cancel.get()),
             StopRequest::Graceful => handlers.cancel.get(),
             StopRequest::Forced => None,

@@ -142,7 +142,9 @@ fn flow_problems(flow: &FlowOverview) -> impl Iterator<Item = HostProblem> {
     let letters =
         (flow.dead_letters > 0).then(|| format!("flow `{name}` has {} dead letters", flow.dead_letters));
     let see = format!("flow status {}", shell_word(name));
-    failing.or(stalled).or(letters).map(|message| HostProblem::new(message, see)).into_iter()
+    let see_letters = format!("dlq list --flow {}", shell_word(name));
+    let letters = letters.map(|message| HostProblem::new(message, see_letters));
+    failing.or(stalled).map(|message| HostProblem::new(message, see)).into_iter().chain(letters)
 }
 
 fn schedule_problem(schedule: &ScheduleResponse) -> Option<HostProblem> {
@@ -157,9 +159,12 @@ fn alert_problem(alert: &ListedAlert) -> Option<HostProblem> {
     {
         return None;
     }
-    let see = match alert.tags.get("workflow").filter(|_| alert.metric_type == "run_failed") {
-        Some(workflow) => format!("runs list --status failed --workflow {}", shell_word(workflow)),
-        None => "alert list".to_owned(),
+    let see = match (alert.metric_type.as_str(), alert.tags.get("workflow"), alert.tags.get("rollout")) {
+        ("run_failed", Some(workflow), _) => {
+            format!("runs list --status failed --workflow {}", shell_word(workflow))
+        }
+        (_, _, Some(rollout)) => format!("rollout status {}", shell_word(rollout)),
+        _ => "alert list".to_owned(),
     };
     Some(HostProblem::new(
         format!("alert {}, {}: {}", alert.alert_id, alert.severity.name(), alert.message),

@@ -23,6 +23,7 @@ use super::{
     clock::{TestClock, YEAR},
     environment::{MAX_YEARS, TestEnvironment, run_on_test_clock},
     fake_body::{FakedNode, fake_body},
+    item_budget::ItemBudget,
     node_index::{NodeIndex, choices},
     probe::NodeProbe,
     real_body::observed_body,
@@ -42,12 +43,14 @@ pub(crate) struct FlowScript {
     sources: BTreeMap<usize, (usize, TimedItems)>,
     /// When the sources end.
     end: Duration,
+    /// How much memory the recorded items may take.
+    pub(crate) max_bytes: Option<u64>,
 }
 
 impl FlowScript {
     /// Creates a script whose sources end at `until`, or after the last item if that is later.
     pub(crate) fn new(until: Duration) -> Self {
-        Self { sources: BTreeMap::new(), end: until }
+        Self { sources: BTreeMap::new(), end: until, max_bytes: None }
     }
 
     /// Replaces the source `node` of `workflow` with `items`.
@@ -169,10 +172,13 @@ async fn execute(
         }
     };
     let seen = Arc::new(Mutex::new(HashMap::<(Text, usize), TimedItems>::new()));
+    let budget = Arc::new(ItemBudget::new(player.script.max_bytes));
     let observer = {
         let seen = Arc::clone(&seen);
+        let budget = Arc::clone(&budget);
         let clock = Arc::clone(&player.clock);
         move |node: &Text, output: usize, items: &[Item]| {
+            budget.spend(items);
             let timed = items.iter().map(|item| (clock.elapsed(), item.value.clone()));
             seen.locked().entry((node.clone(), output)).or_default().extend(timed);
         }
@@ -187,6 +193,7 @@ async fn execute(
     let fatal = tokio::select! {
         biased;
         result = flow.wait() => result.err(),
+        exceeded = budget.exceeded() => Some(exceeded),
         stuck = player.supervise(control) => Some(stuck),
     };
     if let Some(mistake) = probes.iter().find_map(|probe| probe.mistake.get()) {

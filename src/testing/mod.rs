@@ -14,6 +14,7 @@ mod environment;
 mod fake_body;
 #[cfg(feature = "cli")]
 pub(crate) mod flow_test;
+mod item_budget;
 mod node_index;
 mod probe;
 mod real_body;

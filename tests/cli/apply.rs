@@ -89,6 +89,9 @@ fn mistake_in_one_member_changes_none() {
         let refusal = site.expect(2, "apply plant").err;
         assert!(refusal.contains(cause), "{refusal}");
     }
+    site.folder.write("plant/kailash.yaml", MANIFEST);
+    site.folder.write("plant/new.yaml", "# To do\n");
+    assert!(site.expect(2, "apply plant").err.contains("new.yaml` is empty"));
     assert_eq!(euros(&site), "20");
 }
 
@@ -120,7 +123,8 @@ fn only_prune_deletes_and_never_a_flow_with_items() {
     let site = plant();
     site.folder.write("plant/ticks.yaml", TICKS.replace("item.tick", "(item.tick - 1)"));
     assert!(site.expect(1, "apply plant").err.contains("the error rate is 100.0%"));
-    assert_eq!(site.ok("workflow list"), "", "the other members are undone with the flow");
+    assert!(!site.ok("workflow list").contains("price"), "the other members are undone with the flow");
+    site.wait_for("alert list", "the rollout `set/plant` was rolled back");
     site.ok("apply plant --max-error-increase 1");
     site.wait_for("flow list", "dead letters: 1");
     std::fs::remove_file(site.folder.path("plant/ticks.yaml")).unwrap();
@@ -130,7 +134,7 @@ fn only_prune_deletes_and_never_a_flow_with_items() {
         kept.contains("? flow ticks is not in the folder") && kept.contains("? schedule yearly"),
         "{kept}"
     );
-    assert!(site.expect(2, "apply plant --prune").err.contains("1 waiting items or dead letters"));
+    assert!(site.expect(2, "apply plant --prune").err.contains("waiting items or dead letters: 1"));
 
     let letters = site.json("dlq list --flow ticks");
     site.ok(&format!("dlq remove {} --flow ticks", letters[0]["id"].as_str().unwrap()));
@@ -151,4 +155,69 @@ fn first_version_that_fails_gives_back_what_it_took_over() {
     );
     assert_eq!((euros(&site).as_str(), cron(&site)), ("10", json!("0 0 9 9 *")));
     assert!(site.ok("flow list").contains("stopped"), "a flow with durable links keeps them");
+}
+
+#[test]
+fn pruned_flow_whose_node_holds_items_only_stops() {
+    let site = plant();
+    let batches = "  batch: { type: Batch, from: clock, config: { size: 1000 } }\n  log: { type: JSONLinesLog, from: batch, config: { folder: out } }\n";
+    site.folder.write("plant/ticks.yaml", format!("{TICKS}{batches}"));
+    site.ok("apply plant");
+    std::fs::remove_file(site.folder.path("plant/ticks.yaml")).unwrap();
+    let only_stops = || site.kailash("apply plant --prune --dry-run").out.contains("`batch` may hold items");
+    Wait::new("the item in the batch").blocking(|| only_stops().then_some(()));
+    assert!(site.expect(0, "apply plant --prune").err.contains("kept for its items"));
+    assert_eq!(site.json("flow status ticks")["status"], "stopped");
+    site.ok("flow remove ticks");
+}
+
+#[test]
+fn undo_gives_schedules_back_with_their_progress() {
+    let site = plant();
+    site.folder.write("price.yaml", PRICE);
+    site.ok("workflow deploy price.yaml");
+    site.ok("schedule add yearly --workflow price --cron 0~0~5~1~*");
+    site.ok("apply plant");
+    site.ok("rollout remove set/plant");
+    assert_eq!(cron(&site), "0 0 5 1 *", "the set had only taken it over");
+
+    site.ok("apply plant");
+    site.ok("schedule pause yearly");
+    site.folder.write("plant/kailash.yaml", "");
+    site.ok("apply plant --prune");
+    site.ok("rollout undo set/plant --wait");
+    assert!(site.ok("schedule list").contains("paused"));
+
+    site.ok("apply plant --prune");
+    site.ok("schedule add yearly --workflow price --cron 0~0~7~1~*");
+    assert!(site.expect(1, "rollout undo set/plant --wait").out.contains("another schedule"));
+    assert_eq!(cron(&site), "0 0 7 1 *");
+}
+
+#[test]
+fn flow_that_was_deployed_by_hand_stays_a_flow_and_keeps_its_parameters() {
+    let site = plant();
+    let copy = "format: '2.0'\nnodes:\n  read: { type: JSONLinesReader, config: { file_path: in.jsonl } }\n  \
+                log: { type: JSONLinesLog, from: read, config: { folder: out } }";
+    site.folder.write("in.jsonl", "{}\n");
+    site.folder.write("plant/copy.yaml", copy);
+    site.ok("flow deploy plant/copy.yaml --param log.folder=chosen");
+    assert!(site.expect(2, "apply plant").err.contains("deployed with parameters"));
+    site.ok("flow deploy plant/copy.yaml");
+    assert!(site.ok("apply plant --dry-run").contains("~ flow copy (taken over)"));
+}
+
+#[test]
+fn time_that_an_item_has_lain_dead_is_no_latency() {
+    let site = plant();
+    site.folder.write("plant/ticks.yaml", TICKS.replace("item.tick", "(item.tick - 1)"));
+    site.ok("apply plant --max-error-increase 1");
+    site.wait_for("flow list", "dead letters: 1");
+    site.folder.write("plant/ticks.yaml", TICKS);
+    site.ok("apply plant");
+    let share = || site.json("flow status ticks")["nodes"][1].take();
+    let age = share()["age_p99_ms"].take();
+    site.ok("dlq retry all --flow ticks");
+    let after = Wait::new("the item").blocking(|| Some(share()).filter(|node| node["given"] == 1));
+    assert_eq!(after["age_p99_ms"], age, "{after}");
 }

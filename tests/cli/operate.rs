@@ -75,6 +75,9 @@ fn retry_repeats_no_side_effect_unless_asked_and_happens_once() {
     assert!(site.expect(2, "runs retry last").err.contains("retry.status"));
     let second = site.json(&format!("runs show {first}"))["retried_by"].as_str().unwrap().to_owned();
     assert_eq!(site.json(&format!("runs show {second}"))["started_by"]["retry_of"], first);
+    assert!(site.expect(2, &format!("runs remove {second}")).err.contains("retry.needed"));
+    site.ok(&format!("runs remove {first}"));
+    site.ok(&format!("runs remove {second}"));
 }
 
 #[test]

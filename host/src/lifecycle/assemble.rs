@@ -214,8 +214,8 @@ impl Host {
         let schedules = Schedules::new(scheduler, &config, &keys, &key_rates)?;
 
         // Measurements.
-        startup.add(MonitorSampler::new(&config, &monitoring, &flows)).await;
-        startup.add(FaultWatcher::new(&config, &monitoring, &workflows, &flows, &schedules)).await;
+        startup.add(MonitorSampler::new(&config, &monitoring, &flows, &functions, &data)).await;
+        startup.add(FaultWatcher::new(&monitoring, &workflows, &flows, &schedules, &rollouts)).await;
         startup
             .add_optional(
                 device.as_ref().and_then(|device| DeviceFaults::of_device(&config, device, &monitoring)),

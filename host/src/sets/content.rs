@@ -8,7 +8,10 @@ use kailash_core::{
     from_value, to_ordered_value, value,
     workflow::Dialect,
 };
-use kailash_host_fleet::{rollouts::SubjectVersion, schedules::ScheduleDefinition};
+use kailash_host_fleet::{
+    rollouts::SubjectVersion,
+    schedules::{ScheduleDefinition, ScheduleRecord},
+};
 use serde::{Deserialize, Serialize};
 
 /// What the hosts do with a document.
@@ -64,8 +67,9 @@ pub(super) struct SetStep {
     /// The documents that are new or differ. The gates judge only their calls.
     pub(super) changed: BTreeSet<Text>,
     pub(super) pruned: BTreeMap<Text, MemberKind>,
-    /// What the set has taken over, and gives back if this version is undone.
-    pub(super) adopted_schedules: BTreeMap<Text, ScheduleDefinition>,
+    /// The schedules that this version replaces or prunes, with the progress and the owner that an undo gives back.
+    pub(super) former_schedules: BTreeMap<Text, ScheduleRecord>,
+    /// The placed flows that it takes over, and that an undo gives back.
     pub(super) adopted_flows: BTreeMap<Text, PlacedDefinition>,
 }
 

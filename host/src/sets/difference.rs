@@ -17,7 +17,9 @@ pub(super) fn describe(before: &impl Serialize, after: &impl Serialize) -> Vec<S
     mask_json(&mut before);
     mask_json(&mut after);
     let line = |place: &Vec<String>| {
-        format!("{}: {} -> {}", place.join("."), shown(&before, place), shown(&after, place))
+        let [old, new] = [&before, &after].map(|masked| text_at(masked, place));
+        let common = old.chars().zip(new.chars()).take_while(|(old, new)| old == new).count();
+        format!("{}: {} -> {}", place.join("."), excerpt(&old, common), excerpt(&new, common))
     };
     let mut lines: Vec<String> = places.iter().take(MAX_LINES).map(line).collect();
     if places.len() > MAX_LINES {
@@ -41,13 +43,17 @@ fn collect_places(before: &Json, after: &Json, place: &mut Vec<String>, places: 
 }
 
 /// Stops at a mask, which may stand for a whole map.
-fn shown(masked: &Json, place: &[String]) -> String {
+fn text_at(masked: &Json, place: &[String]) -> String {
     let value = place.iter().fold(masked, |value, key| if value.is_object() { &value[key] } else { value });
-    let text = if value.is_null() { "none".to_owned() } else { value.to_string() };
-    match text.char_indices().nth(MAX_VALUE_CHARS) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text,
-    }
+    if value.is_null() { "none".to_owned() } else { value.to_string() }
+}
+
+/// Cuts a long text so that the character at `first_change` stays.
+fn excerpt(text: &str, first_change: usize) -> String {
+    let start = if first_change < MAX_VALUE_CHARS * 3 / 4 { 0 } else { first_change - MAX_VALUE_CHARS / 4 };
+    let mut chars = text.chars().skip(start);
+    let shown: String = chars.by_ref().take(MAX_VALUE_CHARS).collect();
+    format!("{}{shown}{}", if start > 0 { "…" } else { "" }, if chars.next().is_some() { "…" } else { "" })
 }
 
 #[cfg(test)]
@@ -66,5 +72,15 @@ mod tests {
             r#"nodes.old: {"type":"Timer"} -> none"#,
         ];
         assert_eq!(describe(&before, &after), expected);
+    }
+
+    #[test]
+    fn long_text_is_cut_around_its_change() {
+        let [before, after] =
+            [1, 2].map(|divisor| json!({ "code": format!("{}x / {divisor}", "pass; ".repeat(50)) }));
+        assert_eq!(
+            describe(&before, &after),
+            [r#"code: …ss; pass; pass; x / 1" -> …ss; pass; pass; x / 2""#]
+        );
     }
 }

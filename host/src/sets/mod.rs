@@ -173,6 +173,10 @@ impl Sets {
         self.contents().find(|(_, content)| content.schedules.contains_key(name)).map(|(set, _)| set)
     }
 
+    fn has_flow(&self, name: &str) -> bool {
+        self.flows.get(name).is_ok() || self.shared.placement.has_flow(name)
+    }
+
     fn contents(&self) -> impl Iterator<Item = (Text, SetContent)> {
         let versions = self.rollouts.set_versions().into_iter();
         versions.filter_map(|(set, version)| Some((set, SetContent::decode(&version).ok()?)))

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kailash_core::{
-    Error, Result, Text, Workflow,
+    Error, Map, Result, Text, Workflow,
     format::{document_of, write},
     nearest,
     validate::{Issue, Issues},
@@ -13,7 +13,7 @@ use kailash_host_fleet::{
     rollouts::{DocumentKind, StableSet},
     schedules::ScheduleDefinition,
 };
-use kailash_host_runs::workflows::check_name;
+use kailash_host_runs::workflows::{check_name, without_mark};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +21,7 @@ use super::{
     SetRequest, Sets, conflict,
     content::{MemberKind, SetContent, SetDocument, SetStep},
     difference::describe,
-    subject::check_drained,
+    subject::{check_drained, stateful_node},
 };
 
 /// What a request does with one member of a set.
@@ -132,11 +132,16 @@ impl Sets {
         if let Some(stable) = stable.filter(|stable| stable.selector != request.selector) {
             changes.push(SetChange::between("hosts", name, Some(&stable.selector), None, &request.selector));
         }
+        if stable.is_some_and(|stable| !stable.is_served) {
+            let mut change = SetChange::new(ChangeAction::Change, "hosts", name);
+            change.details.push(
+                "some serve another version; the lines above compare with the last complete one".into(),
+            );
+            changes.push(change);
+        }
         let is_change =
             |change: &SetChange| !matches!(change.action, ChangeAction::Unchanged | ChangeAction::Keep);
-        let needs_rollout = changes.iter().any(is_change)
-            || next.vars != current.vars
-            || stable.is_some_and(|stable| !stable.is_served);
+        let needs_rollout = changes.iter().any(is_change) || next.vars != current.vars;
         Ok(SetPlan { content: next, changes, needs_rollout })
     }
 }
@@ -195,21 +200,41 @@ impl Planner<'_> {
                 );
             }
         }
-        for (name, member) in
-            self.current.documents.iter().filter(|(name, _)| !self.next.documents.contains_key(*name))
-        {
-            let drained = match member.kind {
-                MemberKind::Workflow => Ok(()),
-                MemberKind::Flow => check_drained(&self.sets.flows, name).await,
-                MemberKind::PlacedFlow => self.sets.shared.check_drained(name).await,
-            };
-            issues.extend(drained.err().as_ref().map(Issue::from_error));
-            self.next.step.pruned.insert(name.clone(), member.kind);
-            self.changes.push(SetChange::new(ChangeAction::Remove, member.kind.name(), name));
+        let mut pruned = self.current.documents.clone();
+        pruned.retain(|name, _| !self.next.documents.contains_key(name));
+        for (name, member) in pruned {
+            issues.extend(self.prune_document(name, member.kind).await.err().as_ref().map(Issue::from_error));
         }
-        let pruned = self.current.schedules.keys().filter(|name| !self.next.schedules.contains_key(*name));
-        self.changes.extend(pruned.map(|name| SetChange::new(ChangeAction::Remove, "schedule", name)));
+        for name in self.current.schedules.keys().filter(|name| !self.next.schedules.contains_key(*name)) {
+            let record = self.sets.shared.schedules.record(name).await?;
+            self.next.step.former_schedules.extend(record.map(|record| (name.clone(), record)));
+            self.changes.push(SetChange::new(ChangeAction::Remove, "schedule", name));
+        }
         if issues.is_empty() { Ok(()) } else { Err(Issues(issues)) }
+    }
+
+    async fn prune_document(&mut self, name: Text, kind: MemberKind) -> Result<()> {
+        let Sets { flows, shared, .. } = self.sets;
+        let stateful = match kind {
+            MemberKind::Workflow => None,
+            MemberKind::Flow => {
+                check_drained(flows, &name).await?;
+                flows.health(&name).ok().as_ref().and_then(stateful_node)
+            }
+            MemberKind::PlacedFlow => {
+                shared.check_drained(&name).await?;
+                shared.stateful_node(&name).await.ok().flatten()
+            }
+        };
+        let mut change = SetChange::new(ChangeAction::Remove, kind.name(), &name);
+        change.details.extend(stateful.map(|node| {
+            format!(
+                "it only stops, because `{node}` may hold items; `kailash flow remove {name}` deletes them"
+            )
+        }));
+        self.changes.push(change);
+        self.next.step.pruned.insert(name, kind);
+        Ok(())
     }
 
     async fn plan_document(&mut self, name: &Text, mut member: SetDocument) -> Result<(), Issues> {
@@ -227,11 +252,12 @@ impl Planner<'_> {
             .workflows
             .newest(name)
             .ok()
-            .map(|newest| write(newest.workflow.document(), Dialect::Own))
+            .map(|newest| write(&without_mark(newest.workflow.document()), Dialect::Own))
             .transpose()?;
         if member.kind == MemberKind::PlacedFlow {
             sets.shared.check_placeable(&workflow).await?;
             if let Some(adopted) = sets.shared.placed_definition(name).filter(|_| own.is_none()) {
+                check_no_parameters(name, &adopted.parameters)?;
                 outside = Some(adopted.document.clone());
                 self.next.step.adopted_flows.insert(name.clone(), adopted);
             }
@@ -239,7 +265,8 @@ impl Planner<'_> {
         let change = SetChange::between(member.kind.name(), name, own.as_ref(), outside.as_ref(), &document);
         if change.action != ChangeAction::Unchanged {
             if member.kind == MemberKind::Flow {
-                sets.flows.check_rollout(&workflow, kailash_core::Map::new()).await?;
+                check_no_parameters(name, &sets.flows.parameters(name).await?)?;
+                sets.flows.check_rollout(&workflow, Map::new()).await?;
             }
             self.next.step.changed.insert(name.clone());
         }
@@ -252,7 +279,7 @@ impl Planner<'_> {
     fn kind_of(&self, name: &Text, workflow: &Workflow) -> Result<MemberKind> {
         let before = self.current.documents.get(name).map(|member| member.kind);
         let is_flow = self.request.flows.contains(name)
-            || before.is_some_and(|kind| kind != MemberKind::Workflow)
+            || before.map_or_else(|| self.sets.has_flow(name), |kind| kind != MemberKind::Workflow)
             || self.sets.runs.check_not_flow(workflow, &Params::default()).is_err();
         let kind = match (is_flow, workflow.document().place.is_some()) {
             (false, _) => MemberKind::Workflow,
@@ -318,12 +345,23 @@ impl Planner<'_> {
                 own != Some(definition),
             )
             .await?;
-        let outside = if own.is_none() { schedules.definition(name).await? } else { None };
-        let change = SetChange::between("schedule", name, own, outside.as_ref(), definition);
+        let former = if own == Some(definition) { None } else { schedules.record(name).await? };
+        let outside = former.as_ref().map(|record| &record.definition);
+        let change = SetChange::between("schedule", name, own, outside, definition);
         self.changes.push(change.kept_unless(self.request.schedules.contains_key(name)));
-        self.next.step.adopted_schedules.extend(outside.map(|outside| (name.clone(), outside)));
+        self.next.step.former_schedules.extend(former.map(|record| (name.clone(), record)));
         Ok(())
     }
+}
+
+/// Refuses to take over a flow whose parameters the set would drop.
+fn check_no_parameters(name: &str, parameters: &Map) -> Result<()> {
+    if parameters.is_empty() {
+        return Ok(());
+    }
+    let message = format!("the flow `{name}` was deployed with parameters, which a set does not have");
+    Err(conflict("set.taken", message)
+        .with_hint("write them into its document, and deploy that once without `--param`"))
 }
 
 fn held_by(set: &str, name: &str) -> Error {

@@ -1,15 +1,20 @@
 //! The members of a set that exist once in a cluster: its schedules and its placed flows.
 
+use std::collections::BTreeSet;
+
 use kailash_core::{
     Error, ErrorKind, Map, Result, Text, Workflow, format::document_of, workflow::PlaceSection,
 };
-use kailash_host_fleet::{placement::Placement, schedules::Schedules};
+use kailash_host_fleet::{
+    placement::Placement,
+    schedules::{ScheduleRecord, Schedules},
+};
 use kailash_host_runs::{flows::FlowStatus, workflows::Workflows};
 
 use super::{
     conflict,
     content::{PlacedDefinition, SetContent},
-    subject::check_none_wait,
+    subject::{check_none_wait, stateful_node},
 };
 
 pub(super) struct SharedMembers {
@@ -22,10 +27,8 @@ impl SharedMembers {
     /// Replaces the members of `left` with those of `wanted`. Idempotent. It continues after a failure, and returns the
     /// first.
     pub(super) async fn switch(&self, left: &SetContent, wanted: &SetContent, is_undo: bool) -> Result<()> {
-        let mut schedules = wanted.schedules.clone();
         let mut flows = wanted.placed_flows()?;
         if is_undo {
-            schedules.extend(left.step.adopted_schedules.clone());
             flows.extend(left.step.adopted_flows.clone());
         }
         let left_flows = left.placed_flows()?;
@@ -41,22 +44,45 @@ impl SharedMembers {
             // The set is about to be undone, so nothing may be deleted.
             return results.into_iter().collect();
         }
-        for (name, definition) in &schedules {
-            results.push(
-                self.schedules
-                    .set(name, definition)
-                    .await
-                    .map_err(|error| error.at(format!("schedule `{name}`"))),
-            );
-        }
-        for name in left.schedules.keys().filter(|name| !schedules.contains_key(*name)) {
-            results.push(unless_missing(self.schedules.remove(name, None).await));
-        }
+        results.extend(self.switch_schedules(left, wanted, is_undo).await);
         for name in left_flows.keys().filter(|name| !flows.contains_key(*name)) {
             let is_pruned = !is_undo && wanted.step.pruned.contains_key(name);
             results.push(unless_missing(self.retire(name, is_pruned).await));
         }
         results.into_iter().collect()
+    }
+
+    async fn switch_schedules(
+        &self,
+        left: &SetContent,
+        wanted: &SetContent,
+        is_undo: bool,
+    ) -> Vec<Result<()>> {
+        let restored = |name: &Text| left.step.former_schedules.get(name).filter(|_| is_undo);
+        let mut results = Vec::new();
+        let names =
+            left.schedules.keys().chain(wanted.schedules.keys()).chain(left.step.former_schedules.keys());
+        for name in names.collect::<BTreeSet<_>>() {
+            let is_left = left.schedules.contains_key(name);
+            let result = match (restored(name), wanted.schedules.get(name)) {
+                (Some(record), _) => self.restore_schedule(name, record, is_left).await,
+                (None, Some(definition)) => self.schedules.set(name, definition).await,
+                (None, None) if is_left => unless_missing(self.schedules.remove(name, None).await),
+                (None, None) => Ok(()),
+            };
+            results.push(result.map_err(|error| error.at(format!("schedule `{name}`"))));
+        }
+        results
+    }
+
+    /// Undoes a change of a schedule that `is_held` by the set, or else its pruning, after which the name was free.
+    async fn restore_schedule(&self, name: &str, record: &ScheduleRecord, is_held: bool) -> Result<()> {
+        let current = self.schedules.record(name).await?;
+        if !is_held && current.is_some_and(|current| current.definition != record.definition) {
+            let message = "another schedule has got this name since it was pruned".to_owned();
+            return Err(conflict("set.taken", message).with_hint("remove that one, and apply the folder"));
+        }
+        self.schedules.restore(name, record).await
     }
 
     async fn deploy(&self, definition: &PlacedDefinition) -> Result<()> {
@@ -71,10 +97,10 @@ impl SharedMembers {
         }
     }
 
-    /// Stops a flow. A pruned one is deleted too, unless items have arrived since it was checked.
+    /// Stops a flow. A pruned one is deleted too, unless it has state or items have arrived since it was checked.
     async fn retire(&self, name: &Text, is_pruned: bool) -> Result<()> {
         self.placement.stop(name).await?;
-        if is_pruned && self.check_drained(name).await.is_ok() {
+        if is_pruned && self.stateful_node(name).await?.is_none() && self.check_drained(name).await.is_ok() {
             self.placement.remove(name).await?;
         }
         Ok(())
@@ -88,6 +114,10 @@ impl SharedMembers {
 
     pub(super) async fn check_placeable(&self, workflow: &Workflow) -> Result<()> {
         self.placement.check_deployable(workflow, Map::new()).await
+    }
+
+    pub(super) async fn stateful_node(&self, name: &Text) -> Result<Option<Text>> {
+        Ok(stateful_node(&self.placement.flow(name).await?.health))
     }
 
     pub(super) async fn check_drained(&self, name: &Text) -> Result<()> {

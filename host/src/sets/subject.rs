@@ -1,7 +1,7 @@
 //! Rolls out a set on this host, by passing each of its documents to the subject of its kind.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     sync::{Arc, Mutex, Weak},
 };
 
@@ -10,7 +10,7 @@ use kailash_core::{Error, ErrorKind, Result, Text, locks::MutexExt};
 use kailash_edge::desired::CallSample;
 use kailash_host_fleet::rollouts::{DocumentKind, RolloutSubject, SubjectVersion};
 use kailash_host_runs::flows::{FlowStatus, Flows};
-use kailash_runtime::task;
+use kailash_runtime::{NodeHealth, task};
 
 use super::{
     conflict,
@@ -123,9 +123,13 @@ impl RolloutSubject for SetSubject {
     async fn complete(&self, set: &str, version: &SubjectVersion) -> Result<()> {
         let pruned = SetContent::decode(version)?.step.pruned;
         for (name, _) in self.subjects.plain.workflows.members_of(set) {
-            // A flow that has got items since it was checked stays, stopped.
+            // A flow with state, or that has got items since it was checked, stays stopped.
             let is_idle = self.flows.get(&name).is_ok_and(|flow| flow.standing != FlowStatus::Running);
-            if pruned.contains_key(&name) && is_idle && check_drained(&self.flows, &name).await.is_ok() {
+            let is_pruned = pruned.contains_key(&name) && is_idle;
+            if is_pruned
+                && stateful_node(&self.flows.health(&name)?).is_none()
+                && check_drained(&self.flows, &name).await.is_ok()
+            {
                 self.subjects.flow.delete_state(&name).await?;
             }
         }
@@ -141,6 +145,8 @@ impl RolloutSubject for SetSubject {
         let stopping = || Error::new(ErrorKind::Unavailable, "host.stopping", "the host is stopping");
         let shared = self.shared.upgrade().ok_or_else(stopping)?;
         let left = left.map(SetContent::decode).transpose()?.unwrap_or_default();
+        // No version lies before the first, so only its removal can undo it.
+        let is_undo = is_undo || wanted.is_none() && left.step.base.is_none();
         let wanted = wanted.map(SetContent::decode).transpose()?.unwrap_or_default();
         shared.switch(&left, &wanted, is_undo).await
     }
@@ -183,12 +189,17 @@ pub(super) async fn check_drained(flows: &Flows, name: &str) -> Result<()> {
     check_none_wait(name, is_known.then_some((waiting + letters) as u64))
 }
 
+/// Returns a node whose saved state may hold items.
+pub(super) fn stateful_node(health: &BTreeMap<Text, NodeHealth>) -> Option<Text> {
+    health.iter().find(|(_, health)| health.holds_state).map(|(node, _)| node.clone())
+}
+
 /// Refuses a flow with `items`, or with an unknown number of them.
 pub(super) fn check_none_wait(name: &str, items: Option<u64>) -> Result<()> {
     let (message, hint) = match items {
         Some(0) => return Ok(()),
         Some(items) => (
-            format!("the flow `{name}` has {items} waiting items or dead letters"),
+            format!("the flow `{name}` has waiting items or dead letters: {items}"),
             "let it process them, and send or remove its dead letters with `kailash dlq`".to_owned(),
         ),
         None => (

@@ -27,6 +27,7 @@ use super::{
     adapted_body::AdaptedBody,
     batch_sizer::MAX_BATCH_ITEMS,
     dead_letters::RESEND_INTERVAL,
+    dead_letters::is_dead_letter_key,
     dedup::Deduplicator,
     durable::CheckpointWriter,
     error_handling::{ErrorHandler, reopen_delay},
@@ -77,6 +78,7 @@ impl NodeTask {
     /// The error that stops the node, and with it the flow; kind `Cancelled` if the flow was cancelled.
     pub(super) async fn run(mut self) -> Result<Outputs> {
         let flow = Arc::clone(&self.flow);
+        self.report_held_state();
         let result = tokio::select! {
             biased;
             () = flow.wait_for_phase(FlowPhase::Cancelled) => Err(cancelled()),
@@ -222,7 +224,12 @@ impl NodeTask {
                 letters.input = batch.origin.map(|_| batch.input);
             }
             let now = self.flow.clock.now();
-            self.errors.counters.record_received(&batch.items, batch.dropped, now);
+            self.errors.counters.record_received(
+                &batch.items,
+                batch.dropped,
+                now,
+                self.flow.resent_until.load(Relaxed),
+            );
             if let Some(dedup) = &self.dedup {
                 let admit =
                     |item| self.checkpoints.iter_mut().for_each(|checkpoints| checkpoints.admit(item));
@@ -266,6 +273,7 @@ impl NodeTask {
 
     /// Commits a checkpoint without waiting for the disk. Does nothing for a node without durable links.
     pub(super) fn commit(&mut self, final_outputs: Option<&Outputs>) -> Result<()> {
+        self.report_held_state();
         let Some(checkpoints) = &mut self.checkpoints else { return Ok(()) };
         if let Some(letters) = &mut self.outbox.dead_letters {
             checkpoints.record_changes(Some(&mut letters.state));
@@ -277,6 +285,19 @@ impl NodeTask {
             final_outputs,
             |error| errors.record_failure(1, error),
         )
+    }
+
+    /// The state of a source or of a sink is only a position, unless the sink joins several inputs.
+    fn report_held_state(&self) {
+        let Some(checkpoints) = &self.checkpoints else { return };
+        let inputs = self.plan.ports.len();
+        let passes_items_on = || (0..self.plan.outputs.len()).any(|port| self.outbox.is_linked(port));
+        let holds_state = (inputs > 1 || inputs == 1 && passes_items_on())
+            && checkpoints.keys().any(|key| !is_dead_letter_key(key));
+        // One replica cannot speak for the others.
+        if holds_state || self.plan.replicas == 1 {
+            self.errors.counters.holds_state.store(holds_state, Relaxed);
+        }
     }
 
     /// Opens a source or a stage, and retries as long as that may help.

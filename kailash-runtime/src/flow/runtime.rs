@@ -296,6 +296,7 @@ impl FlowRuntime {
             clock,
             phase: watch::Sender::new(FlowPhase::Running),
             is_resumable: AtomicBool::new(false),
+            resent_until: i64::MIN.into(),
             warnings: WarningLog::eager(),
             tokio: Handle::current(),
         });

@@ -2,7 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, atomic::AtomicBool},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, AtomicI64},
+    },
 };
 
 use kailash_core::{
@@ -64,6 +67,9 @@ pub(super) struct FlowScope {
     pub(super) phase: watch::Sender<FlowPhase>,
     /// Whether any node has work left for the next start.
     pub(super) is_resumable: AtomicBool,
+    /// The origin of the youngest dead letter that was sent again, in microseconds. The time that such items have lain
+    /// dead is no latency, and would fail the gates of the version that repairs their node.
+    pub(super) resent_until: AtomicI64,
     pub(super) warnings: WarningLog,
     pub(super) tokio: Handle,
 }

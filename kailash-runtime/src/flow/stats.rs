@@ -58,6 +58,9 @@ pub struct NodeHealth {
     pub dead_letters: u64,
     /// Whether it waits, because its dead letters are at their limit.
     pub is_blocked: bool,
+    /// Whether its saved state may hold items, such as those of an open window.
+    #[serde(default)]
+    pub holds_state: bool,
 }
 
 impl NodeHealth {
@@ -82,15 +85,21 @@ pub(super) struct NodeCounters {
     handled: AtomicU64,
     pub(super) dead_letters: AtomicU64,
     pub(super) is_blocked: AtomicBool,
+    pub(super) holds_state: AtomicBool,
     pub(super) taps: Taps,
 }
 
 impl NodeCounters {
-    /// Counts `items` as received at `now`, and `dropped` items before them as dropped.
-    pub(super) fn record_received(&self, items: &[Item], dropped: u64, now: Timestamp) {
+    /// Counts `items` as received at `now`, and `dropped` items before them as dropped. Only those whose origin lies
+    /// after `resent_until` have an age.
+    pub(super) fn record_received(&self, items: &[Item], dropped: u64, now: Timestamp, resent_until: i64) {
         self.received.fetch_add(items.len() as u64, Relaxed);
         self.dropped.fetch_add(dropped, Relaxed);
-        for origin in items.iter().filter_map(|item| item.origin) {
+        for origin in items
+            .iter()
+            .filter_map(|item| item.origin)
+            .filter(|origin| origin.at.unix_micros() > resent_until)
+        {
             self.ages.record(now.saturating_since(origin.at));
         }
     }
@@ -139,6 +148,7 @@ impl NodeCounters {
             handled: self.handled.load(Relaxed),
             dead_letters: self.dead_letters.load(Relaxed),
             is_blocked: self.is_blocked.load(Relaxed),
+            holds_state: self.holds_state.load(Relaxed),
         }
     }
 

@@ -131,11 +131,16 @@ impl RecordedUnits {
         self.started.remove(unit)
     }
 
-    /// Removes and returns the result of `unit` in the earlier run, unless this run has decided about it already.
-    pub(crate) fn take_carried(&mut self, unit: &UnitPath) -> Option<CarriedResult> {
-        let carried = self.carried.remove(unit)?;
-        let is_decided = self.results.contains_key(unit) || self.suspended.contains_key(unit);
-        (!is_decided).then_some(carried)
+    /// Removes and returns the results of `unit` and of its `members` in the earlier run, unless this run has decided
+    /// about it already.
+    pub(crate) fn take_carried(
+        &mut self,
+        unit: &UnitPath,
+        members: impl FnOnce() -> Vec<Text>,
+    ) -> Vec<CarriedResult> {
+        let mut carried = self.carried.remove(unit, members);
+        carried.retain(|_| !self.results.contains_key(unit) && !self.suspended.contains_key(unit));
+        carried
     }
 
     /// Returns the units that started side effects, with their results.

@@ -14,7 +14,10 @@ use kailash_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{JournaledRun, RecordedResult, Replayer, StoredError, UnitPath, replay::RecordedUnit};
+use super::{
+    JournaledRun, RecordedResult, Replayer, StoredError, UnitPath, journaled_run::set_failed_member,
+    replay::RecordedUnit,
+};
 use crate::{
     plan::UnitWork,
     schedule::{Fingerprint, RETRY_CHANGED, ReadyUnit, Schedule},
@@ -69,9 +72,27 @@ pub(crate) struct CarriedResult {
 }
 
 impl CarriedResults {
-    pub(crate) fn remove(&mut self, unit: &UnitPath) -> Option<CarriedResult> {
-        if self.0.is_empty() { None } else { self.0.remove(unit) }
+    /// Removes the result of `unit`, and then those of its `members`, which may have been in other units.
+    pub(crate) fn remove(
+        &mut self,
+        unit: &UnitPath,
+        members: impl FnOnce() -> Vec<Text>,
+    ) -> Vec<CarriedResult> {
+        if self.0.is_empty() {
+            return Vec::new();
+        }
+        let paths = std::iter::once(unit.clone()).chain(member_paths(unit, members()));
+        paths.filter_map(|path| self.0.remove(&path)).collect()
     }
+}
+
+/// Returns the paths that the `members` of `unit` would have as units of their own.
+fn member_paths(unit: &UnitPath, members: Vec<Text>) -> impl Iterator<Item = UnitPath> {
+    members.into_iter().map(move |member| {
+        let mut path = unit.clone();
+        set_failed_member(&mut path, Some(member));
+        path
+    })
 }
 
 impl CarriedResult {
@@ -166,26 +187,35 @@ impl ResultCollector {
     fn add(&mut self, schedule: &Schedule, ready: &ReadyUnit, path: &UnitPath, recorded: &RecordedUnit<'_>) {
         let planned = schedule.planned(ready);
         let has_effect = planned.effect == Effect::Effectful;
-        let mut named_path = path.clone();
-        super::journaled_run::set_failed_member(&mut named_path, schedule.effectful_member(ready));
-        let name = unit_name(self.run, named_path);
+        let effects: Vec<(UnitPath, Text)> = member_paths(path, schedule.effectful_members(ready))
+            .map(|member| (member.clone(), unit_name(self.run, member)))
+            .collect();
+        let name =
+            effects.first().map_or_else(|| unit_name(self.run, path.clone()), |(_, name)| name.clone());
         let is_final = match recorded.result.map(|result| &result.outputs) {
             Some(Ok(_)) => has_effect,
+            // The unit has not run.
+            Some(Err(error)) if error.code() == RETRY_CHANGED => return,
             Some(Err(error)) => {
                 // A pipeline that fails has had the effects of its earlier items.
                 let is_partial = matches!(planned.work, UnitWork::Pipeline(_));
                 let may_have_happened = has_effect && (is_partial || leaves_doubt(error));
-                if !schedule.handles_failure(ready.unit) || error.code() == RETRY_CHANGED {
-                    self.in_doubt.extend(may_have_happened.then(|| (path.clone(), name)));
+                if !schedule.handles_failure(ready.unit) {
+                    self.in_doubt.extend(effects.into_iter().filter(|_| may_have_happened));
                     return;
                 }
                 may_have_happened
             }
             None => {
-                self.in_doubt.extend((has_effect && recorded.has_started).then(|| (path.clone(), name)));
+                self.in_doubt.extend(effects.into_iter().filter(|_| has_effect && recorded.has_started));
                 return;
             }
         };
+        // A stream has the path of its first node, which the next version may rename or replace.
+        for (member, name) in effects.into_iter().filter(|(member, _)| is_final && member != path) {
+            let happened = RecordedResult::new(Ok(Outputs::default()));
+            self.results.insert(member, CarriedResult::new(name, None, &happened, true));
+        }
         let carry = |result| CarriedResult::new(name, Some(schedule.fingerprint(ready)), result, is_final);
         self.results.extend(recorded.result.map(|result| (path.clone(), carry(result))));
     }
@@ -205,7 +235,16 @@ fn pin_handled_failures(results: &mut HashMap<UnitPath, CarriedResult>) {
 
 /// Returns whether a node that failed with `error` may still have had its side effect.
 fn leaves_doubt(error: &Error) -> bool {
-    error.code().ends_with(".in_doubt") || matches!(error.kind(), ErrorKind::Timeout | ErrorKind::Cancelled)
+    /// The codes for a reply that has arrived and cannot be read.
+    const UNREADABLE_REPLIES: [&str; 3] = ["http.json", "sql.type", "sql.value"];
+    let code = error.code();
+    match error.kind() {
+        ErrorKind::Timeout | ErrorKind::Cancelled => true,
+        _ if code.ends_with(".connect") || code.ends_with(".tls") => false,
+        // These kinds pass with time, so a node forbids their retry when the request may have been executed.
+        ErrorKind::Unavailable | ErrorKind::Limit if error.retry() == Retry::Never => true,
+        _ => code.ends_with(".in_doubt") || UNREADABLE_REPLIES.contains(&code),
+    }
 }
 
 fn unit_name(run: RunId, path: UnitPath) -> Text {

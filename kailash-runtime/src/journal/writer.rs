@@ -109,8 +109,12 @@ impl JournalWriter {
     }
 
     /// Removes and returns the result of `unit` in the run that this one retries.
-    pub(crate) fn take_carried(&mut self, unit: &UnitPath) -> Option<CarriedResult> {
-        self.units.take_carried(unit)
+    pub(crate) fn take_carried(
+        &mut self,
+        unit: &UnitPath,
+        members: impl FnOnce() -> Vec<Text>,
+    ) -> Vec<CarriedResult> {
+        self.units.take_carried(unit, members)
     }
 
     /// Decides how to handle a ready unit. `keyed` means that the system it calls deduplicates by idempotency key.

@@ -281,9 +281,10 @@ impl Run {
     ) -> Option<ReadyUnit> {
         let Some(writer) = &mut state.journal_writer else { return Some(ready) };
         let path = self.shared.unit_path(ready.unit);
-        if let Some(carried) = writer.take_carried(&path)
-            && let Some(reused) =
-                carried.reuse(state.schedule.fingerprint(&ready), planned.effect).transpose()
+        let schedule = &state.schedule;
+        let mut carried = writer.take_carried(&path, || schedule.effectful_members(&ready)).into_iter();
+        if let Some(reused) =
+            carried.find_map(|result| result.reuse(schedule.fingerprint(&ready), planned.effect).transpose())
         {
             self.settle_carried(state, ready.unit, reused);
             return None;

@@ -23,9 +23,12 @@ impl Schedule {
         self.failure_handler(unit.frame).is_some()
     }
 
-    /// Returns the id of the unit's first node with side effects.
-    pub(crate) fn effectful_member(&self, ready: &ReadyUnit) -> Option<Text> {
-        self.nodes_of(ready).find(|node| node.config.effect == Effect::Effectful).map(|node| node.id.clone())
+    /// Returns the ids of the unit's nodes with side effects.
+    pub(crate) fn effectful_members(&self, ready: &ReadyUnit) -> Vec<Text> {
+        self.nodes_of(ready)
+            .filter(|node| node.config.effect == Effect::Effectful)
+            .map(|node| node.id.clone())
+            .collect()
     }
 
     /// Returns the inputs by name, without those that a secret feeds. In a pipeline, a name starts with its node.

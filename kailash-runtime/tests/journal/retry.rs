@@ -164,8 +164,17 @@ async fn effect_in_doubt_is_repeated_only_on_request() {
     streamed.node("send", service.node(ErrorKind::Invalid).effectful().lifted(StreamAdapter::PerItem));
     streamed.stream("count.out", "send.x");
 
+    // The connection broke after the request was sent.
+    let mut interrupted = TestWorkflow::new();
+    let is_up = Arc::clone(&service.0);
+    let breaks = TestNode::inline(move |_, _| match is_up.load(Ordering::Relaxed) {
+        true => one(1),
+        false => Err(Error::new(ErrorKind::Unavailable, "test.io", "it broke").with_retry(Retry::Never)),
+    });
+    interrupted.node("send", breaks.effectful());
+
     let mut failed = Vec::new();
-    for flow in [timed_out, abandoned, streamed] {
+    for flow in [timed_out, abandoned, streamed, interrupted] {
         let retrier = Retrier::new(flow);
         failed.push((retrier.run(Params::new()).await, retrier));
     }
@@ -179,6 +188,34 @@ async fn effect_in_doubt_is_repeated_only_on_request() {
 }
 
 /// Sends each of three items, and then fails for the second one while `service` is down.
+#[tokio::test]
+async fn effect_of_a_stream_is_not_repeated_when_its_first_node_is_renamed() {
+    let sends = Counter::default();
+    let service = Service::default();
+    let version = |source: &str| {
+        let mut flow = TestWorkflow::new();
+        flow.node(source, kailash_runtime::testing::count_to().set("to", 3));
+        flow.node("send", counted(&sends).effectful().lifted(StreamAdapter::PerItem));
+        flow.node("store", service.node(ErrorKind::Invalid).optional(&["after"]));
+        flow.stream(&format!("{source}.out"), "send.x").wire("send.out", "store.after");
+        flow
+    };
+    let first = Retrier::new(version("count"));
+    let run = first.run(Params::new()).await;
+    service.repair();
+
+    let renamed = Retrier { flow: version("source"), journal: first.journal.clone() };
+    let replayer = first.runtime().replayer(&first.flow.workflow()).unwrap();
+    let past = first.journal.load(run).await.unwrap();
+    let carried = replayer.carry_over(past, &renamed.flow.workflow(), &RetryOptions::default()).unwrap();
+    let retry = renamed
+        .start(Params::new(), StartOptions { carried: Some(carried), ..StartOptions::default() })
+        .await;
+    assert_eq!((renamed.end_of(retry).await.as_str(), sends.get()), ("retry.changed", 3));
+    let repeated = renamed.retry(retry, Params::new(), false, &["send"]).await.unwrap();
+    assert_eq!((renamed.end_of(repeated).await.as_str(), sends.get()), ("completed", 6));
+}
+
 fn for_each(sends: &Counter, service: &Service, on_error: OnItemError) -> TestWorkflow {
     let mut inner = TestWorkflow::new();
     inner.node("send", counted(sends).effectful()).node("store", service.node(ErrorKind::Invalid));

@@ -38,8 +38,9 @@ struct Manifest {
 
 /// Returns the name of the set, and what it should hold.
 pub(super) fn read(folder: &Path, var_args: &VarArgs) -> Result<(Text, ApplyRequest), Refusal> {
-    let (manifests, files): (Vec<_>, Vec<_>) =
-        list_files(folder)?.into_iter().partition(|file| file.file_stem() == Some(MANIFEST_STEM.as_ref()));
+    let is_manifest =
+        |file: &PathBuf| file.file_stem().is_some_and(|stem| stem.eq_ignore_ascii_case(MANIFEST_STEM));
+    let (manifests, files): (Vec<_>, Vec<_>) = list_files(folder)?.into_iter().partition(is_manifest);
     let manifest = match manifests.as_slice() {
         [] if files.is_empty() => {
             let issue = Issue::error("set.invalid", format!("`{}` holds no documents", folder.display()));
@@ -51,7 +52,7 @@ pub(super) fn read(folder: &Path, var_args: &VarArgs) -> Result<(Text, ApplyRequ
     };
     let mut documents: BTreeMap<Text, (&Path, SourceText, Document)> = BTreeMap::new();
     for file in &files {
-        let (source, mut document) = load::document(file)?;
+        let (source, mut document) = load::document(file).map_err(|refusal| explain_empty(file, refusal))?;
         if document.name.is_empty() {
             document.name = file.file_stem().unwrap_or_default().to_string_lossy().as_ref().into();
         }
@@ -89,6 +90,15 @@ fn list_files(folder: &Path) -> Result<Vec<PathBuf>, Error> {
     });
     files.sort_unstable();
     Ok(files)
+}
+
+/// An empty file is not skipped: with `--prune`, a document that an editor has truncated would be deleted.
+fn explain_empty(file: &Path, refusal: Refusal) -> Refusal {
+    if !SourceText::read(file).is_ok_and(|source| parse_file(&source).is_ok_and(|value| value.is_null())) {
+        return refusal;
+    }
+    let issue = Issue::error("set.invalid", format!("`{}` is empty", file.display()));
+    Refusal::from_issue(issue.hint("write its document, or remove the file"))
 }
 
 fn read_manifest(file: &Path) -> Result<Manifest, Refusal> {

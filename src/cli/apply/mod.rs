@@ -2,7 +2,12 @@
 
 mod folder;
 
-use std::{io::Write, path::PathBuf, process::ExitCode};
+use std::{
+    io::Write,
+    path::PathBuf,
+    process::ExitCode,
+    time::{Duration, Instant},
+};
 
 use anyhow::Result;
 use kailash_host::sets::{ChangeAction, SetChange};
@@ -14,10 +19,13 @@ use super::{
     journal::block_on,
     params::VarArgs,
     refusal::Refusal,
-    remote::{HostOptions, encode_segment},
+    remote::{HostClient, HostOptions, encode_segment},
     rollout::{OptionFlags, wait_for_set},
     term::{TermPainter, err, out, sanitize},
 };
+
+/// A host deletes a pruned flow shortly after the rollout has completed.
+const DELETION_TIMEOUT: Duration = Duration::from_secs(2);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -66,13 +74,39 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
         match response.rollout {
             Some(rollout) => {
                 let version = rollout["version"].as_str().unwrap_or_default().into();
-                return wait_for_set(&client, &StartedRollout { set, version }).await;
+                let code = wait_for_set(&client, &StartedRollout { set, version }).await?;
+                if code == ExitCode::SUCCESS {
+                    report_kept_flows(&client, &response.changes).await?;
+                }
+                return Ok(code);
             }
             None if args.dry_run => writeln!(err(), "dry run: nothing was changed")?,
             None => writeln!(err(), "the hosts run this already")?,
         }
         Ok(ExitCode::SUCCESS)
     })?
+}
+
+/// Names the pruned flows that the host has not deleted.
+async fn report_kept_flows(client: &HostClient, changes: &[SetChange]) -> Result<()> {
+    let deadline = Instant::now() + DELETION_TIMEOUT;
+    let is_pruned_flow =
+        |change: &&SetChange| change.action == ChangeAction::Remove && change.kind.ends_with("flow");
+    for SetChange { name, .. } in changes.iter().filter(is_pruned_flow) {
+        let path = format!("flows/{}", encode_segment(name));
+        while client.get_json::<Json>(&path, &[]).await.is_ok_and(|flow| flow["status"] == "stopped") {
+            if Instant::now() > deadline {
+                let name = sanitize(name);
+                writeln!(
+                    err(),
+                    "the flow `{name}` is stopped, and kept for its items; `kailash flow remove {name}` deletes it"
+                )?;
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+    Ok(())
 }
 
 fn print_changes(changes: &[SetChange], as_json: bool) -> Result<()> {

@@ -69,6 +69,11 @@ pub(in crate::cli) fn main(Args { broker, flow, command }: &Args) -> Result<Exit
     if let Some(letters) = flow.open()? {
         return letters.run(command, broker);
     }
+    if let Err(error) = broker.broker.url() {
+        let hint =
+            "name a flow with --flow NAME, or the Redis of the workers with --redis URL or KAILASH_REDIS";
+        return Err(Refusal::from(error.with_hint(hint)).into());
+    }
     match command {
         DlqCommand::Edit { .. } => {
             let error =

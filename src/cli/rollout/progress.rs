@@ -37,6 +37,12 @@ pub(in crate::cli) async fn wait_for_set(client: &HostClient, started: &StartedR
         bail!("another rollout of the set has started; `kailash rollout status` shows it");
     }
     if report.state == "completed" {
+        if status["unproven"] == true {
+            writeln!(
+                err(),
+                "too few calls to judge it yet; if the next ones fail, it is undone with an alert"
+            )?;
+        }
         return Ok(ExitCode::SUCCESS);
     }
     report.details().iter().try_for_each(|line| writeln!(err(), "{line}"))?;

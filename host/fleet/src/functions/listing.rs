@@ -1,6 +1,9 @@
 //! Describes functions and reads their logs, with the calls and lines of all their hosts.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use kailash_core::{Result, Text, exec::Timestamp};
 use kailash_edge::desired::RolloutState;
@@ -110,6 +113,18 @@ impl Functions {
     pub async fn get(&self, name: &str) -> Result<FunctionInfo> {
         let record = self.record(name).await?;
         describe(&record, &self.reports(&record.hosts, Some(name)).await)
+    }
+
+    /// Returns the calls of each function on this host, since it began to serve its version.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn local_calls(&self) -> BTreeMap<Text, u64> {
+        self.0
+            .local
+            .describe(None)
+            .into_iter()
+            .map(|function| (function.name, function.stats.calls))
+            .collect()
     }
 
     /// Returns the latest log lines of a function on each host that replies, oldest first.

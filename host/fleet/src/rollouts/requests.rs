@@ -115,6 +115,18 @@ impl Rollouts {
         Ok(self.0.statuses(&view, &keys).await)
     }
 
+    /// Returns the rollouts that have failed or were rolled back for a failure, as `KIND/NAME`. It asks no other host.
+    #[doc(hidden)]
+    pub fn failures(&self) -> Vec<(Text, RolloutState)> {
+        let view = self.0.store.view();
+        let rollouts = view.rollouts.iter().map(|(key, record)| (key, &record.value.rollout));
+        rollouts
+            .filter(|(_, rollout)| matches!(rollout.state(), RolloutState::Failed | RolloutState::RolledBack))
+            .filter(|(_, rollout)| !rollout.is_undone_on_request())
+            .map(|(key, rollout)| (key.to_string().into(), rollout.state()))
+            .collect()
+    }
+
     /// Returns the rollouts that [`list`](Self::list) omits, as `KIND/NAME` with the reason.
     #[doc(hidden)]
     pub fn unreadable(&self, is_visible: impl Fn(&str, &str) -> bool) -> Vec<(String, Error)> {

@@ -22,7 +22,7 @@ mod timetable;
 
 pub use self::{
     on_request::RequestedRun,
-    record::ScheduleDefinition,
+    record::{ScheduleDefinition, ScheduleRecord},
     scheduler::Scheduler,
     stored::{ListedSchedule, Schedules},
 };

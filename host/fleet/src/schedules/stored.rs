@@ -209,18 +209,41 @@ impl Schedules {
 
     /// Stores a schedule of a set, which was [checked](Self::check). This host need not have its workflow.
     pub async fn set(&self, name: &str, definition: &ScheduleDefinition) -> Result<()> {
-        if self.definition(name).await?.as_ref() == Some(definition) {
+        if self.record(name).await?.is_some_and(|record| record.definition == *definition) {
             return Ok(());
         }
         self.store(name, definition, None, None).await.map(drop)
     }
 
-    /// Returns the definition of the stored schedule `name`.
-    pub async fn definition(&self, name: &str) -> Result<Option<ScheduleDefinition>> {
+    /// Returns the stored schedule `name`.
+    pub async fn record(&self, name: &str) -> Result<Option<ScheduleRecord>> {
         let state = self.0.store.load().await?;
-        let record =
-            state.get(&RecordKey::new(KIND, name)).map(|stored| ScheduleRecord::decode(&stored.value));
-        Ok(record.transpose()?.map(|record| record.definition))
+        state.get(&RecordKey::new(KIND, name)).map(|stored| ScheduleRecord::decode(&stored.value)).transpose()
+    }
+
+    /// Stores an earlier `record` again, with its progress and its owner. A schedule that still has its definition
+    /// keeps the progress that it has made since.
+    pub async fn restore(&self, name: &str, earlier: &ScheduleRecord) -> Result<()> {
+        self.check_writable(name)?;
+        loop {
+            let state = self.0.store.load().await?;
+            let stored = state.get(&RecordKey::new(KIND, name));
+            let record = match stored.map(|stored| ScheduleRecord::decode(&stored.value)).transpose()? {
+                Some(current) if current.definition == earlier.definition => {
+                    ScheduleRecord { owner: earlier.owner.clone(), ..current }
+                }
+                current => {
+                    let mut claim = current.and_then(|current| current.claim);
+                    claim.iter_mut().for_each(|claim| claim.is_replaced = true);
+                    ScheduleRecord { claim, ..earlier.clone() }
+                }
+            };
+            let store = self.0.store.open().await?;
+            match store.put(&record.encode(name)?, stored.map(|stored| stored.revision)).await {
+                Err(error) if is_stale_write(&error) => {}
+                written => return written.map(drop),
+            }
+        }
     }
 
     fn check_form(&self, name: &str, definition: &ScheduleDefinition) -> Result<ScheduleRule> {

@@ -83,6 +83,12 @@ impl Flows {
         self.compile_modules(&version, &deployment).await
     }
 
+    /// Returns the parameters with which the flow `name` was deployed; none if there is no such flow.
+    #[doc(hidden)]
+    pub async fn parameters(&self, name: &Text) -> Result<Map> {
+        Ok(self.current_deployment(name).await?.map(|deployment| deployment.parameters).unwrap_or_default())
+    }
+
     /// Switches a flow to `version`, by a reload if its links allow one. Returns the counts at the switch, or `None` if
     /// the flow had that version.
     #[doc(hidden)]
@@ -202,9 +208,9 @@ impl Flows {
 
 fn other_links() -> Error {
     let error = Error::invalid("flow.unfit", "the flow has other durable links, which may hold items");
-    invalid_flow(
-        &error.with_hint("roll out a version with these links, or remove the rollout to delete them"),
-    )
+    invalid_flow(&error.with_hint(
+        "keep these links, or give the new version another name and remove this flow once it is empty",
+    ))
 }
 
 /// Returns the deployment with which a rollout replaces `current`. Its nodes stay isolated as they were.

@@ -153,8 +153,10 @@ impl Runs {
     /// Deletes a run that has ended.
     ///
     /// # Errors
-    /// Kind `Missing` for an unknown run; kind `Conflict`, code `run.open`, for one that has not ended.
+    /// Kind `Missing` for an unknown run; kind `Conflict`, code `run.open` for one that has not ended, and `retry.needed`
+    /// for the retry of a run that still exists.
     pub async fn delete(&self, run: RunId) -> Result<()> {
+        self.check_not_needed_retry(run).await?;
         self.0.retention.delete(run).await
     }
 }

@@ -88,6 +88,15 @@ impl Runs {
         self.0.store.state.locked().table.run_for_key(key).ok().flatten()
     }
 
+    /// Refuses to delete the only record that a run has been retried.
+    pub(super) async fn check_not_needed_retry(&self, run: RunId) -> Result<()> {
+        let retried = self.origin(run).await.and_then(|origin| origin.retry_of);
+        let Some(earlier) = retried.filter(|earlier| self.summary(*earlier).is_ok()) else { return Ok(()) };
+        let message =
+            format!("run {run} is the retry of run {earlier}, which could then repeat its side effects");
+        Err(refusal("retry.needed", message, "remove the earlier run first"))
+    }
+
     /// Follows the retries of `run` to the last one, which is `run` itself if it has none.
     #[doc(hidden)]
     pub fn last_retry_of(&self, run: RunId) -> RunId {

@@ -30,6 +30,8 @@ pub(super) enum RolloutPhase {
     RolledBack,
 }
 
+const UNDONE_ON_REQUEST: &str = "undone on request";
+
 /// What the gates need to judge a version that has completed its rollout with too few calls.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct PendingVerdict {
@@ -297,6 +299,12 @@ impl<V> FleetRollout<V> {
         if self.is_advancing() { Ok(()) } else { Err(self.wrong_state("resumed")) }
     }
 
+    /// Returns whether it was undone on request, and not because of a failure.
+    #[must_use]
+    pub fn is_undone_on_request(&self) -> bool {
+        self.reason.as_deref() == Some(UNDONE_ON_REQUEST)
+    }
+
     /// Returns all hosts to the previous version in one step, also after completion. Without a previous version, they
     /// stop serving. A second undo does nothing, so a repeated request cannot bring the candidate back.
     pub fn undo(&mut self, now: Timestamp) {
@@ -305,7 +313,7 @@ impl<V> FleetRollout<V> {
                 self.reopen();
             }
             self.is_paused = false;
-            self.reason.get_or_insert_with(|| "undone on request".into());
+            self.reason.get_or_insert_with(|| UNDONE_ON_REQUEST.into());
             self.enter(RolloutPhase::RollingBack, now);
         }
     }

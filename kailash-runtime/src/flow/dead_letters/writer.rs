@@ -39,6 +39,11 @@ const MAX_BYTES: u64 = 1 << 30;
 const COUNT_KEY: &str = "\0dead letters";
 const TAKEN_KEY: &str = "\0resent";
 
+/// Returns whether `key` of a node's state belongs to its dead letters.
+pub(in crate::flow) fn is_dead_letter_key(key: &str) -> bool {
+    [COUNT_KEY, TAKEN_KEY].contains(&key)
+}
+
 /// Stores and takes the dead letters of one replica.
 pub(in crate::flow) struct DeadLetterWriter {
     flow: Arc<FlowScope>,
@@ -255,11 +260,11 @@ impl NodeTask {
                         letters.state.set(TAKEN_KEY, id_of(file));
                     }
                     letters.input = Some(input);
-                    self.errors.counters.record_received(
-                        std::slice::from_ref(&item),
-                        0,
-                        self.flow.clock.now(),
-                    );
+                    if let Some(origin) = item.origin {
+                        self.flow.resent_until.fetch_max(origin.at.unix_micros(), Relaxed);
+                    }
+                    let now = self.flow.clock.now();
+                    self.errors.counters.record_received(std::slice::from_ref(&item), 0, now, i64::MAX);
                     self.next_call(None);
                     return Ok(Some((input, vec![item])));
                 }

@@ -175,6 +175,11 @@ impl CheckpointWriter {
         self.stage_state.take().unwrap_or_else(copy)
     }
 
+    /// Returns the keys of that state.
+    pub(in crate::flow) fn keys(&self) -> impl Iterator<Item = &Text> {
+        self.state.keys()
+    }
+
     /// Returns one entry of that state.
     pub(in crate::flow) fn entry(&self, key: &str) -> Option<&Value> {
         self.state.get(key)

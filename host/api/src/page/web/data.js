@@ -4,6 +4,7 @@ import { api, send } from "./api.js";
 import { add, announce, fact, fill, h, link } from "./dom.js";
 import { entriesView, keySegment } from "./entries.js";
 import { cut, mark, moment, plural, span } from "./format.js";
+import { lastHour } from "./plot.js";
 import { attempt } from "./problem.js";
 import { polledPage, redraw, size } from "./view.js";
 
@@ -75,7 +76,9 @@ function collectionView(main, name, signal, query) {
   ]);
   const showFacts = redraw(facts, (all) => all.map(([label, value]) => fact(label, value)));
   const entries = entriesView(name, path, query, signal);
-  add(main, facts, fault, entries.element, peers, refusal, conflicts);
+  const label = ({ collection }) => collection === name && name;
+  const pending = { title: "Changes that another replica lacks", metric: "data_pending", label, format: Math.round };
+  add(main, facts, fault, entries.element, peers, lastHour(pending, signal), refusal, conflicts);
 
   async function refresh() {
     const status = await api(path, { signal });

@@ -4,7 +4,7 @@ import { api, pathOf, post, problemOf, request } from "./api.js";
 import { add, fact, fill, h, link, rich } from "./dom.js";
 import { readEvents } from "./events.js";
 import { shownStatus } from "./flows.js";
-import { ago, badge, clock, moment, plural, span } from "./format.js";
+import { ago, badge, clock, moment, perSecond, plural, span } from "./format.js";
 import { graphView } from "./graph.js";
 import { lettersView } from "./letters.js";
 import { placementView } from "./placement.js";
@@ -17,8 +17,6 @@ const LOG_LINES = 10;
 const RATE_POLLS = 5;
 
 export const page = polledPage(null, flowView);
-
-const perSecond = (rate) => `${rate >= 100 ? Math.round(rate).toLocaleString("en") : Number(rate.toPrecision(2))}/s`;
 
 function flowView(main, name, signal, query) {
   const path = pathOf("flows", name);

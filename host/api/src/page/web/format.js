@@ -92,3 +92,6 @@ setInterval(() => {
 
 /** The suffix of a run id; runs started together share the prefix. */
 export const short = (id) => String(id).slice(-8);
+
+export const perSecond = (rate) =>
+  `${rate >= 100 ? Math.round(rate).toLocaleString("en") : Number(rate.toPrecision(2))}/s`;

@@ -4,7 +4,8 @@ import { api, send } from "./api.js";
 import { add, fact, fill, h, link, RAW } from "./dom.js";
 import { json } from "./fields.js";
 import { rolloutSheet, stateOf } from "./fleet.js";
-import { moment, span } from "./format.js";
+import { moment, perSecond, span } from "./format.js";
+import { lastHour } from "./plot.js";
 import { actions, polledPage, redraw, table, tiles } from "./view.js";
 
 const LINES = 50;
@@ -85,7 +86,9 @@ function functionView(main, name, signal) {
       ),
     ),
   ]);
-  add(main, callForm(`/functions/${segment}/invoke`, signal), body);
+  const label = (tags) => tags.function === name && name;
+  const calls = { title: "Calls a second on this host", metric: "function_calls", label, format: perSecond };
+  add(main, callForm(`/functions/${segment}/invoke`, signal), body, lastHour(calls, signal));
   return async () => {
     const paths = [`/functions/${segment}`, `/rollouts/function/${segment}`, `/functions/${segment}/logs`];
     const [info, rollout, { lines }] = await Promise.all(paths.map((path) => api(path, { signal })));

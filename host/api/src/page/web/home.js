@@ -20,6 +20,7 @@ const HOST_PROBLEMS = {
 export function placeOfAlert({ metric_type, tags }) {
   if (metric_type === "run_failed") return link(["runs"], { workflow: tags.workflow, status: "failed" });
   if (tags.flow) return link(["flows", tags.flow], { node: tags.node });
+  if (tags.rollout) return link(["rollouts"]);
   if (tags.schedule) return link(["schedules"]);
   if (tags.device) return link(tags.device === "*" ? ["devices"] : ["devices", tags.device]);
   return tags.resource ? link(["hosts"]) : null;
