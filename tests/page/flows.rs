@@ -143,6 +143,20 @@ fn view_is_loaded_on_demand_and_shows_a_flow_of_one_host() {
     browser.wait_until("document.querySelector('#items code').innerText.includes('count')");
     assert_eq!(browser.js("location.hash"), "#/flows/counter?node=count");
     assert_eq!(browser.js("document.querySelectorAll('.move').length"), 0);
+
+    // In the background, the tab closes its tap and its events.
+    let set_hidden = |is_hidden: bool| {
+        format!(
+            "Object.defineProperty(document, 'hidden', {{ value: {is_hidden}, configurable: true }});
+             document.dispatchEvent(new Event('visibilitychange'))"
+        )
+    };
+    browser.js("performance.clearResourceTimings()");
+    browser.js(&set_hidden(true));
+    browser.wait_until("performance.getEntriesByType('resource').filter(({ name }) => /\\/(tap|events)/.test(name)).length === 2");
+    browser.js("document.querySelector('#items').replaceChildren()");
+    browser.js(&set_hidden(false));
+    browser.wait_until("document.querySelector('#items code')");
     assert_eq!(browser.take_errors(), [""; 0]);
 
     browser.js("location.hash = `#/flows/${encodeURIComponent('<img src=x>')}`");

@@ -2,6 +2,7 @@
 
 import { problemOf, request } from "./api.js";
 import { hostTime } from "./format.js";
+import { untilShown, whileShown } from "./visibility.js";
 
 /** Emits `event` (host event), `runs` (a run status may have changed) and `state` (connection). */
 export const bus = new EventTarget();
@@ -94,6 +95,7 @@ export async function follow() {
   let before = false;
   for (;;) {
     const stop = new AbortController();
+    const signal = whileShown(stop.signal);
     let watch;
     const alive = () => {
       clearTimeout(watch);
@@ -101,7 +103,7 @@ export async function follow() {
     };
     try {
       set("connecting");
-      const response = await request("/events", { signal: stop.signal });
+      const response = await request("/events", { signal });
       if (!response.ok) throw await problemOf(response);
       if (before) gap("the connection was lost: events may be missing");
       before = true;
@@ -118,6 +120,10 @@ export async function follow() {
     } finally {
       clearTimeout(watch);
       stop.abort();
+    }
+    if (document.hidden) {
+      await untilShown();
+      continue;
     }
     failures += 1;
     const wait = Math.min(20_000, 400 * 2 ** failures) * (0.5 + Math.random() / 2);

@@ -10,6 +10,7 @@ import { lettersView } from "./letters.js";
 import { placementView } from "./placement.js";
 import { lastHour } from "./plot.js";
 import { actions, polledPage, redraw } from "./view.js";
+import { untilShown, whileShown } from "./visibility.js";
 
 const TAPPED_ITEMS = 8;
 const LOG_LINES = 10;
@@ -135,11 +136,18 @@ function tapView(path, signal) {
     );
     items.children[TAPPED_ITEMS]?.remove();
   };
-  request(path, { signal })
-    .then(async (response) => {
+  async function follow() {
+    const shown = whileShown(signal);
+    try {
+      const response = await request(path, { signal: shown });
       if (!response.ok) throw await problemOf(response);
       await readEvents(response.body, onItem);
-    })
-    .catch(({ body }) => body && fill(note, rich(`Not available: ${body.detail}.`)));
+    } catch ({ body }) {
+      if (body) fill(note, rich(`Not available: ${body.detail}.`));
+    }
+    await untilShown();
+    if (shown.aborted && !signal.aborted) follow();
+  }
+  follow();
   return h("div", h("h3", "Latest items that it has emitted"), note, items);
 }
