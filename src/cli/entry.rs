@@ -56,10 +56,25 @@ pub fn main_with(register: impl FnOnce(&mut Registry) -> kailash_core::Result<()
     }
 }
 
+/// Where `-h` is short for `--host`, one without an address asks for help.
+fn parse_arguments() -> Result<Cli, clap::Error> {
+    let mut arguments: Vec<_> = std::env::args_os().collect();
+    let matches = parser().try_get_matches_from(&arguments).or_else(|error| {
+        if error.kind() != clap::error::ErrorKind::InvalidValue
+            || arguments.pop_if(|last| last == "-h").is_none()
+        {
+            return Err(error);
+        }
+        arguments.push("--help".into());
+        parser().try_get_matches_from(arguments)
+    })?;
+    Cli::from_arg_matches(&matches)
+}
+
 /// Runs the command named by the process arguments, with the built-in node types. [`main_with`] adds others.
 #[must_use]
 pub fn main() -> ExitCode {
-    let cli = match parser().try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)) {
+    let cli = match parse_arguments() {
         Ok(cli) => cli,
         Err(error) => return report_usage(&error),
     };

@@ -21,7 +21,6 @@ use super::{
 
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 const DEFAULT_FLOW_SECONDS: u32 = 10;
-const MAX_FLOW_SECONDS: u32 = 86_400;
 const MAX_ITEM_BYTES: u64 = 64 << 20;
 
 /// The types that are safe to repeat because they only read files. Others of that kind may overwrite something.
@@ -89,7 +88,7 @@ fn run_once(test: &WorkflowTest) -> Result<TrialReport, Issues> {
 }
 
 fn run_flow(test: &WorkflowTest, workflow: &Workflow, request: &TrialRequest) -> Result<TrialReport, Issues> {
-    let until = request.until_s.unwrap_or(DEFAULT_FLOW_SECONDS).min(MAX_FLOW_SECONDS);
+    let until = request.until_s.unwrap_or(DEFAULT_FLOW_SECONDS);
     let mut script = FlowScript::new(Duration::from_secs(until.into()));
     script.max_bytes = Some(MAX_ITEM_BYTES);
     for (node, items) in &request.items {

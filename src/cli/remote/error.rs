@@ -27,6 +27,7 @@ struct ProblemDetails {
 struct ProblemIssue {
     code: String,
     message: String,
+    node: Option<String>,
     place: Option<String>,
     hint: Option<String>,
 }
@@ -34,10 +35,12 @@ struct ProblemIssue {
 impl ProblemDetails {
     /// `detail` lists the issues without their places.
     fn message(&self) -> String {
-        let describe = |ProblemIssue { code, message, place, hint }: &ProblemIssue| {
+        let describe = |ProblemIssue { code, message, node, place, hint }: &ProblemIssue| {
             let place = place.as_ref().map(|place| format!("{place}: ")).unwrap_or_default();
             let hint = hint.as_ref().map(|hint| format!("\n  hint: {hint}")).unwrap_or_default();
-            format!("{place}{message} [{code}]{hint}")
+            let node = node.as_ref().map(|node| format!("node `{node}`: ")).unwrap_or_default();
+            let code = if *code == self.code { String::new() } else { format!(" [{code}]") };
+            format!("{place}{node}{message}{code}{hint}")
         };
         if self.issues.is_empty() || self.issues.iter().any(|issue| issue.place.is_none()) {
             return self.detail.clone();

@@ -195,4 +195,5 @@ fn start_is_refused_on_an_open_address_a_used_port_and_an_unusable_folder() {
         output_of(&mut site.folder.command(&["edge", "-d", "label.json/data", "start", "-p", "0"]));
     assert_fails(&under_a_file, 2, "--data-dir");
     assert!(site.edge(&["serve", "--help"]).out.contains("-h, --host"));
+    assert!(site.edge(&["start", "-h"]).out.contains("-h, --host"));
 }

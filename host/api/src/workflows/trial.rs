@@ -26,6 +26,8 @@ use crate::{
 /// Runs a trial, and blocks. The fakes and the test clock belong to a crate above this one.
 pub type TrialRunner = fn(&Host, &Workflow, &TrialRequest) -> Result<TrialReport, Issues>;
 
+const MAX_FLOW_SECONDS: u32 = 86_400;
+
 const DESCRIPTION: &str = "\
 It runs as `kailash test` does, on a clock that jumps over waits, for at most 30 s. Every node with a side effect is \
 faked unless `real` lists it; a fake has no outputs unless `fakes` gives some. One trial runs at a time.";
@@ -64,7 +66,7 @@ pub struct TrialRequest {
     #[serde(default)]
     pub items: BTreeMap<Text, Vec<Value>>,
     /// After how many seconds on the test clock the sources of a flow end; 10 by default.
-    #[schemars(range(max = 86_400))]
+    #[schemars(range(max = MAX_FLOW_SECONDS))]
     pub until_s: Option<u32>,
 }
 
@@ -101,6 +103,11 @@ async fn trial(
     content: RequestBody,
 ) -> Result<Response, Problem> {
     let request: TrialRequest = content.json()?;
+    if request.until_s > Some(MAX_FLOW_SECONDS) {
+        let error =
+            Error::invalid("http.json", format!("a trial lasts at most {MAX_FLOW_SECONDS} s on its clock"));
+        return Err(error.at("until_s").into());
+    }
     if !caller.can_see_outputs() {
         return Err(denied("key.outputs", "this API key may not see the values of a trial".to_owned()));
     }

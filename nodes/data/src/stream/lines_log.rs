@@ -50,7 +50,7 @@ impl Default for JsonLinesLog {
 
 impl NodeType for JsonLinesLog {
     fn spec() -> Spec {
-        let summary = "Appends items to JSON Lines files; exactly once after a durable link.";
+        let summary = "Appends items to JSON Lines files; exactly once after a durable link. In a run, that is a side effect.";
         Spec::new("JSONLinesLog", "stream", summary)
             .inputs([
                 Input::required("data", Kind::List, "The items, one per line.").streaming(),
@@ -61,10 +61,12 @@ impl NodeType for JsonLinesLog {
                 ),
             ])
             .outputs([Output::new("rows_written", Kind::Int, "The number of lines written.")])
-            .effect(Effect::Effectful)
+            .effect(Effect::Idempotent)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        // Only the checkpoints of a flow make it idempotent. A run that repeated it would append its lines again.
+        setup.effect = Effect::Effectful;
         if self.max_bytes == 0 {
             let issue = Issue::error("config.max_bytes", "`max_bytes` must be at least 1");
             setup.issues.push(issue.at("config.max_bytes"));
