@@ -63,7 +63,7 @@ fn matches(pattern: &[&str], output: &[&str]) -> bool {
 fn without_varying_words(text: &str) -> String {
     let varies = |word: &&str| {
         word.contains(|c: char| c.is_ascii_digit())
-            || ["µs", "ms", "s", ""].contains(&word.trim_matches(['|', '#']))
+            || ["µs", "ms", "s", ""].contains(&word.trim_matches(['|', '#', ':', ',']))
     };
     let line = |line: &str| {
         line.split_whitespace().filter(|word| !varies(word)).collect::<Vec<_>>().join(" ") + "\n"
