@@ -38,6 +38,11 @@ pub(crate) fn findings(config: &Config) -> Vec<Finding> {
         nodes.trusted_python,
         Finding::warning("nodes.trusted_python", message, "remove `nodes.trusted_python`"),
     );
+    let message = "documents may start the listed programs, which are not confined, with any arguments";
+    add_if(
+        !nodes.programs.is_empty(),
+        Finding::open("nodes.programs", message, "leave `Program` out of `nodes.types`, or list no shell"),
+    );
     let connects = !nodes.hosts.is_empty();
     let message = "the listed hosts may have private addresses, those of this machine included";
     add_if(

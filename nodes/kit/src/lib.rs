@@ -14,6 +14,7 @@ pub mod compare;
 pub mod field;
 pub mod files;
 pub mod fingerprint;
+pub mod frames;
 pub mod operation;
 pub mod output_form;
 pub mod parameter;

@@ -13,6 +13,7 @@ mod documents;
 mod files;
 mod hosts;
 mod network;
+mod programs;
 mod settings;
 
 use std::{
@@ -68,6 +69,9 @@ impl NodePolicy {
             for path in paths {
                 *path = files::resolve_listed(path, setting, data.as_deref())?;
             }
+        }
+        for program in &mut settings.programs {
+            *program = programs::resolve_listed(program)?;
         }
         let hosts = settings.hosts.iter().map(|host| HostPattern::parse(host)).collect::<Result<_>>()?;
         settings.proxy.as_deref().map(hosts::check_proxy).transpose()?;

@@ -37,6 +37,13 @@ pub struct PolicySettings {
     pub listen: Vec<SocketAddr>,
     /// The node types that documents may use; all but `EdgeMigration` and `StartRun` if omitted.
     pub types: Option<Vec<String>>,
+    /// Programs that nodes may start, by path or by a name in `PATH`: `ffmpeg` for cameras, the program of a `Program`
+    /// node, the interpreter of a virtual environment. No other `nodes` setting restricts what they do.
+    #[serde(with = "path_text::list")]
+    pub programs: Vec<PathBuf>,
+    /// Device files that nodes may open, such as `/dev/video0`.
+    #[serde(with = "path_text::list")]
+    pub devices: Vec<PathBuf>,
     /// Whether Python code may run outside the sandbox, where no other `nodes` setting restricts it.
     pub trusted_python: bool,
     /// Limits of Python processes.
