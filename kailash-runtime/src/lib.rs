@@ -100,7 +100,7 @@ pub use distributed::{
 };
 pub use flow::{
     DeadLetters, FailedItem, Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, ItemAges, ItemHold,
-    LinkTransport, NodeHealth, NodeStats, PeerConnector, Tap, TappedItem, standby,
+    LinkTransport, NodeHealth, NodeStats, PeerConnector, Tap, TapFeed, TapMode, TappedItem, standby,
 };
 #[cfg(feature = "isolated")]
 pub use flow::{FlowPart, IsolatedControl, IsolatedFlow, IsolatedRuntime, SocketFolder};

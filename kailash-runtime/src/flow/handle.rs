@@ -19,7 +19,7 @@ use super::{
     remote::{LinkServer, LinkTransport, serve, when_woken},
     scope::{FlowPhase, FlowScope},
     stats::{ItemAges, NodeCounters, NodeHealth, NodeStats},
-    tap::Tap,
+    tap::{Tap, TapFeed, TapMode},
     wiring::LinkGauge,
 };
 
@@ -204,11 +204,23 @@ impl FlowControl {
         self.counters.iter().map(|(_, counters)| counters.health()).collect()
     }
 
-    /// Opens a tap on the items that the local node `node` emits by `output`, or by any of its outputs.
+    /// Opens a tap on a [sample](TapMode::Sample) of the items that the local node `node` emits by `output`, or by
+    /// any of its outputs.
     ///
     /// # Errors
     /// Code `flow.tap` if no such node runs here, or if it has no such output.
     pub fn tap(&self, node: &str, output: Option<&str>) -> Result<Tap> {
+        let (tap, feed) = Tap::with_feed(TapMode::Sample);
+        self.feed_tap(feed, node, output)?;
+        Ok(tap)
+    }
+
+    /// Gives `feed` the items that the local node `node` emits by `output`, or by any of its outputs. Clones of one
+    /// feed can serve several nodes.
+    ///
+    /// # Errors
+    /// As [`FlowControl::tap`].
+    pub fn feed_tap(&self, feed: TapFeed, node: &str, output: Option<&str>) -> Result<()> {
         let members = &self.scope.plan.members;
         let unknown = |subject: String, known: Vec<&str>| {
             Error::missing("flow.tap", subject).with_hint(format!("choose one of: {}", known.join(", ")))
@@ -224,11 +236,11 @@ impl FlowControl {
             return Err(unknown(format!("node `{node}` has no output `{output}`"), names.collect()));
         }
         let selected = |name: &Text| output.is_none_or(|output| name == output).then(|| name.clone());
-        let tap = counters.taps.open(outputs.iter().map(selected).collect());
+        counters.taps.connect(node.into(), outputs.iter().map(selected).collect(), feed);
         if counters.has_ended() {
             counters.taps.close();
         }
-        Ok(tap)
+        Ok(())
     }
 
     /// Serves a link to the process at the other end of `transport` until it disconnects. This also works after the

@@ -58,4 +58,4 @@ pub use remote::{LinkTransport, PeerConnector};
 pub use remote::{RedisListener, RedisSockets};
 pub use runtime::FlowRuntime;
 pub use stats::{ItemAges, NodeHealth, NodeStats};
-pub use tap::{Tap, TappedItem};
+pub use tap::{Tap, TapFeed, TapMode, TappedItem};

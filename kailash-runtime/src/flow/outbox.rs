@@ -180,8 +180,8 @@ impl Outbox {
         if let Some(ticket) = &self.ticket {
             ticket.wait_until_first().await;
         }
-        self.errors.counters.taps.offer(port, &items, || self.clock.now());
         self.assign_origins(&mut items);
+        self.errors.counters.taps.offer(port, &items, || self.clock.now());
         if self.durable.get(port) == Some(&true) {
             self.uncommitted.extend(items.iter().map(|item| (port, item.clone())));
         }
