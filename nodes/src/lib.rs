@@ -24,6 +24,8 @@ pub mod wait;
 #[cfg(feature = "wasm")]
 pub mod wasm;
 
+#[doc(hidden)]
+pub use kailash_nodes_kit::{artifacts::NodeArtifacts, dataset};
 pub use kailash_nodes_kit::{atomic::AtomicFile, secret::SecretRef, temporary::TemporaryFolder};
 use std::sync::LazyLock;
 

@@ -9,7 +9,7 @@ use kailash_edge::{
 };
 #[cfg(feature = "http")]
 use kailash_nodes_kit::policy::FileAccess;
-use kailash_nodes_kit::{files::WorkDir, policy::NodePolicy};
+use kailash_nodes_kit::{artifacts::NodeArtifacts, files::WorkDir, policy::NodePolicy};
 
 use crate::ops;
 #[cfg(feature = "wasm")]
@@ -68,7 +68,7 @@ pub fn default_services_in(folder: PathBuf) -> Result<Services> {
 /// # Errors
 /// None at present.
 pub fn services(options: ServiceOptions) -> Result<Services> {
-    let services = ops::add_services(Services::builder())?;
+    let services = ops::add_services(Services::builder().with(NodeArtifacts::default())?)?;
     let services = kailash_nodes_python::add_services(services, &options.policy)?;
     #[cfg(any(feature = "gateway", feature = "http", feature = "kafka", feature = "mqtt"))]
     let services = kailash_nodes_net::add_services(services)?;

@@ -83,8 +83,7 @@ impl Host {
         let launcher = RunLauncherSlot::default();
         let services = services.overlaid(launcher.clone());
         let functions = FunctionsSetup::register(&mut registry);
-        #[cfg(feature = "wasm")]
-        services.get().into_iter().for_each(kailash_nodes::wasm::ModuleArtifacts::announce);
+        services.get().into_iter().for_each(kailash_nodes::NodeArtifacts::announce);
         NodePolicy::of(&services).guard(&mut registry, config.host.folder.as_deref())?;
         // A program may have given the registry its own.
         if !config.vars.is_empty() {

@@ -7,7 +7,7 @@
 //! ```
 //! A batch is a list of items, or [`Columns`] if both ends support them.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 
@@ -195,6 +195,14 @@ pub trait Stage: Send {
         Ok(())
     }
 
+    /// Called in place of [`Stage::finish`] when a flow stops and the [`state`](Self::state) stays for its next start.
+    ///
+    /// # Errors
+    /// Any failure to release what the stage holds. It fails the flow.
+    async fn pause(&mut self, _cx: &Context) -> Result<()> {
+        Ok(())
+    }
+
     /// Called when all inputs have ended. Emits the remaining items and returns the whole-value outputs.
     ///
     /// # Errors
@@ -209,6 +217,11 @@ pub trait StageFactory: Send + Sync {
     /// # Errors
     /// An invalid input.
     fn open(&self, inputs: Inputs, cx: &Context) -> Result<Box<dyn Stage>>;
+
+    /// Returns the source that the node is in a flow if no link leads to it.
+    fn as_source(&self) -> Option<Arc<dyn SourceFactory>> {
+        None
+    }
 }
 
 impl<F: Fn(Inputs, &Context) -> Result<Box<dyn Stage>> + Send + Sync> StageFactory for F {

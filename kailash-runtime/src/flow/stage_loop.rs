@@ -53,6 +53,7 @@ impl NodeTask {
         match (self.is_pausing(), stage.state().is_some()) {
             // Its saved state stays in the ledger for the next start.
             (true, true) => {
+                catch_panic(stage.pause(&self.cx)).await?;
                 self.flow.free_later(stage.state().map(std::mem::take));
                 Ok(NodeExit::Paused(Outputs::default()))
             }

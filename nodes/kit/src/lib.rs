@@ -5,16 +5,19 @@
 //!
 //! Programs use `kailash_nodes`, which re-exports the stable part. The rest serves the families and may change.
 
+pub mod artifacts;
 pub mod atomic;
 pub mod blocking;
 #[cfg(feature = "tls")]
 pub mod client_certificate;
 pub mod column_names;
 pub mod compare;
+pub mod dataset;
 pub mod field;
 pub mod files;
 pub mod fingerprint;
 pub mod frames;
+pub mod key;
 pub mod operation;
 pub mod output_form;
 pub mod parameter;

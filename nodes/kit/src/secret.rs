@@ -1,8 +1,8 @@
 //! Secret references, which documents and configs contain instead of the secrets themselves.
 
-use std::{fmt, path::PathBuf};
+use std::{collections::BTreeMap, fmt, path::PathBuf};
 
-use kailash_core::{Error, Result, node::Context};
+use kailash_core::{Error, Result, Text, node::Context};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -66,6 +66,21 @@ impl SecretRef {
             }
         }
     }
+}
+
+/// Returns `environment` with each reference replaced by its secret. Blocks.
+///
+/// # Errors
+/// As [`SecretRef::read_blocking`].
+pub fn read_environment(
+    environment: &BTreeMap<Text, Text>,
+    code: &'static str,
+) -> Result<BTreeMap<Text, Text>> {
+    let read = |(name, value): (&Text, &Text)| match SecretRef::parse(value) {
+        Some(secret) => Ok((name.clone(), secret.read_blocking(code)?.into())),
+        None => Ok((name.clone(), value.clone())),
+    };
+    environment.iter().map(read).collect()
 }
 
 impl fmt::Display for SecretRef {

@@ -3,7 +3,6 @@
 //! Building a body reads nothing: validation and the driver of a distributed run build bodies that never run.
 
 use std::{
-    collections::BTreeMap,
     fs,
     os::unix::fs::MetadataExt,
     path::PathBuf,
@@ -12,7 +11,7 @@ use std::{
 };
 
 use kailash_core::{
-    Error, ErrorKind, Result, Retry, Services, Text, Value,
+    Error, ErrorKind, Result, Retry, Services, Value,
     artifact::ArtifactHash,
     locks::MutexExt,
     node::{BuildContext, Context},
@@ -21,7 +20,11 @@ use kailash_functions::{
     FunctionSpec,
     sandbox::{Sandbox, WasmFunction},
 };
-use kailash_nodes_kit::{files, policy::FileAccess, secret::SecretRef};
+use kailash_nodes_kit::{
+    files,
+    policy::FileAccess,
+    secret::{SecretRef, read_environment},
+};
 use tokio::sync::Semaphore;
 
 use super::{
@@ -104,7 +107,7 @@ impl ModuleLoader {
     fn resolve(&self) -> Result<(FunctionSpec, Arc<ModuleSlot>)> {
         let mut spec = self.spec.clone();
         spec.grants = check_grants(&spec.grants, &self.services)?;
-        spec.environment = read_secrets(&spec.environment)?;
+        spec.environment = read_environment(&spec.environment, "wasm.secret")?;
         spec.validate()?;
         let mut fingerprint = blake3::Hasher::new();
         let identity = match &self.source {
@@ -147,7 +150,12 @@ impl ModuleLoader {
         let code = match &self.source {
             ModuleSource::Inline(code) => code.to_vec(),
             ModuleSource::Artifact(hash) => {
-                self.services.get::<ModuleArtifacts>().cloned().unwrap_or_default().fetch(*hash).await?
+                let artifacts = self.services.get::<ModuleArtifacts>().cloned().unwrap_or_default();
+                artifacts.fetch(*hash).await?.ok_or_else(|| {
+                    let message = format!("cannot read the artifact {hash}: only a host has artifacts");
+                    Error::missing("wasm.artifact", message)
+                        .with_hint("run the node in `kailash serve`, or name a file with `module`")
+                })?
             }
             ModuleSource::File(path) => {
                 let files = self.files.clone();
@@ -192,14 +200,6 @@ impl ModuleLoader {
         }
         Ok(output)
     }
-}
-
-fn read_secrets(environment: &BTreeMap<Text, Text>) -> Result<BTreeMap<Text, Text>> {
-    let read = |(name, value): (&Text, &Text)| match SecretRef::parse(value) {
-        Some(secret) => Ok((name.clone(), secret.read_blocking("wasm.secret")?.into())),
-        None => Ok((name.clone(), value.clone())),
-    };
-    environment.iter().map(read).collect()
 }
 
 /// Adapts the error of a call to a stream. A flow retries timeouts and limits without end, so one item on which the

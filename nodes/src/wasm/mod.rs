@@ -1,6 +1,5 @@
 //! The node type `WebAssembly`, and the node policy for everything else that runs in the sandbox.
 
-mod artifacts;
 mod compiler;
 mod grants;
 mod http;
@@ -13,12 +12,12 @@ mod tests;
 
 use std::path::PathBuf;
 
-pub use artifacts::ModuleArtifacts;
 pub use compiler::{ModuleCompiler, compile_for_parent};
 pub use grants::check_grants;
 pub use http::http_access;
 use kailash_core::{Registry, Result, ServicesBuilder};
 use kailash_functions::sandbox::{Sandbox, SandboxSettings};
+pub use kailash_nodes_kit::artifacts::NodeArtifacts as ModuleArtifacts;
 use kailash_nodes_kit::{files::user_cache_folder, policy::NodePolicy};
 pub(crate) use module_cache::ModuleCache;
 pub use node::WebAssembly;
@@ -50,5 +49,5 @@ pub(crate) fn add_services(
     sandbox: Sandbox,
     compiler: ModuleCompiler,
 ) -> Result<ServicesBuilder> {
-    services.with(sandbox)?.with(compiler)?.with(ModuleArtifacts::default())?.with(ModuleCache::default())
+    services.with(sandbox)?.with(compiler)?.with(ModuleCache::default())
 }

@@ -20,12 +20,9 @@ use kailash_core::{
     folders::{sync_folder, sync_parent},
 };
 use kailash_host_base::artifacts::{SignaturePolicy, SignerKey};
+use kailash_nodes::dataset::{DatasetManifest, MAX_MANIFEST_BYTES};
 
-use super::{
-    TransferReport,
-    manifest::{DatasetManifest, MAX_MANIFEST_BYTES},
-    transfer::ArtifactClient,
-};
+use super::{TransferReport, transfer::ArtifactClient};
 use crate::cli::remote::ClientError;
 
 /// Describes the artifact `hash`. Its signature must be valid, and by one of the `trusted` keys if there are any.

@@ -5,14 +5,10 @@ use std::io::Write;
 use anyhow::Result;
 use kailash_core::artifact::{ArtifactHash, ArtifactInfo, PartInfo};
 use kailash_host_api::artifacts::ArtifactPage;
+use kailash_nodes::dataset::{DatasetManifest, MAX_MANIFEST_BYTES};
 use serde_json::json;
 
-use super::{
-    download,
-    manifest::{DatasetManifest, MAX_MANIFEST_BYTES},
-    print_line,
-    transfer::ArtifactClient,
-};
+use super::{download, print_line, transfer::ArtifactClient};
 use crate::cli::{
     journal::block_on,
     refusal::Refusal,

@@ -3,7 +3,6 @@
 mod download;
 mod keyfile;
 mod list;
-mod manifest;
 pub(super) mod progress;
 mod transfer;
 mod upload;
@@ -19,9 +18,10 @@ use anyhow::Result;
 use clap::Subcommand;
 use kailash_core::artifact::{ArtifactHash, ArtifactInfo};
 use kailash_host_base::artifacts::SignerKey;
+use kailash_nodes::dataset::DatasetManifest;
 use serde_json::json;
 
-use self::{manifest::DatasetManifest, transfer::ArtifactClient};
+use self::transfer::ArtifactClient;
 use super::{
     diagnostics::plural,
     journal::block_on,

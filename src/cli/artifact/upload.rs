@@ -11,10 +11,10 @@ use kailash_core::{
     artifact::{ArtifactHash, ArtifactInfo},
 };
 use kailash_host_base::artifacts::SigningKey;
+use kailash_nodes::dataset::{DatasetManifest, hash_file};
 
 use super::{
     TransferReport,
-    manifest::{DatasetManifest, hash_file},
     transfer::{ArtifactClient, UploadSource},
 };
 use crate::cli::remote::ClientError;
@@ -37,7 +37,7 @@ pub(super) async fn put(
         put_file(client, &info, path).await?;
         return Ok(TransferReport { info, manifest: None });
     }
-    let manifest = DatasetManifest::scan(path)?;
+    let manifest = DatasetManifest::scan(path, |_| true)?;
     let content = manifest.encode(path)?;
     let info = describe(ArtifactHash::of(&content), content.len() as u64);
     let distinct: BTreeMap<_, _> = manifest.files.iter().map(|file| (file.hash, file)).collect();

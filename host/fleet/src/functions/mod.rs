@@ -116,10 +116,9 @@ impl FunctionsSetup {
         }));
         self.link.connect(&functions);
         placement.serve_functions(Arc::<FunctionService>::downgrade(&functions.0));
-        #[cfg(feature = "wasm")]
-        if let Some(modules) = host.services.get::<kailash_nodes::wasm::ModuleArtifacts>() {
+        if let Some(node_artifacts) = host.services.get::<kailash_nodes::NodeArtifacts>() {
             let link = self.link;
-            modules.connect(move |hash| {
+            node_artifacts.connect(move |hash| {
                 let link = link.clone();
                 async move { link.get().await?.0.local.loader.fetch(hash).await.map(Vec::from) }
             });

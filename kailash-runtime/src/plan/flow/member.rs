@@ -177,7 +177,11 @@ impl FlowGraph<'_> {
         // A stage computes its inputs once, so one that appends would never move on to the next day's file.
         let is_called_for_each =
             node.is_computed() && node.config.effect == Effect::Effectful && body.whole.is_some();
-        match (body.streaming, body.whole, incoming.first()) {
+        let source = match &body.streaming {
+            Some(Streaming::Stage(stage)) if incoming.is_empty() => stage.as_source().map(Streaming::Source),
+            _ => None,
+        };
+        match (source.or(body.streaming), body.whole, incoming.first()) {
             (_, Some(whole), None) if is_setup => Ok(StreamForm::Native(once::source_of(whole))),
             (Some(source @ Streaming::Source(_)), _, None) => {
                 let emits_list = |link: &FlowLink| {

@@ -6,7 +6,6 @@
 //! A node type only decides, in a [`KeyedLogic`]. The stage owns the states, their timers and their limit, and mirrors
 //! each changed key as one entry of the `StageState`.
 
-mod key;
 mod logic;
 mod stage;
 mod table;
@@ -16,8 +15,9 @@ mod time;
 mod timeline;
 mod whole_list;
 
+pub(crate) use kailash_nodes_kit::key::{Key, KeyConfig, KeyReader};
+
 pub(crate) use self::{
-    key::{Key, KeyConfig, KeyReader},
     logic::{Emitted, Event, KeyedLogic, decode, encode, with_fields},
     stage::{KeyedSettings, report_leftovers},
     time::{Micros, Seconds, seconds_value},

@@ -17,31 +17,38 @@ const FORMAT: FormatVersion = FormatVersion::new(1, 0);
 /// How every manifest starts, in any format.
 const PREFIX: &[u8] = br#"{"kailash_dataset":"#;
 
-pub(super) const MAX_MANIFEST_BYTES: u64 = 32 << 20;
+/// The maximum size of a manifest.
+pub const MAX_MANIFEST_BYTES: u64 = 32 << 20;
 const MAX_ENTRIES: usize = 100_000;
 const MAX_PATH_BYTES: usize = 1024;
 
+/// The folders and files of a data set.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct DatasetManifest {
+pub struct DatasetManifest {
     kailash_dataset: FormatVersion,
     /// Ordered, so that a folder precedes its children.
-    pub(super) folders: BTreeSet<String>,
-    pub(super) files: Vec<DatasetFile>,
+    pub folders: BTreeSet<String>,
+    /// Ordered by path.
+    pub files: Vec<DatasetFile>,
 }
 
+/// A file of a data set.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct DatasetFile {
+pub struct DatasetFile {
     /// The path from the root, with `/` between its names.
-    pub(super) path: String,
-    pub(super) hash: ArtifactHash,
-    pub(super) len: u64,
+    pub path: String,
+    /// The artifact with its content.
+    pub hash: ArtifactHash,
+    /// Its size in bytes.
+    pub len: u64,
+    /// Whether its owner may execute it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) executable: bool,
+    pub executable: bool,
 }
 
 impl DatasetManifest {
-    /// Lists the folder `root`, and hashes its files.
-    pub(super) fn scan(root: &Path) -> Result<Self> {
+    /// Lists the folder `root`, and hashes its files. Leaves out the entries that `is_wanted` rejects.
+    pub fn scan(root: &Path, is_wanted: impl Fn(&Path) -> bool) -> Result<Self> {
         let mut folders = BTreeSet::new();
         let mut files = Vec::new();
         let mut pending = vec![String::new()];
@@ -50,6 +57,9 @@ impl DatasetManifest {
             for entry in fs::read_dir(&folder).map_err(|error| Error::io(&folder, error))? {
                 let entry = entry.map_err(|error| Error::io(&folder, error))?;
                 let source = entry.path();
+                if !is_wanted(&source) {
+                    continue;
+                }
                 let name = entry.file_name();
                 let path = name.to_str().map(|name| format!("{prefix}{name}"));
                 let path = path.filter(|path| path.len() <= MAX_PATH_BYTES).ok_or_else(|| {
@@ -82,13 +92,13 @@ impl DatasetManifest {
     }
 
     /// Returns the content of the manifest of the folder `root`.
-    pub(super) fn encode(&self, root: &Path) -> Result<Vec<u8>> {
+    pub fn encode(&self, root: &Path) -> Result<Vec<u8>> {
         let content = serde_json::to_vec(self).map_err(|error| Error::internal(error.to_string()))?;
         if content.len() as u64 > MAX_MANIFEST_BYTES { Err(too_large(root)) } else { Ok(content) }
     }
 
     /// Returns the manifest that `content` holds, or `None` if it is an ordinary file.
-    pub(super) fn decode(content: &[u8]) -> Result<Option<Self>> {
+    pub fn decode(content: &[u8]) -> Result<Option<Self>> {
         #[derive(Deserialize)]
         struct ManifestHead {
             kailash_dataset: FormatVersion,
@@ -126,18 +136,18 @@ impl DatasetManifest {
     }
 
     /// Returns the hash and the length of each distinct content.
-    pub(super) fn contents(&self) -> BTreeSet<(ArtifactHash, u64)> {
+    pub fn contents(&self) -> BTreeSet<(ArtifactHash, u64)> {
         self.files.iter().map(|file| (file.hash, file.len)).collect()
     }
 
     /// Returns the length of all files.
-    pub(super) fn total_bytes(&self) -> u64 {
+    pub fn total_bytes(&self) -> u64 {
         self.files.iter().fold(0, |total, file| total.saturating_add(file.len))
     }
 }
 
 /// Returns the hash and the length of a regular file. Opening a pipe would block, and a device may have no end.
-pub(super) fn hash_file(path: &Path, metadata: &fs::Metadata) -> Result<(ArtifactHash, u64)> {
+pub fn hash_file(path: &Path, metadata: &fs::Metadata) -> Result<(ArtifactHash, u64)> {
     if !metadata.is_file() {
         let hint = "replace it with a regular file, or remove it";
         return Err(unsupported(path, "it is a symbolic link, a socket, a pipe or a device", hint));
@@ -204,13 +214,13 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         fs::create_dir(root.path().join("a")).unwrap();
         fs::write(root.path().join("a/b"), "").unwrap();
-        let content = DatasetManifest::scan(root.path()).unwrap().encode(root.path()).unwrap();
+        let content = DatasetManifest::scan(root.path(), |_| true).unwrap().encode(root.path()).unwrap();
         let file = format!(r#"{{"path":"a/b","hash":"{}","len":0}}"#, ArtifactHash::of(b""));
         assert_eq!(
             String::from_utf8(content).unwrap(),
             format!(r#"{{"kailash_dataset":"1.0","folders":["a"],"files":[{file}]}}"#)
         );
         std::os::unix::fs::symlink("a", root.path().join("link")).unwrap();
-        assert_eq!(DatasetManifest::scan(root.path()).unwrap_err().code(), "artifact.source");
+        assert_eq!(DatasetManifest::scan(root.path(), |_| true).unwrap_err().code(), "artifact.source");
     }
 }

@@ -1,11 +1,14 @@
 //! The key of an item: how a config names it, and its form in a table of states.
 
+#![expect(missing_docs, reason = "a comment on a variant would change the schemas of configs")]
+
 use std::sync::Arc;
 
 use kailash_core::{Error, Map, Result, Text, Value, comparison::plain_number, expr::Expr};
-use kailash_nodes_kit::field::ITEM;
 use schemars::JsonSchema;
 use serde::Deserialize;
+
+use crate::field::ITEM;
 
 /// The maximum size of a key. A longer one is data that was taken for a key by mistake.
 const MAX_KEY_BYTES: usize = 4096;
@@ -13,7 +16,7 @@ const MAX_KEY_BYTES: usize = 4096;
 /// One expression, several, or several by name.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(untagged, expecting = "expected an expression, a list of them, or a map of them by name")]
-pub(crate) enum KeyConfig {
+pub enum KeyConfig {
     One(String),
     Several(Vec<String>),
     Named(#[schemars(with = "std::collections::BTreeMap<String, String>")] Map),
@@ -21,7 +24,7 @@ pub(crate) enum KeyConfig {
 
 impl KeyConfig {
     /// Returns each expression with its name, which for a plain lookup is its last step.
-    pub(crate) fn named(&self) -> Result<Vec<(Text, &str)>> {
+    pub fn named(&self) -> Result<Vec<(Text, &str)>> {
         fn name(source: &str) -> Option<Text> {
             let is_path = source.trim().chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '.'));
             source.trim().rsplit('.').next().filter(|_| is_path).map(Text::from)
@@ -48,7 +51,7 @@ impl KeyConfig {
 
 /// A key. Short texts and numbers need no allocation, and 1 and 1.0 are the same key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Key {
+pub enum Key {
     Null,
     Int(i64),
     Text(Text),
@@ -57,7 +60,7 @@ pub(crate) enum Key {
 }
 
 impl Key {
-    pub(crate) fn new(value: Value) -> Result<Self> {
+    pub fn new(value: Value) -> Result<Self> {
         let key = match value {
             Value::Null => Self::Null,
             Value::Str(text) => Self::Text(text),
@@ -79,13 +82,13 @@ impl Key {
     }
 
     /// Returns the key of `parts` for a match with another source, in which the text `7` equals the number 7.
-    pub(crate) fn for_matching(parts: impl IntoIterator<Item = Value>) -> Result<Self> {
+    pub fn for_matching(parts: impl IntoIterator<Item = Value>) -> Result<Self> {
         let mut parts: Vec<Value> =
             parts.into_iter().map(|part| part.as_str().and_then(plain_number).unwrap_or(part)).collect();
         Self::new(if parts.len() > 1 { Value::list(parts) } else { parts.pop().unwrap_or_default() })
     }
 
-    pub(crate) fn to_value(&self) -> Value {
+    pub fn to_value(&self) -> Value {
         match self {
             Self::Null => Value::Null,
             Self::Int(number) => Value::Int(*number),
@@ -97,32 +100,32 @@ impl Key {
 
 /// Reads the key of an item.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct KeyReader {
+pub struct KeyReader {
     parts: Arc<[(Text, Expr)]>,
     /// Whether the keys are matched with those of another source.
-    pub(crate) is_matched: bool,
+    pub is_matched: bool,
 }
 
 impl KeyReader {
-    pub(crate) fn new(config: Option<&KeyConfig>) -> Result<Self> {
+    pub fn new(config: Option<&KeyConfig>) -> Result<Self> {
         let named = config.map(KeyConfig::named).transpose().map_err(|error| error.at("key"))?;
         let parts = named.into_iter().flatten().map(|(name, source)| Ok((name, Expr::compile(source)?)));
         Ok(Self { parts: parts.collect::<Result<_>>().map_err(|error| error.at("key"))?, is_matched: false })
     }
 
-    pub(crate) fn names(&self) -> impl ExactSizeIterator<Item = &Text> {
+    pub fn names(&self) -> impl ExactSizeIterator<Item = &Text> {
         self.parts.iter().map(|(name, _)| name)
     }
 
-    pub(crate) fn expressions(&self) -> impl Iterator<Item = &Expr> {
+    pub fn expressions(&self) -> impl Iterator<Item = &Expr> {
         self.parts.iter().map(|(_, expression)| expression)
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.parts.is_empty()
     }
 
-    pub(crate) fn read(&self, item: &Value) -> Result<Key> {
+    pub fn read(&self, item: &Value) -> Result<Key> {
         let values = || {
             self.expressions().map(|expression| expression.eval_item(ITEM, item)).collect::<Result<Vec<_>>>()
         };
@@ -135,7 +138,7 @@ impl KeyReader {
     }
 
     /// Returns the parts of `key` by name.
-    pub(crate) fn fields(&self, key: &Key) -> impl Iterator<Item = (Text, Value)> {
+    pub fn fields(&self, key: &Key) -> impl Iterator<Item = (Text, Value)> {
         let value = key.to_value();
         let part = move |index| match value.as_list().filter(|_| self.parts.len() > 1) {
             Some(values) => values.get(index).cloned().unwrap_or_default(),
