@@ -19,6 +19,8 @@ pub mod expr;
 #[doc(hidden)]
 pub mod folders;
 pub mod format;
+#[doc(hidden)]
+pub mod frames;
 pub mod id;
 pub mod import;
 #[doc(hidden)]

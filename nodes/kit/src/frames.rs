@@ -5,10 +5,11 @@
 
 use std::sync::Arc;
 
-use kailash_core::{Array, Error, Numbers, Result, Services, Value};
-
-const JPEG_SIGNATURE: &[u8] = b"\xff\xd8\xff";
-const PNG_SIGNATURE: &[u8] = b"\x89PNG\r\n\x1a\n";
+pub use kailash_core::frames::{is_frame, is_image_file};
+use kailash_core::{
+    Array, Error, Result, Services, Value,
+    frames::{is_jpeg_file, is_pixels},
+};
 
 /// Converts frames between their forms, each at most once however many nodes ask. Both methods block.
 pub trait FrameCodec: Send + Sync {
@@ -57,7 +58,7 @@ impl Frames {
     /// # Errors
     /// As [`Frames::pixels`].
     pub fn jpeg(&self, frame: &Value) -> Result<Value> {
-        if starts_with(frame, JPEG_SIGNATURE) { Ok(frame.clone()) } else { self.codec()?.encode(frame) }
+        if is_jpeg_file(frame) { Ok(frame.clone()) } else { self.codec()?.encode(frame) }
     }
 
     fn codec(&self) -> Result<&dyn FrameCodec> {
@@ -66,24 +67,4 @@ impl Frames {
                 .with_hint("build it with `--features vision`")
         })
     }
-}
-
-/// Returns whether `value` is a frame, in either form.
-#[must_use]
-pub fn is_frame(value: &Value) -> bool {
-    is_image_file(value) || matches!(value, Value::Array(array) if is_pixels(array))
-}
-
-/// Returns whether `value` starts like a JPEG or PNG file.
-#[must_use]
-pub fn is_image_file(value: &Value) -> bool {
-    starts_with(value, JPEG_SIGNATURE) || starts_with(value, PNG_SIGNATURE)
-}
-
-fn is_pixels(array: &Array) -> bool {
-    matches!(array.numbers(), Numbers::U8(_)) && matches!(array.shape(), [1.., 1..] | [1.., 1.., 3])
-}
-
-fn starts_with(value: &Value, signature: &[u8]) -> bool {
-    matches!(value, Value::Bytes(bytes) if bytes.starts_with(signature))
 }
