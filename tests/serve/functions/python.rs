@@ -46,6 +46,15 @@ async fn python_function_is_served_by_three_hosts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn handler_with_one_parameter_gets_an_object_whose_keys_do_not_fit() {
+    let data = tempfile::tempdir().unwrap();
+    let host = ClusterMember::start(&data, "one", &[]).await;
+    deploy(&host, "sensor", "def handler(data):\n    return [data]\n", python(&json!({}))).await;
+    assert_eq!(invoke(&host, "sensor", json!({"temp": 25})).await["output"], json!([{"temp": 25}]));
+    assert_eq!(invoke(&host, "sensor", json!({"data": 25})).await["output"], json!([25]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn python_function_has_its_limits_and_environment_also_after_a_restart() {
     let data = tempfile::tempdir().unwrap();
     let host = ClusterMember::start(&data, "one", &[]).await;

@@ -1,4 +1,5 @@
 # Runs the module `source` with `environment`, and calls its `handler`. Without `arguments`, it only loads the module.
+import inspect
 import os
 import sys
 import types
@@ -15,15 +16,26 @@ if module is None:
         exec(compile(source, "<python>", "exec"), module.__dict__)
         if not callable(getattr(module, "handler", None)):
             raise TypeError("the module defines no function `handler`")
+        module.__handler_signature__ = inspect.signature(module.handler)
     except BaseException:
         del sys.modules[module.__name__]
         raise
+
+
+def takes_whole(signature, named):
+    """Whether the handler has one parameter, which the keys of `named` do not fit."""
+    try:
+        signature.bind(**named)
+    except TypeError:
+        return len(signature.parameters) == 1
+    return False
+
 
 if "arguments" not in globals():
     result = None
 elif isinstance(arguments, list):
     result = module.handler(*arguments)
-elif isinstance(arguments, dict):
+elif isinstance(arguments, dict) and not takes_whole(module.__handler_signature__, arguments):
     result = module.handler(**arguments)
 else:
     result = module.handler() if arguments is None else module.handler(arguments)
