@@ -99,8 +99,11 @@ pub fn register_all(registry: &mut Registry) -> Result<()> {
 ///
 /// See [`kailash_nodes_python`].
 pub mod code {
+    #[doc(hidden)]
+    pub use kailash_nodes_python::is_code_file;
     pub use kailash_nodes_python::{
-        AsyncPythonCode, DataTransformer, PythonCode, SandboxMode, python, register,
+        AsyncPythonCode, DataTransformer, Program, Python, PythonCode, SandboxMode, WatchCode, python,
+        register,
     };
 }
 

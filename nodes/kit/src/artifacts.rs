@@ -5,8 +5,10 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use kailash_core::{Result, artifact::ArtifactHash, node::BoxFuture};
+use kailash_core::{Error, Result, artifact::ArtifactHash, node::BoxFuture};
 use tokio::sync::watch;
+
+use crate::dataset::DatasetManifest;
 
 type Fetch = dyn Fn(ArtifactHash) -> BoxFuture<'static, Result<Vec<u8>>> + Send + Sync;
 
@@ -44,5 +46,27 @@ impl NodeArtifacts {
             .and_then(|fetch| fetch.clone());
         let Some(fetch) = fetch else { return Ok(None) };
         fetch(hash).await.map(Some)
+    }
+
+    /// Returns the content of an artifact.
+    #[doc(hidden)]
+    pub async fn require(&self, hash: ArtifactHash) -> Result<Vec<u8>> {
+        self.fetch(hash).await?.ok_or_else(|| {
+            Error::invalid(
+                "python.load",
+                format!("cannot read the artifact {hash}: only a host has artifacts"),
+            )
+            .with_hint("deploy the flow, or remove `artifact`")
+        })
+    }
+
+    /// Returns the path and the artifact of each file of the data set `hash`. Any other artifact is one file, whose path
+    /// is empty.
+    #[doc(hidden)]
+    pub async fn files_of(&self, hash: ArtifactHash) -> Result<Vec<(String, ArtifactHash)>> {
+        Ok(match DatasetManifest::decode(&self.require(hash).await?)? {
+            Some(manifest) => manifest.files.into_iter().map(|file| (file.path, file.hash)).collect(),
+            None => vec![(String::new(), hash)],
+        })
     }
 }

@@ -2,14 +2,19 @@
 //!
 //! A node turns its config into a [`script::Script`]. The pool in [`python`] runs it in a worker process, which Landlock
 //! and seccomp confine unless the node is trusted.
+//!
+//! [`Python`] and [`Program`] are nodes of flows, whose replicas each keep a process of their own.
 
 mod assignments;
 mod async_python_code;
 mod data_transformer;
 pub mod environment;
 mod non_finite;
+mod process;
+mod program;
 pub mod python;
 mod python_code;
+mod python_node;
 pub mod script;
 mod sdk;
 
@@ -17,7 +22,10 @@ pub use async_python_code::AsyncPythonCode;
 pub use data_transformer::DataTransformer;
 use kailash_core::{Registry, Result, ServicesBuilder};
 use kailash_nodes_kit::policy::NodePolicy;
+pub use process::WatchCode;
+pub use program::Program;
 pub use python_code::PythonCode;
+pub use python_node::{Python, is_code_file};
 pub use script::SandboxMode;
 
 /// Registers the code node types.
@@ -27,6 +35,8 @@ pub use script::SandboxMode;
 pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<PythonCode>()?;
     registry.register::<AsyncPythonCode>()?;
+    registry.register_replaceable::<Python>()?;
+    registry.register_replaceable::<Program>()?;
     registry.register::<DataTransformer>()
 }
 

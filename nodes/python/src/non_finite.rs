@@ -10,7 +10,8 @@ pub(crate) fn tag_fields(fields: &Map) -> Map {
     fields.iter().map(|(name, value)| (name.clone(), tag(value))).collect()
 }
 
-fn tag(value: &Value) -> Value {
+/// Returns `value` with each non-finite number replaced by a tag.
+pub(crate) fn tag(value: &Value) -> Value {
     match value {
         Value::Float(number) if !number.is_finite() => {
             let name = match number {
@@ -37,13 +38,16 @@ pub(crate) fn has_tag(json: &[u8]) -> bool {
 pub(crate) fn untag(value: &Value) -> Value {
     match value {
         Value::List(items) => items.iter().map(untag).collect(),
-        Value::Map(fields) => {
-            let name = fields.get(TAG).and_then(Value::as_str).filter(|_| fields.len() == 1);
-            match NAMES.iter().find(|(tag_name, _)| Some(*tag_name) == name) {
-                Some((_, number)) => Value::Float(*number),
-                None => fields.iter().map(|(key, value)| (key.clone(), untag(value))).collect::<Map>().into(),
-            }
-        }
+        Value::Map(fields) => match number_of(value) {
+            Some(number) => Value::Float(number),
+            None => fields.iter().map(|(key, value)| (key.clone(), untag(value))).collect::<Map>().into(),
+        },
         other => other.clone(),
     }
+}
+
+/// Returns the number that `value` is the tag of.
+pub(crate) fn number_of(value: &Value) -> Option<f64> {
+    let name = value.as_map().filter(|fields| fields.len() == 1)?.get(TAG)?.as_str()?;
+    NAMES.iter().find(|(tag_name, _)| *tag_name == name).map(|(_, number)| *number)
 }

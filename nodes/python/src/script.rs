@@ -63,7 +63,7 @@ impl SandboxMode {
         std::path::absolute(Path::new(".").join(WorkDir::of(cx).0)).ok()
     }
 
-    fn sandbox(self) -> Sandbox {
+    pub(crate) fn sandbox(self) -> Sandbox {
         match self {
             Self::Restricted => Sandbox::Restricted,
             Self::Trusted => Sandbox::Trusted,
@@ -150,7 +150,7 @@ impl Script {
             tracing::info!(target: "kailash::python", unit = %cx.unit(), "{}", printed.trim_end());
             cx.print(printed);
         }
-        let (reply, _) = called.map_err(|error| self.error(error))?;
+        let (reply, _) = called.map_err(|error| self.sandbox.error(error))?;
         let value = reply.to_value().map_err(|error| {
             let message = format!("cannot convert the result to a value: {}", error.message());
             Error::invalid("python.value", message).at("result")
@@ -175,9 +175,11 @@ impl Script {
         let code = Arc::clone(&self.code);
         Ok(Call { code, mode: self.mode, inputs, sandbox: self.sandbox.sandbox(), timeout: self.timeout })
     }
+}
 
-    /// Converts a pool error into a node error.
-    fn error(&self, error: PythonError) -> Error {
+impl SandboxMode {
+    /// Converts the error of a worker in this mode into a node error.
+    pub(crate) fn error(self, error: PythonError) -> Error {
         let message = error.to_string();
         let new = |kind, code| Error::new(kind, code, message.clone());
         let permanent = |kind, code| new(kind, code).with_retry(Retry::Never);
@@ -211,18 +213,11 @@ impl Script {
         mapped.with_source(error)
     }
 
-    fn raised(
-        &self,
-        exception: &str,
-        message: &str,
-        new: &dyn Fn(ErrorKind, &'static str) -> Error,
-    ) -> Error {
+    fn raised(self, exception: &str, message: &str, new: &dyn Fn(ErrorKind, &'static str) -> Error) -> Error {
         match exception {
-            "PermissionError" if self.sandbox == SandboxMode::Restricted => {
-                new(ErrorKind::Denied, "python.denied")
-                    .with_retry(Retry::Never)
-                    .with_hint("the sandbox forbids it; set `sandbox_mode` to trusted if you trust the code")
-            }
+            "PermissionError" if self == Self::Restricted => new(ErrorKind::Denied, "python.denied")
+                .with_retry(Retry::Never)
+                .with_hint("the sandbox forbids it; set `sandbox_mode` to trusted if you trust the code"),
             "NameError" => {
                 let name = message.split('\'').nth(1).unwrap_or("it");
                 new(ErrorKind::Node, "python.raised")

@@ -17,7 +17,8 @@ const EXAMPLES: &[&[(&str, &str)]] = &[
         ConvergenceChecker ConvergenceReport Counter DataTransformer Delay DirectoryReader DocumentProcessor
         Expression FileDiscovery FileReader FileSearch FileWriter Filter ForEach Fuse HealthCheck
         HierarchicalChunker JSONLinesLog JSONLinesReader JSONLinesWriter JSONReader JSONWriter Join Lookup Map Merge
-        MetricsCollector MultiCriteriaConvergence PythonCode Reject Rules SDKAuditLog SDKBatchProcessor SDKCache
+        MetricsCollector MultiCriteriaConvergence Program Python PythonCode Reject Rules SDKAuditLog
+        SDKBatchProcessor SDKCache
         SDKHealthCheck SDKMetricsCollector SDKSagaCoordinator SagaCoordinator SignalWait Sort Split StartRun State
         Switch Template TextReader TextSplitter TextWriter Throttle Timer Window Workflow
     },

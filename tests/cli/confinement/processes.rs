@@ -17,6 +17,25 @@ async fn migrations_must_be_listed_under_a_policy() {
 }
 
 #[tokio::test]
+async fn programs_interpreters_and_code_of_nodes_must_be_listed() {
+    let program = |name: &str| single_node("Program", &json!({"command": [name, "-c", "true"]}));
+    let host = ConfinedHost::with("[nodes]\nprograms = ['sh']\nread = ['in']");
+    assert_denied(host.register("w", &program("sh")).await, "policy.type", "`Program` is not listed");
+    for (config, code, part) in [
+        (json!({"path": "outside"}), "policy.file", "nodes.read"),
+        (json!({"path": "in", "models": ["outside/a.txt"]}), "policy.file", "nodes.read"),
+        (json!({"path": "in", "venv": "in"}), "policy.program", "nodes.programs"),
+        (json!({"path": "in", "sandbox_mode": "trusted"}), "policy.python", "nodes.trusted_python"),
+        (json!({"path": "in", "environment": {"A": "env:OTHER_TOKEN"}}), "policy.env", "nodes.env"),
+    ] {
+        assert_denied(host.register("w", &single_node("Python", &config)).await, code, part);
+    }
+    let host = ConfinedHost::with("[nodes]\nprograms = ['sh']\ntypes = ['Program']");
+    assert_denied(host.register("w", &program("env")).await, "policy.program", "nodes.programs");
+    assert_eq!(host.register("w", &program("sh")).await.0, 201);
+}
+
+#[tokio::test]
 async fn unlisted_type_is_rejected_at_any_nesting_level() {
     let host =
         ConfinedHost::with("[nodes]\ntypes = ['Expression', 'WorkflowNode', 'ForEach', 'SagaCoordinator']");

@@ -30,6 +30,12 @@ enum FieldKind {
     GrantedHost,
     /// A map with a `path`, and whether it is `writable`.
     GrantedFolder,
+    /// The path of code, which is read unless the config names an `artifact`.
+    Code,
+    /// A command, whose first word is a program.
+    Command,
+    /// A virtual environment, whose interpreter is a program.
+    Interpreter,
 }
 
 /// Returns the fields of a built-in node type that the policy checks. A path traverses maps and lists, and `*`
@@ -54,6 +60,14 @@ fn fields(type_name: &str) -> &'static [(&'static str, FieldKind)] {
         "PipelineStage" => &[("settings.url", FieldKind::StageUrl)],
         "FaceDetector" => &[("model_path", Read)],
         "PythonCode" | "AsyncPythonCode" | "DataTransformer" => &[("sandbox_mode", Sandbox)],
+        "Python" => &[
+            ("path", FieldKind::Code),
+            ("models", Read),
+            ("venv", FieldKind::Interpreter),
+            ("sandbox_mode", Sandbox),
+            ("environment.*", Secret),
+        ],
+        "Program" => &[("command", FieldKind::Command), ("environment.*", Secret)],
         "HTTPRequest" | "RateLimitedAPI" | "RESTClient" | "GraphQL" | "WebSocket" | "MJPEGCamera" => &[
             ("url", Url),
             ("base_url", Url),
@@ -129,8 +143,9 @@ impl NodeGuard for DocumentGuard {
     fn check(&self, spec: &Spec, config: &Map) -> Vec<Issue> {
         // The parts that a saga is compiled to exist only inside SagaCoordinator.
         let is_listed = |types: &HashSet<_>| types.contains(spec.name) || spec.name.starts_with("saga:");
-        // No list of paths describes what they reach: the data of all hosts, and the workflows of this one.
-        let needs_listing = matches!(spec.name, "EdgeMigration" | "StartRun");
+        // No list of paths describes what they reach: the data of all hosts, the workflows of this one, and whatever a
+        // program that is listed for another node does with other arguments.
+        let needs_listing = matches!(spec.name, "EdgeMigration" | "StartRun" | "Program");
         if !self.types.as_ref().map_or(!needs_listing, is_listed) {
             let message = format!("the node type `{}` is not listed in `nodes.types`", spec.name);
             return vec![Issue::from_error(&denied("policy.type", message)).at("type")];
@@ -182,6 +197,15 @@ impl DocumentGuard {
         match field {
             FieldKind::Read => self.files.readable(text).map(drop),
             FieldKind::Write => self.files.writable(text).map(drop),
+            FieldKind::Code if config.contains_key("artifact") => Ok(()),
+            FieldKind::Code => self.files.readable(text).map(drop),
+            FieldKind::Command
+                if config.get("command").and_then(|words| items(words).first()) != Some(value) =>
+            {
+                Ok(())
+            }
+            FieldKind::Command => self.files.program(text).map(drop),
+            FieldKind::Interpreter => self.files.program(&format!("{text}/bin/python")).map(drop),
             FieldKind::ProcessFile => policy.check_read(Path::new(text)),
             FieldKind::Url => Url::parse(text.trim()).map_or(Ok(()), |url| {
                 let default_port = match url.scheme() {

@@ -147,6 +147,11 @@ impl FileAccess {
         self.policy.check_read(&path).map(|()| path)
     }
 
+    /// As [`NodePolicy::check_program`], for a name in `PATH` or a path in a document.
+    pub fn program(&self, name: &str) -> Result<PathBuf> {
+        self.policy.check_program(&if name.contains('/') { self.dir.checked(name)? } else { name.into() })
+    }
+
     /// As [`WorkDir::checked`], then [`NodePolicy::check_write`].
     pub fn writable(&self, path: &str) -> Result<PathBuf> {
         let path = self.dir.checked(path)?;

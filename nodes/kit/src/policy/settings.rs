@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::python_settings::PythonSettings;
 
 /// The resources that nodes may access. Everything that is not listed is denied, except that an omitted `types` allows
-/// all node types but `EdgeMigration` and `StartRun`.
+/// all node types but `EdgeMigration`, `Program` and `StartRun`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -35,7 +35,7 @@ pub struct PolicySettings {
     pub proxy: Option<String>,
     /// Addresses that nodes may listen on.
     pub listen: Vec<SocketAddr>,
-    /// The node types that documents may use; all but `EdgeMigration` and `StartRun` if omitted.
+    /// The node types that documents may use; all but `EdgeMigration`, `Program` and `StartRun` if omitted.
     pub types: Option<Vec<String>>,
     /// Programs that nodes may start, by path or by a name in `PATH`: `ffmpeg` for cameras, the program of a `Program`
     /// node, the interpreter of a virtual environment. No other `nodes` setting restricts what they do.
@@ -55,7 +55,7 @@ pub struct PolicySettings {
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct PythonLimits {
-    /// The maximum number of concurrent Python processes; further calls wait.
+    /// The maximum number of concurrent Python processes; further calls wait. Those of `Python` nodes do not count.
     pub max_processes: usize,
     /// The address space limit of one Python process, in MiB.
     pub memory_mb: u32,

@@ -18,15 +18,14 @@ const MIN_VERSION: (u32, u32) = (3, 9);
 
 /// An interpreter, as reported by the probe script.
 #[derive(Debug, Deserialize)]
-pub(super) struct Interpreter {
+pub(crate) struct Interpreter {
     /// The actual executable, not a wrapper script on the `PATH`. A symlink is not resolved, because its location
     /// identifies a virtual environment.
     pub(super) executable: PathBuf,
     /// Major and minor version.
     version: (u32, u32),
     /// The files and directories it reads its modules and libraries from.
-    #[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "only landlock uses it"))]
-    pub(super) readable: Vec<PathBuf>,
+    pub(crate) readable: Vec<PathBuf>,
     /// The modules that the sandbox needs and this interpreter lacks.
     #[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "only the sandbox uses it"))]
     pub(super) lacking: Vec<String>,
@@ -37,7 +36,7 @@ pub(super) struct Interpreter {
 /// # Errors
 ///
 /// [`PythonError::NoInterpreter`] if the interpreter is missing, does not respond or is too old.
-pub(super) async fn find(settings: &PythonSettings) -> Result<Interpreter, PythonError> {
+pub(crate) async fn find(settings: &PythonSettings) -> Result<Interpreter, PythonError> {
     let program = settings.interpreter.as_deref().map_or(OsStr::new("python3"), |path| path.as_os_str());
     let unusable =
         |reason: String| PythonError::NoInterpreter { hint: format!("`{}` {reason}", program.display()) };

@@ -12,16 +12,16 @@
 
 mod call;
 mod error;
-mod interpreter;
+pub(crate) mod interpreter;
 mod pool;
 mod protocol;
 mod sandbox;
 #[cfg(target_os = "linux")]
 mod seccomp;
-mod supervisor;
+pub(crate) mod supervisor;
 #[cfg(test)]
 mod tests;
-mod worker;
+pub(crate) mod worker;
 
 pub use call::{Call, Mode, Reply, Sandbox};
 pub use error::PythonError;

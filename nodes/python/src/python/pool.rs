@@ -146,7 +146,7 @@ impl PythonPool {
             .interpreter
             .get_or_try_init(|| async { interpreter::find(settings).await.map(Arc::new) })
             .await?;
-        PythonWorker::start(Arc::clone(interpreter), settings, confinement).await
+        PythonWorker::start(Arc::clone(interpreter), settings, confinement, None).await
     }
 }
 

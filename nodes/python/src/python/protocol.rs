@@ -11,6 +11,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// The mode of the first request, which initializes the worker.
 pub(super) const INIT: u8 = 255;
+/// The mode of the requests of a `Python` node.
+pub(super) const NODE: u8 = 254;
 
 const UNEXPECTED_DATA: &str = "it sent unexpected data to the pool";
 const REQUEST_HEADER_BYTES: usize = 21;

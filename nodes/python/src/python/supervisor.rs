@@ -5,8 +5,8 @@
 //! so no worker outlives this process.
 
 use std::io::{self, Read};
+use std::path::Path;
 use std::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, Stdio};
-use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::Duration;
 
@@ -49,17 +49,25 @@ const MAX_STDERR_BYTES: u64 = 4096;
 
 /// A handle to a worker process. Dropping it kills and reaps the process.
 #[derive(Debug)]
-pub(super) struct ProcessSupervisor {
+pub(crate) struct ProcessSupervisor {
     pid: u32,
     commands: Sender<SupervisorCommand>,
-    exit_status: oneshot::Receiver<String>,
+    exit_status: Option<oneshot::Receiver<ProcessExit>>,
+}
+
+/// How a process has ended.
+#[derive(Debug)]
+pub(crate) struct ProcessExit {
+    pub(crate) is_success: bool,
+    /// The status, and the last line that a worker wrote while it started.
+    pub(crate) text: String,
 }
 
 /// A spawned worker process and its pipes.
-pub(super) struct SpawnedProcess {
-    pub(super) supervisor: ProcessSupervisor,
-    pub(super) stdin: ChildStdin,
-    pub(super) stdout: ChildStdout,
+pub(crate) struct SpawnedProcess {
+    pub(crate) supervisor: ProcessSupervisor,
+    pub(crate) stdin: ChildStdin,
+    pub(crate) stdout: ChildStdout,
 }
 
 enum SupervisorCommand {
@@ -68,46 +76,43 @@ enum SupervisorCommand {
 }
 
 impl ProcessSupervisor {
-    /// Spawns a worker process, confined if `confinement` is restricted.
-    pub(super) async fn start(
-        interpreter: Arc<Interpreter>,
-        confinement: Sandbox,
-    ) -> Result<SpawnedProcess, PythonError> {
+    /// Calls `spawn` on a new thread. The process must lead a process group of its own.
+    pub(crate) async fn start<E: From<io::Error> + Send + 'static>(
+        spawn: impl FnOnce() -> Result<Child, E> + Send + 'static,
+    ) -> Result<SpawnedProcess, E> {
         let (commands, command_rx) = mpsc::channel();
         let (start_tx, started) = oneshot::channel();
         let (exit_tx, exit_status) = oneshot::channel();
-        std::thread::Builder::new().name("kailash-python".into()).spawn(move || {
-            match start_process(&interpreter, confinement) {
-                Ok(mut child) => {
-                    let start = (child.id(), child.stdin.take(), child.stdout.take());
-                    if start_tx.send(Ok(start)).is_err() {
-                        tracing::debug!(
-                            target: "kailash_nodes::code::python::supervisor",
-                            "python worker start was cancelled"
-                        );
-                    }
-                    let status = supervise(child, &command_rx);
-                    if exit_tx.send(status).is_err() {
-                        tracing::trace!(
-                            target: "kailash_nodes::code::python::supervisor",
-                            "python worker exit status was discarded"
-                        );
-                    }
+        std::thread::Builder::new().name("kailash-python".into()).spawn(move || match spawn() {
+            Ok(mut child) => {
+                let start = (child.id(), child.stdin.take(), child.stdout.take());
+                if start_tx.send(Ok(start)).is_err() {
+                    tracing::debug!(
+                        target: "kailash_nodes::code::python::supervisor",
+                        "python worker start was cancelled"
+                    );
                 }
-                Err(error) => {
-                    if start_tx.send(Err(error)).is_err() {
-                        tracing::debug!(
-                            target: "kailash_nodes::code::python::supervisor",
-                            "python worker start was cancelled"
-                        );
-                    }
+                let status = supervise(child, &command_rx);
+                if exit_tx.send(status).is_err() {
+                    tracing::trace!(
+                        target: "kailash_nodes::code::python::supervisor",
+                        "python worker exit status was discarded"
+                    );
+                }
+            }
+            Err(error) => {
+                if start_tx.send(Err(error)).is_err() {
+                    tracing::debug!(
+                        target: "kailash_nodes::code::python::supervisor",
+                        "python worker start was cancelled"
+                    );
                 }
             }
         })?;
         let (pid, stdin, stdout) = started
             .await
             .map_err(|_| io::Error::other("the supervisor thread exited before the worker started"))??;
-        let supervisor = Self { pid, commands, exit_status };
+        let supervisor = Self { pid, commands, exit_status: Some(exit_status) };
         match (stdin, stdout) {
             (Some(stdin), Some(stdout)) => Ok(SpawnedProcess { supervisor, stdin, stdout }),
             _ => Err(io::Error::other("the worker has no pipes").into()),
@@ -120,16 +125,27 @@ impl ProcessSupervisor {
     }
 
     /// Kills the process and waits for it to exit.
-    pub(super) async fn kill(self) {
+    pub(super) async fn kill(&mut self) {
         self.send_command(SupervisorCommand::Kill).await;
     }
 
+    /// Sends SIGTERM to the process and its children.
+    pub(crate) fn interrupt(&self) {
+        use rustix::process::{Pid, Signal, kill_process_group};
+        // The id of a reaped process may belong to another.
+        let group =
+            i32::try_from(self.pid).ok().and_then(Pid::from_raw).filter(|_| self.exit_status.is_some());
+        if let Some(Err(error)) = group.map(|group| kill_process_group(group, Signal::TERM)) {
+            tracing::debug!(target: "kailash_nodes::code::python::supervisor", %error, "cannot signal a process");
+        }
+    }
+
     /// Waits briefly for a process that closed its pipe to exit, then kills it. Returns its exit status.
-    pub(super) async fn await_exit(self) -> String {
+    pub(crate) async fn await_exit(&mut self) -> ProcessExit {
         self.send_command(SupervisorCommand::AwaitExit).await
     }
 
-    async fn send_command(self, command: SupervisorCommand) -> String {
+    async fn send_command(&mut self, command: SupervisorCommand) -> ProcessExit {
         if self.commands.send(command).is_err() {
             tracing::debug!(
                 target: "kailash_nodes::code::python::supervisor",
@@ -137,11 +153,20 @@ impl ProcessSupervisor {
                 "python worker has already exited"
             );
         }
-        self.exit_status.await.unwrap_or_else(|_| "unknown exit status".to_owned())
+        let exit = match self.exit_status.take() {
+            Some(exit_status) => exit_status.await.ok(),
+            None => None,
+        };
+        exit.unwrap_or_else(|| ProcessExit { is_success: false, text: "unknown exit status".to_owned() })
     }
 }
 
-fn start_process(interpreter: &Interpreter, confinement: Sandbox) -> Result<Child, PythonError> {
+/// Spawns a worker in `folder`. A restricted one confines the calling thread too.
+pub(super) fn spawn_worker(
+    interpreter: &Interpreter,
+    confinement: Sandbox,
+    folder: &Path,
+) -> Result<Child, PythonError> {
     let mut command = Command::new(&interpreter.executable);
     command
         .args(["-I", "-B", "-X", "utf8", "-c", HARNESS])
@@ -153,7 +178,7 @@ fn start_process(interpreter: &Interpreter, confinement: Sandbox) -> Result<Chil
     #[cfg(unix)]
     {
         use std::os::unix::process::CommandExt;
-        command.current_dir("/").process_group(0);
+        command.current_dir(folder).process_group(0);
     }
     if confinement == Sandbox::Restricted {
         sandbox::confine_this_thread(interpreter)?;
@@ -162,7 +187,7 @@ fn start_process(interpreter: &Interpreter, confinement: Sandbox) -> Result<Chil
 }
 
 /// Waits for a command, terminates the process and returns its exit status.
-fn supervise(mut child: Child, commands: &Receiver<SupervisorCommand>) -> String {
+fn supervise(mut child: Child, commands: &Receiver<SupervisorCommand>) -> ProcessExit {
     if let Ok(SupervisorCommand::AwaitExit) = commands.recv() {
         for _ in 0..EXIT_POLLING.0 {
             if has_exited(&mut child) {
@@ -175,14 +200,17 @@ fn supervise(mut child: Child, commands: &Receiver<SupervisorCommand>) -> String
         }
     }
     let stderr = child.stderr.take();
-    let status = match kill_and_reap(&mut child) {
+    let status = kill_and_reap(&mut child);
+    let is_success = status.as_ref().is_ok_and(std::process::ExitStatus::success);
+    let status = match status {
         Ok(status) => status.to_string(),
         Err(error) => format!("unknown exit status: {error}"),
     };
-    match stderr.map(last_line) {
+    let text = match stderr.map(last_line) {
         Some(line) if !line.is_empty() => format!("{status}: {line}"),
         _ => status,
-    }
+    };
+    ProcessExit { is_success, text }
 }
 
 /// Returns whether the process has exited. Does not reap it, so its id is not reused.

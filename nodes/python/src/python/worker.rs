@@ -3,21 +3,23 @@
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kailash_nodes_kit::python_settings::PythonSettings;
 use serde::de::IgnoredAny;
-use tokio::io::BufReader;
+use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{ChildStdin, ChildStdout};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
 use super::interpreter::Interpreter;
 use super::protocol::{
-    self, HarnessFailure, INIT, ReceiveError, ResponseLimits, WorkerRequest, WorkerResponse, WorkerState,
+    self, HarnessFailure, INIT, NODE, ReceiveError, ResponseLimits, WorkerRequest, WorkerResponse,
+    WorkerState,
 };
-use super::supervisor::{ProcessSupervisor, SpawnedProcess};
+use super::supervisor::{ProcessSupervisor, SpawnedProcess, spawn_worker};
 use super::{Call, PythonError, Reply, Sandbox, sandbox};
 
 /// The time limit for a worker to become ready.
@@ -25,7 +27,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A worker process. Dropping it kills the process, for example when a call is cancelled.
 #[derive(Debug)]
-pub(super) struct PythonWorker {
+pub(crate) struct PythonWorker {
     supervisor: ProcessSupervisor,
     stdin: ChildStdin,
     stdout: BufReader<ChildStdout>,
@@ -36,6 +38,8 @@ pub(super) struct PythonWorker {
     pub(super) idle_since: Instant,
     /// The executor that its pipes are registered with.
     executor: tokio::runtime::Id,
+    /// The id of the last request of a node.
+    node_request: u64,
 }
 
 /// The outcome of an executed call.
@@ -57,14 +61,18 @@ impl CallOutcome {
 pub(super) struct StaleWorker;
 
 impl PythonWorker {
-    /// Spawns a process, sets its resource limits, installs the seccomp filter and verifies it.
-    pub(super) async fn start(
+    /// Spawns a process, sets its resource limits, installs the seccomp filter and verifies it. The worker of a node
+    /// starts in `node_folder`, and has a file for shared memory.
+    pub(crate) async fn start(
         interpreter: Arc<Interpreter>,
         settings: &PythonSettings,
         confinement: Sandbox,
+        node_folder: Option<PathBuf>,
     ) -> Result<Self, PythonError> {
+        let is_node = node_folder.is_some();
+        let folder = node_folder.unwrap_or_else(|| "/".into());
         let SpawnedProcess { supervisor, stdin, stdout } =
-            ProcessSupervisor::start(interpreter, confinement).await?;
+            ProcessSupervisor::start(move || spawn_worker(&interpreter, confinement, &folder)).await?;
         let mut worker = Self {
             supervisor,
             stdin: ChildStdin::from_std(stdin)?,
@@ -73,8 +81,9 @@ impl PythonWorker {
             calls: 0,
             idle_since: Instant::now(),
             executor: Handle::current().id(),
+            node_request: 0,
         };
-        match timeout(START_TIMEOUT, worker.prepare(settings)).await {
+        match timeout(START_TIMEOUT, worker.prepare(settings, is_node)).await {
             Ok(Ok(())) => {
                 tracing::debug!(
                     target: "kailash_nodes::code::python::worker",
@@ -88,7 +97,9 @@ impl PythonWorker {
                 worker.supervisor.kill().await;
                 Err(error)
             }
-            Ok(Err(None)) => Err(PythonError::WorkerDied { status: worker.supervisor.await_exit().await }),
+            Ok(Err(None)) => {
+                Err(PythonError::WorkerDied { status: worker.supervisor.await_exit().await.text })
+            }
             Err(_) => {
                 worker.supervisor.kill().await;
                 Err(PythonError::Timeout { after: START_TIMEOUT })
@@ -97,7 +108,7 @@ impl PythonWorker {
     }
 
     /// Initializes the worker. Fails with `None` if the process exited.
-    async fn prepare(&mut self, settings: &PythonSettings) -> Result<(), Option<PythonError>> {
+    async fn prepare(&mut self, settings: &PythonSettings, is_node: bool) -> Result<(), Option<PythonError>> {
         let pid = self.supervisor.pid();
         sandbox::limit(pid, self.confinement, settings).map_err(PythonError::Io)?;
         let (number, program) = match self.confinement {
@@ -109,6 +120,7 @@ impl PythonWorker {
             "seccomp": number,
             "memory": settings.memory,
             "printed": settings.max_captured_output,
+            "shared": is_node,
         })
         .to_string();
         let request = WorkerRequest { id: new_id(), mode: INIT, code: &init_config, inputs: &program };
@@ -192,7 +204,7 @@ impl PythonWorker {
     }
 
     /// Kills the process and waits for it to exit.
-    pub(super) async fn kill(self) {
+    pub(super) async fn kill(mut self) {
         self.supervisor.kill().await;
     }
 
@@ -220,11 +232,11 @@ impl PythonWorker {
     }
 
     /// Terminates the worker and converts the failure into an error.
-    async fn terminate(self, failure: ExchangeError, settings: &PythonSettings) -> PythonError {
+    async fn terminate(&mut self, failure: ExchangeError, settings: &PythonSettings) -> PythonError {
         let pid = self.supervisor.pid();
         let error = match failure {
             ExchangeError::NotSent | ExchangeError::Receive(ReceiveError::Closed) => {
-                PythonError::WorkerDied { status: self.supervisor.await_exit().await }
+                PythonError::WorkerDied { status: self.supervisor.await_exit().await.text }
             }
             ExchangeError::Receive(receive_error) => {
                 self.supervisor.kill().await;
@@ -240,6 +252,45 @@ impl PythonWorker {
         };
         tracing::warn!(target: "kailash_nodes::code::python::worker", pid, %error, "terminated a python worker");
         error
+    }
+}
+
+/// The worker of a `Python` node serves that node alone, and a source may wait long for its response.
+impl PythonWorker {
+    pub(crate) fn pid(&self) -> u32 {
+        self.supervisor.pid()
+    }
+
+    pub(crate) fn interrupt(&self) {
+        self.supervisor.interrupt();
+    }
+
+    /// Sends `message`, and the `modules` that handle it if it is the first. If the worker has ended,
+    /// [`Self::receive_from_node`] says how.
+    pub(crate) async fn send_to_node(&mut self, modules: &str, message: &[u8]) {
+        self.node_request = new_id();
+        let request = WorkerRequest { id: self.node_request, mode: NODE, code: modules, inputs: message };
+        drop(protocol::send(&mut self.stdin, request).await);
+    }
+
+    /// Waits until the response begins or the worker ends. It is cancel safe.
+    pub(crate) async fn wait_for_response(&mut self) {
+        drop(self.stdout.fill_buf().await);
+    }
+
+    /// Returns the body of the response. After an error, the worker is unusable.
+    pub(crate) async fn receive_from_node(
+        &mut self,
+        settings: &PythonSettings,
+        printed: &mut String,
+    ) -> Result<Vec<u8>, PythonError> {
+        match protocol::receive(&mut self.stdout, self.node_request, limits(settings)).await {
+            Ok(response) => {
+                *printed = response.printed;
+                Ok(response.body?)
+            }
+            Err(error) => Err(self.terminate(error.into(), settings).await),
+        }
     }
 }
 

@@ -7,7 +7,9 @@ import struct
 REQUEST = struct.Struct("<QBIQ")  # id, mode, length of the code, length of the inputs
 REPLY = struct.Struct("<QBBIQ")  # id, failed, state, length of the prints, length of the body
 INIT = 255
+NODE = 254
 PROTOCOL_DESCRIPTOR = 200  # and the one after it
+SHARED_DESCRIPTOR = 202
 SMALL = 65536
 F_SETPIPE_SZ = 1031
 PIPE_SIZE = 1 << 18
@@ -94,9 +96,37 @@ def console(sink):
     return io.TextIOWrapper(sink, encoding="utf-8", errors="backslashreplace", write_through=True)
 
 
+def open_shared_memory():
+    """Returns the descriptor of a new file in memory, if the system has them. Not every Python has os.memfd_create."""
+    library = c_library()[1]
+    descriptor = library.memfd_create(b"kailash", 0) if hasattr(library, "memfd_create") else -1
+    if descriptor < 0:
+        return ()
+    os.dup2(descriptor, SHARED_DESCRIPTOR, inheritable=False)
+    os.close(descriptor)
+    return (SHARED_DESCRIPTOR,)
+
+
+SESSIONS = []  # the one of a `Python` node, once it is loaded
+
+
+def run_node(modules, message):
+    """Passes a message to the harness of a `Python` node, whose modules come with the first."""
+    if modules:
+        sys.modules["_kailash"] = MODULE("_kailash")
+        for name, source in json.loads(modules):
+            module = sys.modules["_kailash." + name] = MODULE("_kailash." + name)
+            module.__package__ = "_kailash"
+            exec(compile(source, "<%s>" % module.__name__, "exec"), module.__dict__)
+        SESSIONS.append(module.Session(plain, tag_non_finite))
+    return SESSIONS[0].handle(message)
+
+
 def prepare(code, program, keep):
     settings = json.loads(code)
     end_with_parent()
+    if settings["shared"]:
+        keep += open_shared_memory()
     if settings["sandbox"]:
         seal(settings["seccomp"], program, keep)
     os.dup2(0, 2)
@@ -125,7 +155,7 @@ def serve(leave=os._exit):
                 if text is None or text.closed:
                     text = console(sink)
                 sys.stdout = sys.stderr = sys.__stdout__ = sys.__stderr__ = text
-                failed, body = 0, run(mode, code, inputs)
+                failed, body = 0, run_node(code, inputs) if mode == NODE else run(mode, code, inputs)
         except Unavailable as error:
             failed, body = 1, json.dumps({"kind": "unavailable", "missing": str(error)}).encode()
         except MemoryError as error:

@@ -1,0 +1,78 @@
+//! Finds the code of a `Python` node: at its path, or in an artifact that is unpacked first.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use kailash_core::{Error, Result, artifact::ArtifactHash, node::Context};
+use kailash_nodes_kit::{artifacts::NodeArtifacts, temporary::TemporaryFolder};
+
+/// Returns whether the entry `path` of a node's folder belongs to its code. Hidden files may hold secrets, and the rest
+/// is of use only on this machine.
+#[must_use]
+pub fn is_code_file(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    !name.starts_with('.')
+        && !matches!(&*name, "__pycache__" | "kailash-flows")
+        && !path.join("pyvenv.cfg").exists()
+}
+
+/// Returns the Python files at or below `path`, in a stable order. Follows no links to folders. Blocks.
+pub(super) fn python_files(path: &Path) -> Vec<PathBuf> {
+    let Ok(entries) = fs::read_dir(path) else { return vec![path.to_owned()] };
+    let mut files = Vec::new();
+    for entry in entries.flatten().filter(|entry| is_code_file(&entry.path())) {
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            files.extend(python_files(&entry.path()));
+        } else if entry.path().extension().is_some_and(|extension| extension == "py") {
+            files.push(entry.path());
+        }
+    }
+    files.sort_unstable();
+    files
+}
+
+/// The file or folder of a node on this machine.
+pub(super) struct NodeCode {
+    /// An absolute path.
+    pub(super) path: PathBuf,
+    /// Holds the content of an artifact as long as the node exists.
+    _unpacked: Option<Arc<TemporaryFolder>>,
+}
+
+impl NodeCode {
+    /// Returns the code at `path`. Blocks.
+    pub(super) fn at(path: &Path) -> Result<Self> {
+        let path = fs::canonicalize(path).map_err(|error| {
+            Error::invalid("python.load", format!("cannot open `{}`: {error}", path.display()))
+                .at("path")
+                .with_hint("`path` starts at the document's folder, or at `host.folder` on a host")
+        })?;
+        Ok(Self { path, _unpacked: None })
+    }
+
+    /// Unpacks the artifact `hash`, which is a file or a data set, under the last name of `path`.
+    pub(super) async fn unpack(
+        artifacts: &NodeArtifacts,
+        hash: ArtifactHash,
+        path: &Path,
+        cx: &Context,
+    ) -> Result<Self> {
+        let folder = Arc::new(cx.blocking(|| TemporaryFolder::new_in(&std::env::temp_dir())).await?);
+        let root = folder.path().join(path.file_name().unwrap_or("node".as_ref()));
+        let write = async |name: &str, content: Vec<u8>| {
+            let file = if name.is_empty() { root.clone() } else { root.join(name) };
+            cx.blocking(move || {
+                kailash_nodes_kit::files::create_parent_dirs(&file)?;
+                fs::write(&file, content).map_err(|error| Error::io(&file, error))
+            })
+            .await
+        };
+        for (name, hash) in artifacts.files_of(hash).await? {
+            write(&name, artifacts.require(hash).await?).await?;
+        }
+        Ok(Self { path: root, _unpacked: Some(folder) })
+    }
+}

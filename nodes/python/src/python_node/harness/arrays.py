@@ -1,0 +1,107 @@
+"""Bytes and arrays in messages: in shared memory if they are large, and otherwise in base64."""
+
+from __future__ import annotations
+
+import binascii
+import importlib
+import math
+import mmap
+import sys
+import weakref
+from typing import Any
+
+SHARED_DESCRIPTOR = 202
+MIN_SHARED_BYTES = 2048
+ALIGNMENT = 64
+NON_FINITE = ("nan", "inf", "-inf")
+# The types of Kailash, and those of numpy that they can hold.
+DTYPES = {"u8": "uint8", "i16": "int16", "i32": "int32", "i64": "int64", "f32": "float32", "f64": "float64"}
+CARRIERS = {"bool": "u8", "int8": "i16", "uint16": "i32", "uint32": "i64", "float16": "f32"}
+CARRIERS.update({name: dtype for dtype, name in DTYPES.items()})
+
+
+class NodeError(Exception):
+    """A mistake in how the code fits its node: a message, and the way out. It needs no traceback."""
+
+
+def numpy() -> Any:
+    try:
+        return sys.modules.get("numpy") or importlib.import_module("numpy")
+    except ImportError:
+        hint = "install it there, or name a virtual environment in `venv`"
+        raise NodeError(f"images and arrays need numpy, which {sys.executable} lacks", hint) from None
+
+
+class ArrayCodec:
+    """Reads and writes the tags that tags.rs describes."""
+
+    def __init__(self, tag: str, shared_bytes: int) -> None:
+        self.tag = tag
+        self.memory = memoryview(mmap.mmap(SHARED_DESCRIPTOR, shared_bytes) if shared_bytes else b"")
+        self.next_offset = 0
+        self.views: list[tuple[weakref.ref[Any], int, int]] = []
+
+    def begin_answer(self) -> None:
+        self.next_offset = len(self.memory) // 2
+
+    def holds(self) -> list[tuple[int, int]]:
+        """Returns the ranges that the code's arrays still use, and that the next request must leave alone."""
+        self.views = [view for view in self.views if view[0]() is not None]
+        return [(offset, size) for _, offset, size in self.views]
+
+    def read(self, fields: dict[str, Any]) -> Any:
+        """Returns what a tag stands for. A dict that only resembles one stays a dict."""
+        if len(fields) != 1:
+            return fields
+        ((name, content),) = fields.items()
+        try:
+            if name == self.tag:
+                return self.read_shared(*content)
+            if name == "$bytes":
+                raw = binascii.a2b_base64(content)
+                return raw if base64_of(raw) == content else fields
+            if name == "$array":
+                dtype = DTYPES[content["dtype"]]
+                raw_numbers = bytearray(binascii.a2b_base64(content["data"]))
+                return numpy().frombuffer(raw_numbers, dtype).reshape(content["shape"])
+        except (KeyError, TypeError, ValueError):
+            return fields
+        return float(content) if name == "$float" and content in NON_FINITE else fields
+
+    def read_shared(self, offset: int, dtype: str, shape: list[int]) -> Any:
+        if dtype == "bytes":
+            return bytes(self.memory[offset : offset + shape[0]])
+        numbers = numpy().frombuffer(self.memory, DTYPES[dtype], math.prod(shape), offset)
+        # Every view of the array, such as a slice, keeps `numbers` alive.
+        self.views.append((weakref.ref(numbers), offset, numbers.nbytes))
+        return numbers.reshape(shape)
+
+    def write_bytes(self, content: bytes) -> dict[str, Any]:
+        offset = self.allocate(len(content))
+        if offset is None:
+            return {"$bytes": base64_of(content)}
+        self.memory[offset : offset + len(content)] = content
+        return {self.tag: [offset, "bytes", [len(content)]]}
+
+    def write_array(self, array: Any) -> dict[str, Any]:
+        dtype = CARRIERS[array.dtype.name]
+        offset = self.allocate(array.size * int(dtype[1:]) // 8)
+        if offset is None:
+            data = base64_of(array.astype(DTYPES[dtype], copy=False).tobytes())
+            return {"$array": {"dtype": dtype, "shape": array.shape, "data": data}}
+        numpy().frombuffer(self.memory, DTYPES[dtype], array.size, offset).reshape(array.shape)[...] = array
+        return {self.tag: [offset, dtype, array.shape]}
+
+    def allocate(self, size: int) -> int | None:
+        offset = self.next_offset
+        if size < MIN_SHARED_BYTES or offset + size > len(self.memory):
+            return None
+        self.next_offset += size + -size % ALIGNMENT
+        return offset
+
+    def is_half_full(self) -> bool:
+        return self.next_offset > len(self.memory) * 3 // 4
+
+
+def base64_of(raw: bytes) -> str:
+    return binascii.b2a_base64(raw, newline=False).decode("ascii")

@@ -1,0 +1,139 @@
+"""Python's own types between Python nodes.
+
+Other nodes must be able to read every item, so a dataclass travels as a map and a tuple as a list. The item's metadata
+has its *shape*, from which the next Python node makes the same types again. A node in between may have changed the
+value, so a shape applies only where it still fits.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime
+import enum
+import functools
+import sys
+from collections import deque, namedtuple
+from collections.abc import Iterable, Mapping
+from typing import Any, Callable, Optional
+
+from .arrays import CARRIERS, DTYPES, ArrayCodec, NodeError
+
+# The kind, the name of the type, its fields or its length, and the shapes of its parts.
+Shape = Optional[list[Any]]
+SCALARS = frozenset([str, int, float, bool, type(None)])
+TIMES = {"datetime": datetime.datetime, "date": datetime.date, "time": datetime.time}
+ALL_PARTS = "*"
+
+
+class Flattener:
+    """Copies values into what JSON can hold. The code may change an object after it has emitted it."""
+
+    def __init__(self, arrays: ArrayCodec, plain: Callable[[Any], Any]) -> None:
+        self.arrays = arrays
+        self.plain = plain
+
+    def flatten(self, value: Any) -> tuple[Any, Shape]:
+        kind = type(value)
+        if kind in SCALARS:
+            return value, None
+        if kind is dict and SCALARS.issuperset(map(type, value.values())) and SCALARS.issuperset(map(type, value)):
+            return value.copy(), None
+        if isinstance(value, enum.Enum):
+            return self.flatten(value.value)[0], ["enum", kind.__name__, None, {}]
+        if dataclasses.is_dataclass(kind) or (isinstance(value, tuple) and hasattr(kind, "_fields")):
+            names = fields_of(kind)
+            fields, parts = self.flatten_fields((name, getattr(value, name)) for name in names)
+            return fields, ["namedtuple" if isinstance(value, tuple) else "dataclass", kind.__name__, names, parts]
+        if isinstance(value, Mapping):
+            fields, parts = self.flatten_fields(value.items())
+            return fields, ["dict", None, None, parts] if parts else None
+        if isinstance(value, (list, tuple, deque)):
+            return self.flatten_sequence(value)
+        if isinstance(value, (bytes, bytearray, memoryview)):
+            return self.arrays.write_bytes(bytes(value)), None
+        if kind in TIMES.values():
+            return value.isoformat(), ["time", kind.__name__, None, {}]
+        numpy = sys.modules.get("numpy")
+        if numpy and isinstance(value, numpy.ndarray) and value.ndim and value.dtype.name in CARRIERS:
+            is_widened = value.dtype.name not in DTYPES.values()
+            return self.arrays.write_array(value), ["array", value.dtype.name, None, {}] if is_widened else None
+        if isinstance(value, (str, int, float)):
+            return value, None
+        try:
+            closer = self.plain(value)
+        except TypeError:
+            hint = "emit dicts, lists, tuples, dataclasses, numbers, text, bytes, times or numpy arrays"
+            raise NodeError(f"a value of the type `{kind.__name__}` cannot leave the node", hint) from None
+        return self.flatten(closer)
+
+    def flatten_fields(self, fields: Iterable[tuple[Any, Any]]) -> tuple[dict[Any, Any], dict[str, Shape]]:
+        flat = {}
+        parts: dict[str, Shape] = {}
+        for name, field in fields:
+            key = self.flatten(name)[0]
+            if type(key) not in SCALARS and not isinstance(key, (str, int, float)):
+                raise NodeError(f"a key of the type `{type(name).__name__}` cannot leave the node", "use text")
+            flat[key], shape = self.flatten(field)
+            if shape:
+                parts[str(key)] = shape
+        return flat, parts
+
+    def flatten_sequence(self, value: Any) -> tuple[list[Any], Shape]:
+        parts: dict[str, Shape] = {}
+        if SCALARS.issuperset(map(type, value)):
+            items = list(value)
+        else:
+            items, shapes = map(list, zip(*map(self.flatten, value)))
+            is_uniform = all(shape == shapes[0] for shape in shapes)
+            named = [(ALL_PARTS, shapes[0])] if is_uniform else enumerate(shapes)
+            parts = {str(name): shape for name, shape in named if shape}
+        if isinstance(value, tuple):
+            return items, ["tuple", None, len(items), parts]
+        return items, ["list", None, None, parts] if parts else None
+
+
+def fields_of(kind: Any) -> list[str]:
+    if dataclasses.is_dataclass(kind):
+        return [field.name for field in dataclasses.fields(kind)]
+    return list(getattr(kind, "_fields", []))
+
+
+def restore(value: Any, shape: Any, classes: Mapping[str, Any]) -> Any:
+    """Gives `value` the types that `shape` names. `classes` are those of the code, by name."""
+    try:
+        kind, name, layout, parts = shape
+        if kind in ("dataclass", "namedtuple", "dict") and type(value) is dict and layout in (None, list(value)):
+            fields = {key: restore(part, parts[key], classes) if key in parts else part for key, part in value.items()}
+            return fields if kind == "dict" else construct(kind, name, fields, classes.get(name))
+        if kind in ("tuple", "list") and type(value) is list and layout in (None, len(value)):
+            shapes = (parts.get(ALL_PARTS) or parts.get(str(index)) for index in range(len(value)))
+            items = [restore(item, part, classes) if part else item for item, part in zip(value, shapes)]
+            return tuple(items) if kind == "tuple" else items
+        if kind == "enum" and issubclass(classes[name], enum.Enum):
+            return classes[name](value)
+        if kind == "time":
+            return TIMES[name].fromisoformat(value)  # type: ignore[attr-defined]
+        if kind == "array" and value.dtype.name == DTYPES[CARRIERS[name]]:
+            narrow = value.astype(name)
+            return narrow if (narrow == value).all() else value
+    except (AttributeError, KeyError, TypeError, ValueError):
+        pass
+    return value
+
+
+def construct(kind: str, name: str, fields: dict[str, Any], own: Any) -> Any:
+    if own is None or fields_of(own) != list(fields):
+        own = stand_in(kind, name, tuple(fields))
+    if issubclass(own, tuple):
+        return tuple.__new__(own, fields.values())
+    # As with pickle, `__post_init__` has run where the object was made.
+    made = object.__new__(own)
+    for key, value in fields.items():
+        object.__setattr__(made, key, value)
+    return made
+
+
+@functools.lru_cache(maxsize=256)
+def stand_in(kind: str, name: str, fields: tuple[str, ...]) -> type:
+    """Returns a class for code that does not define the sender's."""
+    return namedtuple(name, fields) if kind == "namedtuple" else dataclasses.make_dataclass(name, fields)

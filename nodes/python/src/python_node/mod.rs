@@ -1,0 +1,92 @@
+//! The `Python` node: a function, a generator or a class from a file, in a process of its own.
+//!
+//! The process is a worker as `PythonCode` has them, with the same sandbox and framing. It runs the modules in
+//! `harness/`, which load the user's code and call it.
+
+mod code;
+mod launcher;
+mod process;
+mod shared_memory;
+mod tags;
+
+use std::sync::Arc;
+
+use kailash_core::{
+    Map, Result,
+    artifact::ArtifactHash,
+    node::{Body, BuildContext, NodeType, Setup, Spec, TextSyntax},
+};
+use kailash_nodes_kit::policy::NodePolicy;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+pub use self::code::is_code_file;
+use self::launcher::PythonLauncher;
+use crate::{SandboxMode, process::process_config};
+
+process_config! {
+    /// Runs a function, a generator or a class from a Python file.
+    pub struct Python {
+        /// The Python file, or a folder with `__init__.py`, `main.py` or one other Python file. All keys of the config
+        /// that are not listed here are arguments of the function or of the constructor.
+        path: String,
+        /// The function or class, if there are several: `NAME`, or `MODULE.NAME` in a folder.
+        #[serde(default)]
+        entry: Option<String>,
+        /// The artifact with the content of `path`. The commands that deploy a document upload it, and set this.
+        #[serde(default)]
+        #[schemars(with = "Option<String>")]
+        artifact: Option<ArtifactHash>,
+        /// A virtual environment, which must exist on the host. Defaults to `.venv` in the folder `path`, if there is one.
+        #[serde(default)]
+        venv: Option<String>,
+        /// Files and folders that restricted code may read besides its own, such as models.
+        #[serde(default)]
+        models: Vec<String>,
+        /// The address space of each replica, in MiB. Defaults to `nodes.python.memory_mb` of a host, which also caps
+        /// it, or to 512. A GPU needs 0, for no limit.
+        #[serde(default)]
+        memory_mb: Option<u32>,
+        /// The form in which the code gets JPEG and PNG files.
+        #[serde(default)]
+        images: ImageForm,
+        /// The trust level of the code. Devices, sockets, other files and a GPU need `trusted`.
+        #[serde(default)]
+        sandbox_mode: SandboxMode,
+        #[serde(flatten)]
+        #[schemars(skip)]
+        arguments: Map,
+    }
+}
+
+/// The form in which Python code gets images.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum ImageForm {
+    /// A numpy array of height, width and RGB.
+    #[default]
+    Array,
+    /// The bytes of the file.
+    Bytes,
+}
+
+impl NodeType for Python {
+    fn spec() -> Spec {
+        let summary = "Runs a function, a generator or a class from a Python file on the items of a flow.";
+        crate::process::spec("Python", summary).config_ports()
+    }
+
+    fn syntax(parameter: &str) -> TextSyntax {
+        crate::process::syntax(parameter)
+    }
+
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        setup.effect = self.sandbox_mode.effect();
+        self.process_config().configure(setup)
+    }
+
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let max_timeout = NodePolicy::of(cx.services).settings().map(|settings| settings.python.timeout());
+        self.process_config().body(Arc::new(PythonLauncher::new(self, cx)?), max_timeout, cx)
+    }
+}
