@@ -19,6 +19,7 @@ use reqwest::{Method, StatusCode, header::CONTENT_TYPE};
 
 use super::{
     custom_tool::CustomTool,
+    node_code::NodeCode,
     params::ParamArgs,
     refusal::Refusal,
     remote::{ClientError, HostClient, encode_segment},
@@ -78,6 +79,7 @@ pub(super) struct HostDocument {
     pub(super) workflow: Workflow,
     pub(super) document: serde_json::Value,
     pub(super) parameters: Map,
+    pub(super) code: NodeCode,
     /// The text of the file, if it is YAML and means exactly `document`.
     text: Option<String>,
 }
@@ -97,7 +99,10 @@ impl HostDocument {
         if draft.name.is_empty() {
             draft.name = path.file_stem().unwrap_or_default().to_string_lossy().as_ref().into();
         }
-        let text = (source.syntax == Syntax::Yaml && params.is_empty()).then(|| source.text.clone());
+        let mut code = NodeCode::default();
+        let has_code = code.attach(&mut draft, path)?;
+        let text =
+            (source.syntax == Syntax::Yaml && params.is_empty() && !has_code).then(|| source.text.clone());
         params.set_vars(&mut draft)?;
         let loaded = params.load_files()?;
         let (_, workflow) = workflow(source, draft).map_err(|mut refusal| {
@@ -115,11 +120,12 @@ impl HostDocument {
         let document = serde_json::to_value(write(workflow.document(), Dialect::Own)?)?;
         let text =
             text.filter(|_| !pipeline::is_translated(&workflow) && !workflow.document().is_translated());
-        Ok(Self { workflow, document, parameters, text })
+        Ok(Self { workflow, document, parameters, code, text })
     }
 
     /// Sends the document to a host, with its comments if it can.
     pub(super) async fn register(&self, client: &HostClient) -> Result<Registration, ClientError> {
+        self.code.upload(client).await?;
         let path = format!("workflows/{}", encode_segment(self.workflow.name()));
         let request = client.request(Method::PUT, &path, "application/json")?;
         let request = match &self.text {

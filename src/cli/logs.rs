@@ -31,8 +31,8 @@ const TRACE_FILTER: &str = "info,openraft=error,kailash=trace";
 /// What `-v` adds outside hosts and workers, which have too many runs for it.
 const RUN_SPANS_FILTER: &str = "kailash::run=debug,kailash::node=debug";
 
-/// The default filter: only warnings that data is probably not what a workflow expects.
-const DEFAULT_FILTER: &str = "off,kailash::data=warn";
+/// The default filter: warnings that data is probably not what a workflow expects, and what the processes of nodes print.
+const DEFAULT_FILTER: &str = "off,kailash::data=warn,kailash::print=info";
 
 /// OpenTelemetry's variables for the address of a collector.
 const OTLP_ENDPOINTS: [&str; 3] = [

@@ -58,6 +58,7 @@ mod mcp;
 mod migrate;
 mod monitor;
 mod new;
+mod node_code;
 mod nodes;
 mod output_option;
 mod params;

@@ -48,6 +48,7 @@ mod own_nodes;
 mod params;
 mod pipes;
 mod placement;
+mod python_nodes;
 pub(crate) mod redis;
 mod run;
 mod salvage;

@@ -124,6 +124,23 @@ fn has_line(text: &str, start: &str) -> bool {
 }
 
 #[tokio::test]
+async fn every_member_copies_the_code_of_a_placed_python_node() {
+    let cluster = ThreeHosts::start().await;
+    let code = "def tick():\n    return 1\n";
+    cluster.folder.write("tick.py", code);
+    let node = "{ type: Python, config: { path: tick.py, fps: 1 } }";
+    cluster.folder.write("tick.yaml", format!("format: '2.0'\nnodes: {{ tick: {node} }}"));
+    cluster.succeed("flow deploy tick.yaml --place tick.hosts=edge-2");
+    cluster.wait_for("/flows/tick", |flow| flow["nodes"][0]["given"].as_u64() > Some(0)).await;
+    let bystander = ApiClient::at(cluster.processes[2].find_line("kailash serves ").unwrap());
+    let hash = kailash::artifact::ArtifactHash::of(code.as_bytes()).to_string();
+    eventually("the copy", async || {
+        bystander.get("/artifacts").await.1.to_string().contains(&hash).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn placement_is_explained_before_and_after_a_deployment() {
     let cluster = ThreeHosts::start().await;
     let hosts = cluster.succeed("place hosts").out;

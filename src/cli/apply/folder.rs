@@ -20,6 +20,7 @@ use serde::Deserialize;
 
 use crate::cli::{
     load,
+    node_code::NodeCode,
     params::{VarArgs, parse_file},
     refusal::Refusal,
     source::SourceText,
@@ -36,8 +37,8 @@ struct Manifest {
     hosts: HostSelector,
 }
 
-/// Returns the name of the set, and what it should hold.
-pub(super) fn read(folder: &Path, var_args: &VarArgs) -> Result<(Text, ApplyRequest), Refusal> {
+/// Returns the name of the set, what it should hold, and the code of its nodes.
+pub(super) fn read(folder: &Path, var_args: &VarArgs) -> Result<(Text, ApplyRequest, NodeCode), Refusal> {
     let is_manifest =
         |file: &PathBuf| file.file_stem().is_some_and(|stem| stem.eq_ignore_ascii_case(MANIFEST_STEM));
     let (manifests, files): (Vec<_>, Vec<_>) = list_files(folder)?.into_iter().partition(is_manifest);
@@ -63,9 +64,11 @@ pub(super) fn read(folder: &Path, var_args: &VarArgs) -> Result<(Text, ApplyRequ
     let Manifest { name, flows, schedules, mut vars, hosts } = manifest;
     vars.extend(var_args.values(documents.values().flat_map(|(.., document)| &document.vars))?);
     let mut request = ApplyRequest { flows, schedules, vars, selector: hosts, ..ApplyRequest::default() };
-    for (name, (_, source, document)) in documents {
+    let mut code = NodeCode::default();
+    for (name, (file, source, mut document)) in documents {
+        let has_code = code.attach(&mut document, file)?;
         request.documents.insert(name.clone(), write(&document, Dialect::Own)?);
-        if source.syntax == Syntax::Yaml {
+        if source.syntax == Syntax::Yaml && !has_code {
             request.sources.insert(name, source.text.clone());
         }
         check(source, document, &request.vars)?;
@@ -74,7 +77,7 @@ pub(super) fn read(folder: &Path, var_args: &VarArgs) -> Result<(Text, ApplyRequ
         let folder = folder.canonicalize().map_err(|error| Error::io(folder, error))?;
         Ok::<Text, Error>(folder.file_name().unwrap_or_default().to_string_lossy().as_ref().into())
     };
-    Ok((name.map_or_else(of_folder, Ok)?, request))
+    Ok((name.map_or_else(of_folder, Ok)?, request, code))
 }
 
 /// Lists the documents, without hidden files and the cases of `kailash test`.

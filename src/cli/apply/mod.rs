@@ -62,11 +62,14 @@ pub(super) struct Args {
 
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
-    let (set, request) = folder::read(&args.folder, &args.vars)?;
+    let (set, request, code) = folder::read(&args.folder, &args.vars)?;
     let options = serde_json::from_value(args.options.to_json())?;
     let request = ApplyRequest { options, prune: args.prune, dry_run: args.dry_run, ..request };
     let client = args.host.client()?;
     block_on(async {
+        if !args.dry_run {
+            code.upload(&client).await.map_err(Refusal::from)?;
+        }
         let path = format!("sets/{}/apply", encode_segment(&set));
         let response: ApplyResponse<Json> =
             client.send_json(Method::POST, &path, &request).await.map_err(Refusal::from)?;

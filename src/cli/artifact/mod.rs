@@ -22,11 +22,12 @@ use kailash_nodes::dataset::DatasetManifest;
 use serde_json::json;
 
 use self::transfer::ArtifactClient;
+pub(super) use self::upload::hash_of;
 use super::{
     diagnostics::plural,
     journal::block_on,
     refusal::Refusal,
-    remote::{ClientError, HostOptions},
+    remote::{ClientError, HostClient, HostOptions},
     term::{err, format_bytes, out},
 };
 
@@ -139,7 +140,7 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
             let key = sign.as_deref().map(keyfile::read).transpose().map_err(Refusal::from)?;
             run(
                 options,
-                async |client| upload::put(client, path, key.as_ref()).await,
+                async |client| upload::put(client, path, key.as_ref(), |_| true).await,
                 |report| report.print("stored", options.json),
             )
         }
@@ -174,9 +175,21 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
 pub(super) fn put_file(host: &HostOptions, path: &Path, sign: Option<&Path>) -> Result<ArtifactHash> {
     let key = sign.map(keyfile::read).transpose().map_err(Refusal::from)?;
     let mut client = ArtifactClient::new(host.client()?, Duration::from_secs(DEFAULT_RETRY_SECONDS), true);
-    let report = block_on(upload::put(&mut client, path, key.as_ref()))?;
+    let report = block_on(upload::put(&mut client, path, key.as_ref(), |_| true))?;
     client.progress.finish();
     Ok(report.map_err(Refusal::from)?.info.hash)
+}
+
+/// Uploads a file, or the entries of a folder that `is_wanted` accepts, and returns its hash.
+pub(super) async fn put_some(
+    host: &HostClient,
+    path: &Path,
+    is_wanted: fn(&Path) -> bool,
+) -> Result<ArtifactHash, ClientError> {
+    let mut client = ArtifactClient::new(host.clone(), Duration::from_secs(DEFAULT_RETRY_SECONDS), true);
+    let report = upload::put(&mut client, path, None, is_wanted).await;
+    client.progress.finish();
+    Ok(report?.info.hash)
 }
 
 fn run<T>(

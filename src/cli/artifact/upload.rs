@@ -19,10 +19,21 @@ use super::{
 };
 use crate::cli::remote::ClientError;
 
+/// Returns the hash that [`put`] would give the file or folder at `path`.
+pub(in crate::cli) fn hash_of(path: &Path, is_wanted: fn(&Path) -> bool) -> Result<ArtifactHash, Error> {
+    let metadata = fs::metadata(path).map_err(|error| Error::io(path, error))?;
+    if metadata.is_dir() {
+        return Ok(ArtifactHash::of(&DatasetManifest::scan(path, is_wanted)?.encode(path)?));
+    }
+    Ok(hash_file(path, &metadata)?.0)
+}
+
+/// Uploads a file, or the entries of a folder that `is_wanted` accepts.
 pub(super) async fn put(
     client: &mut ArtifactClient,
     path: &Path,
     key: Option<&SigningKey>,
+    is_wanted: fn(&Path) -> bool,
 ) -> Result<TransferReport, ClientError> {
     let describe = |hash: ArtifactHash, len: u64| {
         let mut info = ArtifactInfo::new(hash, len);
@@ -37,7 +48,7 @@ pub(super) async fn put(
         put_file(client, &info, path).await?;
         return Ok(TransferReport { info, manifest: None });
     }
-    let manifest = DatasetManifest::scan(path, |_| true)?;
+    let manifest = DatasetManifest::scan(path, is_wanted)?;
     let content = manifest.encode(path)?;
     let info = describe(ArtifactHash::of(&content), content.len() as u64);
     let distinct: BTreeMap<_, _> = manifest.files.iter().map(|file| (file.hash, file)).collect();

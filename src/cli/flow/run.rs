@@ -20,7 +20,7 @@ use kailash_core::{
     validate::Issues,
     workflow::{Document, Params},
 };
-use kailash_nodes::policy::NodePolicy;
+use kailash_nodes::{code::WatchCode, policy::NodePolicy};
 use kailash_runtime::{FlowCompletion, FlowRuntime, NodeHealth, NodeStats};
 use serde_json::json;
 
@@ -67,6 +67,9 @@ pub(super) struct Args {
     /// Run each node in its own process, which is restarted if it dies
     #[arg(long, value_enum, value_name = "MODE")]
     isolate: Option<IsolationMode>,
+    /// Reload the code of `Python` and `Program` nodes whenever it changes; their state stays
+    #[arg(long)]
+    watch: bool,
     /// Print one JSON object at the end
     #[arg(long)]
     json: bool,
@@ -135,6 +138,7 @@ fn execute(
         let _guard = executor.enter();
         let services = crate::cli::load::services(NodePolicy::default()).map_err(Issues::from);
         services.and_then(|services| {
+            let services = if args.watch { services.overlaid(WatchCode) } else { services };
             let runtime = FlowRuntime::new(services).in_folder(state_dir).retain_ledgers();
             match args.isolate {
                 None => RunningFlow::in_process(&runtime, workflow, params),

@@ -24,6 +24,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(45);
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
 /// An HTTP client for one host.
+#[derive(Clone)]
 pub(in crate::cli) struct HostClient {
     http: Http,
     base: Url,

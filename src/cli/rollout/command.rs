@@ -160,7 +160,7 @@ pub(in crate::cli) fn main(args: &Args) -> Result<ExitCode> {
 }
 
 fn start(args: &StartRolloutArgs) -> Result<ExitCode> {
-    let HostDocument { workflow, mut document, parameters, .. } =
+    let HostDocument { workflow, mut document, parameters, code, .. } =
         HostDocument::load(&args.file, &args.params)?;
     if args.kind == KindArgument::Pipeline && !pipeline::is_translated(&workflow) {
         return Err(usage(
@@ -178,6 +178,7 @@ fn start(args: &StartRolloutArgs) -> Result<ExitCode> {
         request["parameters"] = serde_json::to_value(&parameters)?;
     }
     let client = args.output.host.client()?;
+    block_on(code.upload(&client))?.map_err(Refusal::from)?;
     let status = block_on(client.send_json(Method::POST, "rollouts", &request))?.map_err(Refusal::from)?;
     show(&client, status, &args.output, &["completed"])
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, convert::Infallible, path::PathBuf, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
-use kailash_core::{Error, Result};
+use kailash_core::{Error, Result, Value};
 use kailash_edge::{
     desired::{DesiredState, Reconciler, reconcile},
     orchestration::ClusterView,
@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use super::{
     members::MemberWatcher,
-    part::{LocalParts, copy_folder, remove_copy, run_part},
+    part::{FlowBuilder, LocalParts, copy_folder, remove_copy, run_part},
 };
 
 /// The interval at which the view is rebuilt while flows run. A change of the membership causes no event.
@@ -54,6 +54,15 @@ impl Reconciler for PartReconciler {
             let needed = view.flows.keys().map(|name| builder.letters_folder(name)).collect();
             remove_copies_except(builder.letters.clone(), needed).await;
         }
+        let known = cluster.view();
+        for (name, flow) in &view.flows {
+            if previous.is_none()
+                || known.flows.get(name).is_none_or(|known| known.value.version != flow.value.version)
+            {
+                let builder = Arc::clone(&self.parts.builder);
+                self.workers.spawn(copy_artifacts(builder, flow.value.document.clone()).boxed());
+            }
+        }
         cluster.views.send_if_modified(|current| *std::mem::replace(current, Arc::clone(&view)) != *view);
         for id in involved {
             if self.parts.get(id).is_none() {
@@ -72,6 +81,16 @@ pub(super) async fn follow_desired_state(
     let cluster = Arc::clone(&parts.cluster);
     let mut reconciler = PartReconciler { parts, members, previous: None, workers: JoinSet::new() };
     reconcile(&cluster.store, &mut reconciler, &cluster.wakeup).await
+}
+
+async fn copy_artifacts(builder: Arc<FlowBuilder>, document: Value) {
+    if let Err(error) = builder.copy_artifacts(&document).await {
+        tracing::warn!(
+            target: "kailash::host::placement::reconciler",
+            %error,
+            "cannot copy the code of a placed flow; a node that moves here will try again"
+        );
+    }
 }
 
 /// Deletes the copies that were given up while this host was down, or the dead letters of removed flows.

@@ -8,6 +8,7 @@ use kailash_core::{
 use kailash_edge::orchestration::FlowSpec;
 use kailash_host_base::caller_params::{self, InputRights};
 use kailash_host_runs::{flows::invalid_flow, workflows::Workflows};
+use kailash_nodes::NodeArtifacts;
 use kailash_runtime::{DeadLetters, FlowRuntime, standby::MovablePart};
 
 /// A part in one version of its flow.
@@ -48,6 +49,7 @@ impl PartDefinition {
 pub(in super::super) struct FlowBuilder {
     workflows: Workflows,
     runtime: SyncBox<FlowRuntime>,
+    artifacts: NodeArtifacts,
     /// The folder of the dead letters of all placed flows. They are not in the copies, which move and are deleted.
     pub(in super::super) letters: PathBuf,
 }
@@ -55,7 +57,21 @@ pub(in super::super) struct FlowBuilder {
 impl FlowBuilder {
     pub(in super::super) fn new(workflows: &Workflows, services: &Services, letters: PathBuf) -> Self {
         let runtime = SyncBox::new(FlowRuntime::new(services.clone()));
-        Self { workflows: workflows.clone(), runtime, letters }
+        let artifacts = services.get().cloned().unwrap_or_default();
+        Self { workflows: workflows.clone(), runtime, artifacts, letters }
+    }
+
+    /// Copies the artifacts that the nodes in `document` name to this host. The only host that has them may be the one
+    /// that fails.
+    pub(in super::super) async fn copy_artifacts(&self, document: &Value) -> Result<()> {
+        let nodes = document_of(document).map(|document| document.nodes).unwrap_or_default();
+        let named = nodes.iter().filter_map(|node| node.config.get("artifact")?.as_str()?.parse().ok());
+        for artifact in named.collect::<Vec<_>>() {
+            for (_, file) in self.artifacts.files_of(artifact).await? {
+                self.artifacts.require(file).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the folder in which `flow` has its dead letters on this host.
