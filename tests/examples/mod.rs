@@ -236,6 +236,18 @@ fn stock_script_counts_offline_and_settles_the_conflict_with_one_command() {
     assert!(rest.ends_with("price in cents: depot 25, shop 25, van 25\n"), "{rest}");
 }
 
+/// The script starts two hosts on free ports, and stops them again.
+#[test]
+fn temperatures_script_reports_each_change_once_although_both_hosts_are_killed() {
+    let output = script(&examples().join("temperatures/run")).output().expect("the script runs");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{text}\n{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        text.matches("kill -9").count() == 2 && text.ends_with("\nCHANGES changes, 0 out of sequence\n"),
+        "{text}"
+    );
+}
+
 /// The script starts a hub, a relay and a device on free ports, and stops them again.
 #[test]
 fn offline_script_keeps_working_without_a_network_and_delivers_each_result_once() {

@@ -221,6 +221,7 @@ guides! {
         performance_works_as_written: "performance.md";
         pipelines_works_as_written: "pipelines.md";
         placement_works_as_written: "placement.md";
+        python_nodes_works_as_written: "python-nodes.md";
         python_works_as_written: "python.md";
         retries_works_as_written: "retries.md";
         runtimes_works_as_written: "runtimes.md";
