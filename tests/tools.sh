@@ -35,7 +35,7 @@ install_packages() {
   local -A package_of=(
     [cc]=gcc [c++]=g++ [make]=make [python3]=python3 [git]=git [curl]=curl [openssl]=openssl [man]=man-db
     [mosquitto]=mosquitto [mosquitto_pub]=mosquitto-clients [redis-server]=redis-server [pgbouncer]=pgbouncer
-    [chromium]=chromium [fiu-run]=fiu-utils [strace]=strace [unshare]=util-linux [ip]=iproute2
+    [chromium]=chromium [ffmpeg]=ffmpeg [fiu-run]=fiu-utils [strace]=strace [unshare]=util-linux [ip]=iproute2
   )
   local missing=() name
   for name in "${!package_of[@]}"; do
@@ -64,9 +64,9 @@ install_python_tools() { # NAME REQUIREMENTS
   cp "$2" "$place/installed.txt"
 }
 
-# Installs the CPU build of a model server from conda-forge. Without micromamba, its program must be on PATH.
-install_model_server() { # PACKAGE VERSION PROGRAM
-  local place="$target/$1" wanted="$1=$2=cpu*"
+# Installs a server from conda-forge. Without micromamba, its program must be on PATH.
+install_server() { # PACKAGE VERSION[=BUILD] PROGRAM
+  local place="$target/$1" wanted="$1=$2"
   [ "$(cat "$place/installed.txt" 2> /dev/null)" != "$wanted" ] || return 0
   if command -v micromamba > /dev/null; then
     echo "installing $1 in $place"
@@ -74,7 +74,7 @@ install_model_server() { # PACKAGE VERSION PROGRAM
     micromamba create --quiet --yes --prefix "$place" --override-channels --channel conda-forge "$wanted"
     echo "$wanted" > "$place/installed.txt"
   elif ! command -v "$3" > /dev/null; then
-    echo "the tests with a language model need \`$3\` on PATH, or \`micromamba\` to install it" >&2
+    echo "the tests need \`$3\` on PATH, or \`micromamba\` to install it" >&2
     return 2
   fi
 }

@@ -29,6 +29,7 @@ const BY_FEATURE: &[(&str, &[&str])] = &[
     ("pipelines", &["PipelineStage", "PipelineControl", "PipelineLoop"]),
     ("sql", &["SQLDatabase", "AsyncSQLDatabase", "SQLBulkUpsert"]),
     ("vision", &["VideoReader", "MJPEGCamera", "FaceDetector"]),
+    ("vision", &["ONNXModel", "DrawBoxes", "CropImage", "ResizeImage", "MotionFilter"]),
     ("wasm", &["WebAssembly"]),
 ];
 

@@ -74,7 +74,10 @@ fn has_side_effect(workflow: &Workflow, index: usize) -> bool {
     }
     let leaves_sandbox = config.get("sandbox_mode").and_then(Value::as_str) == Some("trusted")
         || config.get("grants").is_some();
+    let opens_camera = node.registered.spec().name == "VideoReader"
+        && (config.get("url").is_some() || config.get("device").is_some());
     leaves_sandbox
+        || opens_camera
         || node.config.effect != Effect::Pure && !FILE_READERS.contains(&node.registered.spec().name)
 }
 

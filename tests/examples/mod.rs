@@ -351,4 +351,26 @@ mod needs_vision {
         );
         assert!(log.contains("\"score\":"), "the log has no detections: {log}");
     }
+
+    #[test]
+    fn camera_flow_draws_and_logs_detections() {
+        let folder = folder_for("camera");
+        let port = reserve_address().port();
+        let text = std::fs::read_to_string(examples().join("camera/flow.yaml")).expect("the example");
+        // The low score makes the model report a box in every frame, whichever the detector gets.
+        let text = (text.replace(":8090", &format!(":{port}")))
+            .replace("repeat: 0", "fps: 100")
+            .replace("min_score: 0.5", "min_score: 0, top: 1");
+        std::fs::write(folder.path().join("camera/flow.yaml"), text).expect("a file");
+        let output = Command::new(env!("CARGO_BIN_EXE_kailash"))
+            .args(["flow", "run", "camera/flow.yaml", "--json"])
+            .current_dir(folder.path())
+            .output()
+            .expect("the command line runs");
+        // A node that fails on all its items fails the command.
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let log = folder.path().join("camera/detections/00000001.jsonl");
+        let log = std::fs::read_to_string(log).expect("the log");
+        assert!(!log.is_empty() && log.lines().all(|line| line.contains(r#""label":"face""#)), "{log}");
+    }
 }

@@ -264,6 +264,10 @@ guides! {
         queues_works_as_written: "queues.md";
         workers_works_as_written: "workers.md";
     }
+    #[cfg(feature = "vision")]
+    mod needs_vision {
+        cameras_works_as_written: "cameras.md";
+    }
     #[cfg(feature = "wasm")]
     mod needs_wasm {
         webassembly_node_works_as_written: "webassembly-node.md";

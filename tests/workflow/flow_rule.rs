@@ -15,6 +15,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("FaceDetector", "within the rule, but each check would load its model"),
     ("HTTPRequests", "only a source"),
     ("MJPEGCamera", "only a source"),
+    ("ONNXModel", "within the rule, but each check would load its model"),
     ("Timer", "only a source"),
     ("VideoReader", "only a source"),
     ("SignalWait", "a signal is sent to a run, which StartRun starts for an item"),

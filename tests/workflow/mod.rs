@@ -9,6 +9,8 @@ mod diagnostics;
 mod edge_models;
 mod flow_rule;
 mod functions;
+#[cfg(feature = "vision")]
+mod needs_ffmpeg;
 mod outputs;
 mod results;
 mod saga;

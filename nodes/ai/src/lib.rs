@@ -44,5 +44,7 @@ pub fn add_services(
         files.policy.clone(),
         files.dir.clone(),
     ))?;
+    #[cfg(feature = "vision")]
+    let services = services.with(kailash_nodes_kit::frames::Frames::new(vision::CachingCodec::default()))?;
     services.with(llm::LanguageModels::default())?.with(cache)
 }

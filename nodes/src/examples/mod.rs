@@ -44,7 +44,7 @@ const EXAMPLES: &[&[(&str, &str)]] = &[
     #[cfg(feature = "sql")]
     embed! { AsyncSQLDatabase SQLBulkUpsert SQLDatabase },
     #[cfg(feature = "vision")]
-    embed! { FaceDetector MJPEGCamera VideoReader },
+    embed! { CropImage DrawBoxes FaceDetector MJPEGCamera MotionFilter ONNXModel ResizeImage VideoReader },
     #[cfg(feature = "wasm")]
     embed! { WebAssembly },
 ];

@@ -12,6 +12,8 @@ const RESULTS: &str = include_str!("results.tsv");
 /// The types whose examples have tests of their own, here, in `servers` or in `tests/serve`, instead of a
 /// row in `results.tsv`.
 const TESTED_SEPARATELY: &[&str] = &[
+    "CropImage",
+    "DrawBoxes",
     "EdgeMigration",
     "FaceDetector",
     "Fuse",
@@ -19,6 +21,9 @@ const TESTED_SEPARATELY: &[&str] = &[
     "HTTPReply",
     "HTTPRequests",
     "MJPEGCamera",
+    "MotionFilter",
+    "ONNXModel",
+    "ResizeImage",
     "StartRun",
     "VideoReader",
 ];
@@ -123,5 +128,32 @@ mod needs_vision {
             "{}",
             results["errors"]
         );
+    }
+
+    #[test]
+    fn picture_examples_give_their_results() {
+        // `/9j/` is the start of a JPEG file in base64.
+        for (name, location, start) in [
+            ("ONNXModel", "/find/result/0/label", "face"),
+            ("CropImage", "/faces/images/0/$bytes", "/9j/"),
+            ("DrawBoxes", "/draw/image/$bytes", "/9j/"),
+            ("ResizeImage", "/small/image/$bytes", "/9j/"),
+        ] {
+            let folder = save(name, &[]);
+            copy_samples(&folder, &["astronaut.png", "version-RFB-320.onnx"]);
+            let output = run(&folder).json();
+            let actual = output["results"].pointer(location).and_then(Value::as_str);
+            assert!(actual.is_some_and(|text| text.starts_with(start)), "{name}: {}", output["errors"]);
+        }
+    }
+
+    #[test]
+    fn motion_filter_example_passes_some_of_the_frames() {
+        let folder = save("MotionFilter", &[]);
+        copy_samples(&folder, &["bunny_320x180_mjpeg.avi", "version-RFB-320.onnx"]);
+        let output = run(&folder);
+        assert_eq!(output.code, 0, "{output:?}");
+        let passed = folder.logged("faces").len();
+        assert!((2..63).contains(&passed), "{passed} of 63 frames passed");
     }
 }

@@ -89,11 +89,6 @@ impl AviReader {
         Fingerprint::from_file(&self.file, self.offset).map_err(|error| Error::io(&self.path, error))
     }
 
-    /// Returns whether `fingerprint` was computed from this file.
-    pub(super) fn matches(&self, fingerprint: &Fingerprint) -> Result<bool> {
-        fingerprint.matches(&self.file).map_err(|error| Error::io(&self.path, error))
-    }
-
     /// Seeks back to the first frame.
     pub(super) fn rewind(&mut self) {
         self.offset = self.start;
@@ -168,7 +163,7 @@ impl AviReader {
     fn format_error(&self, message: &str) -> Error {
         Error::invalid("video.format", message)
             .at(self.path.display().to_string())
-            .with_hint("convert it with: ffmpeg -i IN -c:v mjpeg -q:v 3 -an OUT.avi")
+            .with_hint("install ffmpeg, or convert the file with: ffmpeg -i IN -c:v mjpeg -q:v 3 -an OUT.avi")
     }
 
     fn damaged_error(&self) -> Error {

@@ -6,13 +6,17 @@ use kailash_core::{
         Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
         StreamAdapter,
     },
-    validate::Issue,
 };
 use kailash_nodes_kit::policy::FileAccess;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{face::suppress_overlaps, picture, ultraface::UltraFace};
+use super::{
+    check_share, codec,
+    draw::draw_outline,
+    model::{DEFAULT_THREADS, Network, PictureModel, Task, TaskSettings},
+    picture,
+};
 
 /// Detects faces in an image.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
@@ -59,39 +63,41 @@ impl NodeType for FaceDetector {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        for (name, value) in [("min_score", self.min_score), ("overlap", self.overlap)] {
-            if !(0.0..=1.0).contains(&value) {
-                let issue = Issue::error(
-                    "config.share",
-                    format!("`{name}` must be a number from 0 to 1, not {value}"),
-                );
-                setup.issues.push(issue.at(format!("config.{name}")));
-            }
-        }
+        check_share(setup, "min_score", self.min_score);
+        check_share(setup, "overlap", self.overlap);
         Ok(())
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let file = FileAccess::of(cx).readable(&self.model_path);
-        let model = file.and_then(|file| UltraFace::load(&file)).map_err(|error| error.at("model_path"))?;
         let Self { min_score, overlap, draw, .. } = *self;
+        let settings = TaskSettings { min_score, overlap, top: usize::MAX, ..Task::UltraFace.defaults() };
+        let model = FileAccess::of(cx)
+            .readable(&self.model_path)
+            .and_then(|file| PictureModel::new(Network::load(&file, DEFAULT_THREADS)?, settings))
+            .map_err(|error| model_error(error).at("model_path"))?;
+        let frames = codec::frames_of(cx.services);
         let body = Body::compute(move |mut inputs: Inputs, _: &Context| {
-            let image = inputs.value(0)?;
-            let file = image.as_bytes().ok_or_else(|| {
-                Error::invalid("input.kind", format!("an image must be bytes, not {}", image.kind()))
-            })?;
-            let mut picture = picture::decode(file)?;
-            let faces = suppress_overlaps(model.detect(&picture, min_score)?, overlap);
+            let mut picture = picture::from_array(&*frames.pixels(&inputs.value(0)?)?)?;
+            let faces = model.detect(&picture).map_err(model_error)?;
             let mut outputs = Outputs::none(2);
-            outputs.set(0, faces.iter().copied().map(Value::from).collect::<Value>());
+            outputs.set(0, faces.iter().map(|face| Value::from(face.to_map())).collect::<Value>());
             if draw {
-                faces.iter().for_each(|face| picture::draw_box(&mut picture, face));
-                outputs.set(1, Value::bytes(picture::encode_jpeg(&picture)?));
+                faces.iter().for_each(|face| draw_outline(&mut picture, face));
+                outputs.set(1, picture::into_frame(picture, true)?);
             }
             Ok(Outcome::Done(outputs))
         });
         Ok(body.with_stream_adapter(StreamAdapter::PerItem))
     }
+}
+
+/// Gives the errors of the model the code of this type.
+fn model_error(error: Error) -> Error {
+    if !error.code().starts_with("onnx.") {
+        return error;
+    }
+    Error::invalid("face.model", format!("the model is not compatible with UltraFace: {}", error.message()))
+        .with_hint("use version-RFB-320.onnx from Ultra-Light-Fast-Generic-Face-Detector-1MB")
 }
 
 #[cfg(test)]
@@ -117,6 +123,7 @@ mod tests {
         let [face] = astronaut.get("faces").and_then(Value::as_list).unwrap() else {
             panic!("{astronaut:?}")
         };
+        assert!(face.as_map().unwrap().keys().map(|key| &**key).eq(["x0", "y0", "x1", "y1", "score"]));
         let expected = [("x0", 0.351), ("y0", 0.120), ("x1", 0.523), ("y1", 0.340), ("score", 1.0)];
         for (name, expected) in expected {
             let actual = face.get(name).and_then(Value::as_f64).unwrap();

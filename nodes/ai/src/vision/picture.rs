@@ -1,20 +1,17 @@
-//! Decodes JPEG and PNG images, draws boxes on them, and encodes them as JPEG.
+//! Converts between pictures in memory, JPEG and PNG files, and arrays.
 
 use std::io::Cursor;
 
 use image::{
-    DynamicImage, ImageDecoder, ImageError, ImageFormat, ImageReader, Rgb, RgbImage,
-    codecs::jpeg::JpegEncoder, guess_format,
+    DynamicImage, ImageDecoder, ImageError, ImageFormat, ImageReader, RgbImage, codecs::jpeg::JpegEncoder,
+    guess_format,
 };
-use kailash_core::{Error, ErrorKind, Result, Retry};
-
-use super::face::FaceBox;
+use kailash_core::{Array, Error, ErrorKind, Numbers, Result, Retry, Value};
 
 /// The maximum number of pixels in an image. The library itself allocates at most 512 MiB per image.
 const MAX_PIXELS: u64 = 50_000_000;
 /// The quality of JPEG files, from 1 to 100.
 const JPEG_QUALITY: u8 = 90;
-const GREEN: Rgb<u8> = Rgb([0, 255, 0]);
 
 /// Returns whether `file` starts with the JPEG signature.
 pub(super) fn is_jpeg(file: &[u8]) -> bool {
@@ -35,13 +32,7 @@ pub(super) fn decode(file: &[u8]) -> Result<RgbImage> {
         |error: ImageError| Error::invalid("picture.damaged", format!("cannot decode the image: {error}"));
     let decoder = ImageReader::with_format(Cursor::new(file), format).into_decoder().map_err(damaged)?;
     let (width, height) = decoder.dimensions();
-    if u64::from(width) * u64::from(height) > MAX_PIXELS {
-        let message =
-            format!("an image of {width} x {height} pixels exceeds the limit of {MAX_PIXELS} pixels");
-        return Err(Error::new(ErrorKind::Limit, "picture.size", message)
-            .with_retry(Retry::Never)
-            .with_fixed_limit("scale the image down"));
-    }
+    check_size(width.into(), height.into())?;
     Ok(DynamicImage::from_decoder(decoder).map_err(damaged)?.into_rgb8())
 }
 
@@ -58,23 +49,50 @@ pub(super) fn encode_jpeg(picture: &RgbImage) -> Result<Vec<u8>> {
     Ok(file)
 }
 
-/// Draws an outline just inside the box of `face`.
-pub(super) fn draw_box(picture: &mut RgbImage, face: &FaceBox) {
-    let (width, height) = picture.dimensions();
-    let thickness = 1 + width.min(height) / 200;
-    let pixel = |fraction: f32, count: u32| (fraction * count.saturating_sub(1) as f32) as u32;
-    let left = pixel(face.x0, width);
-    let right = pixel(face.x1, width);
-    let top = pixel(face.y0, height);
-    let bottom = pixel(face.y1, height);
-    for y in top..=bottom {
-        for x in left..=right {
-            let to_edge = (x - left).min(right - x).min(y - top).min(bottom - y);
-            if to_edge < thickness {
-                picture.put_pixel(x, y, GREEN);
-            }
-        }
+/// Copies the pixels of `array` into a picture. Grey becomes RGB.
+///
+/// # Errors
+/// Code `picture.format` for an array of another type or shape; `picture.size` as in [`decode`].
+pub(super) fn from_array(array: &Array) -> Result<RgbImage> {
+    let no_frame = || {
+        let found = format!("{} with the shape {:?}", array.numbers().dtype(), array.shape());
+        Error::invalid("picture.format", format!("an array of {found} is no frame"))
+            .with_hint("a frame is an array of u8 with the shape [height, width, 3] or [height, width]")
+    };
+    let (Numbers::U8(samples), &[height, width, ref channels @ ..]) = (array.numbers(), array.shape()) else {
+        return Err(no_frame());
+    };
+    check_size(width as u64, height as u64)?;
+    let samples = match channels {
+        _ if samples.is_empty() => return Err(no_frame()),
+        [3] => samples.to_vec(),
+        [] => samples.iter().flat_map(|grey| [*grey; 3]).collect(),
+        _ => return Err(no_frame()),
+    };
+    RgbImage::from_raw(width as u32, height as u32, samples).ok_or_else(no_frame)
+}
+
+/// Turns `picture` into an array, without a copy.
+pub(super) fn into_array(picture: RgbImage) -> Result<Array> {
+    let shape = vec![picture.height() as usize, picture.width() as usize, 3];
+    Array::with_shape(Numbers::U8(picture.into_raw().into()), shape)
+        .ok_or_else(|| Error::internal("the buffer of a picture does not fit its size"))
+}
+
+/// Turns `picture` into a frame: a JPEG file if `as_jpeg` is set, or else an array.
+pub(super) fn into_frame(picture: RgbImage, as_jpeg: bool) -> Result<Value> {
+    if as_jpeg { encode_jpeg(&picture).map(Value::bytes) } else { into_array(picture).map(Value::from) }
+}
+
+/// Refuses a picture of more than 50 megapixels.
+pub(super) fn check_size(width: u64, height: u64) -> Result<()> {
+    if width.saturating_mul(height) <= MAX_PIXELS {
+        return Ok(());
     }
+    let message = format!("an image of {width} x {height} pixels exceeds the limit of {MAX_PIXELS} pixels");
+    Err(Error::new(ErrorKind::Limit, "picture.size", message)
+        .with_retry(Retry::Never)
+        .with_fixed_limit("scale the image down"))
 }
 
 #[cfg(test)]
@@ -82,14 +100,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn draw_box_changes_only_the_outline() {
-        let grey = Rgb([127; 3]);
-        let mut picture = RgbImage::from_pixel(101, 201, grey);
-        draw_box(&mut picture, &FaceBox { score: 1.0, x0: 0.2, y0: 0.1, x1: 0.6, y1: 0.5 });
-        for (x, y, pixel) in picture.enumerate_pixels() {
-            let is_inside = (20..=60).contains(&x) && (20..=100).contains(&y);
-            let is_interior = (21..=59).contains(&x) && (21..=99).contains(&y);
-            assert_eq!(*pixel, if is_inside && !is_interior { GREEN } else { grey }, "{x} {y}");
+    fn grey_array_becomes_rgb_and_other_arrays_are_rejected() {
+        let array = |shape: &[usize]| Array::with_shape(Numbers::U8([1, 2].into()), shape.into()).unwrap();
+        let picture = from_array(&array(&[1, 2])).unwrap();
+        assert_eq!(picture.as_raw(), &[1, 1, 1, 2, 2, 2]);
+        assert_eq!(into_array(picture).unwrap().shape(), [1, 2, 3]);
+        for other in [array(&[2]), array(&[1, 1, 2]), Array::from(vec![0.5_f32])] {
+            assert_eq!(from_array(&other).unwrap_err().code(), "picture.format");
         }
     }
 

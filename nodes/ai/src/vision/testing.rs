@@ -2,14 +2,20 @@
 
 use async_trait::async_trait;
 use kailash_core::{
-    Result,
+    Result, Services, Value, from_value,
     node::{Emit, Item, Progress, Source},
 };
-use kailash_nodes_kit::testing::context;
+use kailash_nodes_kit::{policy::NodePolicy, testing::context};
 
 /// Returns the path of a file in `examples/data/vision`.
 pub(super) fn example(name: &str) -> String {
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/data/vision/").to_owned() + name
+}
+
+/// Returns services with the policy of `settings`, which are the keys of `[nodes]`.
+pub(super) fn with_policy(settings: &Value) -> Services {
+    let policy = NodePolicy::new(&from_value(settings).unwrap(), None).unwrap();
+    Services::builder().with(policy).unwrap().build()
 }
 
 /// Pulls from `source` until it has emitted `count` items or ends.

@@ -19,6 +19,10 @@ enum FieldKind {
     /// A file that is read relative to the working directory of the process, not to the folder of the nodes.
     ProcessFile,
     Url,
+    /// The RTSP address of a camera, which ffmpeg reads.
+    CameraUrl,
+    /// The device file of a camera, which ffmpeg reads.
+    CameraDevice,
     /// Comma-separated hosts, with the default port.
     Endpoints(u16),
     Database,
@@ -44,7 +48,7 @@ fn fields(type_name: &str) -> &'static [(&'static str, FieldKind)] {
     use FieldKind::{Database, Endpoints, Listen, ProcessFile, Read, Sandbox, Secret, Url, Write};
     match type_name {
         "CSVReader" | "JSONReader" | "JSONLinesReader" | "TextReader" | "FileReader"
-        | "DocumentProcessor" | "VideoReader" | "AuditLog" => &[("file_path", Read)],
+        | "DocumentProcessor" | "AuditLog" => &[("file_path", Read)],
         "CSVWriter" | "JSONWriter" | "JSONLinesWriter" | "TextWriter" | "FileWriter" => {
             &[("file_path", Write)]
         }
@@ -59,6 +63,13 @@ fn fields(type_name: &str) -> &'static [(&'static str, FieldKind)] {
         ],
         "PipelineStage" => &[("settings.url", FieldKind::StageUrl)],
         "FaceDetector" => &[("model_path", Read)],
+        "ONNXModel" => &[("model_path", Read), ("labels_path", Read)],
+        "VideoReader" => &[
+            ("file_path", Read),
+            ("url", FieldKind::CameraUrl),
+            ("password", Secret),
+            ("device", FieldKind::CameraDevice),
+        ],
         "PythonCode" | "AsyncPythonCode" | "DataTransformer" => &[("sandbox_mode", Sandbox)],
         "Python" => &[
             ("path", FieldKind::Code),
@@ -116,7 +127,8 @@ impl NodePolicy {
     /// Returns whether the built-in node type `type_name` works on a file or a folder of its host.
     #[must_use]
     pub fn is_file_node(type_name: &str) -> bool {
-        matches!(fields(type_name), [(_, FieldKind::Read | FieldKind::Write)])
+        matches!(type_name, "ONNXModel" | "VideoReader")
+            || matches!(fields(type_name), [(_, FieldKind::Read | FieldKind::Write)])
     }
 
     /// Makes `registry` reject the nodes that the policy forbids. `folder` is the base of the relative paths of nodes.
@@ -212,10 +224,19 @@ impl DocumentGuard {
                     "mqtt" | "tcp" => 1883,
                     "mqtts" | "ssl" | "tls" => 8883,
                     "redis" => 6379,
+                    "rtsp" => 554,
                     _ => return policy.check_url(&url),
                 };
                 policy.check_host(url.host_str().unwrap_or_default(), url.port().unwrap_or(default_port))
             }),
+            FieldKind::CameraUrl => {
+                policy.check_program(Path::new("ffmpeg"))?;
+                self.check_field(FieldKind::Url, value, config)
+            }
+            FieldKind::CameraDevice => {
+                policy.check_program(Path::new("ffmpeg"))?;
+                policy.check_device(Path::new(text))
+            }
             FieldKind::Endpoints(default_port) => {
                 text.split(',').try_for_each(|endpoint| policy.check_endpoint(endpoint.trim(), default_port))
             }
@@ -275,6 +296,13 @@ mod tests {
         };
         assert!(refuses("https://other.example/{{input.id}}"));
         assert!(!refuses("https://shop.example/{{input.id}}") && !refuses("https://{{env.SHOP}}/orders"));
+    }
+
+    #[test]
+    fn camera_is_refused_without_ffmpeg_even_at_a_listed_host() {
+        assert!(!is_refused("VideoReader", value!({"file_path": "clip.avi"})));
+        assert!(is_refused("VideoReader", value!({"url": "rtsp://shop.example/door"})));
+        assert!(is_refused("VideoReader", value!({"device": "/dev/video0"})));
     }
 
     #[test]

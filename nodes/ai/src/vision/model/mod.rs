@@ -1,0 +1,206 @@
+//! `ONNXModel`: runs an ONNX model on tensors, or on pictures with the steps of a task.
+
+mod decode;
+mod labels;
+mod network;
+mod picture_model;
+mod prepare;
+mod task;
+mod tensors;
+#[cfg(test)]
+mod tests;
+
+use std::{num::NonZeroUsize, path::PathBuf, sync::Arc};
+
+use kailash_core::{
+    Error, Kind, Map, Result, Value,
+    node::{
+        Body, BuildContext, Context, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter,
+    },
+};
+use kailash_nodes_kit::policy::FileAccess;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use self::labels::ClassLabels;
+pub(super) use self::{
+    network::Network,
+    picture_model::PictureModel,
+    task::{Task, TaskSettings},
+};
+use super::{check_share, codec, detection::annotated, picture, reject};
+use crate::llm::files::ModelCache;
+
+/// It is low to leave CPU time for other nodes.
+pub(super) const DEFAULT_THREADS: usize = 2;
+const MAX_THREADS: usize = 64;
+const MAX_INPUT_SIDE: u32 = 4096;
+
+/// Runs an ONNX model on the CPU. The model is loaded when the workflow is validated or started, and its replicas share
+/// it.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct OnnxModel {
+    /// Path of the ONNX file, which includes the weights and has at most 2 GiB.
+    model_path: Option<String>,
+    /// Instead of `model_path`: the name of a file in the model cache, which `kailash edge download-model` fills.
+    cached_model: Option<String>,
+    /// What the model does with a picture. Without it, the node takes and returns tensors.
+    task: Option<Task>,
+    /// The names of the classes, in their order. Defaults to those that an export of YOLO contains, or else to numbers.
+    labels: Option<Vec<String>>,
+    /// Instead of `labels`: the path of a file with one name in each line.
+    labels_path: Option<String>,
+    /// Minimum score of a result, from 0 to 1. Defaults to 0.25 for YOLO, 0.7 for other detectors, and 0 for classes.
+    min_score: Option<f32>,
+    /// Maximum overlap of two boxes of a class, from 0 to 1 (intersection over union). Of boxes that overlap more, only
+    /// the best is returned. Defaults to 0.45 for YOLO, 0.3 for UltraFace, and 1 for DETR.
+    overlap: Option<f32>,
+    /// Maximum number of results. Defaults to 5 classes or 300 boxes.
+    top: Option<NonZeroUsize>,
+    /// The width and height to scale the picture to, at most 4096, for a model that accepts any size. Defaults to 224
+    /// for classes, 640 for YOLO, and a shorter side of 800 for DETR.
+    size: Option<[u32; 2]>,
+    /// What to subtract from red, green and blue, which range from 0 to 1. The default depends on the task.
+    mean: Option<[f32; 3]>,
+    /// What to divide red, green and blue by after that. The default depends on the task.
+    std: Option<[f32; 3]>,
+    /// The number of threads of each replica, at most 64. Defaults to 2.
+    threads: Option<NonZeroUsize>,
+}
+
+impl NodeType for OnnxModel {
+    fn spec() -> Spec {
+        Spec::new("ONNXModel", "vision", "Runs an ONNX model: on tensors, or to classify a picture or detect objects.")
+            .inputs([Input::required(
+                "input",
+                Kind::Any,
+                "With a `task`, a frame: a JPEG or PNG file, or an array of pixels. Otherwise a tensor, as an array or \
+                 nested lists, or a map of tensors by the names of the model's inputs.",
+            )
+            .streaming()])
+            .outputs([
+                Output::new(
+                    "result",
+                    Kind::Any,
+                    "With a `task`, a list of maps of `score`, `class` and `label`, best first. Those of a detector \
+                     also have the corners `x0`, `y0`, `x1` and `y1`, as fractions of the width and height. Otherwise \
+                     a map of arrays by the names of the model's outputs.",
+                )
+                .streaming(),
+                Output::new(
+                    "annotated",
+                    Kind::Any,
+                    "Only of a detector: a map of the frame `image` and its `boxes`, for DrawBoxes and CropImage.",
+                )
+                .streaming(),
+            ])
+    }
+
+    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
+        if self.model_path.is_some() == self.cached_model.is_some() {
+            reject(setup, "model_path", "set either `model_path` or `cached_model`");
+        }
+        if self.labels.is_some() && self.labels_path.is_some() {
+            reject(setup, "labels", "set only one of `labels` and `labels_path`");
+        }
+        for name in ["labels", "labels_path", "min_score", "overlap", "top", "size", "mean", "std"] {
+            if self.task.is_none() && setup.config.get(name).is_some_and(|value| !value.is_null()) {
+                reject(setup, name, format!("`{name}` needs a `task`"));
+            }
+        }
+        check_share(setup, "min_score", self.min_score.unwrap_or_default());
+        check_share(setup, "overlap", self.overlap.unwrap_or_default());
+        self.mean.into_iter().flatten().for_each(|mean| check_share(setup, "mean", mean));
+        if !self.std.iter().flatten().all(|std| *std > 0.0 && *std <= 1.0) {
+            reject(setup, "std", "the numbers of `std` must be greater than 0 and at most 1");
+        }
+        if !self.size.iter().flatten().all(|side| (1..=MAX_INPUT_SIDE).contains(side)) {
+            reject(setup, "size", format!("the sides of `size` must be from 1 to {MAX_INPUT_SIDE}"));
+        }
+        if self.threads.is_some_and(|threads| threads.get() > MAX_THREADS) {
+            reject(setup, "threads", format!("`threads` must be at most {MAX_THREADS}"));
+        }
+        if matches!(self.task, None | Some(Task::Classify)) {
+            setup.ports.outputs = Arc::from(&setup.ports.outputs[..1]);
+        }
+        Ok(())
+    }
+
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let place = if self.cached_model.is_some() { "cached_model" } else { "model_path" };
+        let threads = self.threads.map_or(DEFAULT_THREADS, NonZeroUsize::get);
+        let network = self.model_file(cx).and_then(|file| Network::load(&file, threads));
+        let network = network.map_err(|error| error.at(place))?;
+        let Some(task) = self.task else {
+            let body = Body::compute(move |mut inputs: Inputs, _: &Context| {
+                Ok(Outputs::one(tensors::run(&network, &inputs.value(0)?)?).into())
+            });
+            return Ok(body.with_stream_adapter(StreamAdapter::PerItem));
+        };
+        let labels = self.class_labels(&network, cx)?;
+        let model = PictureModel::new(network, self.settings(task)).map_err(|error| error.at(place))?;
+        let frames = codec::frames_of(cx.services);
+        let body = Body::compute(move |mut inputs: Inputs, _: &Context| {
+            let frame = inputs.value(0)?;
+            let picture = picture::from_array(&*frames.pixels(&frame)?)?;
+            if task == Task::Classify {
+                let describe = |(class, score)| {
+                    labels.add_to(Map::from_iter([("score".into(), Value::from(score))]), class)
+                };
+                return Ok(Outputs::one(
+                    model.classify(&picture)?.into_iter().map(describe).collect::<Value>(),
+                )
+                .into());
+            }
+            let boxes: Value = model
+                .detect(&picture)?
+                .iter()
+                .map(|found| labels.add_to(found.to_map(), found.class))
+                .collect();
+            Ok(Outputs::from_iter([Some(boxes.clone()), Some(annotated(frame, boxes))]).into())
+        });
+        Ok(body.with_stream_adapter(StreamAdapter::PerItem))
+    }
+}
+
+impl OnnxModel {
+    fn model_file(&self, cx: &BuildContext<'_>) -> Result<PathBuf> {
+        let Some(name) = &self.cached_model else {
+            return FileAccess::of(cx).readable(self.model_path.as_deref().unwrap_or_default());
+        };
+        let cache = ModelCache::of(cx.services);
+        cache.path(name)?.ok_or_else(|| {
+            Error::missing("model_file.missing", format!("the model cache has no `{name}`")).with_hint(format!(
+                "run `kailash edge download-model REPOSITORY FILE --name {name}` with KAILASH_MODEL_CACHE__FOLDER={}",
+                cache.folder().display()
+            ))
+        })
+    }
+
+    fn class_labels(&self, network: &Network, cx: &BuildContext<'_>) -> Result<ClassLabels> {
+        if let Some(path) = &self.labels_path {
+            let labels = FileAccess::of(cx).readable(path).and_then(|path| ClassLabels::read(&path));
+            return labels.map_err(|error| error.at("labels_path"));
+        }
+        Ok(match &self.labels {
+            Some(labels) => ClassLabels::new(labels.iter().map(String::as_str)),
+            None if self.task == Some(Task::UltraFace) => ClassLabels::new(["face"]),
+            None => ClassLabels::from_metadata(network.metadata("names").unwrap_or_default()),
+        })
+    }
+
+    fn settings(&self, task: Task) -> TaskSettings {
+        let defaults = task.defaults();
+        let in_levels = |shares: [f32; 3]| shares.map(|share| share * 255.0);
+        TaskSettings {
+            task,
+            size: self.size,
+            mean: self.mean.map_or(defaults.mean, in_levels),
+            std: self.std.map_or(defaults.std, in_levels),
+            min_score: self.min_score.unwrap_or(defaults.min_score),
+            overlap: self.overlap.unwrap_or(defaults.overlap),
+            top: self.top.map_or(defaults.top, NonZeroUsize::get),
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Writes small ONNX models. The numbers of the fields are those of `onnx.proto`.
+
+use tempfile::NamedTempFile;
+
+pub(super) const FLOAT: u64 = 1;
+pub(super) const INT64: u64 = 7;
+
+fn varint(mut number: u64) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    while number >= 0x80 {
+        bytes.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    [bytes, vec![number as u8]].concat()
+}
+
+fn number(field: u64, value: u64) -> Vec<u8> {
+    [varint(field << 3), varint(value)].concat()
+}
+
+fn message(field: u64, content: impl AsRef<[u8]>) -> Vec<u8> {
+    [varint(field << 3 | 2), varint(content.as_ref().len() as u64), content.as_ref().to_vec()].concat()
+}
+
+#[derive(Default)]
+pub(super) struct OnnxFile {
+    graph: Vec<u8>,
+    metadata: Vec<u8>,
+}
+
+impl OnnxFile {
+    /// Starts a model that takes a picture of 64 x 64 pixels as `images`.
+    pub(super) fn for_pictures() -> Self {
+        Self::default().input("images", FLOAT, &[1, 3, 64, 64])
+    }
+
+    pub(super) fn input(mut self, name: &str, dtype: u64, shape: &[u64]) -> Self {
+        let shape: Vec<u8> = shape.iter().flat_map(|length| message(1, number(1, *length))).collect();
+        let tensor_type = message(1, [number(1, dtype), message(2, shape)].concat());
+        self.graph.extend(message(11, [message(1, name), message(2, tensor_type)].concat()));
+        self
+    }
+
+    /// Adds an output that `operator` computes.
+    pub(super) fn output(mut self, name: &str, operator: &str, inputs: &[&str]) -> Self {
+        let inputs = inputs.iter().flat_map(|input| message(1, input)).collect();
+        self.graph.extend(message(1, [inputs, message(2, name), message(4, operator)].concat()));
+        self.graph.extend(message(12, message(1, name)));
+        self
+    }
+
+    /// Adds an output that always is `rows`, with the shape `[1, rows, columns]`.
+    pub(super) fn constant(mut self, name: &str, rows: &[Vec<f32>]) -> Self {
+        let weights = format!("{name}.weights");
+        let shape = [1, rows.len(), rows[0].len()].map(|length| number(1, length as u64)).concat();
+        let data: Vec<u8> = rows.iter().flatten().flat_map(|number| number.to_le_bytes()).collect();
+        self.graph
+            .extend(message(5, [shape, number(2, FLOAT), message(8, &weights), message(9, data)].concat()));
+        self.output(name, "Identity", &[&weights])
+    }
+
+    pub(super) fn metadata(mut self, key: &str, value: &str) -> Self {
+        self.metadata.extend(message(14, [message(1, key), message(2, value)].concat()));
+        self
+    }
+
+    pub(super) fn save(self) -> NamedTempFile {
+        let file = NamedTempFile::new().unwrap();
+        let model = [number(1, 8), message(7, self.graph), message(8, number(2, 17)), self.metadata];
+        std::fs::write(&file, model.concat()).unwrap();
+        file
+    }
+}
