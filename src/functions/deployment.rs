@@ -152,6 +152,7 @@ impl DeploymentManager {
 
     /// Plans a rollout without changing any node. The default targets are the nodes that can take the function: they
     /// are not draining, have its capabilities, and are online or already serve it.
+    /// A named target that is missing or refuses the function fails the plan.
     ///
     /// # Errors
     /// `function.invalid` or `rollout.options`.
@@ -197,6 +198,7 @@ impl DeploymentManager {
     }
 
     /// Returns each node of a plan to the function that it had before, and returns how many changed.
+    /// This also works after the plan has completed.
     ///
     /// # Errors
     /// If a runtime rejects the previous function.

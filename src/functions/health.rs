@@ -90,6 +90,8 @@ impl HealthMonitor {
     }
 
     /// Returns what an operator should do about a node.
+    /// The first advice that applies wins: no data, decommission, reboot, investigate connectivity,
+    /// investigate the node, normal.
     #[must_use]
     pub fn recommendation(&self, node: &str) -> HealthAdvice {
         self.histories.get(node).map_or(HealthAdvice::NoData, HealthHistory::advice)

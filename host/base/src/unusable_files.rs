@@ -1,4 +1,6 @@
 //! Tracks the files that a host skips at startup because it cannot use them, and reports them to the operator.
+//!
+//! `serve --check` uses the same readers as the start.
 
 use std::{
     fmt::Display,

@@ -1,4 +1,7 @@
 //! The disk operations of every resumable transfer: of artifacts, of model downloads and of moves between hosts.
+//!
+//! A move keeps its own messages. They lack the hash that an artifact needs beforehand, and earlier hosts do
+//! not send one, so a move of artifacts would be a second protocol.
 
 use std::{
     borrow::Borrow,

@@ -7,6 +7,8 @@
 //! ```
 //! A batch is equivalent to its rows, each a map with the same keys. It is never a variant of [`Value`]. Code without
 //! column support receives [items](Columns::items); a list holds [maps that read from the batch](Columns::shared_rows).
+//!
+//! `segments` recovers the batches of such a list, so lists and streams use the same fast paths.
 
 mod cell;
 mod column;

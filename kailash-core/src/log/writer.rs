@@ -1,4 +1,9 @@
 //! The log's writer: batches queued appends into one write and one sync, then acknowledges them (group commit).
+//!
+//! It waits as long as the last sync took, at most 2 ms, for as many appends as it acknowledged together. A
+//! single caller never waits. Neither does the Raft log, which gives it more throughput. Segments are
+//! zero-filled in advance, so that a sync writes no file metadata. `fallocate` gains little, because the
+//! first write still changes the extent map.
 
 use std::{
     collections::VecDeque,

@@ -1,6 +1,9 @@
 //! Deserializes Rust data from a value by the rules of ports: numeric text is a number, and `2.0` is an integer.
 //!
 //! The cells of a CSV file are text, so a struct with an `f64` could otherwise not be read from a row.
+//!
+//! `from_value` has a deserializer of its own: it lends its text to the caller, and this one makes new values
+//! as it coerces. They would share about 15 lines.
 
 use std::borrow::Borrow;
 

@@ -8,6 +8,8 @@
 //!       ├─ List  ─> Arc<Vec<Value>>
 //!       └─ Map   ─> Arc<ordered map of text to Value>
 //! ```
+//!
+//! A value takes three words. Inline text saves most allocations for ids and keys.
 
 mod array;
 mod coerce;

@@ -2,6 +2,8 @@
 //!
 //! That order is the pending queue of every peer, which needs only a position in it. A cell that changes again moves to
 //! the end, so the queue compacts itself, and is never longer than the data.
+//!
+//! Active Directory's replication also combines such a cursor with a version vector.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

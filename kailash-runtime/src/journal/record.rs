@@ -5,6 +5,10 @@
 //! (Started (effectful nodes only) | Done | Failed | Suspended | Woken | Signalled | RunSuspended | Resumed)*, Ended
 //! ```
 //! Records are MessagePack maps. If a record exceeds 256 KiB, its values are stored in blobs to keep the log small.
+//!
+//! JSON could not represent NaN or bytes. `RunStarted` lists the node type versions other than 1.
+//! `RunSuspended` holds the resume condition, the count of buffered signals and the next event number, so
+//! that the run can leave memory. `Resumed` is written before the first event, so that no number is reused.
 
 use bytes::Bytes;
 use kailash_core::{

@@ -1,6 +1,8 @@
 //! Runs compute bodies that have a timeout on threads that can be abandoned.
 //!
 //! A stuck thread is counted and replaced, up to a limit.
+//!
+//! These are not the threads of rayon, which cannot replace a stuck one.
 
 use std::sync::{
     Arc,

@@ -10,6 +10,9 @@
 //! ```
 //! A cycle, a nested workflow or a foreach opens *frames*: separate arrays for each iteration or item. Frame numbers
 //! are never reused, so that a late result is discarded.
+//!
+//! `next` returns one unit at a time. A batch is whatever happens under one lock of the driver, which
+//! measures the same as a batch API and is simpler.
 
 mod cycle_limits;
 mod cycles;

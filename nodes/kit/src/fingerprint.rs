@@ -5,6 +5,8 @@
 //! 0                                 length
 //! ```
 //! A fingerprint is based on content, because inodes are reused, survive truncation, and change when a file is copied.
+//!
+//! Inodes only break ties.
 
 use std::{
     fs::File,

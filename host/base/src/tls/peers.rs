@@ -2,6 +2,9 @@
 //!
 //! Each side presents a certificate that the cluster's authority has signed, and verifies the other's. A member's
 //! certificate must name the host part of the address at which peers reach it.
+//!
+//! A host checks its own certificate with its peers' verifiers, so that a bad one fails the start instead of
+//! an election.
 
 use std::{
     io,

@@ -2,6 +2,9 @@
 //!
 //! Such a member has forgotten votes and acknowledgements. Together with a lagging member, it could elect or confirm a
 //! leader that lacks committed entries. So it first asks its peers for the newest entry that exists.
+//!
+//! Joining as a new member instead would need a majority, which a cluster of two or of restored members
+//! lacks.
 
 use std::{
     collections::BTreeSet,

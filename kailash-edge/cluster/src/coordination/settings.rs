@@ -146,6 +146,7 @@ impl Settings {
             // reads.
             enable_leader_restore: Some(false),
             // Replicate again to a follower whose disk lost synced entries. Otherwise the leader would stop.
+            // Until then it counts for entries that it lacks, unless it knows of the loss.
             allow_log_reversion: Some(true),
             ..Config::default()
         };

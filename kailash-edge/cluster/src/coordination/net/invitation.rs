@@ -2,6 +2,9 @@
 //!
 //! That host may have lost its disk, and with it all knowledge of the cluster. The invitation proves that its sender
 //! has the token, and contains the sender's address. It grants nothing: joining requires the usual handshake.
+//!
+//! Clients see such a peer as unavailable, not as a rejection, because an earlier attempt may have been
+//! applied.
 
 use kailash_core::{Result, Text};
 use serde::{Deserialize, Serialize};

@@ -11,6 +11,7 @@ use super::watch::FifoWatch;
 
 /// The timeout of heartbeats and vote requests. openraft would use one heartbeat interval and the minimum election
 /// timeout. Over a link with a longer round trip, no leader would last and no election would succeed.
+/// A request waits at a leader that is unsure of its quorum.
 pub(in crate::coordination) const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
 thread_local! {

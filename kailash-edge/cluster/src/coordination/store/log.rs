@@ -6,6 +6,10 @@
 //! openraft requires that writes become durable in the order of its calls. Appends and truncations share the queue of the log,
 //! and a vote waits until that queue is empty. Only a purge may overtake: a durable snapshot covers its entries, and the appends
 //! ahead of it may be waiting for the disk space that it frees.
+//!
+//! Appends wait while 32 MiB are queued. A full disk only delays the log and votes, and any other disk
+//! failure stops the member. A start syncs every file, because a killed process may have left unsynced
+//! writes.
 
 use std::{
     collections::VecDeque,
