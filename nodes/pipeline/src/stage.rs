@@ -51,7 +51,9 @@ pub(crate) struct PipelineStage {
     #[serde(default)]
     #[schemars(with = "JsonObject")]
     inputs: Map,
-    /// The provider, the model and the sampling settings of a stage that calls a language model.
+    /// The provider, the model and the sampling settings of a stage that calls a language model. It also
+    /// takes `num_ctx`, `think`, `keep_alive`, `n_ctx`, `n_threads` and `n_gpu_layers`. In the edge dialect,
+    /// the first three go into `config`.
     #[serde(default)]
     #[schemars(with = "JsonObject")]
     llm_settings: Map,

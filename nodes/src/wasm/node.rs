@@ -30,7 +30,8 @@ pub struct WebAssembly {
     wat: Option<String>,
     /// The binary module in Base64.
     base64: Option<String>,
-    /// The hash of an artifact of the host that holds the module.
+    /// The hash of an artifact of the host that holds the module. A host that lacks it fetches it from its
+    /// cluster. Workers and `kailash run` have no artifacts.
     artifact: Option<String>,
     /// The most memory of one call, in MiB.
     #[serde(default = "default_memory_mb")]
@@ -43,7 +44,8 @@ pub struct WebAssembly {
     /// The largest result, in KiB.
     #[serde(default = "default_max_output_kb")]
     max_output_kb: u32,
-    /// The most concurrent calls of this node in one process. Further calls wait.
+    /// The most concurrent calls of this node in one process. Further calls wait. So do calls while the
+    /// sandbox is full.
     #[serde(default = "default_max_concurrent")]
     max_concurrent: u32,
     /// The only environment values that the module can read. A value `env:NAME` or `file:PATH` refers to a secret.
@@ -56,6 +58,9 @@ pub struct WebAssembly {
     #[serde(default)]
     idempotent: bool,
     /// Gives the module a state for each key. `data` and `result` are then lists or streams of items.
+    /// `key` is the field or dot path that selects the state; without it, all items share one. With
+    /// `replicas`, set `partition_by` to the same path. An item fails if all states together would exceed
+    /// `max_keys` (default 1,000,000) or `max_mb` (default 256).
     state: Option<KeyedStateSettings>,
 }
 

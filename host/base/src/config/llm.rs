@@ -34,6 +34,7 @@ pub struct LlmSection {
     #[serde(with = "path_text::optional", skip_serializing_if = "Option::is_none")]
     pub llama_server: Option<PathBuf>,
     /// Maximum number of these servers. The default is 2. One more replaces the least recently used.
+    /// That server first answers its requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_servers: Option<NonZeroU8>,
     /// Tokens of a prompt and its answer together, for a GGUF file. The default is 4,096; 0 means the model's maximum.

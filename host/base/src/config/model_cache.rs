@@ -17,6 +17,7 @@ const BYTES_PER_GIB: f64 = (1_u64 << 30) as f64;
 #[non_exhaustive]
 pub struct ModelCacheSection {
     /// Folder of the files, which several hosts can share. The default is `models` in the data folder.
+    /// The cache uses only `.cache` inside it.
     #[serde(with = "path_text::optional", skip_serializing_if = "Option::is_none")]
     pub folder: Option<PathBuf>,
     /// Maximum size of the files in GiB. The least recently used are evicted to make room for a new one.

@@ -33,6 +33,7 @@ pub trait LanguageModel: Send + Sync {
     }
 
     /// Like [`generate`](Self::generate), and passes each piece of the text to `on_text` as it arrives.
+    /// That includes reasoning without an opening tag, which only the result has separately.
     ///
     /// # Errors
     /// As [`generate`](Self::generate), also after the first piece; code `llm.truncated` if the stream ends early.

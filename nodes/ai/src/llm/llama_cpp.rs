@@ -14,7 +14,7 @@ use super::{
 };
 
 /// A `llama-server`. With one model (`--model`), it ignores the names in requests and cannot unload the model. As a
-/// router (`--models-dir`), it loads and unloads models by name.
+/// router (`--models-dir`), it loads and unloads models by name. It cannot download them.
 #[derive(Clone, Debug)]
 pub struct LlamaCpp {
     server: ModelServer,

@@ -33,6 +33,9 @@ macro_rules! model_node_config {
             #[serde(alias = "timeout")]
             timeout_s: Option<f64>,
             /// The maximum number of retries while the server is unreachable or busy, up to 100. The default is 3.
+            /// Retries back off, and follow `Retry-After` or `x-ratelimit-reset-*`; a wait of over 60 s fails
+            /// the node. After a 429 without them, the waits are 2, 10 and 48 s. While llama.cpp loads its
+            /// model, the node waits up to `timeout_s`.
             max_retries: Option<u32>,
             /// For a GGUF file, the tokens of a prompt and its answer together. The default is that of the host, or 4,096.
             n_ctx: Option<u32>,

@@ -35,7 +35,13 @@ request_config! {
     /// is repeated only if `idempotent` is set. Non-idempotent methods carry an `Idempotency-Key` that is the same for
     /// every attempt.
     pub struct HttpRequest {
-        /// The format in which the response body is decoded.
+        /// The format in which the response body is decoded. `auto` gives a value for JSON, text for text,
+        /// and else bytes, after it has unpacked gzip or deflate. JSON may have a byte order mark, UTF-16,
+        /// duplicate keys (the last counts), closing zero bytes, `007.5` and `+21.5`; `nan` and `Infinity`
+        /// become null. Truncated JSON is an error. Other invalid JSON, and a map or list that is labelled
+        /// `text/html` or not at all, stay text with a warning; `json` fails on the former and parses the
+        /// latter. The character set is that of the byte order mark, the header, or the HTML or XML document,
+        /// in that order, or else UTF-8. Text that is invalid in it becomes bytes, or with `text` an error.
         #[serde(default)]
         response_format: ResponseFormat,
         /// Whether a status other than 2xx fails the node.

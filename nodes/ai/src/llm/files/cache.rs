@@ -24,6 +24,7 @@ use super::{
 ///
 /// Once a new file is verified, the least recently used files that are not in use are evicted until it fits. The cache
 /// deletes only files that it created. Files with equal content are stored once, and no file is ever held in memory.
+/// A use is a call of `download`, `ensure` or `path`.
 ///
 /// Methods that are not `async` block on disk I/O. Besides the listed errors, each can fail with a storage failure, or
 /// with `format.newer` if a later release wrote the folder.
@@ -206,6 +207,7 @@ impl ModelCache {
 
     /// Returns the cached model without using the network, or else downloads it. The model must have the requested name
     /// and checksum, and come from the same repository, revision and file, or from [`ModelCache::add_local`].
+    /// It does not notice that a branch has moved.
     ///
     /// # Errors
     /// As [`ModelCache::download`].

@@ -37,24 +37,39 @@ use crate::data::{
 pub(in crate::data) struct CsvReader {
     /// Whether to convert columns of numbers and booleans to typed values, and empty cells to null. Otherwise every
     /// cell is text. Inference uses all cells of a column, or the first 10,000 rows over a stream connection.
+    /// A later cell that does not fit is an error. Text that only looks like a number stays text: `01067`,
+    /// `1E5` among codes, 22 digits, `3.10` in a column named like `version`, and `12E3` in one named like
+    /// `id`.
     infer_types: bool,
     /// Column types by name, such as `{ zip: text, price: number }`: text, integer, number, boolean or time.
     types: BTreeMap<String, ColumnType>,
     /// The sheet to read from a workbook. Defaults to the first visible sheet that contains a table.
+    /// A cover sheet of one or two lines of text is skipped.
     sheet: Option<String>,
     /// The decimal separator of typed numbers: `.` or `,`. Detected if not set.
     decimal: Option<char>,
-    /// The thousands separator of typed numbers: `,`, `.`, a space or `'`. Detected if not set.
+    /// The thousands separator of typed numbers: `,`, `.`, a space or `'`. Detected if not set. Detection
+    /// accepts one beside decimals, and in a column of three or more numbers unless all are grouped alike, as
+    /// codes and addresses are.
     thousands: Option<char>,
     /// The date format of `time` columns. Detected if not set.
     dates: Option<DateFormat>,
     /// The zone of the values without an offset in `time` columns, such as `Europe/Vienna` or `+01:00`. Defaults to UTC.
+    /// Use an offset for a clock that ignores summer time. With `infer_types` and no `time` in `types`, it
+    /// gives that type to the columns with both a date and a time of day. A column of zones is ignored with a
+    /// warning, and ambiguous abbreviations such as `CST` are refused.
     timezone: Option<String>,
     /// Which pass of the repeated hour at the end of summer time is meant, where the order of the rows does not show it.
+    /// Without it, such a row fails. Finding the order, oldest or newest first, reads the file once more, so
+    /// a pipe needs this setting. A time in the skipped hour of spring always fails.
     repeated_hour: Option<RepeatedHour>,
-    /// The number of rows of the header, including group names and units. Detected if not set.
+    /// The number of rows of the header, including group names and units. Detected if not set. Detection
+    /// warns of a header that looks like data or follows pairs such as `Serial,12345`, and of a row that may
+    /// hold unknown units. A stream from a pipe may need this setting.
     header_rows: Option<NonZeroUsize>,
-    /// The number of lines to skip above the table. Detected if not set.
+    /// The number of lines to skip above the table. Detected if not set. Detection skips the station line of
+    /// TOA5, the annotations of InfluxDB and, with `headers`, titles that an empty line, a `#` or the columns
+    /// below set apart. Group names above a complete header may be taken for a title; 0 prevents that.
     skip_lines: Option<u64>,
     /// Whether to read the file like Python's `csv` module: no format detection and no trimming of spaces. Extra cells
     /// are dropped, and a row has no value for a missing cell.
@@ -64,7 +79,10 @@ pub(in crate::data) struct CsvReader {
     /// Whether to leave a last line without a line break for later, because the file is still being written.
     skip_incomplete: bool,
     /// The maximum file size in bytes, unless the rows are sent over a stream connection. It also limits the
-    /// decompressed size of a compressed file, which is 64 MiB if not set.
+    /// decompressed size of a compressed file, which is 64 MiB if not set. By default, the rows may take 256
+    /// MiB of memory. A sheet is held in memory as text, up to the decompressed limit, or 256 MiB over a
+    /// stream connection. Its workbook may unpack to eight times that, and its shared strings and its styles
+    /// may each take as much memory.
     #[schemars(with = "u64", default = "default_max_bytes")]
     max_bytes: Option<u64>,
 }

@@ -32,9 +32,10 @@ use crate::data::{
 #[serde(default, deny_unknown_fields)]
 pub(in crate::data) struct CsvWriter {
     /// The columns in their order: a list of fields, or a map with an expression for each. A file without rows then has
-    /// its header, too. Defaults to the keys of the rows.
+    /// its header, too. Defaults to the keys of the rows. Without it, a result without rows is an empty file.
     columns: Option<ColumnsConfig>,
-    /// How to handle keys that the first row or the existing file lacks.
+    /// How to handle keys that the first row or the existing file lacks. `add` makes them columns of all
+    /// rows, including earlier ones.
     extra: ExtraKeys,
     /// Whether a file that exists stays as it is. The node then writes no rows.
     keep_existing: bool,
@@ -43,10 +44,11 @@ pub(in crate::data) struct CsvWriter {
     /// Whether to create missing parent directories.
     create_directories: bool,
     /// Whether to append rows under the file's existing header instead of replacing the file. This cannot be set per
-    /// run, because an appending node is not re-executed after a crash during the append.
+    /// run, because an appending node is not re-executed after a crash during the append. Each append copies
+    /// the file, so that it is never incomplete. Compressed files and workbooks are refused.
     append: bool,
     /// Whether to prefix text that a spreadsheet would interpret as a formula, such as `=1+1`, with an apostrophe.
-    /// Numbers such as -5 are unchanged.
+    /// Numbers such as -5 are unchanged. The names of columns are protected too.
     for_spreadsheets: bool,
     /// Whether to write numbers with a decimal comma, as spreadsheets in many locales expect.
     decimal_comma: bool,

@@ -16,6 +16,15 @@ use super::operations::{self, OPERATIONS};
 ///
 /// The node uses the placer that places flows, but it reserves and moves nothing. To act on its choice, connect `host`
 /// to `target_edge` of `EdgeMigration`. With the input `hosts`, it needs no cluster.
+///
+/// `hosts` also accepts the locations of the Kailash SDK for Python. Their `location_id`, `endpoint_url`,
+/// `coordinates` and `compliance_zones` become `id`, `url`, `location` and `zones`. The `status`
+/// `maintenance`, `offline` or `draining` excludes a host. Of the `metrics`, only `cpu_utilization`,
+/// `memory_utilization`, `error_rate` and `compute_cost_per_hour` count, as load, health and cost.
+///
+/// The `capabilities` `cpu_cores`, `memory_gb`, `storage_gb` and `bandwidth_gbps` become the resources `cpu`,
+/// `memory_mb`, `storage_mb` and `network_mbps`. `gpu_available` gives one `gpu`, of the model `gpu_type`.
+/// For any other, `true` gives the capability `KEY`, a text gives `KEY:TEXT`, and a number is a resource.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]

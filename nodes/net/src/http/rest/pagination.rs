@@ -10,7 +10,7 @@ use serde::Deserialize;
 pub enum PageKind {
     /// Pages are numbered.
     Page,
-    /// A page starts at an item offset.
+    /// A page starts at an item offset. The offset advances by the number of items received.
     Offset,
     /// Each response contains a cursor for the next request.
     Cursor,

@@ -39,7 +39,9 @@ pub(in crate::data) struct JoinNode {
     /// columns of `right`.
     #[serde(default)]
     how: JoinType,
-    /// The key column of both sides, or a list of key columns. Dot paths are allowed.
+    /// The key column of both sides, or a list of key columns. Dot paths are allowed. A number matches text
+    /// that holds it, and a missing, null or empty key matches nothing. The node warns of its keys only if
+    /// none has matched at the end.
     #[serde(default)]
     on: KeyColumns,
     /// The key columns of `left`, if their names differ from those of `right`.
