@@ -335,6 +335,10 @@ impl Error {
     ///
     /// They are meant for the workflow's developer, not for its callers. Recognised secrets are `***`, and long texts,
     /// lists and maps are cut, so that the whole takes a few kilobytes at most.
+    ///
+    /// The runtime reads them again after the failure, so a successful node pays nothing for them. With
+    /// `OutputRetention::Leaves`, a value that was moved into its last reader is `<not retained>`. A failure
+    /// that a `ForEach` turns into null has no values.
     #[must_use]
     pub fn inputs(&self) -> Option<&Map> {
         self.0.inputs.as_deref()
@@ -342,6 +346,10 @@ impl Error {
 
     /// Returns the item of a list, a `ForEach` or a stream on which the node failed. It is masked and cut like
     /// [`Error::inputs`].
+    ///
+    /// Inside a `ForEach`, it is the item of the innermost one. A stage that is called for each item holds a
+    /// reference to it, and a node that stops a flow reports the item that it could not process. On a stream,
+    /// `Map` and `Filter` report the failed row; other stages that take batches name only its position.
     #[must_use]
     pub fn item(&self) -> Option<&Value> {
         self.0.item.as_ref()

@@ -5,6 +5,9 @@
 //! ```
 //! A flow without ledgers starts from the beginning. Removing the ledgers takes time, and a program may be killed and
 //! restarted meanwhile. Without the record, it would process everything twice.
+//!
+//! `kailash flow run` removes the record with its last two system calls before the exit, so a kill after them
+//! counts as a normal exit.
 
 use std::{
     fs::{self, File},

@@ -76,13 +76,15 @@ pub struct MqttPublish {
     /// A PEM file with the CA certificates that verify the broker. Default: the certificates that this machine trusts.
     #[serde(default)]
     ca_file: Option<PathBuf>,
-    /// A PEM file with the client certificate and its chain, for a broker that requires one.
+    /// A PEM file with the client certificate and its chain, for a broker that requires one. It is read once,
+    /// when the node opens the connection.
     #[serde(default)]
     cert_file: Option<PathBuf>,
     /// A PEM file with the private key of the client certificate. Default: `cert_file`.
     #[serde(default)]
     key_file: Option<PathBuf>,
-    /// The version of MQTT: `5`, `3.1.1`, or by default `auto`, which uses 3.1.1 if the broker lacks 5.
+    /// The version of MQTT: `5`, `3.1.1`, or by default `auto`, which uses 3.1.1 if the broker lacks 5. With
+    /// `auto`, two short connections without credentials find the version of a broker silent for a second.
     #[serde(default)]
     protocol_version: ProtocolVersion,
 }

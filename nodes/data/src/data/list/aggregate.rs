@@ -29,9 +29,11 @@ pub(in crate::data) struct AggregateNode {
     /// The fields or dot paths to group by. Without them, all items form one group.
     #[serde(default)]
     group_by: Vec<String>,
-    /// The metrics, keyed by result name: `{"total": {"op": "sum", "field": "price"}}`.
+    /// The metrics, keyed by result name: `{"total": {"op": "sum", "field": "price"}}`. After a durable link,
+    /// changing their operations or fields, or `group_by`, fails with `flow.state` while the node has groups.
     metrics: Metrics,
-    /// The maximum number of groups.
+    /// The maximum number of groups. After a durable link, an item beyond it counts as failed, as does any
+    /// other that cannot be added.
     #[serde(default = "default_max_groups")]
     max_groups: usize,
     /// Whether to accept a field that no item has.
