@@ -1,4 +1,8 @@
 //! Rolls out flows: each host runs the whole flow under its supervisor. A call is an item.
+//!
+//! Queued items count as running, and a failure of the flow counts as an error. The latency is the age of items
+//! at the node where it is highest or, from 60 s, the time that a node has left its queue untouched. The age
+//! does not include the work of the last node, and dead letters that are sent again have none.
 
 use std::{
     collections::HashMap,

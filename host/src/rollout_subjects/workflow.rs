@@ -1,4 +1,6 @@
 //! Rolls out workflows and pipelines. A call is a run, which keeps the version that it started with.
+//!
+//! A suspended run does not count as running.
 
 use async_trait::async_trait;
 use kailash_core::{Error, ErrorKind, Result};

@@ -159,6 +159,6 @@ fn security_guide_lists_every_route_with_its_scope() {
         };
         table += &format!("| `{path}` | {} | {scope} | {listed} |\n", methods.join(", "));
     }
-    let guide = include_str!("../../../../guides/security.md");
-    assert!(guide.contains(&table), "the table of routes in guides/security.md should be:\n{table}");
+    let guide = include_str!("../../../../guides/routes.md");
+    assert!(guide.contains(&table), "the table of routes in guides/routes.md should be:\n{table}");
 }

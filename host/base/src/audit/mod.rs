@@ -5,6 +5,12 @@
 //! runs, signals, entries, rejected requests ──buffered──────────> audit/activity.jsonl
 //! ```
 //! Each file is rotated separately, so that a busy or hostile client cannot push the changes out of the log.
+//!
+//! Migrations, artifacts, collections, resumed and deleted runs, enrolments and changes at a hub are changes
+//! too, as are schedules if the key has `manage`. Cancellations, settled conflicts, syncs, `POST /placement`,
+//! `POST /validate` and the ranges of unfinished uploads are activity. So are the requests of devices that
+//! were rejected for their key, code, size or content, up to 100 in a burst and one a second; further ones are
+//! only counted. A write to a collection names the key of its entry, and a batch is one line without keys.
 
 mod entry;
 mod files;

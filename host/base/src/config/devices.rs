@@ -23,7 +23,9 @@ pub struct DevicesSection {
     pub max_result_kb: u32,
     /// Size in MiB of a device's pipelines, settings and state from which the hub rejects the device's changes to them.
     pub max_entries_mb: u32,
-    /// Seconds without a contact after which the hub raises an alert for a device; 0 for never.
+    /// Seconds without a contact after which the hub raises an alert for a device; 0 for never. Set it above
+    /// the `sync_interval` of the devices. After its start, the hub gives them this time or 10 minutes to report.
+    /// It names at most 100 devices, and one more alert stands for the others.
     pub silent_alert_after_s: u64,
     /// Whether data is on disk before the hub acknowledges it. Disable it only for benchmarks and disposable hubs.
     pub sync: bool,

@@ -1,4 +1,8 @@
 //! The health gates of a rollout: they compare the calls of a new version with those of the previous one.
+//!
+//! While more than 5 % of the calls are running, a step waits, at most until the deadline. Then it fails if
+//! their latency is above the limit, however few they are. If no previous version has a successful call to
+//! compare with, the version completes as unproven, and stays so until those calls end.
 
 use serde::{Deserialize, Serialize};
 
