@@ -1,7 +1,6 @@
 //! The disk operations of every resumable transfer: of artifacts, of model downloads and of moves between hosts.
 //!
-//! A move keeps its own messages. They lack the hash that an artifact needs beforehand, and earlier hosts do
-//! not send one, so a move of artifacts would be a second protocol.
+//! A move does not send artifacts: those need their hash beforehand, which earlier hosts do not send.
 
 use std::{
     borrow::Borrow,

@@ -5,8 +5,7 @@
 //! 0                                 length
 //! ```
 //! A fingerprint is based on content, because inodes are reused, survive truncation, and change when a file is copied.
-//!
-//! Inodes only break ties.
+//! Inodes only choose among files with the same fingerprint.
 
 use std::{
     fs::File,

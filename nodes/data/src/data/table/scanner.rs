@@ -6,8 +6,7 @@
 //! ```
 //! The `csv` crate miscounts lines after `\r\n`, and treats an unclosed quote as text up to the end of the file. Both
 //! matter to a user who has to fix a file. This scanner also avoids copying cells.
-//!
-//! A property test compares the two.
+//! A property test compares it with that crate.
 
 use std::{io::Read, ops::Range, path::Path};
 

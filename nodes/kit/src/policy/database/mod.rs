@@ -1,6 +1,6 @@
 //! Access rules for database files and database servers.
 //!
-//! They are not in the SQL nodes, because the policy checks a document with only the registry at hand.
+//! These rules are not in the SQL nodes, because the policy checks a document with only the registry at hand.
 
 mod location;
 
