@@ -192,6 +192,7 @@ struct ProgramProcess {
 impl ProgramProcess {
     /// Waits for the end of the program. Fails unless its status is 0.
     async fn exit(&mut self) -> Result<()> {
+        self.stdin = None;
         let exit = self.supervisor.await_exit().await;
         if exit.is_success {
             return Ok(());
@@ -276,7 +277,10 @@ impl NodeProcess for ProgramProcess {
     }
 
     async fn stop(&mut self, is_busy: bool) -> Result<()> {
-        self.stdin = None;
+        // Without a pipe, the program has ended already.
+        if self.stdin.take().is_none() {
+            return Ok(());
+        }
         if is_busy {
             self.supervisor.interrupt();
         }
