@@ -8,6 +8,7 @@
 mod avi;
 mod camera;
 mod codec;
+mod deprecated;
 mod detection;
 mod detector;
 mod draw;
@@ -25,12 +26,13 @@ mod transform;
 
 pub use camera::MjpegCamera;
 pub(crate) use codec::CachingCodec;
+pub use deprecated::VideoReader;
 pub use detector::FaceDetector;
 pub use draw::DrawBoxes;
 use kailash_core::{Registry, Result, node::Setup, validate::Issue};
 pub use model::OnnxModel;
 pub use motion::MotionFilter;
-pub use reader::VideoReader;
+pub use reader::VideoInput;
 pub use transform::{CropImage, ResizeImage};
 
 /// Registers the node types of this family.
@@ -38,7 +40,7 @@ pub use transform::{CropImage, ResizeImage};
 /// # Errors
 /// Fails if a type name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
-    registry.register::<VideoReader>()?;
+    registry.register::<VideoInput>()?;
     registry.register::<MjpegCamera>()?;
     registry.register::<FaceDetector>()?;
     registry.register_replaceable::<OnnxModel>()?;

@@ -25,7 +25,7 @@ use super::{
 /// `PATH`, and under a node policy in `nodes.programs`.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub struct VideoReader {
+pub struct VideoInput {
     /// Frames per second, at most 1000; 0 for as fast as the consumer accepts them. Defaults to the rate of the file.
     /// For a camera, the frames beyond this rate are skipped.
     fps: Option<f64>,
@@ -44,7 +44,7 @@ pub struct VideoReader {
     timeout_s: f64,
 }
 
-impl Default for VideoReader {
+impl Default for VideoInput {
     fn default() -> Self {
         Self {
             fps: None,
@@ -58,7 +58,11 @@ impl Default for VideoReader {
     }
 }
 
-impl VideoReader {
+impl VideoInput {
+    pub(super) fn of_file(fps: Option<f64>, repeat: u64) -> Self {
+        Self { fps, repeat, ..Self::default() }
+    }
+
     fn camera_address(&self) -> Result<Option<CameraAddress>> {
         if let Some(url) = &self.url {
             let url = parse_rtsp_url(url).map_err(|error| error.at("url"))?;
@@ -68,7 +72,7 @@ impl VideoReader {
     }
 }
 
-impl NodeType for VideoReader {
+impl NodeType for VideoInput {
     fn spec() -> Spec {
         Spec::new("VideoReader", "vision", "Reads the frames of a video file, an RTSP camera or a USB camera.")
             .inputs([Input::required(
@@ -174,7 +178,7 @@ mod tests {
             (value!({"device": "video0"}), "absolute"),
             (value!({"file_path": "a.mp4", "resolution": [640, 480]}), "needs `device`"),
         ] {
-            let error = NodeTest::new::<VideoReader>(config, &Services::default()).err().unwrap();
+            let error = NodeTest::new::<VideoInput>(config, &Services::default()).err().unwrap();
             let text = format!("{error:?}");
             assert!(text.contains(expected) && !text.contains("s3cret"), "{text}");
         }

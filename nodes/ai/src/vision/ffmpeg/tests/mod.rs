@@ -14,7 +14,7 @@ use kailash_core::{
 use kailash_nodes_kit::testing::context;
 
 use crate::vision::{
-    VideoReader,
+    VideoInput,
     testing::{example, pull, with_policy},
 };
 
@@ -22,7 +22,7 @@ use crate::vision::{
 fn open(config: Value, policy: Option<&Value>) -> Box<dyn Source> {
     let services = policy.map(with_policy).unwrap_or_default();
     let mut registry = Registry::new();
-    registry.register::<VideoReader>().unwrap();
+    registry.register::<VideoInput>().unwrap();
     let config = config.into_map().unwrap();
     let node =
         registry.get("VideoReader").unwrap().configure(&config, &registry, &Nesting::default()).unwrap();

@@ -64,7 +64,7 @@ async fn truncated_file_gives_its_frames_and_a_warning() {
     let path = encode(folder.path(), "clip.mkv");
     let content = fs::read(&path).unwrap();
     fs::write(&path, &content[..content.len() / 2]).unwrap();
-    let node = NodeTest::new::<VideoReader>(file_config(&path), &Services::default()).unwrap();
+    let node = NodeTest::new::<VideoInput>(file_config(&path), &Services::default()).unwrap();
     let frames = node.stream(value!({}), vec![]).await.unwrap().items.remove(0);
     assert!((1..63).contains(&frames.len()), "{}", frames.len());
     assert_eq!(node.warnings()[0].1.code(), "video.damaged");
