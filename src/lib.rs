@@ -88,13 +88,9 @@ pub fn services_in(folder: impl Into<std::path::PathBuf>) -> Result<Services> {
 mod guides {
     #[doc = include_str!("../guides/confinement.md")]
     mod confinement {}
-    #[doc = include_str!("../guides/durability.md")]
-    mod durability {}
     #[cfg(all(feature = "edge", feature = "sql"))]
     #[doc = include_str!("../guides/edge-models.md")]
     mod edge_models {}
-    #[doc = include_str!("../guides/flows-in-rust.md")]
-    mod flows_in_rust {}
     #[cfg(feature = "edge")]
     #[doc = include_str!("../guides/functions-library.md")]
     mod functions_library {}
@@ -105,18 +101,10 @@ mod guides {
     mod language_models {}
     #[doc = include_str!("../guides/library.md")]
     mod library {}
-    #[doc = include_str!("../guides/streaming-nodes.md")]
-    mod streaming_nodes {}
     #[doc = include_str!("../guides/testing.md")]
     mod testing {}
-    #[doc = include_str!("../guides/debugging.md")]
-    mod debugging {}
-    #[doc = include_str!("../guides/outputs.md")]
-    mod outputs {}
     #[doc = include_str!("../guides/custom-tool.md")]
     mod custom_tool {}
-    #[doc = include_str!("../guides/function-nodes.md")]
-    mod function_nodes {}
     #[doc = include_str!("../guides/writing-a-node.md")]
     mod writing_a_node {}
     #[doc = include_str!("../README.md")]

@@ -243,7 +243,7 @@ fn temperatures_script_reports_each_change_once_although_both_hosts_are_killed()
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{text}\n{}", String::from_utf8_lossy(&output.stderr));
     assert!(
-        text.matches("kill -9").count() == 2 && text.ends_with("\nCHANGES changes, 0 out of sequence\n"),
+        text.matches("kill -9").count() == 2 && text.ends_with("\n38 changes, 0 out of sequence\n"),
         "{text}"
     );
 }

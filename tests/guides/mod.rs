@@ -171,59 +171,58 @@ macro_rules! guides {
 
 guides! {
     mod pages {
-        allocation_works_as_written: "allocation.md";
         apply_works_as_written: "apply.md";
         architecture_works_as_written: "architecture.md";
+        artifacts_works_as_written: "artifacts.md";
         capacity_works_as_written: "capacity.md";
         cli_works_as_written: "cli.md";
         cluster_guarantees_works_as_written: "cluster-guarantees.md";
         cluster_state_works_as_written: "cluster-state.md";
         configuration_works_as_written: "configuration.md";
+        confinement_works_as_written: "confinement.md";
         custom_tool_works_as_written: "custom-tool.md";
-        damage_works_as_written: "damage.md";
         databases_works_as_written: "databases.md";
         dead_letters_works_as_written: "dead-letters.md";
         debugging_works_as_written: "debugging.md";
-        deploying_flows_works_as_written: "deploying-flows.md";
         design_decisions_works_as_written: "design-decisions.md";
         durability_works_as_written: "durability.md";
         edge_data_works_as_written: "edge-data.md";
         edge_models_works_as_written: "edge-models.md";
-        editors_works_as_written: "editors.md";
         error_codes_works_as_written: "error-codes.md";
         expression_reference_works_as_written: "expression-reference.md";
         expressions_works_as_written: "expressions.md";
         failover_works_as_written: "failover.md";
         files_works_as_written: "files.md";
-        flows_in_rust_works_as_written: "flows-in-rust.md";
         flows_works_as_written: "flows.md";
         formats_works_as_written: "formats.md";
-        former_names_works_as_written: "former-names.md";
-        function_nodes_works_as_written: "function-nodes.md";
         functions_library_works_as_written: "functions-library.md";
+        functions_works_as_written: "functions.md";
         getting_started_works_as_written: "getting-started.md";
         glossary_works_as_written: "glossary.md";
+        hub_works_as_written: "hub.md";
         index_works_as_written: "README.md";
         inputs_works_as_written: "inputs.md";
         installing_works_as_written: "installing.md";
-        joins_works_as_written: "joins.md";
+        keys_works_as_written: "keys.md";
         language_models_works_as_written: "language-models.md";
         library_works_as_written: "library.md";
         limits_works_as_written: "limits.md";
         mcp_works_as_written: "mcp.md";
         metrics_and_traces_works_as_written: "metrics-and-traces.md";
         migration_works_as_written: "migration.md";
-        model_files_works_as_written: "model-files.md";
         monitoring_works_as_written: "monitoring.md";
         node_catalog_works_as_written: "node-catalog.md";
         offline_first_works_as_written: "offline-first.md";
         operating_works_as_written: "operating.md";
+        outputs_works_as_written: "outputs.md";
         performance_works_as_written: "performance.md";
         pipelines_works_as_written: "pipelines.md";
         placement_works_as_written: "placement.md";
         python_nodes_works_as_written: "python-nodes.md";
         python_works_as_written: "python.md";
         retries_works_as_written: "retries.md";
+        rollouts_works_as_written: "rollouts.md";
+        routes_works_as_written: "routes.md";
         runtimes_works_as_written: "runtimes.md";
         sagas_works_as_written: "sagas.md";
         schedules_works_as_written: "schedules.md";
@@ -231,37 +230,26 @@ guides! {
         security_works_as_written: "security.md";
         short_form_works_as_written: "short-form.md";
         state_works_as_written: "state.md";
-        streaming_nodes_works_as_written: "streaming-nodes.md";
         tables_works_as_written: "tables.md";
         terms_works_as_written: "terms.md";
         testing_works_as_written: "testing.md";
         text_and_numbers_works_as_written: "text-and-numbers.md";
         upgrading_works_as_written: "upgrading.md";
-        vars_works_as_written: "vars.md";
+        warming_works_as_written: "warming.md";
         web_page_works_as_written: "web-page.md";
-        webassembly_works_as_written: "webassembly.md";
         workflow_documents_works_as_written: "workflow-documents.md";
         writing_a_node_works_as_written: "writing-a-node.md";
     }
     mod needs_curl {
-        artifacts_works_as_written: "artifacts.md";
-        confinement_works_as_written: "confinement.md";
-        functions_works_as_written: "functions.md";
-        hub_works_as_written: "hub.md";
-        keys_works_as_written: "keys.md";
         messaging_works_as_written: "messaging.md";
-        outputs_works_as_written: "outputs.md";
         recovery_works_as_written: "recovery.md";
-        rollouts_works_as_written: "rollouts.md";
         serving_works_as_written: "serving.md";
-        warming_works_as_written: "warming.md";
     }
     mod needs_openssl {
         cluster_works_as_written: "cluster.md";
         web_services_works_as_written: "web-services.md";
     }
     mod needs_redis {
-        queues_works_as_written: "queues.md";
         workers_works_as_written: "workers.md";
     }
     #[cfg(feature = "vision")]
@@ -270,6 +258,6 @@ guides! {
     }
     #[cfg(feature = "wasm")]
     mod needs_wasm {
-        webassembly_node_works_as_written: "webassembly-node.md";
+        webassembly_works_as_written: "webassembly.md";
     }
 }

@@ -19,7 +19,7 @@ INTRODUCTION = """\
 
 - The value of a variable or of `--set` is parsed as TOML if the key accepts that, or else taken as a string.
 - Both reach any single key: `schedules.morning.cron`, `schedules."v1.2".cron`, `discovery.hosts.0.region`.
-- The table `[vars]` takes any key: it holds the values for the [vars](vars.md) of documents.
+- The table `[vars]` takes any key: it holds the values for the [vars](inputs.md#vars) of documents.
 - In a variable, `NIGHT_SHIFT` also stands for a name such as `Night-Shift` in the file.
 - A variable that nearly names a key, such as `KAILASH_HTTP_LISTEN`, gets a warning. Those that Kubernetes sets do not.
 - An unknown key is an error, which names the line, the variable or the setting.
