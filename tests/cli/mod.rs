@@ -24,6 +24,7 @@ mod flow_mqtt;
 mod flow_state;
 #[cfg(target_os = "linux")]
 mod fuzz_documents;
+pub(crate) mod gateway;
 mod graph;
 #[cfg(target_os = "linux")]
 mod hang_up;

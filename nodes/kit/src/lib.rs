@@ -23,6 +23,7 @@ pub mod output_form;
 pub mod parameter;
 pub mod policy;
 pub mod python_settings;
+pub mod rate_meter;
 pub mod seconds;
 pub mod secret;
 #[cfg(feature = "server")]

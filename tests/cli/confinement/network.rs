@@ -130,6 +130,12 @@ async fn a_flow_listens_and_replies_only_on_a_listed_address() {
             "nodes.listen",
         );
     }
+    let frames = json!({"listen": format!("127.0.0.1:{port}"), "tcp": {"listen": "127.0.0.1:0"}});
+    assert_denied(
+        host.register("w", &single_node("Gateway", &frames)).await,
+        "policy.listen",
+        "nodes.listen",
+    );
     let echo = json!({"format": "1.0", "nodes": {
         "in": {"type": "HTTPRequests", "config": {"listen": format!("127.0.0.1:{port}"), "path": "/echo"}},
         "out": {"type": "HTTPReply"},

@@ -112,7 +112,8 @@ fn fields(type_name: &str) -> &'static [(&'static str, FieldKind)] {
             ("key_file", ProcessFile),
         ],
         "KafkaConsumer" | "StreamPublisher" => &[("brokers", Endpoints(9092)), ("password", Secret)],
-        "Gateway" | "HTTPRequests" => &[("listen", Listen), ("token", Secret)],
+        "Gateway" => &[("listen", Listen), ("token", Secret), ("tcp.listen", Listen)],
+        "HTTPRequests" => &[("listen", Listen), ("token", Secret)],
         _ => &[],
     }
 }

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use kailash_core::{Error, Result, Text, nearest, node::Item};
+use kailash_nodes_kit::frames::Frames;
 
 use super::{node::Gateway, web::WebInterface};
 
@@ -27,7 +28,7 @@ pub trait Interface: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Handles an item that arrived at the input `stream`.
+    /// Handles an item that arrived at the input `stream`, or a frame of that topic that arrived over TCP.
     ///
     /// # Errors
     /// Any error disables the interface.
@@ -44,7 +45,7 @@ pub trait Interface: Send + Sync + 'static {
 }
 
 /// Creates an interface when a gateway opens.
-pub(super) type InterfaceFactory = Arc<dyn Fn(&Gateway) -> Result<Box<dyn Interface>> + Send + Sync>;
+pub(super) type InterfaceFactory = Arc<dyn Fn(&Gateway, &Frames) -> Result<Box<dyn Interface>> + Send + Sync>;
 
 /// The service that lists the interfaces available to gateways: `web` and any added ones. Without this service, only
 /// `web` is available.
@@ -74,7 +75,10 @@ impl GatewayInterfaces {
     /// Creates a registry with the built-in interfaces.
     #[must_use]
     pub fn new() -> Self {
-        Self(BTreeMap::new()).with("web", WebInterface::open)
+        let web = |gateway: &Gateway, frames: &Frames| -> Result<Box<dyn Interface>> {
+            Ok(Box::new(WebInterface::open(gateway, frames.clone())?))
+        };
+        Self(BTreeMap::from([("web".into(), Arc::new(web) as InterfaceFactory)]))
     }
 
     /// Adds an interface, replacing any with the same name. `factory` is called with the gateway's config whenever a
@@ -85,8 +89,9 @@ impl GatewayInterfaces {
         name: &str,
         factory: impl Fn(&Gateway) -> Result<I> + Send + Sync + 'static,
     ) -> Self {
-        let factory =
-            move |gateway: &Gateway| -> Result<Box<dyn Interface>> { Ok(Box::new(factory(gateway)?)) };
+        let factory = move |gateway: &Gateway, _: &Frames| -> Result<Box<dyn Interface>> {
+            Ok(Box::new(factory(gateway)?))
+        };
         self.0.insert(name.into(), Arc::new(factory));
         self
     }

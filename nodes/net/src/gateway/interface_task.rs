@@ -22,7 +22,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Items that arrived together.
 pub(super) struct StreamBatch {
-    /// The name of the input.
+    /// The name of the input, or the topic.
     pub(super) stream: Text,
     pub(super) items: Vec<Item>,
 }

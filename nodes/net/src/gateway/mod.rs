@@ -3,18 +3,21 @@
 //! ```text
 //! camera ──┐              ┌──> web           pages, images and JSON over HTTP
 //! lidar  ──┼──> Gateway ──┤
-//! alarms ──┘              └──> custom        any type that implements Interface
+//! TCP    ──┘              └──> custom        any type that implements Interface
 //! ```
 
 mod interface;
 mod interface_task;
 mod node;
+mod running;
 pub(crate) mod task;
+mod tcp;
 pub(crate) mod web;
 
 pub use interface::{GatewayInterfaces, Interface};
 use kailash_core::{Registry, Result};
 pub use node::Gateway;
+pub use tcp::TcpFrames;
 
 /// Registers the node types of this module.
 ///

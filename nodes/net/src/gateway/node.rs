@@ -1,27 +1,34 @@
 //! The `Gateway` node, which passes incoming items to its interfaces.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::net::SocketAddr;
 
-use async_trait::async_trait;
 use kailash_core::{
-    Kind, Result, Text, Value,
+    Kind, Result, Text,
     node::{
-        Body, BuildContext, Context, Effect, Emit, Input, Inputs, Item, NodeType, Output, Outputs, Ports,
-        Setup, Spec, Stage,
+        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Setup, Source, Spec, Stage,
     },
     validate::Issue,
 };
-use kailash_nodes_kit::secret::SecretRef;
+use kailash_nodes_kit::{frames::Frames, policy::NodePolicy, secret::SecretRef};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{
     interface::GatewayInterfaces,
-    interface_task::{InterfaceTask, StreamBatch},
+    interface_task::InterfaceTask,
+    running::RunningGateway,
+    tcp::{FrameListener, TcpFrames},
     web::guard::check_address,
 };
 
 /// Exposes incoming items to people and other programs.
+///
+/// An item is a picture if it is a frame, or a map with a frame under `image`. A frame is a JPEG or PNG file, or an
+/// array of `u8` with the shape `[height, width, 3]` or `[height, width]`, which needs the feature `vision`.
+///
+/// The `web` interface also answers the routes of EdgeFlow: `/dashboard`, `/health`, `/video`, `/video/TOPIC`,
+/// `/api/status`, `/api/fps`, `/api/resources` and `/ws/stats`. In their figures, a buffer is the newest frame of a
+/// stream, and a queue holds the events that wait for its slowest reader.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Gateway {
@@ -30,10 +37,16 @@ pub struct Gateway {
     /// The token that every request must present, as `env:NAME` or `file:PATH`. Required unless `listen` is a loopback
     /// address (127.0.0.1).
     pub token: Option<SecretRef>,
-    /// The names of the inputs, one per stream, 1 to 16.
+    /// The names of the inputs, one per stream, 1 to 16. With `tcp`, there are none by default.
     pub streams: Vec<Text>,
     /// The interfaces that present the items: `web`, and any others that the host has registered.
     pub interfaces: Vec<Text>,
+    /// Accepts the frames that nodes of EdgeFlow send over TCP; `{}` listens on 127.0.0.1:8080. Each topic is shown as a
+    /// stream. The payloads also leave by the output `frames`, with the sender's metadata and `topic`, `frame` and
+    /// `timestamp`. The output `refused` counts the frames and connections that were refused. Without `streams` the
+    /// gateway is a source; with them it ends when its inputs do. The protocol has no acknowledgement, so frames that
+    /// are in transit when the gateway stops are lost.
+    pub tcp: Option<TcpFrames>,
 }
 
 impl Default for Gateway {
@@ -43,6 +56,7 @@ impl Default for Gateway {
             token: None,
             streams: vec!["items".into()],
             interfaces: vec!["web".into()],
+            tcp: None,
         }
     }
 }
@@ -77,67 +91,62 @@ impl NodeType for Gateway {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        check_names(setup, "streams", &self.streams);
+        if let Some(tcp) = &self.tcp {
+            tcp.check(setup);
+            if !setup.config.contains_key("streams") {
+                self.streams.clear();
+            }
+            let frames =
+                Output::new("frames", Kind::List, "The payloads of the frames that arrive over TCP.");
+            let refused = Output::new("refused", Kind::Int, "The number of frames and connections refused.");
+            let outputs = setup.ports.outputs.iter().cloned();
+            setup.ports.outputs = [frames.streaming()].into_iter().chain(outputs).chain([refused]).collect();
+        }
+        if self.tcp.is_none() || !self.streams.is_empty() {
+            check_names(setup, "streams", &self.streams);
+        }
         check_names(setup, "interfaces", &self.interfaces);
         check_address(setup, self.listen, self.token.as_ref());
-        let inputs = self.streams.iter().map(|name| input(name)).collect();
-        setup.ports = Ports { inputs, ..setup.ports.clone() };
+        setup.ports.inputs = self.streams.iter().map(|name| input(name)).collect();
         Ok(())
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         super::web::guard::check_policy(cx, self.listen, self.token.as_ref())?;
+        if let Some(tcp) = &self.tcp {
+            NodePolicy::of(cx.services).check_listen(tcp.listen)?;
+        }
         let registry = cx.services.get::<GatewayInterfaces>().cloned().unwrap_or_default();
         let factories = self.interfaces.iter().map(|name| Ok((name.clone(), registry.get(name)?)));
         let factories = factories.collect::<Result<Vec<_>>>()?;
         let gateway = self.clone();
         let node = cx.node.clone();
-        Ok(Body::stage(move |_: Inputs, _: &Context| {
+        let frames = Frames::of(cx.services);
+        let open = move || -> Result<Box<RunningGateway>> {
+            let streams = gateway.streams.clone();
+            let listener = gateway.tcp.as_ref().map(|tcp| FrameListener::open(tcp, &streams)).transpose()?;
             let tasks = factories.iter().map(|(name, factory)| {
-                let interface = factory(&gateway)?;
-                Ok(InterfaceTask::spawn(node.clone(), name.clone(), interface))
+                Ok(InterfaceTask::spawn(node.clone(), name.clone(), factory(&gateway, &frames)?))
             });
-            let tasks = tasks.collect::<Result<_>>()?;
-            Ok(Box::new(GatewayStage { streams: gateway.streams.clone(), tasks, received: 0 })
-                as Box<dyn Stage>)
-        }))
-    }
-}
-
-/// The stage of a running gateway.
-struct GatewayStage {
-    streams: Vec<Text>,
-    tasks: Vec<InterfaceTask>,
-    received: usize,
-}
-
-#[async_trait]
-impl Stage for GatewayStage {
-    async fn process(&mut self, port: usize, items: Vec<Item>, _: &Context, _: &mut dyn Emit) -> Result<()> {
-        self.received += items.len();
-        let batch = Arc::new(StreamBatch { stream: self.streams[port].clone(), items });
-        for task in &self.tasks {
-            task.send(Arc::clone(&batch)).await;
-        }
-        Ok(())
-    }
-
-    fn keeps_state(&self) -> bool {
-        false
-    }
-
-    async fn finish(&mut self, _: &Context, _: &mut dyn Emit) -> Result<Outputs> {
-        let mut failed = 0_usize;
-        for task in std::mem::take(&mut self.tasks) {
-            failed += usize::from(!task.finish().await);
-        }
-        Ok([self.received, failed].map(|count| Some(Value::from(count))).into_iter().collect())
+            Ok(Box::new(RunningGateway {
+                tasks: tasks.collect::<Result<_>>()?,
+                streams,
+                listener,
+                received: 0,
+            }))
+        };
+        Ok(if self.streams.is_empty() {
+            Body::source(move |_: Inputs, _: &Context| Ok(open()? as Box<dyn Source>))
+        } else {
+            Body::stage(move |_: Inputs, _: &Context| Ok(open()? as Box<dyn Stage>))
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use kailash_core::{Error, Services, testing::NodeTest, value};
+    use async_trait::async_trait;
+    use kailash_core::{Error, Services, Value, node::Item, testing::NodeTest, value};
     use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
     use super::*;

@@ -5,7 +5,7 @@
 //!      └─> events (broadcast) ─> readers of every item, with a count of the items that they missed
 //! ```
 
-use std::time::Instant;
+use std::{collections::BTreeMap, time::Duration};
 
 use axum::response::sse::Event;
 use kailash_core::{
@@ -13,13 +13,20 @@ use kailash_core::{
     exec::{Clock, SystemClock, Timestamp},
     node::Item,
 };
+use kailash_nodes_kit::rate_meter::RateMeter;
 use serde::Serialize;
-use tokio::sync::{broadcast, watch};
+use tokio::{
+    sync::{broadcast, watch},
+    time::Instant,
+};
 
-use super::{image::EncodedImage, json::JsonView, rate_meter::RateMeter};
+use super::{image::split_frame, json::JsonView};
 
 /// The number of events queued for a slow reader before it misses some.
 pub(super) const MAX_QUEUED_EVENTS: usize = 1024;
+
+/// The number of workers of a stream that have a rate of their own.
+const MAX_WORKERS: usize = 64;
 
 /// The latest state and the event broadcast of one stream.
 pub(super) struct StreamChannel {
@@ -34,20 +41,37 @@ pub(super) struct StreamChannel {
 pub(super) struct StreamSnapshot {
     items: u64,
     rate: RateMeter,
+    /// The rate of the items with each `worker_id` in their metadata.
+    worker_rates: BTreeMap<Text, RateMeter>,
     pub(super) newest: Option<NewestItem>,
-    /// The newest image. Other items may have arrived after it.
-    pub(super) image: Option<EncodedImage>,
+    /// The newest frame, and when it arrived. Other items may have arrived after it.
+    pub(super) frame: Option<(Value, Instant)>,
+}
+
+impl StreamSnapshot {
+    fn count(&mut self, worker: Option<&str>, now: Duration) {
+        self.items += 1;
+        self.rate.record(now, 1);
+        let Some(worker) = worker.map(Text::from) else { return };
+        let is_known = self.worker_rates.contains_key(&worker);
+        if !is_known {
+            self.worker_rates.retain(|_, rate| rate.per_second(now) > 0.0);
+        }
+        if is_known || self.worker_rates.len() < MAX_WORKERS {
+            self.worker_rates.entry(worker).or_default().record(now, 1);
+        }
+    }
 }
 
 /// The newest item of a stream.
 pub(super) struct NewestItem {
     number: u64,
     /// The creation time of the item, or its arrival time if that is unknown.
-    at: Timestamp,
+    pub(super) at: Timestamp,
     pub(super) is_image: bool,
     /// The part of the item that is sent as JSON.
     pub(super) value: Value,
-    meta: Option<Value>,
+    pub(super) meta: Option<Value>,
 }
 
 /// The JSON payload of the event for an item.
@@ -95,20 +119,20 @@ impl StreamChannel {
     /// Publishes an item to all viewers.
     pub(super) fn publish(&self, item: &Item) {
         let at = item.origin.map_or_else(|| SystemClock::default().now(), |origin| origin.at);
-        let (image, value) = EncodedImage::split(&item.value);
-        let is_image = image.is_some();
+        let (frame, value) = split_frame(&item.value);
+        let is_image = frame.is_some();
+        let worker = item.meta.as_ref().and_then(|meta| meta.get("worker_id")?.as_str());
         let meta = item.meta.clone().map(Value::Map);
         self.latest.send_if_modified(|latest| {
-            latest.items += 1;
-            latest.rate.record(self.started.elapsed());
+            latest.count(worker, self.started.elapsed());
             let newest = NewestItem { number: latest.items, at, is_image, value, meta };
             if self.events.receiver_count() > 0 {
                 // The last reader may have just disconnected.
                 drop(self.events.send(newest.to_event(&self.name)));
             }
             latest.newest = Some(newest);
-            if is_image {
-                latest.image = image;
+            if let Some(frame) = frame {
+                latest.frame = Some((frame, Instant::now()));
             }
             // Only video streams watch for changes.
             is_image
@@ -120,8 +144,8 @@ impl StreamChannel {
         self.latest.borrow()
     }
 
-    /// Returns a receiver that is notified of each new image, and initially of the current one.
-    pub(super) fn watch_images(&self) -> watch::Receiver<StreamSnapshot> {
+    /// Returns a receiver that is notified of each new frame, and initially of the current one.
+    pub(super) fn watch_frames(&self) -> watch::Receiver<StreamSnapshot> {
         let mut latest = self.latest.subscribe();
         latest.mark_changed();
         latest
@@ -132,6 +156,20 @@ impl StreamChannel {
         // While this borrow is held, no item can arrive between the snapshot and the subscription.
         let latest = self.latest.borrow();
         (latest.newest.as_ref().map(|newest| newest.to_event(&self.name)), self.events.subscribe())
+    }
+
+    /// Returns the items a second of the stream and of each active worker, once there was an item.
+    pub(super) fn rates(&self) -> Option<(f64, Vec<(Text, f64)>)> {
+        let latest = self.latest.borrow();
+        let now = self.started.elapsed();
+        let workers = latest.worker_rates.iter().map(|(worker, rate)| (worker.clone(), rate.per_second(now)));
+        let active = workers.filter(|(_, rate)| *rate > 0.0);
+        (latest.items > 0).then(|| (latest.rate.per_second(now), active.collect()))
+    }
+
+    /// Returns the number of events that the slowest reader has not received.
+    pub(super) fn queued_events(&self) -> usize {
+        self.events.len()
     }
 
     /// Returns the status of the stream.
@@ -145,7 +183,7 @@ impl StreamChannel {
             per_second: latest.rate.per_second(self.started.elapsed()),
             at,
             age_s: at.map(|at| now.saturating_since(at).as_secs_f64()),
-            pictures: latest.image.is_some(),
+            pictures: latest.frame.is_some(),
         }
     }
 }

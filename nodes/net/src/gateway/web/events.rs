@@ -1,6 +1,6 @@
 //! Sends every item as a server-sent event, as long as the reader keeps up.
 
-use std::{convert::Infallible, slice, time::Duration};
+use std::{convert::Infallible, time::Duration};
 
 use axum::{
     extract::{Path, State},
@@ -9,7 +9,10 @@ use axum::{
         sse::{Event, KeepAlive},
     },
 };
-use futures_util::{StreamExt, stream};
+use futures_util::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
 use kailash_core::{Result, Text};
 use serde_json::json;
 use tokio::sync::broadcast::{Receiver, error::RecvError};
@@ -32,7 +35,12 @@ struct EventReader {
 
 /// `GET /events`: the events of all streams over one connection, because browsers limit the connections of a page.
 pub(super) async fn all_events(State(state): State<WebState>) -> Result<Response, HttpProblem> {
-    Ok(sse_response(&state.channels, &state.acquire_viewer()?))
+    let viewer = state.acquire_viewer()?;
+    let known = state.channels.all();
+    let added = state.channels.added_after(known.len()).take_until(viewer.shutdown.clone().cancelled_owned());
+    let known: Vec<_> = known.iter().map(|channel| events_of(channel, &viewer)).collect();
+    let added = added.map(move |channel| events_of(&channel, &viewer));
+    Ok(sse_response(stream::iter(known).chain(added).boxed().flatten_unordered(None).boxed()))
 }
 
 /// `GET /streams/{name}/events`
@@ -40,18 +48,20 @@ pub(super) async fn stream_events(
     State(state): State<WebState>,
     Path(name): Path<String>,
 ) -> Result<Response, HttpProblem> {
-    Ok(sse_response(slice::from_ref(state.channel(&name)?), &state.acquire_viewer()?))
+    let channel = state.channels.get(&name)?;
+    Ok(sse_response(events_of(&channel, &state.acquire_viewer()?)))
 }
 
-/// Streams the newest item of each of `channels`, followed by all later items.
-fn sse_response(channels: &[StreamChannel], viewer: &ViewerPermit) -> Response {
-    let events = channels.iter().map(|channel| {
-        let (newest, events) = channel.subscribe();
-        let reader = EventReader { stream: channel.name.clone(), events, viewer: viewer.clone() };
-        stream::iter(newest).chain(stream::unfold(reader, EventReader::next)).boxed()
-    });
-    let events = stream::select_all(events).map(Ok::<_, Infallible>);
-    Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE_INTERVAL)).into_response()
+/// Yields the newest item of `channel`, followed by all later items.
+fn events_of(channel: &StreamChannel, viewer: &ViewerPermit) -> BoxStream<'static, Event> {
+    let (newest, events) = channel.subscribe();
+    let reader = EventReader { stream: channel.name.clone(), events, viewer: viewer.clone() };
+    stream::iter(newest).chain(stream::unfold(reader, EventReader::next)).boxed()
+}
+
+fn sse_response(events: BoxStream<'static, Event>) -> Response {
+    let keep_alive = KeepAlive::new().interval(KEEP_ALIVE_INTERVAL);
+    Sse::new(events.map(Ok::<_, Infallible>)).keep_alive(keep_alive).into_response()
 }
 
 impl EventReader {

@@ -10,14 +10,16 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use kailash_core::{Error, ErrorKind, Result, nearest};
+use kailash_core::{Error, ErrorKind, Result};
+use kailash_nodes_kit::frames::Frames;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    channel::StreamChannel,
-    events,
+    channels::StreamChannels,
+    edgeflow, events,
     guard::{self, RequestGuard},
+    image::EncodedImage,
     json::JsonView,
     page,
     problem::HttpProblem,
@@ -30,7 +32,8 @@ const MAX_VIEWERS: usize = 64;
 /// The state that all handlers share.
 #[derive(Clone)]
 pub(super) struct WebState {
-    pub(super) channels: Arc<[StreamChannel]>,
+    pub(super) channels: StreamChannels,
+    pub(super) frames: Frames,
     viewers: Arc<Semaphore>,
     shutdown: CancellationToken,
 }
@@ -46,19 +49,8 @@ pub(super) struct ViewerPermit {
 
 impl WebState {
     /// Creates the state for serving `channels` until `shutdown` is cancelled.
-    pub(super) fn new(channels: Arc<[StreamChannel]>, shutdown: CancellationToken) -> Self {
-        Self { channels, viewers: Arc::new(Semaphore::new(MAX_VIEWERS)), shutdown }
-    }
-
-    /// Returns the stream called `name`.
-    pub(super) fn channel(&self, name: &str) -> Result<&StreamChannel> {
-        self.channels.iter().find(|channel| channel.name == name).ok_or_else(|| {
-            let error = Error::missing("gateway.stream", format!("unknown stream `{name}`"));
-            match nearest(name, self.channels.iter().map(|channel| channel.name.as_str())) {
-                Some(suggestion) => error.with_hint(format!("did you mean `{suggestion}`?")),
-                None => error.with_hint("`GET /streams` lists the streams"),
-            }
-        })
+    pub(super) fn new(channels: StreamChannels, frames: Frames, shutdown: CancellationToken) -> Self {
+        Self { channels, frames, viewers: Arc::new(Semaphore::new(MAX_VIEWERS)), shutdown }
     }
 
     /// Acquires a viewer slot, or fails if none is free.
@@ -81,13 +73,15 @@ pub(super) fn routes(state: WebState, request_guard: RequestGuard) -> Router {
         .route("/streams/{name}", get(newest_item))
         .route("/streams/{name}/events", get(events::stream_events))
         .route("/streams/{name}/video", get(video::video))
+        .merge(edgeflow::routes())
         .layer(from_fn_with_state(request_guard, guard::check))
         .with_state(state)
 }
 
 /// `GET /streams`: the status of each stream.
 async fn list_streams(State(state): State<WebState>) -> Response {
-    let statuses: Vec<_> = state.channels.iter().map(StreamChannel::status).collect();
+    let channels = state.channels.all();
+    let statuses: Vec<_> = channels.iter().map(|channel| channel.status()).collect();
     Json(statuses).into_response()
 }
 
@@ -96,12 +90,18 @@ async fn newest_item(
     State(state): State<WebState>,
     Path(name): Path<String>,
 ) -> Result<Response, HttpProblem> {
-    let latest = state.channel(&name)?.latest();
-    match (&latest.newest, &latest.image) {
-        (None, _) => Err(Error::missing("gateway.empty", "the stream has no item yet").into()),
-        (Some(newest), Some(image)) if newest.is_image => {
-            Ok(([(CONTENT_TYPE, image.media_type)], image.bytes.clone()).into_response())
-        }
-        (Some(newest), _) => Ok(Json(JsonView(&newest.value)).into_response()),
+    let channel = state.channels.get(&name)?;
+    let (value, frame) = {
+        let latest = channel.latest();
+        let newest = latest.newest.as_ref();
+        let newest = newest.ok_or_else(|| Error::missing("gateway.empty", "the stream has no item yet"))?;
+        (newest.value.clone(), latest.frame.clone().filter(|_| newest.is_image))
+    };
+    // An array that this program cannot encode is described like any other.
+    if let Some((frame, _)) = frame
+        && let Ok(image) = EncodedImage::of(frame, &state.frames).await
+    {
+        return Ok(([(CONTENT_TYPE, image.media_type)], image.bytes).into_response());
     }
+    Ok(Json(JsonView(&value)).into_response())
 }

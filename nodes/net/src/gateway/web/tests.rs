@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kailash_core::{Result, Value, node::Item, value};
-use kailash_nodes_kit::secret::SecretRef;
+use kailash_nodes_kit::{frames::Frames, secret::SecretRef};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::TcpStream,
@@ -25,7 +25,7 @@ type ResponseReader = BufReader<TcpStream>;
 impl TestGateway {
     fn new(token: Option<SecretRef>) -> Self {
         let gateway = Gateway { listen: ([127, 0, 0, 1], 0).into(), token, ..Gateway::default() };
-        let web = Arc::new(WebInterface::open(&gateway).unwrap());
+        let web = Arc::new(WebInterface::open(&gateway, Frames::default()).unwrap());
         let interface = Arc::clone(&web);
         Self { web, server_task: tokio::spawn(async move { interface.run().await }) }
     }

@@ -14,8 +14,9 @@ use axum::{
     http::header::CONTENT_TYPE,
     response::{IntoResponse, Response},
 };
-use futures_util::{StreamExt, stream};
+use futures_util::{Stream, StreamExt, stream};
 use kailash_core::Result;
+use kailash_nodes_kit::frames::Frames;
 use tokio::{sync::watch::Receiver, time::sleep};
 
 use super::{
@@ -28,11 +29,10 @@ use super::{
 /// The interval at which an unchanged image is sent again, to detect viewers that have disconnected.
 const RESEND_INTERVAL: Duration = Duration::from_secs(15);
 
-const MEDIA_TYPE: &str = "multipart/x-mixed-replace; boundary=picture";
-
-/// The subscription of a client to the images of one stream.
-struct ImageWatcher {
+/// The subscription of a client to the frames of one stream.
+struct FrameWatcher {
     latest: Receiver<StreamSnapshot>,
+    frames: Frames,
     viewer: ViewerPermit,
 }
 
@@ -41,15 +41,15 @@ pub(super) async fn video(
     State(state): State<WebState>,
     Path(name): Path<String>,
 ) -> Result<Response, HttpProblem> {
-    let watcher =
-        ImageWatcher { latest: state.channel(&name)?.watch_images(), viewer: state.acquire_viewer()? };
-    let images = stream::unfold(watcher, ImageWatcher::next);
-    let first_boundary = stream::iter([Bytes::from_static(b"--picture\r\n")]);
-    let parts = first_boundary.chain(images.map(encode_part).flat_map(stream::iter)).map(Ok::<_, Infallible>);
-    Ok(([(CONTENT_TYPE, MEDIA_TYPE)], Body::from_stream(parts)).into_response())
+    let latest = state.channels.get(&name)?.watch_frames();
+    let watcher = FrameWatcher { latest, viewer: state.acquire_viewer()?, frames: state.frames };
+    let parts = stream::unfold(watcher, FrameWatcher::next).map(|EncodedImage { media_type, bytes }| {
+        (format!("Content-Type: {media_type}\r\nContent-Length: {}\r\n", bytes.len()), bytes)
+    });
+    Ok(multipart_response("picture", parts))
 }
 
-impl ImageWatcher {
+impl FrameWatcher {
     async fn next(mut self) -> Option<(EncodedImage, Self)> {
         loop {
             tokio::select! {
@@ -59,15 +59,30 @@ impl ImageWatcher {
                 () = self.viewer.shutdown.cancelled() => return None,
                 () = sleep(RESEND_INTERVAL) => {}
             }
-            let image = self.latest.borrow_and_update().image.clone();
-            if let Some(image) = image {
-                return Some((image, self));
+            let frame = self.latest.borrow_and_update().frame.clone();
+            let Some((frame, _)) = frame else { continue };
+            match EncodedImage::of(frame, &self.frames).await {
+                Ok(image) => return Some((image, self)),
+                Err(error) => {
+                    tracing::warn!(target: "kailash_nodes::gateway::web", %error, "cannot encode a frame");
+                    return None;
+                }
             }
         }
     }
 }
 
-fn encode_part(EncodedImage { media_type, bytes }: EncodedImage) -> [Bytes; 3] {
-    let head = format!("Content-Type: {media_type}\r\nContent-Length: {}\r\n\r\n", bytes.len());
-    [head.into(), bytes, Bytes::from_static(b"\r\n--picture\r\n")]
+/// Returns a response of `parts`, each given as its header lines and its content.
+pub(super) fn multipart_response(
+    boundary: &str,
+    parts: impl Stream<Item = (String, Bytes)> + Send + 'static,
+) -> Response {
+    let media_type = format!("multipart/x-mixed-replace; boundary={boundary}");
+    let delimiter = Bytes::from(format!("\r\n--{boundary}\r\n"));
+    let first = stream::iter([delimiter.slice("\r\n".len()..)]);
+    let parts = parts.flat_map(move |(head, content)| {
+        stream::iter([Bytes::from(head + "\r\n"), content, delimiter.clone()])
+    });
+    ([(CONTENT_TYPE, media_type)], Body::from_stream(first.chain(parts).map(Ok::<_, Infallible>)))
+        .into_response()
 }

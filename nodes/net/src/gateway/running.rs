@@ -1,0 +1,114 @@
+//! A running gateway, which passes items to its interfaces. It is a stage if it has inputs, and otherwise a source.
+
+use std::{sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use kailash_core::{
+    Result, Text, Value,
+    node::{Backpressure, Context, Emit, Item, Outputs, Progress, Source, Stage},
+};
+
+use super::{
+    interface_task::{InterfaceTask, StreamBatch},
+    tcp::FrameListener,
+};
+
+/// How long a source waits for a frame before it checks whether it must stop.
+const MAX_PULL_WAIT: Duration = Duration::from_millis(500);
+
+/// How often a stage looks for frames. The runtime wakes it only for an input or at a time.
+const FRAME_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The index of the output `frames`, which exists only with a listener.
+const FRAMES_PORT: usize = 0;
+
+/// The interfaces and the TCP listener of a gateway.
+pub(super) struct RunningGateway {
+    pub(super) streams: Vec<Text>,
+    pub(super) tasks: Vec<InterfaceTask>,
+    pub(super) listener: Option<FrameListener>,
+    pub(super) received: usize,
+}
+
+impl RunningGateway {
+    async fn show(&mut self, stream: Text, items: Vec<Item>) {
+        self.received += items.len();
+        let batch = Arc::new(StreamBatch { stream, items });
+        for task in &self.tasks {
+            task.send(Arc::clone(&batch)).await;
+        }
+    }
+
+    /// Shows and emits the frames that have arrived over TCP. Waits up to `max_wait` for one.
+    async fn forward_frames(&mut self, max_wait: Duration, cx: &Context, out: &mut dyn Emit) -> Result<()> {
+        let Some(listener) = &mut self.listener else { return Ok(()) };
+        listener.report_refusals(cx);
+        for frame in listener.next(max_wait).await {
+            self.show(frame.topic, vec![frame.item.clone()]).await;
+            out.emit(FRAMES_PORT, vec![frame.item]).await?;
+        }
+        Ok(())
+    }
+
+    async fn close(&mut self, cx: &Context) -> Outputs {
+        let refused = self.listener.take().map(|mut listener| listener.report_refusals(cx));
+        let mut failed = 0_usize;
+        for task in std::mem::take(&mut self.tasks) {
+            failed += usize::from(!task.finish().await);
+        }
+        let shown = Some(Value::from(self.received));
+        let left_out = Some(Value::from(failed));
+        match refused {
+            Some(refused) => [None, shown, left_out, Some(refused.into())].into_iter().collect(),
+            None => [shown, left_out].into_iter().collect(),
+        }
+    }
+}
+
+#[async_trait]
+impl Stage for RunningGateway {
+    async fn process(
+        &mut self,
+        port: usize,
+        items: Vec<Item>,
+        cx: &Context,
+        out: &mut dyn Emit,
+    ) -> Result<()> {
+        self.show(self.streams[port].clone(), items).await;
+        // Busy inputs leave no time for a wake-up.
+        self.forward_frames(Duration::ZERO, cx, out).await
+    }
+
+    fn keeps_state(&self) -> bool {
+        false
+    }
+
+    fn next_wake(&mut self, _: &Context) -> Option<Duration> {
+        self.listener.as_ref().map(|_| FRAME_POLL_INTERVAL)
+    }
+
+    async fn wake(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<()> {
+        self.forward_frames(Duration::ZERO, cx, out).await
+    }
+
+    async fn finish(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Outputs> {
+        self.forward_frames(Duration::ZERO, cx, out).await?;
+        Ok(self.close(cx).await)
+    }
+}
+
+#[async_trait]
+impl Source for RunningGateway {
+    async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
+        self.forward_frames(MAX_PULL_WAIT, cx, out).await?;
+        Ok(Progress::More)
+    }
+
+    async fn finish(&mut self, cx: &Context) -> Result<Outputs> {
+        Ok(self.close(cx).await)
+    }
+
+    fn pressure(&self) -> Backpressure {
+        Backpressure::Lossy
+    }
+}
