@@ -219,11 +219,11 @@ fn changed_document_reloads_only_the_changed_nodes() {
 
 #[test]
 fn engines_that_share_a_flow_may_be_killed_and_every_item_arrives_once() {
-    run_on_two_engines("", &[]);
+    run_on_two_engines("", &[], "direct");
 }
 
 /// Deploys one flow across two engines, and kills each of them once.
-fn run_on_two_engines(redis: &str, extra_args: &[&str]) {
+fn run_on_two_engines(redis: &str, extra_args: &[&str], carrier: &str) {
     let folder = Folder::with("ticks.yaml", TICKS);
     let [mut first, mut second] =
         ["first", "second"].map(|data| EngineProcess::start(&folder, data, "127.0.0.1:0", redis));
@@ -242,6 +242,7 @@ fn run_on_two_engines(redis: &str, extra_args: &[&str]) {
     wait_for_more_ticks(&folder);
     let top = flow("top");
     assert!(["clock", "pass", "log"].iter().all(|node| top.out.contains(node)), "{top:?}");
+    block_until(carrier, || carrier_of(&flow("top").out, "clock.ticks -> pass.data") == Some(carrier));
     let count = limit_ticks(&folder);
     let deployed = folder.kailash(&deploy);
     assert_eq!(deployed.code, 0, "{deployed:?}");
@@ -252,12 +253,49 @@ fn run_on_two_engines(redis: &str, extra_args: &[&str]) {
     drop((first, second));
 }
 
+/// Returns the carrier that the output of `flow top` shows for `link`.
+fn carrier_of<'t>(top: &'t str, link: &str) -> Option<&'t str> {
+    top.lines().find_map(|line| Some(line.trim().strip_prefix(link)?.trim()))
+}
+
 mod needs_redis {
+    use kailash_test_support::{free_address, http_client::ApiClient, redis::RedisServer};
+    use reqwest::Method;
+    use serde_json::json;
+
     use super::*;
+
+    #[tokio::test]
+    async fn link_uses_redis_only_if_its_host_is_unreachable() {
+        let redis = RedisServer::start();
+        let folder = Folder::with("ticks.yaml", TICKS);
+        let [first, second] =
+            ["first", "second"].map(|data| EngineProcess::start(&folder, data, "127.0.0.1:0", &redis.url()));
+        let [first_url, second_url] = [&first, &second].map(|engine| format!("http://{}", engine.address));
+        // The second engine reaches the first, which starts later. The first has an address at which nothing listens.
+        let closed = format!("http://{}", free_address());
+        let shares = [
+            (&second_url, json!({"pass": first_url})),
+            (&first_url, json!({"clock": closed, "log": closed})),
+        ];
+        for (url, hosts) in shares {
+            assert_eq!(folder.kailash(&["workflow", "deploy", "ticks.yaml", "--url", url]).code, 0);
+            let request = json!({"hosts": hosts, "secret": "s".repeat(32)});
+            let (status, flow) =
+                ApiClient::at(url.clone()).send(Method::PUT, "/flows/ticks", Some(request)).await;
+            assert_eq!(status, 200, "{flow}");
+        }
+        wait_for_more_ticks(&folder);
+        let top =
+            folder.kailash(&["flow", "top", "ticks", "--engines", &format!("{first_url},{second_url}")]).out;
+        assert_eq!(carrier_of(&top, "clock.ticks -> pass.data"), Some("redis"), "{top}");
+        assert_eq!(carrier_of(&top, "pass.filtered_data -> log.data"), Some("direct"), "{top}");
+        assert_all_logged(&folder, 50);
+    }
 
     #[test]
     fn engines_share_a_flow_over_redis() {
-        let redis = kailash_test_support::redis::RedisServer::start();
-        run_on_two_engines(&redis.url(), &["--over-redis"]);
+        let redis = RedisServer::start();
+        run_on_two_engines(&redis.url(), &["--over-redis"], "redis");
     }
 }

@@ -1,6 +1,6 @@
 //! Tests of appearance and accessibility: light and dark, desktop and phone, and keyboard navigation.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::page::{
     browser::Browser,
@@ -49,6 +49,23 @@ pub(crate) fn assert_readable(browser: &mut Browser, view: &str) {
         assert_eq!(browser.js(FIND_LAYOUT_FAULTS), json!([]), "{device} {view}");
     }
     assert_eq!(browser.js("document.images.length"), 0, "{view}");
+}
+
+/// Gives the monitor the sample 3 of `metric`, as the host itself does only every 15 s.
+pub(crate) fn record_sample(browser: &mut Browser, metric: &str, tags: &Value) {
+    let config = json!({"operation": "record_metric", "metric_type": metric, "value": 3, "tags": tags});
+    let nodes = json!({"record": {"type": "EdgeMonitoring", "config": config}});
+    let body = json!({"format": "1.0", "name": "sample", "nodes": nodes}).to_string();
+    let post = json!({"method": "POST", "headers": {"content-type": "application/json"}, "body": body});
+    assert_eq!(browser.js(&format!("fetch('/workflows', {post}).then(({{ status }}) => status)")), 201);
+    execute(browser, "sample", "{}");
+}
+
+/// Waits until the open view plots the series `name`.
+pub(crate) fn wait_for_plot(browser: &mut Browser, name: &str) {
+    browser.wait_until(&format!("document.querySelector('.chart .legend').innerText.startsWith('{name} ')"));
+    let path = browser.js("document.querySelector('.chart path').getAttribute('d')");
+    assert!(path.as_str().is_some_and(|path| path.starts_with('M') && !path.contains("NaN")), "{path}");
 }
 
 #[test]

@@ -3,7 +3,12 @@
 use kailash_test_support::free_address;
 use serde_json::{Value, json};
 
-use crate::page::{appearance::assert_readable, browser::Browser, flows::wait_for_api, host::TestHost};
+use crate::page::{
+    appearance::{assert_readable, record_sample, wait_for_plot},
+    browser::Browser,
+    flows::wait_for_api,
+    host::TestHost,
+};
 
 /// A key that is markup, and that a path must encode.
 const KEY: &str = "<img src=x>/bolt m8?";
@@ -59,6 +64,8 @@ fn conflict_is_shown_side_by_side_and_settled_with_a_click() {
     browser.open(&shop.url("#/data/products"));
     put_price(&mut browser, 25);
     browser.wait_until("document.querySelector('[data-peer=van] .fault')");
+    record_sample(&mut browser, "data_pending", &json!({ "collection": "products" }));
+    browser.reload();
     van.start(&van_settings);
 
     browser.wait_until("document.querySelectorAll('.version').length === 2");
@@ -73,6 +80,7 @@ fn conflict_is_shown_side_by_side_and_settled_with_a_click() {
         [version.dataset.host, ...[...version.querySelectorAll('.differs')].map((line) => line.innerText)])";
     assert_eq!(browser.js(marked), json!([["van", "cents: 18"], ["shop", "cents: 25"]]));
     assert_eq!(browser.text(".version[data-host=shop] .badge"), "shown");
+    wait_for_plot(&mut browser, "products");
     assert_readable(&mut browser, "data");
     let metrics = browser.js("fetch('/metrics').then((response) => response.text())");
     for series in [

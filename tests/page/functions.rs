@@ -5,7 +5,7 @@ use std::process::Command;
 use serde_json::json;
 
 use crate::page::{
-    appearance::assert_readable,
+    appearance::{assert_readable, record_sample, wait_for_plot},
     browser::Browser,
     flows::{start_cluster, wait_for_api},
     host::TestHost,
@@ -53,6 +53,7 @@ fn canary_and_rollback_are_drawn_host_by_host() {
     browser.click("nav a[href='#/functions']");
 
     kailash(host, FAHRENHEIT, "fn deploy convert.py --version 2.0 --strategy canary --observe 100 --no-wait");
+    record_sample(&mut browser, "function_calls", &json!({ "function": "convert" }));
     browser.click("a[href='#/functions/convert']");
     wait_for_hosts(&mut browser, "new serves 2.0,old serves 1.0,old serves 1.0");
     browser.wait_for_text("2.0 is staged");
@@ -64,6 +65,7 @@ fn canary_and_rollback_are_drawn_host_by_host() {
     browser.enter("#input", "[100]");
     browser.click("[aria-label='Call the function']");
     browser.wait_until("document.querySelector('#result').innerText.includes('212')");
+    wait_for_plot(&mut browser, "convert");
     assert_readable(&mut browser, "function");
 
     kailash(host, "", "rollout undo function/convert");

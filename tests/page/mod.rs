@@ -16,6 +16,8 @@ mod key;
 mod runs;
 mod safety;
 mod tasks;
+#[cfg(feature = "vision")]
+mod video;
 mod workflows;
 
 use browser::Browser;

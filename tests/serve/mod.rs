@@ -38,6 +38,7 @@ mod support;
 mod tls;
 mod unreadable;
 mod values;
+mod video;
 mod warming;
 mod websocket;
 mod workflows;

@@ -42,6 +42,7 @@ pub mod standby;
 mod stats;
 mod tap;
 mod thread_placement;
+mod video;
 mod warmup;
 mod wiring;
 

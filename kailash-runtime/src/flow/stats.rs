@@ -11,7 +11,7 @@ use std::{
 use kailash_core::{Error, Text, exec::Timestamp, locks::MutexExt, node::Item};
 use serde::{Deserialize, Serialize};
 
-use super::tap::Taps;
+use super::{tap::Taps, video::FirstItems};
 
 /// The statistics of one node of a flow.
 #[derive(Clone, Debug)]
@@ -87,6 +87,7 @@ pub(super) struct NodeCounters {
     pub(super) is_blocked: AtomicBool,
     pub(super) holds_state: AtomicBool,
     pub(super) taps: Taps,
+    pub(super) first_items: FirstItems,
 }
 
 impl NodeCounters {
@@ -140,6 +141,11 @@ impl NodeCounters {
     pub(super) fn record_handled(&self) {
         self.handled.fetch_add(1, Relaxed);
         self.record_success();
+    }
+
+    /// Returns the error of the latest attempt, if that has failed.
+    pub(super) fn current_failure(&self) -> Option<Error> {
+        self.error.locked().clone().filter(|_| self.is_failing.load(Relaxed))
     }
 
     pub(super) fn health(&self) -> NodeHealth {

@@ -3,6 +3,7 @@
 mod dead_letters;
 mod response;
 mod tap;
+mod video;
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ use kailash_host::lifecycle::Host;
 use kailash_host_base::keys::Scope::{Manage, Read};
 use kailash_host_fleet::placement::{PartState, PlacedFlow};
 use kailash_host_runs::flows::{
-    FlowState, FlowStatus, Isolate, NodePlacement, PROTOCOL, RemoteNodes, SECRET_HEADER,
+    FlowState, FlowStatus, Isolate, LinkState, NodePlacement, PROTOCOL, RemoteNodes, SECRET_HEADER,
 };
 use kailash_host_runs::workflows::held_by_set;
 use kailash_runtime::{NodeHealth, task};
@@ -28,7 +29,7 @@ use serde_json::json;
 
 pub use self::dead_letters::{FlowLetter, FlowLetterList};
 pub use self::response::{FlowHealth, FlowList, FlowOverview, FlowResponse};
-pub use self::response::{FlowNote, PartResponse};
+pub use self::response::{FlowNote, LinkResponse, PartResponse};
 pub use self::tap::FlowItem;
 use crate::{
     access::Visibility::ByWorkflow,
@@ -47,7 +48,7 @@ use crate::{
 pub(crate) const TOPIC: Topic = Topic {
     name: "flows",
     description: "Streaming workflows that the host keeps running.",
-    routes: &[routes, dead_letters::routes, tap::routes],
+    routes: &[routes, dead_letters::routes, tap::routes, video::routes],
 };
 
 fn routes() -> Vec<Route> {
@@ -157,18 +158,21 @@ struct FlowReport {
     parts: Option<Vec<PartState>>,
     health: BTreeMap<Text, NodeHealth>,
     dead_letters: u64,
+    links: Vec<LinkState>,
+    videos: Vec<String>,
 }
 
 impl FlowReport {
     fn new(flow: FlowState, parts: Option<Vec<PartState>>, health: BTreeMap<Text, NodeHealth>) -> Self {
         let dead_letters = health.values().map(|node| node.dead_letters).sum();
-        Self { flow, parts, health, dead_letters }
+        Self { flow, parts, health, dead_letters, links: Vec::new(), videos: Vec::new() }
     }
 
     async fn local(host: &Host, flow: FlowState) -> Self {
         // The flow may have been removed in the meantime.
         let health = host.flows.health(&flow.name).unwrap_or_default();
         let mut report = Self::new(flow, None, health);
+        report.links = host.flows.link_states(&report.flow.name).unwrap_or_default();
         // Only running nodes count their letters.
         if report.flow.standing != FlowStatus::Running
             && let Ok(letters) = host.flows.dead_letters(&report.flow.name)
@@ -204,10 +208,11 @@ async fn get(
     PathParams(name): PathParams<String>,
 ) -> Result<Response, Problem> {
     let host = &app.0.host;
-    let report = match is_placed(host, &name) {
+    let mut report: FlowReport = match is_placed(host, &name) {
         true => host.placement.flow(&name).await?.into(),
         false => FlowReport::local(host, host.flows.get(&name)?).await,
     };
+    report.videos = video::names(host, &name);
     flow_response(&redact(report, &caller))
 }
 

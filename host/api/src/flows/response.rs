@@ -4,7 +4,7 @@ use std::{cell::Cell, collections::BTreeMap, time::Duration};
 
 use kailash_core::{Error, Text, exec::Timestamp, json::Lenient};
 use kailash_host_fleet::placement::PartState;
-use kailash_host_runs::flows::FlowStatus;
+use kailash_host_runs::flows::{FlowStatus, LinkState};
 use kailash_runtime::{NodeHealth, NodeStats};
 use schemars::{JsonSchema, Schema};
 use serde::{Deserialize, Serialize};
@@ -81,7 +81,7 @@ pub struct FlowOverview {
 }
 
 impl FlowOverview {
-    pub(super) fn of(FlowReport { flow, parts, health, dead_letters }: &FlowReport) -> Self {
+    pub(super) fn of(FlowReport { flow, parts, health, dead_letters, .. }: &FlowReport) -> Self {
         let failing = flow.nodes.iter().find(|node| health.get(&node.node).is_some_and(|node| !node.is_ok()));
         let failure = failing.map(|NodeStats { node, error, .. }| match error {
             Some(error) => format!("node `{node}` is failing: {error}"),
@@ -119,6 +119,12 @@ pub struct FlowResponse {
     pub nodes: Vec<FlowNodeResponse>,
     /// The log of the flow, oldest entry first.
     pub notes: Vec<FlowNote>,
+    /// In a flow with `hosts`, the links that end on this host.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub links: Vec<LinkResponse>,
+    /// The outputs on this host that `/flows/{name}/video` shows, as `NODE.OUTPUT`. Only `GET` lists them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    videos: Vec<String>,
 }
 
 impl FlowResponse {
@@ -130,6 +136,8 @@ impl FlowResponse {
             results: json!(Lenient(&flow.results.clone().into(), &Cell::new(0))),
             nodes: flow.nodes.iter().map(node).collect(),
             notes: flow.notes.iter().map(|note| FlowNote { at: note.at, what: note.what.clone() }).collect(),
+            links: report.links.iter().map(LinkResponse::of).collect(),
+            videos: report.videos.clone(),
         }
     }
 }
@@ -148,6 +156,26 @@ pub struct FlowNote {
     pub at: Timestamp,
     /// The message.
     pub what: String,
+}
+
+/// A link of a flow that spans several hosts.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(title = "FlowLink")]
+#[non_exhaustive]
+pub struct LinkResponse {
+    /// Its start, as `NODE.OUTPUT`.
+    pub from: String,
+    /// Its end, as `NODE.INPUT`.
+    pub to: String,
+    /// What carries its items.
+    #[schemars(extend("enum" = ["local", "direct", "redis", "unconnected"]))]
+    pub carrier: String,
+}
+
+impl LinkResponse {
+    fn of(link: &LinkState) -> Self {
+        Self { from: link.from.clone(), to: link.to.clone(), carrier: link.carrier.as_str().to_owned() }
+    }
 }
 
 /// The unit of placement: one node, or the nodes of a cycle.

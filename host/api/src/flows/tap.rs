@@ -8,6 +8,7 @@ use axum::{
 };
 use futures_util::stream;
 use kailash_core::{Text, Value, exec::Timestamp};
+use kailash_host::lifecycle::Host;
 use kailash_host_base::keys::Scope::{Manage, Read};
 use kailash_runtime::TappedItem;
 use schemars::JsonSchema;
@@ -81,24 +82,13 @@ async fn tap(
 ) -> Result<Response, Problem> {
     let TapQuery { from } = parse_query(params)?;
     let (node, output) = from.split_once('.').map_or((&*from, None), |(node, output)| (node, Some(output)));
-    if !caller.can_see_outputs() {
-        return Err(denied("key.outputs", "this API key may not see the items of a flow".to_owned()));
-    }
     let host = &app.0.host;
-    let (control, declares_outputs) = if is_placed(host, &name) {
-        let definition = host.placement.definition(&name);
-        (
-            host.placement.control_of(&name, node)?,
-            definition.is_none_or(|(document, _)| document.get("outputs").is_some()),
-        )
+    check_may_tap(host, &caller, &name)?;
+    let control = if is_placed(host, &name) {
+        host.placement.control_of(&name, node)?
     } else {
-        let version = host.workflows.version(&name, host.flows.get(&name)?.version).ok();
-        (host.flows.control(&name)?, version.is_none_or(|version| version.workflow.outputs().is_some()))
+        host.flows.control(&name)?
     };
-    // Declared outputs promise that the other values stay on the host.
-    if declares_outputs {
-        caller.require(Manage)?;
-    }
     let permit = StreamPermit::acquire(&app, &caller)?;
     let items = stream::unfold((control.tap(node, output)?, Duration::ZERO), async |(mut tap, pause)| {
         sleep(pause).await;
@@ -106,4 +96,22 @@ async fn tap(
         Some((SseEvent::default().event("item").json_data(item), (tap, ITEM_INTERVAL)))
     });
     Ok(event_stream(permit, items))
+}
+
+/// Checks that `caller` may see the items of the flow `name`.
+pub(super) fn check_may_tap(host: &Host, caller: &Caller, name: &str) -> Result<(), Problem> {
+    if !caller.can_see_outputs() {
+        return Err(denied("key.outputs", "this API key may not see the items of a flow".to_owned()));
+    }
+    let declares_outputs = if is_placed(host, name) {
+        host.placement.definition(name).is_none_or(|(document, _)| document.get("outputs").is_some())
+    } else {
+        let version = host.workflows.version(name, host.flows.get(name)?.version).ok();
+        version.is_none_or(|version| version.workflow.outputs().is_some())
+    };
+    // Declared outputs promise that the other values stay on the host.
+    if declares_outputs {
+        caller.require(Manage)?;
+    }
+    Ok(())
 }

@@ -129,15 +129,23 @@ impl Placement {
         self.0.agent.as_ref().is_some_and(|agent| agent.cluster.view().flows.contains_key(name))
     }
 
+    /// Returns the controls of the parts of the placed flow `name` that run on this host.
+    ///
+    /// # Errors
+    /// Code `place.no_cluster`.
+    #[doc(hidden)]
+    pub fn controls(&self, name: &str) -> Result<Vec<FlowControl>> {
+        let parts = self.0.agent()?.parts.handles.borrow();
+        Ok(parts.values().filter(|part| part.id.flow == name).filter_map(|part| part.control()).collect())
+    }
+
     /// Returns the control of the part of the placed flow `name` that runs `node` on this host.
     ///
     /// # Errors
     /// Code `flow.away` if there is none; code `place.no_cluster`.
     #[doc(hidden)]
     pub fn control_of(&self, name: &str, node: &str) -> Result<FlowControl> {
-        let parts = self.0.agent()?.parts.handles.borrow();
-        let parts = parts.values().filter(|part| part.id.flow == name);
-        let mut controls = parts.filter_map(|part| part.control());
+        let mut controls = self.controls(name)?.into_iter();
         controls.find(|control| control.stats().iter().any(|stats| stats.node == node)).ok_or_else(|| {
             Error::new(
                 ErrorKind::Unavailable,

@@ -49,7 +49,7 @@ pub use self::{
     prepare::invalid_flow,
     rollout::{FlowCounts, SavedState},
     sampler::FlowSampler,
-    state::{FlowLogEntry, FlowState, FlowStatus},
+    state::{FlowLogEntry, FlowState, FlowStatus, LinkCarrier, LinkState},
     stats::{FlowStats, accumulate, forget_past_blocks},
     store::Isolate,
 };
@@ -169,6 +169,21 @@ impl Flows {
     /// As [`Flows::get`].
     pub fn health(&self, name: &str) -> Result<BTreeMap<Text, NodeHealth>> {
         Ok(self.find(name)?.health())
+    }
+
+    /// Returns the links of flow `name` that end on this host. A flow that runs on one host has none.
+    ///
+    /// # Errors
+    /// As [`Flows::get`].
+    pub fn link_states(&self, name: &str) -> Result<Vec<LinkState>> {
+        Ok(self.find(name)?.link_states())
+    }
+
+    /// Returns the services of the nodes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn services(&self) -> &Services {
+        &self.0.services
     }
 
     /// Returns the control of flow `name`.

@@ -4,14 +4,14 @@
 //! detect ──GET http://edge-1:8470/flows/NAME/links, Upgrade: kailash-flow──> camera
 //! ```
 //! The secret of a flow grants access to its links, and to nothing else on a host. Hosts that cannot reach each other
-//! use the same protocol over a shared Redis.
+//! use the same protocol over the Redis of their configs. A link stays there until its connection breaks.
 
 #[cfg(feature = "redis")]
 use std::sync::Arc;
-use std::{collections::BTreeMap, fmt, io, time::Duration};
+use std::{collections::BTreeMap, fmt, io, sync::Mutex, time::Duration};
 
 use async_trait::async_trait;
-use kailash_core::{Error, ErrorKind, Result, Retry, Text};
+use kailash_core::{Error, ErrorKind, Result, Retry, Text, locks::MutexExt};
 use kailash_host_base::{config::DistributedSection, http_client::client_builder};
 use kailash_nodes::policy::NodePolicy;
 use kailash_runtime::{FlowControl, LinkTransport, PeerConnector};
@@ -20,10 +20,11 @@ use reqwest::{
     header::{CONNECTION, HeaderValue, UPGRADE},
 };
 use serde::{Deserialize, Serialize};
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::timeout};
 
 #[cfg(feature = "redis")]
-use super::redis_links::RedisPeers;
+use super::redis_links::{RedisPeers, RedisSecurity};
+use super::state::LinkCarrier;
 
 /// The name of the link protocol in the `Upgrade` header.
 pub const PROTOCOL: &str = "kailash-flow";
@@ -37,8 +38,12 @@ const REDIS: &str = "redis";
 /// The minimum length of a secret, in characters.
 const MIN_SECRET_LENGTH: usize = 32;
 
-/// The timeout for connecting to another host.
+/// The timeout for connecting to another host, including its response.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The interval of direct attempts while a link waits for its peer at Redis, and the timeout of the last one.
+#[cfg(feature = "redis")]
+const DIRECT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The nodes of a flow that run on other hosts.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -119,9 +124,13 @@ pub(super) struct HostPeers {
     secret: HeaderValue,
     /// The author of a flow names its hosts, so the node policy applies to them.
     policy: NodePolicy,
-    /// The connector for hosts that are reached over Redis.
+    /// For each remote node that is connected, the carrier of its latest connection.
+    carriers: Mutex<BTreeMap<Text, LinkCarrier>>,
+    /// The connector for hosts that the deployment puts on Redis, or that cannot be reached directly.
     #[cfg(feature = "redis")]
     redis: Option<Arc<RedisPeers>>,
+    #[cfg(feature = "redis")]
+    may_fall_back: bool,
 }
 
 impl HostPeers {
@@ -147,12 +156,16 @@ impl HostPeers {
             url.path_segments_mut().map_err(|()| invalid())?.pop_if_empty().extend(["flows", name, "links"]);
             Ok((node.clone(), url))
         });
-        let links = links.collect::<Result<_>>()?;
+        let links: BTreeMap<Text, Url> = links.collect::<Result<_>>()?;
+        // Links that have TLS never lose it by themselves.
+        #[cfg(feature = "redis")]
+        let may_fall_back = RedisPeers::configured(server).is_some_and(|security| {
+            security == RedisSecurity::Tls || links.values().all(|url| url.scheme() == "http")
+        });
         let mut secret = HeaderValue::from_str(&remote.secret).map_err(|_| invalid())?;
         secret.set_sensitive(true);
         // Hosts connect directly, because a proxy would have to support the protocol.
-        let client =
-            client_builder(None, true)?.connect_timeout(CONNECT_TIMEOUT).no_proxy().tcp_nodelay(true);
+        let client = client_builder(None, true)?.no_proxy().tcp_nodelay(true);
         let client = client
             .build()
             .map_err(|error| Error::internal(format!("cannot build the HTTP client: {error}")))?;
@@ -161,12 +174,16 @@ impl HostPeers {
             links,
             secret,
             policy,
+            carriers: Mutex::default(),
             #[cfg(feature = "redis")]
-            redis: remote.uses_redis().then(|| Arc::new(RedisPeers::new(server, &remote.secret))),
+            may_fall_back,
+            #[cfg(feature = "redis")]
+            redis: (may_fall_back || remote.uses_redis())
+                .then(|| Arc::new(RedisPeers::new(server, &remote.secret))),
         })
     }
 
-    /// Serves the outgoing links of the local nodes over Redis, if the flow uses it, until the result is dropped.
+    /// Serves the outgoing links of the local nodes over Redis, if the flow may use it, until the result is dropped.
     #[cfg_attr(
         not(feature = "redis"),
         expect(unused_variables, clippy::unused_self, reason = "only links over Redis need it")
@@ -182,26 +199,83 @@ impl HostPeers {
         }
         serving
     }
+
+    /// Returns the carrier of the links from the remote node `node`.
+    pub(super) fn carrier_from(&self, node: &str) -> LinkCarrier {
+        self.carriers.locked().get(node).copied().unwrap_or(LinkCarrier::Unconnected)
+    }
+
+    async fn connect(&self, node: &str) -> io::Result<(LinkCarrier, Box<dyn LinkTransport>)> {
+        #[cfg(feature = "redis")]
+        if let (Some(redis), None) = (&self.redis, self.links.get(node)) {
+            return Ok((LinkCarrier::Redis, redis.reach(node).await?));
+        }
+        let url = self.links.get(node).ok_or(io::ErrorKind::NotFound)?;
+        let direct = self.connect_directly(url).await;
+        #[cfg(feature = "redis")]
+        if let (Err(error), Some(redis), true) = (&direct, &self.redis, self.may_fall_back)
+            && error.kind() != io::ErrorKind::PermissionDenied
+        {
+            let both_failed = |relayed| io::Error::other(format!("{error}; over Redis: {relayed}"));
+            return self.fall_back(redis, node, url).await.map_err(both_failed);
+        }
+        Ok((LinkCarrier::Direct, direct?))
+    }
+
+    /// Connects over Redis, unless the host turns out to be reachable. It may only have been starting.
+    #[cfg(feature = "redis")]
+    async fn fall_back(
+        &self,
+        redis: &RedisPeers,
+        node: &str,
+        url: &Url,
+    ) -> io::Result<(LinkCarrier, Box<dyn LinkTransport>)> {
+        let retrying = async {
+            loop {
+                tokio::time::sleep(DIRECT_RETRY_INTERVAL).await;
+                if let Ok(direct) = self.connect_directly(url).await {
+                    return direct;
+                }
+            }
+        };
+        let relayed = tokio::select! {
+            direct = retrying => return Ok((LinkCarrier::Direct, direct)),
+            relayed = redis.reach(node) => relayed?,
+        };
+        // The peer runs now, so this attempt tells whether there is a route to it.
+        Ok(match timeout(DIRECT_RETRY_INTERVAL, self.connect_directly(url)).await {
+            Ok(Ok(direct)) => (LinkCarrier::Direct, direct),
+            _ => (LinkCarrier::Redis, relayed),
+        })
+    }
+
+    /// # Errors
+    /// Kind `PermissionDenied` if the node policy refuses the host's address.
+    async fn connect_directly(&self, url: &Url) -> io::Result<Box<dyn LinkTransport>> {
+        if self.policy.settings().is_some() {
+            let (host, port) = endpoint(url);
+            self.policy.resolve(host, port).await.map_err(|error| match error.kind() {
+                ErrorKind::Denied => io::Error::new(io::ErrorKind::PermissionDenied, error),
+                _ => io::Error::other(error),
+            })?;
+        }
+        let request = self.client.get(url.clone()).header(CONNECTION, "upgrade").header(UPGRADE, PROTOCOL);
+        let response = timeout(CONNECT_TIMEOUT, request.header(SECRET_HEADER, &self.secret).send()).await?;
+        let response = response.map_err(io::Error::other)?;
+        if response.status() != reqwest::StatusCode::SWITCHING_PROTOCOLS {
+            return Err(io::Error::other(format!("{url} responded with {}", response.status())));
+        }
+        Ok(Box::new(response.upgrade().await.map_err(io::Error::other)?))
+    }
 }
 
 #[async_trait]
 impl PeerConnector for HostPeers {
     async fn reach(&self, node: &str) -> io::Result<Box<dyn LinkTransport>> {
-        #[cfg(feature = "redis")]
-        if let (Some(redis), None) = (&self.redis, self.links.get(node)) {
-            return redis.reach(node).await;
-        }
-        let url = self.links.get(node).ok_or(io::ErrorKind::NotFound)?;
-        if self.policy.settings().is_some() {
-            let (host, port) = endpoint(url);
-            self.policy.resolve(host, port).await.map_err(io::Error::other)?;
-        }
-        let request = self.client.get(url.clone()).header(CONNECTION, "upgrade").header(UPGRADE, PROTOCOL);
-        let response = request.header(SECRET_HEADER, &self.secret).send().await.map_err(io::Error::other)?;
-        if response.status() != reqwest::StatusCode::SWITCHING_PROTOCOLS {
-            return Err(io::Error::other(format!("{url} responded with {}", response.status())));
-        }
-        Ok(Box::new(response.upgrade().await.map_err(io::Error::other)?))
+        self.carriers.locked().remove(node);
+        let (carrier, transport) = self.connect(node).await?;
+        self.carriers.locked().insert(node.into(), carrier);
+        Ok(transport)
     }
 }
 

@@ -11,6 +11,13 @@ use tokio::sync::OnceCell;
 /// The delay before the next attempt after a Redis error.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
+/// How the connections to a Redis are protected.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RedisSecurity {
+    Plain,
+    Tls,
+}
+
 /// The connections of one flow over Redis.
 pub(super) struct RedisPeers {
     server: DistributedSection,
@@ -26,6 +33,14 @@ impl RedisPeers {
         Self { server: server.clone(), prefix, sockets: OnceCell::new() }
     }
 
+    /// Returns the protection of the Redis that the config names, or `None` if it names none.
+    pub(super) fn configured(server: &DistributedSection) -> Option<RedisSecurity> {
+        let secrets = std::iter::once(&server.redis).chain(&server.payload);
+        let urls = secrets.map(|url| url.read_blocking("broker.none").ok()).collect::<Option<Vec<_>>>()?;
+        let is_encrypted = urls.iter().all(|url| url.starts_with("rediss://"));
+        Some(if is_encrypted { RedisSecurity::Tls } else { RedisSecurity::Plain })
+    }
+
     async fn sockets(&self) -> Result<&RedisSockets> {
         let connect = || async {
             let control = self.server.redis.read_blocking("broker.none")?;
@@ -38,8 +53,10 @@ impl RedisPeers {
 
     /// Serves the outgoing links of `node` to other hosts, until the future is dropped.
     pub(super) async fn serve(self: Arc<Self>, node: Text, control: FlowControl) {
-        loop {
-            if let Err(error) = self.listen(&node, &control).await {
+        for attempt in 1_u64.. {
+            if let Err(error) = self.listen(&node, &control).await
+                && attempt.is_power_of_two()
+            {
                 tracing::warn!(
                     target: "kailash::host::flows::redis_links",
                     %node,

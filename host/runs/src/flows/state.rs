@@ -62,3 +62,42 @@ pub struct FlowState {
     /// The log, oldest entry first.
     pub notes: Vec<FlowLogEntry>,
 }
+
+/// What carries the items of a link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LinkCarrier {
+    /// Both nodes run on this host.
+    Local,
+    /// A connection to the other host.
+    Direct,
+    /// The Redis that both hosts have configured.
+    Redis,
+    /// Nothing yet: the other host is being called, or the flow does not run.
+    Unconnected,
+}
+
+impl LinkCarrier {
+    /// Returns the name that API responses use.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Local => "local",
+            Self::Direct => "direct",
+            Self::Redis => "redis",
+            Self::Unconnected => "unconnected",
+        }
+    }
+}
+
+/// A link that ends on this host.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct LinkState {
+    /// Its start, as `NODE.OUTPUT`.
+    pub from: String,
+    /// Its end, as `NODE.INPUT`.
+    pub to: String,
+    /// What carries its items.
+    pub carrier: LinkCarrier,
+}

@@ -11,7 +11,7 @@ use kailash_core::{
     exec::{Clock, SystemClock, Timestamp},
     locks::MutexExt,
     validate::Issue,
-    workflow::Params,
+    workflow::{ConnectionField, Edge, Params},
 };
 use kailash_host_base::supervisor::RestartBackoff;
 use kailash_runtime::{FlowControl, ItemAges, NodeHealth, NodeStats, task};
@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     launcher::{FlowLauncher, LaunchedFlow},
     peers::HostPeers,
-    state::{FlowLogEntry, FlowState, FlowStatus},
+    state::{FlowLogEntry, FlowState, FlowStatus, LinkCarrier, LinkState},
     stats::{FlowStats, accumulate, forget_past_blocks},
     store::{Deployment, DesiredState, FlowStore},
 };
@@ -34,6 +34,8 @@ pub(super) struct SupervisedFlow {
     name: Text,
     /// The definition that is running, or that the next start uses.
     definition: Mutex<Arc<FlowDefinition>>,
+    /// Set if other hosts run a part of the flow.
+    peers: Option<Arc<HostPeers>>,
     stop: CancellationToken,
     progress: Mutex<FlowProgress>,
     /// The phase of the supervisor task.
@@ -123,7 +125,7 @@ impl SupervisedFlow {
         });
         let stop = CancellationToken::new();
         let phase = watch::Sender::new(phase);
-        Self { name, definition: Mutex::new(Arc::new(definition)), stop, progress, phase }
+        Self { name, definition: Mutex::new(Arc::new(definition)), peers: None, stop, progress, phase }
     }
 
     /// Creates the flow, and spawns its supervisor task if it should run.
@@ -142,11 +144,11 @@ impl SupervisedFlow {
             }
             DesiredState::Ended => (FlowStatus::Ended, SupervisorPhase::Finished),
         };
-        let this = Arc::new(Self::new(name, definition, status, phase));
+        let this = Arc::new(Self { peers, ..Self::new(name, definition, status, phase) });
         if phase == SupervisorPhase::Starting {
             let flow = Arc::clone(&this);
             task::spawn(async move {
-                flow.supervise(&launcher, peers.as_deref()).await;
+                flow.supervise(&launcher, flow.peers.as_deref()).await;
                 if flow.progress.locked().status == FlowStatus::Ended {
                     let name = flow.name.clone();
                     let deployment = flow.definition().deployment.clone();
@@ -362,6 +364,32 @@ impl SupervisedFlow {
             nodes: progress.nodes(),
             notes: progress.log.iter().cloned().collect(),
         }
+    }
+
+    /// Returns the links that end on this host, if the flow spans several.
+    pub(super) fn link_states(&self) -> Vec<LinkState> {
+        let definition = self.definition();
+        let (Some(peers), Some((workflow, _))) = (&self.peers, &definition.workflow) else {
+            return Vec::new();
+        };
+        let is_running = self.progress.locked().status == FlowStatus::Running;
+        let is_remote = |node: &Text| definition.deployment.remote.hosts.contains_key(node);
+        let state_of = |edge: &Edge| {
+            let from = &workflow.nodes()[edge.from];
+            let to = &workflow.nodes()[edge.to];
+            let carrier = match is_remote(&from.id) {
+                false => LinkCarrier::Local,
+                true if is_running => peers.carrier_from(&from.id),
+                true => LinkCarrier::Unconnected,
+            };
+            (!is_remote(&to.id)).then_some(LinkState {
+                from: format!("{}.{}", from.id, from.config.ports.outputs.get(edge.output)?.name),
+                to: format!("{}.{}", to.id, to.inputs.get(edge.input)?),
+                carrier,
+            })
+        };
+        let links = workflow.edges_with_fields().filter(|(_, field)| *field != ConnectionField::After);
+        links.filter_map(|(edge, _)| state_of(edge)).collect()
     }
 
     pub(super) fn health(&self) -> BTreeMap<Text, NodeHealth> {

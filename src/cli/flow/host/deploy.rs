@@ -46,7 +46,8 @@ Examples:
 
 If the flow is already running and its links are unchanged, only the changed nodes restart.
 
-Engines connect to each other at the given addresses. Durable links keep their items while an engine is down.
+Engines connect to each other at the given addresses, or else through the Redis in their configs. Durable links
+keep their items while an engine is down.
 
 With --place, or with `place` in the document, the cluster places the nodes and restarts them elsewhere when a
 host fails. NODE=HOST prefers a host, and NODE.hosts=HOST requires it. `*` stands for all nodes. Lists are
@@ -66,7 +67,7 @@ pub(in crate::cli::flow) struct DeployArgs {
     /// Place a node on an engine; the other nodes are spread evenly
     #[arg(long, value_name = "NODE=URL", value_parser = parse_placement)]
     at: Vec<(String, String)>,
-    /// Connect the engines through the Redis in their configs, for engines that a firewall separates
+    /// Connect the engines only through the Redis in their configs, without trying a direct connection
     #[arg(long)]
     over_redis: bool,
     /// Run each node in its own process, which is restarted if it dies

@@ -27,7 +27,7 @@ use crate::cli::{
     journal::block_on,
     refusal::Refusal,
     remote::{ClientError, HostClient, HostOptions, encode_segment},
-    term::{TermPainter, columns, err, one_line, out, padded, sanitize, width},
+    term::{TermPainter, aligned, columns, err, one_line, out, padded, sanitize, width},
 };
 
 /// The arguments that select a deployed flow.
@@ -191,7 +191,10 @@ pub(super) fn top(TopArgs { flow: args, json }: &TopArgs, is_live: bool) -> Resu
             // Every member of a cluster reports the same parts.
             let hosts = flows.iter().flatten().take(1).flat_map(|flow| parts::lines(&flow.overview));
             let health = flows.iter().flatten().flat_map(|flow| health_lines(&flow.overview));
-            heading.extend(health.chain(hosts).map(|line| one_line(&line, width())));
+            let links = flows.iter().flatten().flat_map(|flow| &flow.links);
+            let links =
+                aligned(links.map(|link| [format!("  {} -> {}", link.from, link.to), link.carrier.clone()]));
+            heading.extend(health.chain(hosts).chain(links).map(|line| one_line(&line, width())));
             let heading = heading.join("\n");
             let nodes: Vec<_> =
                 flows.into_iter().flatten().flat_map(|flow| flow.nodes).map(NodeStats::from).collect();

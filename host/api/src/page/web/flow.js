@@ -1,4 +1,4 @@
-// A flow: its live graph, its actions, its dead letters and its log.
+// A flow: its video, its live graph, its actions, its dead letters and its log.
 
 import { api, pathOf, post, problemOf, request } from "./api.js";
 import { add, fact, fill, h, link, rich } from "./dom.js";
@@ -9,6 +9,7 @@ import { graphView } from "./graph.js";
 import { lettersView } from "./letters.js";
 import { placementView } from "./placement.js";
 import { lastHour } from "./plot.js";
+import { videoView } from "./video.js";
 import { actions, polledPage, redraw } from "./view.js";
 import { untilShown, whileShown } from "./visibility.js";
 
@@ -33,12 +34,13 @@ function flowView(main, name, signal, query) {
   });
   const placement = placementView(name, signal);
   const letters = lettersView(name, signal);
+  const video = videoView(`${path}/video`, signal);
   const ofFlow = (tags) => tags.flow === name && tags.node;
   const plots = [
     lastHour({ title: "Items a second", metric: "throughput", label: ofFlow, format: perSecond }, signal),
     lastHour({ title: "Waiting items", metric: "flow_waiting", label: ofFlow, format: Math.round }, signal),
   ];
-  add(main, head, refusal, trouble, graph.element, placement.elements, letters.element, plots, log);
+  add(main, head, refusal, trouble, video.element, graph.element, placement.elements, letters.element, plots, log);
 
   const polls = [];
   let nodes = [];
@@ -74,6 +76,7 @@ function flowView(main, name, signal, query) {
     });
     showTrouble(flow.failure ?? (flow.status === "failed" ? flow.note : null));
     graph.showStates(new Map(nodes.map((node) => [node.node, stateOf(node, flow.status)])));
+    video.show(flow);
     showSelected();
     log.hidden = flow.notes.length === 0;
     showLog(flow.notes.slice(-LOG_LINES).reverse());

@@ -18,13 +18,14 @@ const STYLES = {
 function line(event) {
   const time = h("time", { datetime: event.at }, clock(event.at));
   if (event.gap) return h("li", time, h("span.gap.type.wait", event.gap));
+  const details = text(event);
   const style = event.data?.status === "failed" ? "bad" : STYLES[event.type.split(".")[1]];
   return h(
     "li",
     time,
     h("span", { class: `type ${style ?? ""}` }, event.type),
     h("a.mono", { href: link(["runs", event.run]), title: event.run }, short(event.run)),
-    h("span.what", event.unit && h("code", event.unit), ` ${text(event)}`),
+    h("span.what", event.unit && h("code", event.unit), event.unit && details && " · ", details),
   );
 }
 

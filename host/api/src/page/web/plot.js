@@ -21,17 +21,20 @@ function roundUp(value) {
 function draw(series, { title, format, max }) {
   const start = now() - HOUR_MS;
   const top = max ?? roundUp(Math.max(...series.flatMap(([, points]) => points.map(({ value }) => value))));
-  const step = ({ at, value }, index, points) => {
-    const point = `${(Math.max(at - start, 0) / HOUR_MS) * 100} ${100 - (value / top) * 100}`;
+  const place = ({ at, value }) => `${(Math.max(at - start, 0) / HOUR_MS) * 100} ${100 - (value / top) * 100}`;
+  const lines = series.flatMap(([, points], index) => {
+    const isJoined = (at) => points[at]?.at - points[at - 1]?.at <= GAP_MS;
+    const line = points.map((point, at) => `${isJoined(at) ? "L" : "M"}${place(point)}`);
     // A line without length is drawn as a dot.
-    return index > 0 && at - points[index - 1].at <= GAP_MS ? `L${point}` : `M${point}h0`;
-  };
-  const lines = series.map(([, points], index) =>
-    svg("path", { class: `series-${index}`, d: points.map(step).join("") }),
-  );
-  const legend = series.map(([name, points], index) =>
-    h(`span.series-${index}`, `${name} ${format(points.at(-1).value)}`),
-  );
+    const dots = points.filter((_, at) => !isJoined(at) && !isJoined(at + 1)).map((point) => `M${place(point)}h0`);
+    return [
+      svg("path", { class: `series-${index}`, d: line.join("") }),
+      svg("path", { class: `series-${index} dots`, d: dots.join("") }),
+    ];
+  });
+  // What is idle has no samples, so its last one is not its present value.
+  const current = ({ at, value }) => (now() - at <= GAP_MS ? format(value) : "–");
+  const legend = series.map(([name, points], index) => h(`span.series-${index}`, `${name} ${current(points.at(-1))}`));
   return [
     h("div.head", h("h2", title), h("p.actions.quiet.legend.end", legend)),
     h(
