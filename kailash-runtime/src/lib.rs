@@ -98,6 +98,8 @@ pub use distributed::{
     AttachedRun, DeadLetter, DistributedRuntime, FinishedRun, Fleet, PriorityState, Queue, QueueState,
     QueueWork, RateLimit, Route, Worker, WorkerInfo, WorkerSettings, WorkerStats,
 };
+#[doc(hidden)]
+pub use flow::recording;
 pub use flow::{
     DeadLetters, FailedItem, Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, ItemAges, ItemHold,
     LinkTransport, NodeHealth, NodeStats, PeerConnector, Tap, TapFeed, TapMode, TappedItem, standby,

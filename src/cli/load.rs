@@ -39,6 +39,11 @@ pub(super) struct WorkflowArgs {
 }
 
 impl WorkflowArgs {
+    /// Selects `file`, for a command that names it by an option.
+    pub(super) fn new(file: &Path, params: &ParamArgs) -> Self {
+        Self { file: file.to_owned(), params: params.clone(), dir: None }
+    }
+
     /// Reads the files relative to the current directory, then changes to `--dir` or the document's folder and builds
     /// the workflow. `preprocess` runs before the directory changes and may modify the document.
     pub(super) fn prepare<T>(

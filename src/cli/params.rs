@@ -20,7 +20,7 @@ use super::{
 };
 
 /// Values for inputs and for vars.
-#[derive(Debug, Default, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 pub(super) struct ParamArgs {
     #[command(flatten)]
     inputs: InputArgs,
@@ -35,7 +35,7 @@ impl From<VarArgs> for ParamArgs {
 }
 
 /// Values for inputs. Precedence, highest first: `--param`, `--params`, the document's `parameters`.
-#[derive(Debug, Default, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 pub(super) struct InputArgs {
     /// Value for an input, as `name=value`; in a workflow without `inputs`, also `node.name=value`. Parsed as JSON, or
     /// else used as text

@@ -35,6 +35,8 @@ pub(super) struct NodeBehavior {
     pub(super) latency: Duration,
     /// Whether the real body runs on the test clock.
     pub(super) skips_sleeps: bool,
+    /// Whether its probe records no calls, which would pile up in a replay.
+    pub(super) forgets_calls: bool,
 }
 
 /// Returns the behavior of each node of `index`. Rules for ids override those for types, and later ones earlier ones.

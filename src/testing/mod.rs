@@ -19,6 +19,8 @@ mod node_index;
 mod probe;
 mod real_body;
 pub(crate) mod render;
+#[cfg(feature = "cli")]
+pub(crate) mod replay;
 mod snapshot;
 mod test_run;
 #[cfg(feature = "cli")]

@@ -1,7 +1,7 @@
 //! The probe of a node: records its calls and injects its failures.
 
 use std::{
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, Mutex, OnceLock, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -52,25 +52,38 @@ pub(super) struct NodeProbe {
     pub(super) clock: Arc<TestClock>,
     /// The first invalid value that the node's fake returned. It is a mistake in the test, not a failure of the run.
     pub(super) mistake: OnceLock<Error>,
+    /// Whether the real body has opened a stage that keeps state.
+    pub(super) keeps_state: AtomicBool,
     calls: Mutex<Vec<NodeCall>>,
 }
 
 impl NodeProbe {
+    pub(super) fn new(node: Arc<IndexedNode>, behavior: NodeBehavior, clock: &Arc<TestClock>) -> Self {
+        Self {
+            node,
+            behavior,
+            clock: Arc::clone(clock),
+            mistake: OnceLock::new(),
+            keeps_state: AtomicBool::new(false),
+            calls: Mutex::default(),
+        }
+    }
+
     /// Creates a probe for each node of `index`, to which `behaviors` is parallel.
     pub(super) fn all(
         index: &NodeIndex,
         behaviors: Vec<NodeBehavior>,
         clock: &Arc<TestClock>,
     ) -> Vec<Arc<Self>> {
-        let probe = |(node, behavior)| {
-            let clock = Arc::clone(clock);
-            Arc::new(Self { node, behavior, clock, mistake: OnceLock::new(), calls: Mutex::default() })
-        };
+        let probe = |(node, behavior)| Arc::new(Self::new(node, behavior, clock));
         index.nodes().iter().cloned().zip(behaviors).map(probe).collect()
     }
 
     /// Records the start of a call.
     pub(super) fn begin(&self, inputs: &Inputs, cx: &Context) -> CallId {
+        if self.behavior.forgets_calls {
+            return CallId(0);
+        }
         let unit = cx.unit();
         let started = self.clock.elapsed();
         let mut calls = self.calls.locked();
@@ -94,9 +107,9 @@ impl NodeProbe {
     pub(super) fn begin_stream(&self, inputs: &Inputs, cx: &Context) -> CallId {
         let call = self.begin(inputs, cx);
         for port in &self.node.streamed_inputs {
-            self.calls.locked()[call.0]
-                .inputs
-                .insert(self.node.inputs[*port].clone(), Value::list(Vec::new()));
+            self.update(call, |call| {
+                call.inputs.insert(self.node.inputs[*port].clone(), Value::list(Vec::new()));
+            });
         }
         call
     }
@@ -117,14 +130,14 @@ impl NodeProbe {
     /// Records items that arrived at input `port`.
     pub(super) fn receive(&self, call: CallId, port: usize, items: impl Iterator<Item = Value>) {
         if let Some(name) = self.node.inputs.get(port) {
-            append(&mut self.calls.locked()[call.0].inputs, name, items);
+            self.update(call, |call| append(&mut call.inputs, name, items));
         }
     }
 
     /// Records items that left output `port`.
     pub(super) fn emit(&self, call: CallId, port: usize, items: impl Iterator<Item = Value>) {
         if let Some(output) = self.node.ports.outputs.get(port) {
-            append(&mut self.calls.locked()[call.0].outputs, &output.name, items);
+            self.update(call, |call| append(&mut call.outputs, &output.name, items));
         }
     }
 
@@ -133,7 +146,7 @@ impl NodeProbe {
         match self.check(call, outcome)? {
             Outcome::Done(outputs) => self.finish(call, Ok(outputs)).map(Outcome::Done),
             Outcome::Suspend(wake) => {
-                self.calls.locked()[call.0].state = CallState::Suspended(wake.clone());
+                self.update(call, |call| call.state = CallState::Suspended(wake.clone()));
                 Ok(Outcome::Suspend(wake))
             }
         }
@@ -145,7 +158,7 @@ impl NodeProbe {
         let ports = self.node.ports.outputs.iter().enumerate();
         let named =
             ports.filter_map(|(port, output)| Some((output.name.clone(), outputs.get(port)?.clone())));
-        self.calls.locked()[call.0].outputs.extend(named);
+        self.update(call, |call| call.outputs.extend(named));
         self.end(call, CallState::Done);
         Ok(outputs)
     }
@@ -156,11 +169,17 @@ impl NodeProbe {
     }
 
     fn end(&self, call: CallId, state: CallState) {
-        let now = self.clock.elapsed();
-        let mut calls = self.calls.locked();
-        let call = &mut calls[call.0];
-        call.state = state;
-        call.finished = Some(now);
+        self.update(call, |call| {
+            call.state = state;
+            call.finished = Some(self.clock.elapsed());
+        });
+    }
+
+    /// Changes the record of `call`, unless the probe forgets calls.
+    fn update(&self, call: CallId, change: impl FnOnce(&mut NodeCall)) {
+        if let Some(call) = self.calls.locked().get_mut(call.0) {
+            change(call);
+        }
     }
 
     /// Returns the calls, ordered by item and iteration. The order in which concurrent items start may vary.

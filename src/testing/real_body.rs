@@ -39,6 +39,7 @@ pub(super) fn observed_body(probe: &Arc<NodeProbe>, mut body: Body) -> Body {
         Some(Streaming::Stage(factory)) => body.with_stage(move |inputs: Inputs, cx: &Context| {
             let call = RealCall::new(&probe, probe.begin_stream(&inputs, cx));
             let inner = call.start(|| factory.open(inputs, cx))?;
+            probe.keeps_state.fetch_or(inner.keeps_state(), Ordering::Relaxed);
             Ok(Box::new(ObservedStream { call, inner }) as Box<dyn Stage>)
         }),
         None => body,
@@ -128,7 +129,10 @@ impl Stage for ObservedStream<Box<dyn Stage>> {
     ) -> Result<()> {
         self.call.probe.receive(self.call.id, port, items.iter().map(|item| item.value.clone()));
         let mut out = ObservedEmitter { call: &self.call, out };
-        self.call.drive(cx, self.inner.process(port, items, cx, &mut out)).await
+        let result = self.call.drive(cx, self.inner.process(port, items, cx, &mut out)).await;
+        // A stage in Python knows only now whether it has state.
+        self.call.probe.keeps_state.fetch_or(self.inner.keeps_state(), Ordering::Relaxed);
+        result
     }
 
     fn keeps_state(&self) -> bool {

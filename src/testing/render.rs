@@ -14,7 +14,7 @@ use crate::json::Lenient;
 const MAX_INLINE_BYTES: usize = 80;
 
 /// The units of a duration with their milliseconds, largest first.
-pub(crate) const DURATION_UNITS: [(&str, u64); 5] =
+const DURATION_UNITS: [(&str, u64); 5] =
     [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
 
 /// Formats `duration` as in `30d` or `1m 30s 500ms`.
@@ -28,6 +28,23 @@ pub(crate) fn duration_text(duration: Duration) -> String {
         }
     }
     if parts.is_empty() { "0s".to_owned() } else { parts.join(" ") }
+}
+
+/// Parses a duration as [`duration_text`] formats it.
+#[cfg(feature = "cli")]
+pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
+    let mut rest = text.trim();
+    let mut millis = 0_u64;
+    loop {
+        let (count, tail) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?);
+        let (unit, tail) = tail.split_at(tail.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(tail.len()));
+        let (_, size) = DURATION_UNITS.into_iter().find(|(name, _)| *name == unit)?;
+        millis = millis.checked_add(count.parse::<u64>().ok()?.checked_mul(size)?)?;
+        rest = tail.trim_start();
+        if rest.is_empty() {
+            return Some(Duration::from_millis(millis));
+        }
+    }
 }
 
 /// Converts `value` to JSON with sorted keys.

@@ -66,7 +66,7 @@ pub(crate) fn run(
     if is_flow { run_flow(&test, workflow, request) } else { run_once(&test) }
 }
 
-fn has_side_effect(workflow: &Workflow, index: usize) -> bool {
+pub(super) fn has_side_effect(workflow: &Workflow, index: usize) -> bool {
     let node = &workflow.nodes()[index];
     let config = workflow.config_of(index);
     if let Some(scope) = node.config.scope() {

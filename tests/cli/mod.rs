@@ -51,6 +51,7 @@ mod pipes;
 mod placement;
 mod python_nodes;
 pub(crate) mod redis;
+mod replay;
 mod run;
 mod salvage;
 mod sdk_documents;

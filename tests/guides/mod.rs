@@ -220,6 +220,7 @@ guides! {
         placement_works_as_written: "placement.md";
         python_nodes_works_as_written: "python-nodes.md";
         python_works_as_written: "python.md";
+        replay_works_as_written: "replay.md";
         retries_works_as_written: "retries.md";
         rollouts_works_as_written: "rollouts.md";
         routes_works_as_written: "routes.md";
@@ -255,6 +256,7 @@ guides! {
     #[cfg(feature = "vision")]
     mod needs_vision {
         cameras_works_as_written: "cameras.md";
+        dashboard_works_as_written: "dashboard.md";
     }
     #[cfg(feature = "wasm")]
     mod needs_wasm {

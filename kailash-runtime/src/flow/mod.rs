@@ -31,6 +31,8 @@ mod memory_link;
 mod node_task;
 mod outbox;
 mod partitioning;
+#[doc(hidden)]
+pub mod recording;
 mod reload;
 mod remote;
 mod replica_order;

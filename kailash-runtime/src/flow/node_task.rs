@@ -224,6 +224,7 @@ impl NodeTask {
                 letters.input = batch.origin.map(|_| batch.input);
             }
             let now = self.flow.clock.now();
+            self.errors.counters.input_taps.offer(batch.input, &batch.items, || self.flow.clock.now());
             self.errors.counters.record_received(
                 &batch.items,
                 batch.dropped,

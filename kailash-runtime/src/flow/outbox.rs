@@ -37,7 +37,7 @@ pub(super) struct Outbox {
     errors: Arc<ErrorHandler>,
     clock: Arc<dyn Clock>,
     /// The id for the next item that has no origin.
-    next_id: u64,
+    pub(super) next_id: u64,
     /// The node's error output, if it has one.
     pub(super) error_port: Option<usize>,
     /// The replica's ticket, if the replicas preserve the item order.

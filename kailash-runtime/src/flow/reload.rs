@@ -85,7 +85,7 @@ impl NodeReloader {
         Self { node_index, plan: Mutex::new(Arc::clone(plan)), wakeup, replicas }
     }
 
-    fn plan(&self) -> MutexGuard<'_, Arc<FlowMember>> {
+    pub(super) fn plan(&self) -> MutexGuard<'_, Arc<FlowMember>> {
         self.plan.locked()
     }
 

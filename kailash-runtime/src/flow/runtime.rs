@@ -13,7 +13,11 @@ use kailash_core::{
     validate::Issues,
     workflow::{Params, Qos},
 };
-use tokio::{runtime::Handle, sync::watch, task::JoinSet};
+use tokio::{
+    runtime::Handle,
+    sync::{mpsc::UnboundedSender, watch},
+    task::JoinSet,
+};
 
 use super::{
     dead_letters::DeadLetters,
@@ -21,6 +25,7 @@ use super::{
     handle::{Flow, FlowControl, FlowFolder},
     item_hold::ItemHold,
     outbox::ItemObserver,
+    recording::{LinkGate, ReplayWiring},
     remote::PeerConnector,
     scope::{FlowPhase, FlowScope},
     thread_placement::{run_bounded, spawn_on_thread},
@@ -64,7 +69,11 @@ pub struct FlowRuntime {
     part: Option<LocalPart>,
     dead_letters: Option<DeadLetters>,
     test_hooks: Option<(Arc<BodyInterceptor>, Arc<ItemObserver>)>,
+    replay: Option<Arc<ReplayWiring>>,
+    before_start: Option<Arc<StartHook>>,
 }
+
+type StartHook = dyn Fn(&FlowControl) -> Result<()> + Send + Sync;
 
 /// The system's clock, with the monotonic time that the executor's timers follow.
 struct ExecutorClock(SystemClock, tokio::time::Instant);
@@ -109,6 +118,8 @@ impl FlowRuntime {
             part: None,
             dead_letters: None,
             test_hooks: None,
+            replay: None,
+            before_start: None,
         }
     }
 
@@ -122,6 +133,23 @@ impl FlowRuntime {
         observer: Arc<ItemObserver>,
     ) -> Self {
         Self { clock, test_hooks: Some((bodies, observer)), ..Self::new(services) }
+    }
+
+    /// Turns the runtime of a test into that of a replay. The bodies of `stand_ins` are sources, whatever leads to them,
+    /// and each start sends the gates of its links to `gates`. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn replaying(mut self, stand_ins: Vec<Text>, gates: UnboundedSender<LinkGate>) -> Self {
+        self.replay = Some(Arc::new(ReplayWiring { stand_ins, gates }));
+        self
+    }
+
+    /// Calls `hook` before any node runs, so that its taps miss no item. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn before_start(mut self, hook: impl Fn(&FlowControl) -> Result<()> + Send + Sync + 'static) -> Self {
+        self.before_start = Some(Arc::new(hook));
+        self
     }
 
     /// Stores dead letters in `letters` instead of the flow's [folder](Self::in_folder). A part that can move has none.
@@ -277,6 +305,7 @@ impl FlowRuntime {
                 .clone()
                 .or_else(|| self.folder.as_deref().map(DeadLetters::in_folder)),
             observer: self.test_hooks.as_ref().map(|(_, observer)| Arc::clone(observer)),
+            replay: self.replay.clone(),
             finished_setup_steps: watch::Sender::new(0),
             origins: Mutex::default(),
             fingerprint,
@@ -307,7 +336,14 @@ impl FlowRuntime {
             nodes.iter().map(|node| (node.node_index, Arc::clone(&node.errors.counters))).collect();
         // Replicas are counted together.
         counters.dedup_by_key(|(index, _)| *index);
-        let servers = Arc::new(servers);
+        let control = FlowControl {
+            scope: Arc::clone(&scope),
+            gauges: gauges.into(),
+            counters: counters.into(),
+            servers: Arc::new(servers),
+            reloaders: reloaders.into(),
+        };
+        self.before_start.iter().try_for_each(|hook| hook(&control))?;
         let mut tasks = JoinSet::new();
         let mut links = JoinSet::new();
         for (client, part) in clients.into_iter().zip(self.part.iter().cycle()) {
@@ -325,10 +361,6 @@ impl FlowRuntime {
                 tasks.spawn(async move { (index, name, task.run().await) });
             }
         }
-        let gauges = gauges.into();
-        let counters = counters.into();
-        let reloaders = reloaders.into();
-        let control = FlowControl { scope, gauges, counters, servers, reloaders };
         Ok(Flow { control, tasks, store: None, retains_ledgers: self.retains_ledgers, link_clients: links })
     }
 }
@@ -348,7 +380,9 @@ impl FlowRuntime {
 
     pub(super) fn environment(&self) -> FlowEnvironment<'_> {
         let interceptor = self.test_hooks.as_ref().map(|(bodies, _)| &**bodies);
-        FlowEnvironment { services: &self.services, has_storage: self.folder.is_some(), interceptor }
+        let stand_ins = self.replay.as_ref().map(|replay| &*replay.stand_ins);
+        let has_storage = self.folder.is_some() || self.replay.is_some();
+        FlowEnvironment { services: &self.services, has_storage, interceptor, stand_ins }
     }
 
     /// Whether `node` runs in this process.

@@ -18,7 +18,10 @@ use kailash_core::{
 };
 use tokio::{runtime::Handle, sync::watch};
 
-use super::{dead_letters::DeadLetters, inbox::DurableOrigin, item_hold::ItemHold, outbox::ItemObserver};
+use super::{
+    dead_letters::DeadLetters, inbox::DurableOrigin, item_hold::ItemHold, outbox::ItemObserver,
+    recording::ReplayWiring,
+};
 use crate::{
     plan::{FlowLink, FlowPlan},
     run::WarningLog,
@@ -62,6 +65,7 @@ pub(super) struct FlowScope {
     pub(super) dead_letters: Option<DeadLetters>,
     /// Set in a test, which also keeps all nodes on its executor.
     pub(super) observer: Option<Arc<ItemObserver>>,
+    pub(super) replay: Option<Arc<ReplayWiring>>,
     pub(super) finished_setup_steps: watch::Sender<usize>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) phase: watch::Sender<FlowPhase>,

@@ -88,6 +88,8 @@ pub(super) struct NodeCounters {
     pub(super) holds_state: AtomicBool,
     pub(super) taps: Taps,
     pub(super) first_items: FirstItems,
+    /// The taps on the items that the node takes from its links.
+    pub(super) input_taps: Taps,
 }
 
 impl NodeCounters {

@@ -6,7 +6,7 @@ use kailash_core::{
     Result,
     exec::OnError,
     node::{Context, RunScope, UnitKey},
-    workflow::Qos,
+    workflow::{Link, Qos},
 };
 use tokio::sync::Notify;
 
@@ -24,6 +24,7 @@ use super::{
     node_task::NodeTask,
     outbox::{Outbox, OutputLink},
     partitioning::Partitioner,
+    recording::REPLAY_ID_BIT,
     reload::NodeReloader,
     remote::{LinkClient, LinkDestination, LinkServer, RemoteLinkBuffer},
     replica_order::OrderTicket,
@@ -159,6 +160,9 @@ impl FlowWiring {
                 });
             outbox.split_outputs.clone_from(&plan.split_outputs);
             outbox.observer.clone_from(&flow.observer);
+            if flow.replay.is_some() {
+                outbox.next_id |= REPLAY_ID_BIT;
+            }
             self.nodes.push(NodeTask {
                 flow: Arc::clone(flow),
                 node_index: index,
@@ -192,7 +196,16 @@ impl FlowWiring {
         let cycle = flow.plan.members[link.from]
             .cycle
             .filter(|index| flow.plan.members[link.to].cycle == Some(*index));
-        let queue = MemoryLink::new(link.link, cycle.is_some(), &wakeup);
+        let replay = flow.replay.as_ref().filter(|_| cycle.is_none());
+        let settings = if replay.is_some() { Link::default() } else { link.link };
+        let queue = MemoryLink::new(settings, cycle.is_some(), &wakeup);
+        let entry = replay.map_or_else(
+            || Arc::clone(&queue),
+            |replay| {
+                let has_consumer = !replay.stand_ins.contains(&flow.plan.members[link.to].id);
+                replay.add_gate(link, has_consumer.then_some(&queue))
+            },
+        );
         let cycle = cycle.map(|index| Arc::clone(self.cycles.entry(index).or_default()));
         if let Some(cycle) = &cycle {
             let link = Arc::clone(&queue);
@@ -201,7 +214,7 @@ impl FlowWiring {
         for replica in endpoints[link.from].replicas.iter_mut().filter(|_| is_upstream_local) {
             let output = link.output;
             let path = link.path.clone();
-            replica.outputs.push(OutputLink { output, path, producer: LinkProducer::new(&queue) });
+            replica.outputs.push(OutputLink { output, path, producer: LinkProducer::new(&entry) });
         }
         if !is_downstream_local {
             let server = LinkServer::for_memory_link(LinkConsumer::new(&queue), link.link, wakeup);
@@ -226,7 +239,7 @@ impl FlowWiring {
         let replicas = &mut endpoints[link.to].replicas;
         let key = flow.plan.members[link.to].partition_by.as_ref().filter(|_| replicas.len() > 1);
         let partitioner =
-            key.map(|key| Partitioner::new((receiver(), link.link), key, replicas.len(), &wakeup));
+            key.map(|key| Partitioner::new((receiver(), settings), key, replicas.len(), &wakeup));
         if let (Some(cycle), Some(partitioner)) = (&cycle, &partitioner) {
             // A weak reference, so that the partitions are dropped with their last consumer.
             let partitioner = Arc::downgrade(partitioner);

@@ -8,6 +8,8 @@
 mod host;
 mod launch;
 mod live;
+mod record;
+mod replay;
 mod run;
 mod table;
 mod watch;
@@ -47,6 +49,8 @@ enum FlowCommand {
     Wait(host::WaitArgs),
     Logs(host::LogsArgs),
     Tap(host::tap::Args),
+    Record(record::Args),
+    Replay(replay::Args),
     /// Show live statistics for the nodes of a flow on a host
     Top(host::TopArgs),
     /// Run one node of an isolated flow
@@ -73,6 +77,8 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
         FlowCommand::Remove(args) => host::change(args, "remove"),
         FlowCommand::Logs(args) => host::logs(args),
         FlowCommand::Tap(args) => host::tap::main(args),
+        FlowCommand::Record(args) => record::main(args),
+        FlowCommand::Replay(args) => replay::main(args),
         FlowCommand::Top(args) => host::top(args, true),
         FlowCommand::Status(args) => host::top(args, false),
         FlowCommand::Start(args) => host::change(args, "start"),

@@ -208,7 +208,7 @@ fn report(
 }
 
 /// Returns the default folder for the durable links of a workflow.
-fn default_state_dir(document: &Document) -> PathBuf {
+pub(super) fn default_state_dir(document: &Document) -> PathBuf {
     let base = document.folder_service().filter(|_| document.short_form).map(|folder| folder.0);
     base.unwrap_or_default().join(state_dir_of(&document.name))
 }

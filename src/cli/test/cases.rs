@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde_saphyr::{MessageFormatter, UserMessageFormatter};
 
 use super::expectation::CaseExpectation;
-use crate::testing::{WorkflowTest, flow_test::FlowScript, render::DURATION_UNITS};
+use crate::testing::{WorkflowTest, flow_test::FlowScript, render::parse_duration};
 
 /// A file of cases.
 #[derive(Deserialize)]
@@ -105,21 +105,6 @@ impl TryFrom<Value> for CaseDuration {
             None => value.as_f64().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()),
         };
         duration.map(Self).ok_or("expected seconds, or a duration such as `500ms`, `1h 30m` or `30d`")
-    }
-}
-
-fn parse_duration(text: &str) -> Option<Duration> {
-    let mut rest = text.trim();
-    let mut millis = 0_u64;
-    loop {
-        let (count, tail) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?);
-        let (unit, tail) = tail.split_at(tail.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(tail.len()));
-        let (_, size) = DURATION_UNITS.into_iter().find(|(name, _)| *name == unit)?;
-        millis = millis.checked_add(count.parse::<u64>().ok()?.checked_mul(size)?)?;
-        rest = tail.trim_start();
-        if rest.is_empty() {
-            return Some(Duration::from_millis(millis));
-        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Handlers for flows, the streaming workflows that the host or its cluster keeps running.
 
 mod dead_letters;
+mod recording;
 mod response;
 mod tap;
 mod video;
@@ -48,7 +49,7 @@ use crate::{
 pub(crate) const TOPIC: Topic = Topic {
     name: "flows",
     description: "Streaming workflows that the host keeps running.",
-    routes: &[routes, dead_letters::routes, tap::routes, video::routes],
+    routes: &[routes, dead_letters::routes, recording::routes, tap::routes, video::routes],
 };
 
 fn routes() -> Vec<Route> {

@@ -17,8 +17,8 @@ type FrameItem<M, V> = (ItemMetadata<M>, u32, V);
 
 /// Collects the items of one frame.
 #[derive(Default)]
-pub(super) struct ItemEncoder {
-    pub(super) count: u32,
+pub(in crate::flow) struct ItemEncoder {
+    pub(in crate::flow) count: u32,
     small: Vec<u8>,
     large: Vec<Bytes>,
     large_bytes: usize,
@@ -29,7 +29,7 @@ impl ItemEncoder {
     ///
     /// # Errors
     /// Kind `Limit`, code `link.item`, for an item that is too large for any frame; an item that cannot be encoded.
-    pub(super) fn add(&mut self, item: &Item) -> Result<bool> {
+    pub(in crate::flow) fn add(&mut self, item: &Item) -> Result<bool> {
         if self.large_bytes + self.small.len() >= TARGET_FRAME_BYTES {
             return Ok(false);
         }
@@ -57,7 +57,7 @@ impl ItemEncoder {
     }
 
     /// Returns the length of the MessagePack section, and the parts of the frame body.
-    pub(super) fn finish(self) -> (u32, Vec<Bytes>) {
+    pub(in crate::flow) fn finish(self) -> (u32, Vec<Bytes>) {
         let small = u32::try_from(self.small.len()).unwrap_or(u32::MAX);
         (small, std::iter::once(Bytes::from(self.small)).chain(self.large).collect())
     }
@@ -67,7 +67,7 @@ impl ItemEncoder {
 ///
 /// # Errors
 /// Kind `Internal` if the body is truncated or invalid.
-pub(super) fn decode_items(count: u32, small: u32, mut body: Bytes) -> Result<Vec<Item>> {
+pub(in crate::flow) fn decode_items(count: u32, small: u32, mut body: Bytes) -> Result<Vec<Item>> {
     let truncated = || Error::internal("a frame with items is truncated");
     if small as usize > body.len() {
         return Err(truncated());

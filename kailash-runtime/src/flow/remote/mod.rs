@@ -32,6 +32,7 @@ mod unix_transport;
 pub use self::redis::{RedisListener, RedisSockets};
 #[cfg(feature = "isolated")]
 pub(super) use frame::{read, write};
+pub(super) use item_codec::{ItemEncoder, decode_items};
 pub(super) use lazy_poll::when_woken;
 pub(super) use link_buffer::RemoteLinkBuffer;
 pub(super) use link_client::{LinkClient, LinkDestination, split_records};

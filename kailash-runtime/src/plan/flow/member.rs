@@ -10,7 +10,10 @@ use kailash_core::{
 };
 
 use super::{FlowGraph, FlowLink, links::split_outputs, node_error, once};
-use crate::plan::{bind::ExtraParams, model::StreamForm, positions::position};
+use crate::{
+    plan::{bind::ExtraParams, model::StreamForm, positions::position},
+    recording::config_digest,
+};
 
 /// A node of a flow.
 pub(crate) struct FlowMember {
@@ -62,6 +65,11 @@ impl FlowMember {
     /// Formats the values of the inputs that have no link.
     pub(crate) fn inputs_debug(&self) -> String {
         format!("{:?}", self.inputs)
+    }
+
+    /// Returns the digest by which a replay notices that the node has changed.
+    pub(crate) fn config_digest(&self) -> Text {
+        config_digest(&self.type_name, &self.configs[1], self.into.as_ref())
     }
 
     /// Returns whether `other` has the same type, config, options and inputs.
@@ -117,10 +125,14 @@ impl FlowGraph<'_> {
         let ports: Vec<usize> =
             self.incoming(index).map(|link| link.input).collect::<BTreeSet<_>>().into_iter().collect();
         let flow = node.options.flow.clone().unwrap_or_default();
+        let replicas = self.replica_count(index, &flow, &ports)?;
+        let split_outputs = split_outputs(workflow, index, &self.links)?;
+        let is_stand_in = self.stand_ins.contains(&node.id);
         Ok(FlowMember {
-            replicas: self.replica_count(index, &flow, &ports)?,
+            replicas: if is_stand_in { 1 } else { replicas },
             setup_step,
-            split_outputs: split_outputs(workflow, index, &self.links)?,
+            // Recorded items are already split.
+            split_outputs: if is_stand_in { Vec::new() } else { split_outputs },
             ports,
             cycle: self.cycles[index],
             partition_by: flow.partition_by.as_ref().map(|key| Path::parse(key)),
@@ -182,6 +194,7 @@ impl FlowGraph<'_> {
             _ => None,
         };
         match (source.or(body.streaming), body.whole, incoming.first()) {
+            (Some(source), ..) if self.stand_ins.contains(&node.id) => Ok(StreamForm::Native(source)),
             (_, Some(whole), None) if is_setup => Ok(StreamForm::Native(once::source_of(whole))),
             (Some(source @ Streaming::Source(_)), _, None) => {
                 let emits_list = |link: &FlowLink| {

@@ -23,7 +23,7 @@ use kailash_core::{
     exec::FailurePolicy,
     node::{Body, Whole},
     validate::Issues,
-    workflow::{Node, Params},
+    workflow::{Node, Params, Qos},
 };
 
 use self::cycles::cycle_membership;
@@ -52,19 +52,24 @@ pub(crate) struct FlowEnvironment<'r> {
     /// Whether links can be durable, which is their default in the short form.
     pub(crate) has_storage: bool,
     pub(crate) interceptor: Option<&'r BodyInterceptor>,
+    /// Set in a replay: the nodes whose bodies are sources of recorded items.
+    pub(crate) stand_ins: Option<&'r [Text]>,
 }
 
 impl FlowEnvironment<'_> {
     fn body_of(&self, node: &Node) -> Result<Body> {
-        let build = || build_body(node, self.services);
-        let body = self
-            .interceptor
-            .map_or_else(build, |intercept| intercept(std::slice::from_ref(&node.id), &build))?;
-        if matches!(body.whole, Some(Whole::Scope(_))) {
-            nested::as_call(node, body, self.services)
-        } else {
-            Ok(body)
-        }
+        let as_call = |body: Body| match body.whole {
+            Some(Whole::Scope(_)) => nested::as_call(node, body, self.services),
+            _ => Ok(body),
+        };
+        // A replay must see the call of a nested workflow, to stop its clock meanwhile.
+        let build = || {
+            let body = build_body(node, self.services)?;
+            if self.stand_ins.is_some() { as_call(body) } else { Ok(body) }
+        };
+        self.interceptor
+            .map_or_else(build, |intercept| intercept(std::slice::from_ref(&node.id), &build))
+            .and_then(as_call)
     }
 }
 
@@ -74,6 +79,7 @@ struct FlowGraph<'w> {
     links: Vec<FlowLink>,
     /// The cycle that each node belongs to.
     cycles: Vec<Option<usize>>,
+    stand_ins: &'w [Text],
 }
 
 impl FlowGraph<'_> {
@@ -102,12 +108,15 @@ impl FlowPlan {
         if !missing.is_empty() {
             return Err(Issues(missing));
         }
-        let cycles = cycle_membership(workflow, &is_local)?;
-        let graph = FlowGraph {
-            workflow,
-            links: links::links_of(workflow, &cycles, environment.has_storage)?,
-            cycles,
-        };
+        let mut cycles = cycle_membership(workflow, &is_local)?;
+        let links = links::links_of(workflow, &cycles, environment.has_storage)?;
+        let stand_ins = environment.stand_ins.unwrap_or_default();
+        // A stand-in takes no items, so it opens its cycle.
+        for index in stand_ins.iter().filter_map(|node| workflow.position(node)) {
+            let opened = cycles[index];
+            cycles.iter_mut().filter(|cycle| **cycle == opened).for_each(|cycle| *cycle = None);
+        }
+        let graph = FlowGraph { workflow, links, cycles, stand_ins };
         let mut values = Vec::new();
         let mut input_offsets = Vec::new();
         for node in workflow.nodes() {
@@ -135,7 +144,15 @@ impl FlowPlan {
                 .map(Arc::new)
         });
         let members = members.collect::<Result<_>>()?;
-        Ok(Self { members, links: graph.links, on_failure: workflow.document().on_failure })
+        let mut links = graph.links;
+        if environment.stand_ins.is_some() {
+            for durable in links.iter_mut().map(|link| &mut link.link).filter(|link| link.qos == Qos::Durable)
+            {
+                durable.capacity.get_or_insert(Qos::Durable.capacity());
+                durable.qos = Qos::Reliable;
+            }
+        }
+        Ok(Self { members, links, on_failure: workflow.document().on_failure })
     }
 
     /// Returns whether the nodes of `other` can replace these nodes without any change to the links.
