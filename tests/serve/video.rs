@@ -15,7 +15,7 @@ async fn deploy_camera(server: &TestServer, change: impl FnOnce(&mut Json)) -> F
     let address = free_address();
     let mut document = json!({"format": "2.0", "name": "door", "links": "realtime", "nodes": {
         "camera": {"type": "Gateway", "config": {"listen": "127.0.0.1:0", "tcp": {"listen": address}}},
-        "count": {"type": "Counter", "from": "camera"},
+        "one": {"type": "Expression", "from": "camera", "config": {"expression": "1"}},
     }});
     change(&mut document);
     let (status, response) = server.post("/workflows", &document).await;
@@ -70,7 +70,7 @@ async fn video_has_frames_with_masked_metadata_and_reports_silence_and_its_end()
 
     let silent = viewer.find(|event| event["problem"].is_string()).await;
     assert!(silent["problem"].as_str().unwrap().starts_with("No signal for "), "{silent}");
-    assert_eq!(server.get("/flows/door").await.1["videos"], json!(["camera.frames"]), "counts are no video");
+    assert_eq!(server.get("/flows/door").await.1["videos"], json!(["camera.frames"]), "numbers are no video");
     server.post("/flows/door/stop", &json!({})).await;
     viewer.find(|event| event["problem"] == "`camera` has ended").await;
     viewer.response.text().await.unwrap();

@@ -6,7 +6,7 @@ use kailash_core::{Error, Text, frames::find_frame, node::Item};
 
 use super::FlowControl;
 
-/// The names of ports that promise frames. A camera that has failed from the start can be told only by them.
+/// The names of ports that promise frames. A camera that has failed from the start is recognised only by them.
 const FRAME_PORTS: [&str; 4] = ["frame", "frames", "image", "picture"];
 
 /// Remembers for the first 64 outputs of a node whether their first item had a frame.
