@@ -15,7 +15,7 @@ mod recipes;
 use std::process::Stdio;
 use std::{
     io::{Read, Write},
-    net::TcpStream,
+    net::{SocketAddr, TcpStream},
     path::{Path, PathBuf},
     process::Command,
     time::{Duration, Instant},
@@ -115,6 +115,14 @@ fn program(name: &str) -> PathBuf {
     folder.join(name)
 }
 
+fn http_get(address: SocketAddr, target: &str) -> std::io::Result<String> {
+    let mut stream = TcpStream::connect(address)?;
+    let mut response = String::new();
+    write!(stream, "GET {target} HTTP/1.0\r\nHost: {address}\r\n\r\n")?;
+    stream.read_to_string(&mut response)?;
+    Ok(response)
+}
+
 #[test]
 fn rust_examples_run() {
     for (name, expected) in [
@@ -139,13 +147,7 @@ fn peak_service_answers_requests_and_has_at_most_45_lines() {
     let mut command = Command::new(program("peak_service"));
     let mut service =
         command.arg(address.to_string()).current_dir(env!("CARGO_MANIFEST_DIR")).spawn().expect("it starts");
-    let get = |query: &str| -> std::io::Result<String> {
-        let mut stream = TcpStream::connect(address)?;
-        let mut response = String::new();
-        write!(stream, "GET /?{query} HTTP/1.0\r\n\r\n")?;
-        stream.read_to_string(&mut response)?;
-        Ok(response)
-    };
+    let get = |query: &str| http_get(address, &format!("/?{query}"));
     let started = Instant::now();
     while get("").is_err() && started.elapsed() < Duration::from_secs(60) {}
     let responses = ["limit=60", "limit=100", "read=other.csv"].map(get);
@@ -308,6 +310,8 @@ mod needs_redis {
 
 #[cfg(feature = "vision")]
 mod needs_vision {
+    use kailash_test_support::process::KillOnDrop;
+
     use super::*;
 
     /// The gateway serves the latest frame while the flow runs, and the detections are written to disk.
@@ -372,5 +376,25 @@ mod needs_vision {
         let log = folder.path().join("camera/detections/00000001.jsonl");
         let log = std::fs::read_to_string(log).expect("the log");
         assert!(!log.is_empty() && log.lines().all(|line| line.contains(r#""label":"face""#)), "{log}");
+    }
+
+    #[test]
+    fn camera_program_shows_both_streams_and_logs_the_detections() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let address = reserve_address();
+        let started = Command::new(program("camera")).arg(address.to_string()).current_dir(&folder).spawn();
+        let mut camera = KillOnDrop(started.expect("it starts"));
+        let log = folder.path().join("detections/00000001.jsonl");
+        let has_frames = || {
+            let response = http_get(address, "/api/fps").ok()?;
+            let rates: Value = serde_json::from_str(response.split_once("\r\n\r\n")?.1).ok()?;
+            Some(["camera", "detections"].iter().all(|topic| rates[topic]["total"].as_f64() > Some(0.0)))
+        };
+        let deadline = Instant::now() + Duration::from_secs(120);
+        while has_frames() != Some(true) || !log.metadata().is_ok_and(|log| log.len() > 0) {
+            assert!(Instant::now() < deadline, "{:?}", http_get(address, "/api/fps"));
+            assert_eq!(camera.0.try_wait().expect("its status"), None);
+            std::thread::sleep(Duration::from_millis(50));
+        }
     }
 }

@@ -7,7 +7,7 @@ use image::{
     imageops::{FilterType, crop_imm, resize},
 };
 use kailash_core::{
-    Kind, Result, Value,
+    Kind, Result,
     node::{
         Body, BuildContext, Context, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter,
     },
@@ -166,7 +166,7 @@ pub(super) fn smooth_resize(picture: &RgbImage, width: u32, height: u32) -> Resu
 #[cfg(test)]
 mod tests {
     use image::Rgb;
-    use kailash_core::{Services, testing::NodeTest, value};
+    use kailash_core::{Services, Value, testing::NodeTest, value};
 
     use super::{super::detection::annotated, *};
 
