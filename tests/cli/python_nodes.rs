@@ -238,7 +238,7 @@ class Stage(Camera):
     let folder = chain(code, &[entry("Camera"), entry("Stage")]);
     let mut flow = start(&folder, &[]);
     block_until("the item has passed", || folder.logged("out").len() == 1);
-    signal(&flow.0, "TERM");
+    signal(&flow.0, "-TERM");
     let status = flow.0.wait().unwrap();
     let stderr = folder.read("stderr");
     assert!(status.success() && stderr.contains("n0: closed") && stderr.contains("n1: closed"), "{stderr}");
@@ -338,7 +338,7 @@ fn folder_reaches_a_host_without_its_hidden_files_and_runs_under_a_policy() {
     author.write("probe/labels.txt", "");
     let folder = Folder::new();
     std::fs::create_dir(folder.path("nodes")).unwrap();
-    let site = Site::start(folder, &["nodes.write=[\"nodes\"]", "host.folder=nodes"]);
+    let site = Site::start(folder, &["--set", "nodes.write=[\"nodes\"]", "--set", "host.folder=nodes"]);
     site.ok(&format!("flow deploy {}", author.path("flow.json").display()));
     site.ok("flow wait chain --timeout 1m");
     assert_eq!(site.folder.logged("nodes/out"), [json!(["__init__.py", "labels.txt"])]);
