@@ -13,8 +13,8 @@ use async_trait::async_trait;
 use kailash_core::{
     Error, Result,
     node::{
-        Body, Context, Emit, Inputs, Item, Outputs, Progress, Run, RunAsync, Source, Stage, StageState,
-        Streaming, Whole,
+        Body, Context, Emit, Inputs, Item, Outputs, Progress, Run, RunAsync, Source, SourceFactory, Stage,
+        StageFactory, StageState, Streaming, Whole,
     },
 };
 
@@ -31,18 +31,36 @@ pub(super) fn observed_body(probe: &Arc<NodeProbe>, mut body: Body) -> Body {
     });
     let probe = Arc::clone(probe);
     match body.streaming.take() {
-        Some(Streaming::Source(factory)) => body.with_source(move |inputs: Inputs, cx: &Context| {
-            let call = RealCall::new(&probe, probe.begin_stream(&inputs, cx));
-            let inner = call.start(|| factory.open(inputs, cx))?;
-            Ok(Box::new(ObservedStream { call, inner }) as Box<dyn Source>)
-        }),
-        Some(Streaming::Stage(factory)) => body.with_stage(move |inputs: Inputs, cx: &Context| {
-            let call = RealCall::new(&probe, probe.begin_stream(&inputs, cx));
-            let inner = call.start(|| factory.open(inputs, cx))?;
-            probe.keeps_state.fetch_or(inner.keeps_state(), Ordering::Relaxed);
-            Ok(Box::new(ObservedStream { call, inner }) as Box<dyn Stage>)
-        }),
+        Some(Streaming::Source(inner)) => body.with_source(ObservedFactory { probe, inner }),
+        Some(Streaming::Stage(inner)) => body.with_stage(ObservedFactory { probe, inner }),
         None => body,
+    }
+}
+
+/// Opens real sources or stages.
+struct ObservedFactory<F> {
+    probe: Arc<NodeProbe>,
+    inner: F,
+}
+
+impl SourceFactory for ObservedFactory<Arc<dyn SourceFactory>> {
+    fn open(&self, inputs: Inputs, cx: &Context) -> Result<Box<dyn Source>> {
+        let call = RealCall::new(&self.probe, self.probe.begin_stream(&inputs, cx));
+        let inner = call.start(|| self.inner.open(inputs, cx))?;
+        Ok(Box::new(ObservedStream { call, inner }))
+    }
+}
+
+impl StageFactory for ObservedFactory<Arc<dyn StageFactory>> {
+    fn open(&self, inputs: Inputs, cx: &Context) -> Result<Box<dyn Stage>> {
+        let call = RealCall::new(&self.probe, self.probe.begin_stream(&inputs, cx));
+        let inner = call.start(|| self.inner.open(inputs, cx))?;
+        self.probe.keeps_state.fetch_or(inner.keeps_state(), Ordering::Relaxed);
+        Ok(Box::new(ObservedStream { call, inner }))
+    }
+
+    fn as_source(&self) -> Option<Arc<dyn SourceFactory>> {
+        Some(Arc::new(ObservedFactory { probe: Arc::clone(&self.probe), inner: self.inner.as_source()? }))
     }
 }
 

@@ -345,6 +345,16 @@ fn folder_reaches_a_host_without_its_hidden_files_and_runs_under_a_policy() {
 }
 
 #[test]
+fn test_of_a_flow_runs_a_real_source_and_a_real_stage() {
+    let code = format!("{NUMBERS}def double(n):\n    return 2 * n\n");
+    let folder = chain(&code, &[json!({"entry": "numbers", "count": 3}), entry("double")]);
+    let cases = "cases: [{ name: doubles, until: 1s, expect: { items: { n1.items: [0, 2, 4] } } }]";
+    folder.write("flow.test.yaml", cases);
+    let output = folder.kailash(&["test", "flow.json"]);
+    assert!(output.code == 0 && output.out.contains("1 passed"), "{output:?}");
+}
+
+#[test]
 fn program_keeps_state_by_key_and_a_bad_answer_fails_only_its_item() {
     let script = r#"
 while read -r line; do
