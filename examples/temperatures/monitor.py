@@ -20,7 +20,7 @@ class Reading:
 
 
 class Sensors:
-    """Stands in for the sensors. Its position is state, so it goes on after a crash."""
+    """Stands in for the sensors. Its position is state, so it resumes after a crash."""
 
     def __init__(self, machines: int, minutes: int) -> None:
         self.machines = machines

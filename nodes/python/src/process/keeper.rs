@@ -99,7 +99,7 @@ impl ProcessKeeper {
             Ok(launched) => launched,
             Err(error) => {
                 report(&error);
-                tracing::warn!(target: "kailash::print", "{id}: the previous code goes on");
+                tracing::warn!(target: "kailash::print", "{id}: the previous code keeps running");
                 return Ok(());
             }
         };
