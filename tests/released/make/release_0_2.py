@@ -198,6 +198,40 @@ def stages(root):
     return {"kind": "stages", "ticks": ticks, "keys": keys, "size": size}
 
 
+def python_state(root):
+    """A Python source with its position, a Python class with state by key, and a program with state."""
+    work, count = root / "work", 400
+    (work / "nodes.py").write_text(PYTHON_NODES)
+    program = """sed -u -E 's/.*"state":null.*/{"items": ["first"], "state": "seen"}/; t; s/.*/{}/'"""
+    nodes = {
+        "numbers": node("Python", path="nodes.py", entry="Numbers", fps=200, count=count),
+        "sums": node("Python", path="nodes.py", entry="Sums", key="n % 3") | {"from": "numbers"},
+        "first": node("Program", command=["sh", "-c", program]) | {"from": "numbers"},
+    } | {f"log-{name}": node("JSONLinesLog", folder=name) | {"from": name} for name in ("sums", "first")}
+    killed_flow(root, {"format": "2.0", "name": "python", "nodes": nodes}, lambda: len(logged(work / "sums")) > 50 and logged(work / "first"))
+    assert len(logged(work / "sums")) < count - 50, "too few items are left to show a forgotten state"
+    return {"kind": "python_state", "count": count}
+
+
+PYTHON_NODES = """\
+import collections
+
+class Numbers:
+    def __init__(self, count):
+        self.count, self.n = count, 0
+    def loop(self):
+        self.n += 1
+        return {"n": self.n} if self.n <= self.count else None
+
+class Sums:
+    def __init__(self):
+        self.seen = collections.deque()
+    def loop(self, item):
+        self.seen.append(item["n"])
+        return sum(self.seen)
+"""
+
+
 def keyed(root):
     """A short document whose nodes hold state by key, timers and half-written files, and a dead letter."""
     work, ticks = root / "work", 300
@@ -366,7 +400,7 @@ def formats_of(name):
     return {format: number for format, number, sets in rows if f"`{name}`" in sets}
 
 
-SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages, "keyed-0.2": keyed, "signature-0.2": signature, "retry-0.2": retry, "set-0.2": applied, "placed-0.2": placed, "data-0.2": edge_data,
+SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages, "keyed-0.2": keyed, "python-0.2": python_state, "signature-0.2": signature, "retry-0.2": retry, "set-0.2": applied, "placed-0.2": placed, "data-0.2": edge_data,
         "devices-0.2": devices, "functions-0.2": functions, "recovery-0.2": recovery, "restored-0.2": restored}
 for name in sys.argv[2:] or SETS:
     with tempfile.TemporaryDirectory() as folder:
