@@ -31,7 +31,7 @@ PUBLIC_TEST_SUPPORT = ("kailash-core/src/testing/node.rs", "src/testing/")
 # Every dotted string literal counts as a code unless it matches one of these patterns.
 # A literal that is passed to a constructor of errors, issues or findings always counts.
 NOT_CODES = {
-    "files": """*.css *.js *.svg *.xml addresses.json audit.jsonl catalog.json clock.json credentials.json cursor.json
+    "files": """*.css *.jpg *.js *.svg *.xml addresses.json audit.jsonl catalog.json clock.json credentials.json cursor.json
         app.py function.toml function.wasm function.wat hub.db unfinished.tmp formats.json index.html keys.json
         kailash.toml models.sqlite tokenizer.json sensors.csv source.yaml today.jsonl workflow.test.yaml workflow.yaml cpu.cfs_* memory.current memory.max memory.stat""",
     "settings": """*.tls.* audit.max_bytes columns.field columns.limit devices.ke*_days devices.max_* host.data host.drain_s host.folder http.*_timeout_s
@@ -42,7 +42,7 @@ NOT_CODES = {
         monitor.deep monitor.detailed monitor.every_s monitor.interval_s""",
     "paths in documents": """auth.api_key.* auth.basic.* auth.bearer auth.digest.* auth.oauth2.* config.item config.output
         config.steps config.workflow config.workflow_file meta.next nodes.*.config.* pagination.allowed_origins
-        grants.* settings.url response.status_code services.url spec.environment targets.*""",
+        grants.* tcp.idle_timeout_s tcp.listen settings.url response.status_code services.url spec.environment targets.*""",
     "events": """cycle.turned disk.full disk.has_room entry.deleted entry.put event.ordered leader.changed lease.freed
         lease.granted member.stopped members.changed node.failed node.finished node.progress node.retrying
         node.skipped node.started node.suspended node.woken peer.back peer.lost proposal.accepted quorum.lost
