@@ -67,19 +67,32 @@ fn url_secret_ranges(text: &str) -> Vec<Range<usize>> {
         let rest = &rest[..rest.find("://").unwrap_or(rest.len())];
         let url =
             &rest[..rest.find(|c: char| c.is_whitespace() || "\"`<>".contains(c)).unwrap_or(rest.len())];
-        let authority = &url[..url.find(['/', '?', '#']).unwrap_or(url.len())];
-        if let Some((user, _)) = authority.rsplit_once('@')
-            && let Some(colon) = user.find(':')
-        {
-            ranges.push(start + colon + 1..start + user.len());
-        }
-        if let Some((before, query)) = url.split_once(['?', '&']) {
-            ranges.extend(query_secret_ranges(query, start + before.len() + 1));
+        let password = password_range(url);
+        let after_user = password.as_ref().map_or(0, |password| password.end);
+        ranges.extend(password.map(|password| start + password.start..start + password.end));
+        if let Some((before, query)) = url[after_user..].split_once(['?', '&']) {
+            ranges.extend(query_secret_ranges(query, start + after_user + before.len() + 1));
         }
         from = start + url.len();
     }
     ranges.retain(|range| is_literal(&text[range.clone()]));
     ranges
+}
+
+/// Returns the range of the password in a URL without its scheme. People leave `#`, `?` and `/` in it unencoded.
+fn password_range(url: &str) -> Option<Range<usize>> {
+    let (authority, rest) = url.split_at(url.find(['/', '?', '#']).unwrap_or(url.len()));
+    let colon = authority.find(':')?;
+    let is_port = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit()) && !rest.starts_with('#');
+    let user_end = match authority.rfind('@') {
+        Some(at) if at > colon && rest.starts_with('#') => {
+            url[..url.find('/').unwrap_or(url.len())].rfind('@')
+        }
+        Some(at) => Some(at).filter(|at| *at > colon),
+        None if authority.contains(['[', '{', ',']) || is_port(&authority[colon + 1..]) => None,
+        None => url.find('@'),
+    };
+    Some(colon + 1..user_end?)
 }
 
 /// Returns the ranges of the secret parameters of a query or form that starts at `offset`.
@@ -291,6 +304,9 @@ mod tests {
     fn mask_urls_masks_passwords_and_secret_parameters() {
         for (text, expected) in [
             ("see `https://u:p@ss@h/a`", "see `https://u:***@h/a`"),
+            ("rtsp://u:p@s#1@h:1/a rtsp://u:1#2@h", "rtsp://u:***@h:1/a rtsp://u:***@h"),
+            ("ftp://u:p/s?token=1@h/a?token=2", "ftp://u:***@h/a?token=***"),
+            ("http://h:80?to=a@b http://[::1]/a@b", "http://h:80?to=a@b http://[::1]/a@b"),
             ("redis://:pw@h:1,redis://:pw@g", "redis://:***@h:1,redis://:***@g"),
             ("http://h/?a=1&api_key=k&page_token=2", "http://h/?a=1&api_key=***&page_token=2"),
             ("https://h/a?back=https://x/b&api_key=k", "https://h/a?back=https://x/b&api_key=***"),
