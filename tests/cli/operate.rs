@@ -123,6 +123,27 @@ fn suspended_run_is_awaited_with_a_limit_signalled_and_cancelled() {
 }
 
 #[test]
+fn only_the_last_attempt_of_a_schedule_is_retried_and_a_retry_replaces_the_next_attempt() {
+    let site = Site::with(SHARES, &[]);
+    site.ok("schedule add twice --workflow shares --every 1h --attempts 2");
+    let has_failed_twice = || site.listed("--status failed", "status") == json!(["failed", "failed"]);
+    Wait::new("both attempts have failed").blocking(|| has_failed_twice().then_some(()));
+    site.ok("runs retry --all --param parts=1");
+    assert_eq!(site.listed("--status completed", "status"), json!(["completed"]));
+
+    let site = Site::with(SHARES, &[]);
+    site.ok("schedule add paused --workflow shares --every 1h --attempts 99 --max-runs 1");
+    site.wait_for("schedule list", "failing");
+    site.ok("schedule pause paused");
+    Wait::new("the last attempt is retried")
+        .blocking(|| (site.kailash("runs retry last --param parts=1").code == 0).then_some(()));
+    let runs = site.listed("", "status");
+    site.ok("schedule resume paused");
+    site.wait_for("schedule list", "completed");
+    assert_eq!(site.listed("", "status"), runs);
+}
+
+#[test]
 fn past_times_of_a_schedule_are_filled_once_and_each_run_knows_its_time() {
     let site = Site::with(SHARES, &[]);
     site.ok(

@@ -330,7 +330,12 @@ impl RecordDriver {
     async fn submit(&self, name: &str, record: &ScheduleRecord, at: Timestamp) -> Result<RunId> {
         let key = record.owner.as_ref().map(|owner| self.key_of(owner)).transpose()?;
         let mut request = self.scheduler.request(&record.definition, record.owner.as_ref()).await?;
-        request.key = Some(occurrence_key(request.workflow.name(), name, &at));
+        let workflow = request.workflow.name();
+        // If the last attempt could not start, the last run is an older one, which has another error.
+        let failed = record.last_run_id.zip(record.progress.retried_failure());
+        let attempt_key = failed
+            .and_then(|(run, failure)| self.scheduler.runs.next_attempt_key(run, workflow, &failure.code));
+        request.key = Some(attempt_key.unwrap_or_else(|| occurrence_key(workflow, name, &at)));
         let time = record.definition.rule()?.latest(at);
         let submitted =
             self.scheduler.submit(name, time, request, key).await.map_err(|error| match error {

@@ -201,6 +201,11 @@ impl ScheduleProgress {
         !self.paused && (self.next_run.is_some() || self.exhausted)
     }
 
+    /// Returns the failure that the next run repeats, if it is a further attempt.
+    pub(super) fn retried_failure(&self) -> Option<&ScheduleFailure> {
+        self.last_error.as_ref().filter(|_| self.retries > 0)
+    }
+
     /// Returns when the schedule is due. However many occurrences were missed, they make one run.
     #[doc(hidden)]
     pub fn due_at(&self) -> Option<Timestamp> {

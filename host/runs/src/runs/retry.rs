@@ -88,6 +88,14 @@ impl Runs {
         self.0.store.state.locked().table.run_for_key(key).ok().flatten()
     }
 
+    /// Returns the key for a schedule's next attempt after `run`, if that has failed with `code`. It is the key of the
+    /// retry, so that only one of them happens.
+    #[doc(hidden)]
+    pub fn next_attempt_key(&self, run: RunId, workflow: &str, code: &str) -> Option<SubmitKey> {
+        let mut state = self.0.store.state.locked();
+        (state.table.facts_mut(run)?.error.as_deref()?.code == code).then(|| retry_key(run, workflow))
+    }
+
     /// Refuses to delete the only record that a run has been retried.
     pub(super) async fn check_not_needed_retry(&self, run: RunId) -> Result<()> {
         let retried = self.origin(run).await.and_then(|origin| origin.retry_of);
