@@ -25,6 +25,8 @@ const OUTPUT_OPTIONS: &str = "-map 0:v:0 -fps_mode passthrough -c:v mjpeg -q:v 3
 const OUTPUT_TYPE: &str = "multipart/x-mixed-replace; boundary=frame";
 /// The encoder fails on a repeated timestamp, which cameras do send.
 const RENUMBER_FILTER: &str = "setpts=N/TB";
+/// With `-reinit_filter 0`, scales to the first frame's size. Rebuilt filters would count the frames from 0 again.
+const FIRST_SIZE_FILTER: &str = "scale=iw:ih";
 /// The child inherits no other variables, because they may hold passwords.
 const INHERITED_VARIABLES: [&str; 2] = ["PATH", "LD_LIBRARY_PATH"];
 const MAX_MESSAGES: usize = 4;
@@ -76,6 +78,7 @@ pub(super) struct FfmpegProcess {
 impl FfmpegProcess {
     pub(super) fn start(program: &Path, input: FfmpegInput) -> Result<Self> {
         let FfmpegInput { protocols, formats, options, address, mut filters } = input;
+        filters.insert(0, FIRST_SIZE_FILTER.to_owned());
         filters.push(RENUMBER_FILTER.to_owned());
         let mut child = Command::new(program)
             .args([
@@ -88,7 +91,7 @@ impl FfmpegProcess {
                 formats,
             ])
             .args(options.split_whitespace())
-            .arg("-i")
+            .args(["-reinit_filter", "0", "-i"])
             .arg(address)
             .args(["-vf", &filters.join(",")])
             .args(OUTPUT_OPTIONS.split_whitespace())

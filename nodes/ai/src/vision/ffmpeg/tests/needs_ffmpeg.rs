@@ -45,6 +45,19 @@ async fn usual_formats_give_each_frame_once_for_each_play() {
 }
 
 #[tokio::test]
+async fn video_that_changes_its_resolution_keeps_the_first() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = encode(folder.path(), "clip.h264");
+    let video = example("bunny_320x180_mjpeg.avi");
+    let options = ["-nostdin", "-loglevel", "error", "-i", &video, "-pix_fmt", "yuv420p", "-f", "h264", "-"];
+    let larger = std::process::Command::new("ffmpeg").args(options).output().unwrap().stdout;
+    fs::write(&path, [fs::read(&path).unwrap(), larger].concat()).unwrap();
+    let frames = pull(&mut *open(file_config(&path), None), usize::MAX).await.unwrap();
+    assert_eq!(frames.len(), 2 * 63);
+    assert_eq!(picture::decode(frames[100].value.as_bytes().unwrap()).unwrap().dimensions(), (160, 90));
+}
+
+#[tokio::test]
 async fn file_resumes_after_its_last_frame_and_plays_at_its_own_rate() {
     let folder = tempfile::tempdir().unwrap();
     let path = encode(folder.path(), "clip.mp4");
