@@ -53,13 +53,13 @@ pub(super) enum DlqCommand {
     },
     /// Move a dead letter back to its queue, or send it to its node again
     Retry {
-        /// Id of the dead letter
+        /// Id of the dead letter, or `all` for those of a flow
         id: String,
     },
     /// Delete a dead letter
     #[command(alias = "rm", alias = "delete", alias = "drop")]
     Remove {
-        /// Id of the dead letter
+        /// Id of the dead letter, or `all` for those of a flow
         id: String,
     },
 }

@@ -228,7 +228,9 @@ fn print_dead_letters(health: &[NodeHealth], state_dir: &Path, start_dir: &Path)
     }
     let label = TermPainter::stderr().yellow("note");
     let is_default = state_dir.parent() == Some(start_dir.join("kailash-flows").as_path());
-    let option = match state_dir.file_name().filter(|_| is_default) {
+    // With a URL, `--flow` means a flow of that host.
+    let has_url = std::env::var_os("KAILASH_URL").is_some();
+    let option = match state_dir.file_name().filter(|_| is_default && !has_url) {
         Some(name) => format!("--flow {}", name.to_string_lossy()),
         None => format!("--keep {}", state_dir.display()),
     };

@@ -47,7 +47,13 @@ impl NodeType for FileWriter {
 fn write(path: &Path, data: &Value) -> Result<u64> {
     let content = data.as_bytes().ok_or_else(|| {
         let message = format!("`data` must be bytes, not {}", data.kind());
-        Error::invalid("input.kind", message).with_hint("write text with TextWriter")
+        let hint = match data {
+            Value::Array(_) => {
+                "for a frame, set `jpeg: true` in the node before, or add a ResizeImage with it"
+            }
+            _ => "write text with TextWriter",
+        };
+        Error::invalid("input.kind", message).with_hint(hint)
     })?;
     let mut file = AtomicFile::create(path)?;
     file.write_all(content).map_err(|error| Error::io(path, error))?;
