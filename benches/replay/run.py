@@ -44,7 +44,9 @@ def main() -> None:
         times = []
         for _ in range(5):
             started = time.perf_counter()
-            report = subprocess.check_output([program, "flow", "replay", "rec", "--flow", "flow.yaml", "--json"], cwd=folder)
+            report = subprocess.check_output(
+                [program, "flow", "replay", "rec", "--flow", "flow.yaml", "--json"], cwd=folder
+            )
             times.append(time.perf_counter() - started)
     compared = sum(link["same"] for link in json.loads(report)["links"])
     median = statistics.median(times)

@@ -1,6 +1,9 @@
 //! Sends the code of `Python` nodes to a host with their document, as artifacts.
 
-use std::path::{Path, PathBuf};
+use std::{
+    io::Write,
+    path::{Path, PathBuf},
+};
 
 use kailash_core::{Error, artifact::ArtifactHash, node::NodeType, path_text, workflow::Document};
 use kailash_nodes::code::{Python, is_code_file};
@@ -10,6 +13,7 @@ use super::{
     load::registry,
     refusal::Refusal,
     remote::{ClientError, HostClient},
+    term::{TermPainter, err},
 };
 
 /// The files and folders that documents name by their hash.
@@ -41,6 +45,11 @@ impl NodeCode {
     /// Uploads what the host lacks.
     pub(super) async fn upload(&self, client: &HostClient) -> Result<(), ClientError> {
         for (path, hash) in &self.0 {
+            if path.join(".venv").is_dir() {
+                let label = TermPainter::stderr().yellow("note");
+                let note = "is not sent: create it on the host, or the node uses the host's `python3`";
+                drop(writeln!(err(), "{label}: `{}/.venv` {note}", path.display()));
+            }
             if artifact::put_some(client, path, is_code_file).await? != *hash {
                 let message = format!("`{}` has changed during the deployment", path.display());
                 return Err(Error::invalid("artifact.source", message)

@@ -62,6 +62,10 @@ impl StageFactory for ObservedFactory<Arc<dyn StageFactory>> {
     fn as_source(&self) -> Option<Arc<dyn SourceFactory>> {
         Some(Arc::new(ObservedFactory { probe: Arc::clone(&self.probe), inner: self.inner.as_source()? }))
     }
+
+    fn is_keyed(&self) -> bool {
+        self.inner.is_keyed()
+    }
 }
 
 fn observed_run(probe: Arc<NodeProbe>, run: Arc<dyn Run>) -> Arc<dyn Run> {

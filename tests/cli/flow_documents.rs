@@ -43,6 +43,22 @@ fn validate_accepts_what_only_a_flow_can_run() {
 }
 
 #[test]
+fn replicas_of_a_node_with_a_key_need_a_partition() {
+    for node in ["Changes, config: { key: tick }", "Python, config: { key: tick, path: count.py }"] {
+        for (partition, codes) in [("", &["flow.replicas"][..]), (", partition_by: tick", &[])] {
+            let clock = "clock: { type: Timer, config: { every: 1 } }";
+            let keyed = format!("keyed: {{ type: {node}, from: clock, flow: {{ replicas: 2{partition} }} }}");
+            let folder = Folder::with("flow.yaml", format!("format: '2.0'\nnodes: {{ {clock}, {keyed} }}"));
+            assert_eq!(
+                folder.kailash(&["validate", "--json", "--flow", "flow.yaml"]).codes(),
+                codes,
+                "{keyed}"
+            );
+        }
+    }
+}
+
+#[test]
 fn validate_reports_what_flow_run_rejects() {
     let invalid = OPTIONS.replace("in.jsonl } }", "in.jsonl }, flow: { replicas: 2 } }");
     let folder = Folder::with("reliable.yaml", &invalid);

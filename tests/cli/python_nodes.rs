@@ -191,6 +191,75 @@ fn state_by_key_survives_kills_exactly_once_and_takes_new_arguments() {
 }
 
 #[test]
+fn new_arguments_replace_a_set_that_no_item_has_changed() {
+    let code = r#"
+class Guard:
+    def __init__(self, allowed):
+        self.allowed = set(allowed)
+        self.seen = {"first", "second"}
+    def loop(self, n):
+        self.seen.add(n)
+        return [len(self.allowed), len(self.seen)]
+def once(n):
+    import time
+    yield n
+    time.sleep(600)
+"#;
+    let flow = |n: usize, allowed: &str| {
+        let guard = json!({"entry": "Guard", "allowed": allowed});
+        chain(code, &[json!({"entry": "once", "n": n}), guard])
+    };
+    let folder = flow(0, "");
+    for (n, allowed) in [(1, "abcdefghijklmnop"), (2, "a")] {
+        folder.write("flow.json", flow(n, allowed).read("flow.json"));
+        let mut running = start(&folder, &[]);
+        block_until("the item has passed", || folder.logged("out").len() == n);
+        signal(&running.0, "-TERM");
+        running.0.wait().unwrap();
+    }
+    assert_eq!(json!(folder.logged("out")), json!([[16, 3], [1, 4]]));
+}
+
+#[test]
+fn state_that_refers_to_the_node_is_refused() {
+    let code = "class Count:\n    def __init__(self):\n        self.steps = [self.loop]\n    def loop(self, n): ...\n";
+    let output = run(&chain(&format!("{code}{NUMBERS}"), &[entry("numbers"), entry("Count")]));
+    assert!(output.code != 0 && output.err.contains("`self.steps` is state"), "{output:?}");
+}
+
+#[test]
+fn setup_that_fails_once_after_a_crash_repeats_no_item_and_keeps_the_state() {
+    let code = r#"
+import os
+class Count:
+    def __init__(self):
+        self.count = 0
+    def setup(self):
+        if os.path.exists("busy"):
+            os.rename("busy", "free")
+            raise OSError("the device is busy")
+    def loop(self, n):
+        if n == 3 and not os.path.exists("free"):
+            open("busy", "w")
+            os._exit(1)
+        self.count += 1
+        return self.count
+"#;
+    let count = json!({"entry": "Count", "sandbox_mode": "trusted"});
+    let folder = chain(&format!("{code}{NUMBERS}"), &[entry("numbers"), count]);
+    folder.write("flow.json", folder.read("flow.json").replacen('{', r#"{"links": "reliable","#, 1));
+    assert_eq!(items(&folder), json!([1, 2, 3, 4, 5]));
+}
+
+#[test]
+fn value_that_cannot_leave_a_generator_fails_alone() {
+    let code = "def values():\n    yield from [{1: 'a', '1': 'b'}, {'id': 2**64}, 'x' * (65 << 20), {1: 2**64 - 1}]\n";
+    let folder = chain(code, &[json!({"memory_mb": 1000})]);
+    assert_eq!(items(&folder), json!([{"1": u64::MAX}]));
+    assert_eq!(folder.logged("errors").len(), 3);
+}
+
+#[test]
 fn sink_takes_parts_of_batches_from_several_inputs_and_replicas_have_their_own_process() {
     let code = r#"
 import os
@@ -374,6 +443,13 @@ done
     let codes = ["program.failed", "program.answer", "process.died", "program.answer"];
     assert_eq!(failures(&folder), json!((2..).zip(codes).collect::<Vec<_>>()));
     assert!(folder.logged("errors")[2]["message"].as_str().unwrap().ends_with("3: the sensor is gone"));
+}
+
+#[test]
+fn line_that_a_program_adds_to_its_answers_fails_the_flow() {
+    let program = json!({"command": ["sh", "-c", "while read -r line; do echo {}; done; echo {}"]});
+    let output = run(&chain(NUMBERS, &[entry("numbers"), program]));
+    assert!(output.code == 1 && output.err.contains("program.answer"), "{output:?}");
 }
 
 /// `tests/slow tools` installs the environment.

@@ -88,6 +88,32 @@ fn replay_sees_an_inserted_node_and_doubts_a_change_that_did_not_run() {
 }
 
 #[test]
+fn changed_code_of_a_node_that_does_not_run_is_a_doubt() {
+    let document = r#"
+format: "2.0"
+name: code
+nodes:
+  clock: { type: Timer, config: { every: 0.01 } }
+  python: { type: Python, from: clock, config: { path: node.py, sandbox_mode: trusted } }
+  shell: { type: Program, from: python, config: { command: [sh, node.sh] } }
+"#;
+    let site = Site::start(Folder::with("flow.yaml", document), &[]);
+    let folder = &site.folder;
+    folder.write("node.py", "def same(item):\n    return item\n");
+    folder.write("node.sh", "while read -r line; do echo {}; done\n");
+    site.ok("flow deploy flow.yaml");
+    site.ok("flow record code --to hosted --for 100ms");
+    run(folder, 0, "flow record --flow flow.yaml --to local --for 100ms");
+    let changed = |recording| {
+        let report = folder.kailash(&["flow", "replay", recording, "--flow", "flow.yaml", "--json"]).json();
+        report["doubts"].to_string().matches("has changed").count()
+    };
+    assert_eq!(["hosted", "local"].map(changed), [0, 0]);
+    ["node.py", "node.sh"].iter().for_each(|file| folder.write(file, folder.read(file) + "# changed\n"));
+    assert_eq!(["hosted", "local"].map(changed), [2, 2]);
+}
+
+#[test]
 fn recording_is_private_and_mistakes_are_refused() {
     let folder = recorded(ROOMS);
     let files = fs::read_dir(folder.path("rec")).unwrap().map(|file| file.unwrap().path());

@@ -6,7 +6,10 @@ use super::ComputedInputs;
 use crate::{
     Error, Result, Value,
     exec::Timestamp,
-    node::{Body, BoxFuture, Context, Inputs, Outcome, Restore, Run, RunAsync, Streaming, Whole},
+    node::{
+        Body, BoxFuture, Context, Inputs, Outcome, Restore, Run, RunAsync, Source, SourceFactory, Stage,
+        StageFactory, Streaming, Whole,
+    },
 };
 
 impl ComputedInputs {
@@ -45,20 +48,10 @@ impl ComputedInputs {
     }
 
     fn wrap_streaming(self: &Arc<Self>, form: Streaming) -> Streaming {
-        let computed = Arc::clone(self);
+        let inputs = Arc::clone(self);
         match form {
-            Streaming::Source(factory) => {
-                Streaming::Source(Arc::new(move |mut inputs: Inputs, cx: &Context| {
-                    computed.apply(&mut inputs, cx)?;
-                    factory.open(inputs, cx)
-                }))
-            }
-            Streaming::Stage(factory) => {
-                Streaming::Stage(Arc::new(move |mut inputs: Inputs, cx: &Context| {
-                    computed.apply(&mut inputs, cx)?;
-                    factory.open(inputs, cx)
-                }))
-            }
+            Streaming::Source(body) => Streaming::Source(Arc::new(ComputedBody { inputs, body })),
+            Streaming::Stage(body) => Streaming::Stage(Arc::new(ComputedBody { inputs, body })),
         }
     }
 
@@ -73,6 +66,28 @@ impl ComputedInputs {
 struct ComputedBody<B: ?Sized> {
     inputs: Arc<ComputedInputs>,
     body: Arc<B>,
+}
+
+impl SourceFactory for ComputedBody<dyn SourceFactory> {
+    fn open(&self, mut inputs: Inputs, cx: &Context) -> Result<Box<dyn Source>> {
+        self.inputs.apply(&mut inputs, cx)?;
+        self.body.open(inputs, cx)
+    }
+}
+
+impl StageFactory for ComputedBody<dyn StageFactory> {
+    fn open(&self, mut inputs: Inputs, cx: &Context) -> Result<Box<dyn Stage>> {
+        self.inputs.apply(&mut inputs, cx)?;
+        self.body.open(inputs, cx)
+    }
+
+    fn as_source(&self) -> Option<Arc<dyn SourceFactory>> {
+        Some(Arc::new(ComputedBody { inputs: Arc::clone(&self.inputs), body: self.body.as_source()? }))
+    }
+
+    fn is_keyed(&self) -> bool {
+        self.body.is_keyed()
+    }
 }
 
 impl Run for ComputedBody<dyn Run> {

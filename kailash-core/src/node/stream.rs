@@ -222,6 +222,11 @@ pub trait StageFactory: Send + Sync {
     fn as_source(&self) -> Option<Arc<dyn SourceFactory>> {
         None
     }
+
+    /// Returns whether the stage has a state for each key, so that replicas need `partition_by`.
+    fn is_keyed(&self) -> bool {
+        false
+    }
 }
 
 impl<F: Fn(Inputs, &Context) -> Result<Box<dyn Stage>> + Send + Sync> StageFactory for F {

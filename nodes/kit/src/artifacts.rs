@@ -34,6 +34,12 @@ impl NodeArtifacts {
         self.source.send_replace(Some(Arc::new(move |hash| Box::pin(fetch(hash)))));
     }
 
+    /// Returns whether this process is a host.
+    #[doc(hidden)]
+    pub fn has_source(&self) -> bool {
+        self.is_announced.load(Ordering::Relaxed) || self.source.borrow().is_some()
+    }
+
     /// Returns the content of an artifact, or `None` outside a host.
     #[doc(hidden)]
     pub async fn fetch(&self, hash: ArtifactHash) -> Result<Option<Vec<u8>>> {

@@ -19,6 +19,7 @@ use kailash_nodes_kit::{
     policy::FileAccess,
     secret::{SecretRef, read_environment},
 };
+use rustix::io::ioctl_fionread;
 use serde::{Deserialize, Deserializer, Serialize};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
@@ -87,7 +88,9 @@ struct ProgramLauncher {
 impl ProgramLauncher {
     /// Returns the command, if the policy allows it. Blocks.
     fn command(&self) -> Result<Command> {
-        for secret in self.environment.values().filter_map(|value| SecretRef::parse(value)) {
+        // The names count too: one such as `BASH_ENV` or `LD_PRELOAD` would make a listed program run other code.
+        let names = self.environment.keys().map(|name| SecretRef::Env(name.to_string()));
+        for secret in names.chain(self.environment.values().filter_map(|value| SecretRef::parse(value))) {
             self.files.policy.check_secret(&secret)?;
         }
         let environment = read_environment(&self.environment, "process.secret")?;
@@ -207,9 +210,13 @@ impl ProgramProcess {
 }
 
 fn violation(problem: &str) -> Fault {
+    Fault::Lost(bad_answer(problem))
+}
+
+fn bad_answer(problem: &str) -> Error {
     let hint =
         r#"answer each line with one line such as {"items": [1]}, and print everything else to stderr"#;
-    Fault::Lost(Error::node("program.answer", format!("the program's answer {problem}")).with_hint(hint))
+    Error::node("program.answer", format!("the program's answer {problem}")).with_hint(hint)
 }
 
 #[async_trait]
@@ -219,6 +226,10 @@ impl NodeProcess for ProgramProcess {
     }
 
     async fn send(&mut self, request: Request<'_>, _: &Context) -> Result<usize, Fault> {
+        // A line that came late would count as the answer to this item.
+        if ioctl_fionread(self.stdout.get_ref()).is_ok_and(|waiting| waiting > 0) {
+            return Err(violation("to the previous item has more than one line"));
+        }
         let item = request.items.first();
         self.key = request.keys[0].clone();
         let line = serde_json::to_vec(&RequestLine {
@@ -284,7 +295,11 @@ impl NodeProcess for ProgramProcess {
         if is_busy {
             self.supervisor.interrupt();
         }
-        drop(tokio::io::copy(&mut self.stdout, &mut tokio::io::sink()).await);
-        self.exit().await.or_else(|error| if is_busy { Ok(()) } else { Err(error) })
+        let surplus = tokio::io::copy(&mut self.stdout, &mut tokio::io::sink()).await.unwrap_or(0);
+        match self.exit().await {
+            _ if is_busy => Ok(()),
+            Ok(()) if surplus > 0 => Err(bad_answer("to some item had more than one line")),
+            exit => exit,
+        }
     }
 }

@@ -16,6 +16,7 @@ use crate::{
     cli::{
         entry::exit_with,
         load::{WorkflowArgs, services},
+        node_code::NodeCode,
         params::ParamArgs,
         refusal::Refusal,
         run::report_refusal,
@@ -100,7 +101,9 @@ fn replay(args: &Args) -> Result<kailash_core::Result<ReplayReport>, Refusal> {
     // Preparing the document changes the current folder.
     let folder = std::path::absolute(&args.recording).unwrap_or_else(|_| args.recording.clone());
     let recording = Recording::open(&folder)?;
-    let (source, workflow, params, ()) = WorkflowArgs::new(&args.flow, &args.params).prepare(|_| Ok(()))?;
+    // With the hash of its code in its config, a changed `Python` node has another digest.
+    let (source, workflow, params, _) = WorkflowArgs::new(&args.flow, &args.params)
+        .prepare(|document| NodeCode::default().attach(document, &args.flow))?;
     let replay = Replay {
         workflow,
         params,

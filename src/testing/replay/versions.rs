@@ -1,10 +1,11 @@
 //! Relates the new version of a flow to the recorded one: which nodes run, and what their links are compared with.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, fs, sync::Arc, time::UNIX_EPOCH};
 
 use kailash_core::{
-    Error, Path, Result, Text, Workflow,
-    workflow::{ConnectionField, Edge},
+    Error, Path, Result, Text, Value, Workflow,
+    exec::Timestamp,
+    workflow::{ConnectionField, Edge, NodeDraft},
 };
 use kailash_runtime::recording::{Header, RecordedLink, StreamKind, config_digest};
 
@@ -142,13 +143,22 @@ impl Versions {
         found
     }
 
+    /// Whether `node` is a `Program` whose program or script was written after the recording began.
+    fn has_newer_program(&self, node: &NodeDraft) -> bool {
+        let command =
+            node.config.get("command").and_then(Value::as_list).filter(|_| node.type_name == "Program");
+        let started = UNIX_EPOCH + self.header().started.saturating_since(Timestamp::from_unix_micros(0));
+        let files = command.into_iter().flat_map(|words| words.iter().take(2)).filter_map(Value::as_str);
+        files.filter_map(|file| fs::metadata(file).ok()?.modified().ok()).any(|written| written > started)
+    }
+
     /// Returns a doubt for each node that is new or changed, and does not run.
     pub(super) fn untried_changes(&self) -> impl Iterator<Item = String> {
         let drafts = self.workflow.document().nodes.iter().zip(&self.runs);
         drafts.filter(|(_, runs)| !**runs).filter_map(|(draft, _)| {
             let digest = config_digest(&draft.type_name, &draft.config, draft.into.as_ref());
             let change = match self.header().nodes.iter().find(|recorded| recorded.id == draft.id) {
-                Some(recorded) if recorded.digest == digest => return None,
+                Some(recorded) if recorded.digest == digest && !self.has_newer_program(draft) => return None,
                 Some(_) => "has changed",
                 None => "is new",
             };

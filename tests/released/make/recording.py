@@ -28,9 +28,13 @@ nodes:
 program, folder = Path(sys.argv[1]).resolve(), Path(sys.argv[2])
 folder.mkdir()
 (folder / "flow.yaml").write_text(FLOW)
-subprocess.run([program, "flow", "record", "--flow", "flow.yaml", "--to", "rec", "--for", "1500ms"], cwd=folder, check=True)
+subprocess.run(
+    [program, "flow", "record", "--flow", "flow.yaml", "--to", "rec", "--for", "1500ms"], cwd=folder, check=True
+)
 for made in ("log", "kailash-flows"):
     shutil.rmtree(folder / made)
-report = json.loads(subprocess.check_output([program, "flow", "replay", "rec", "--flow", "flow.yaml", "--json"], cwd=folder))
+report = json.loads(
+    subprocess.check_output([program, "flow", "replay", "rec", "--flow", "flow.yaml", "--json"], cwd=folder)
+)
 expected = {"kind": "recording", "formats": {"recording": "1.0"}, "links": report["links"]}
 (folder / "expected.json").write_text(json.dumps(expected, indent=1) + "\n")

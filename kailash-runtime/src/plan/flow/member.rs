@@ -125,7 +125,7 @@ impl FlowGraph<'_> {
         let ports: Vec<usize> =
             self.incoming(index).map(|link| link.input).collect::<BTreeSet<_>>().into_iter().collect();
         let flow = node.options.flow.clone().unwrap_or_default();
-        let replicas = self.replica_count(index, &flow, &ports)?;
+        let replicas = self.replica_count(index, &flow, &ports, form.as_ref())?;
         let split_outputs = split_outputs(workflow, index, &self.links)?;
         let is_stand_in = self.stand_ins.contains(&node.id);
         Ok(FlowMember {
@@ -154,7 +154,13 @@ impl FlowGraph<'_> {
     }
 
     /// Returns the number of replicas of the node at `index`, whose linked inputs are `ports`.
-    fn replica_count(&self, index: usize, flow: &FlowOptions, ports: &[usize]) -> Result<usize> {
+    fn replica_count(
+        &self,
+        index: usize,
+        flow: &FlowOptions,
+        ports: &[usize],
+        form: Option<&StreamForm>,
+    ) -> Result<usize> {
         let node = &self.workflow.nodes()[index];
         let count = flow.replicas.unwrap_or(1) as usize;
         if count > 1 && ports.is_empty() {
@@ -165,6 +171,12 @@ impl FlowGraph<'_> {
             let message = "items of several inputs that must be joined would reach different replicas";
             let error = node_error(node, "flow.replicas", message);
             return Err(error.with_hint("set `partition_by` to the key that these items share"));
+        }
+        let is_keyed = matches!(form, Some(StreamForm::Native(Streaming::Stage(stage))) if stage.is_keyed());
+        if count > 1 && is_keyed && flow.partition_by.is_none() {
+            let message = "the items of one `key` would reach different replicas, each with its own state";
+            let error = node_error(node, "flow.replicas", message);
+            return Err(error.with_hint("set `partition_by` to the field of the key"));
         }
         let is_durable =
             |link: &FlowLink| (link.from == index || link.to == index) && link.link.qos == Qos::Durable;

@@ -9,7 +9,7 @@ use kailash_core::{
     data_warnings::reporting,
     exec::ClockReading,
     expr::{EvaluationTime, Expr},
-    node::{Body, Context, Emit, Inputs, Item, Outputs, Setup, Stage, StageState},
+    node::{Body, Context, Emit, Inputs, Item, Outputs, Setup, Stage, StageFactory, StageState},
     validate::Issue,
 };
 use kailash_nodes_kit::field::UnseenFields;
@@ -76,10 +76,10 @@ impl KeyedSettings {
     /// Returns a body that runs `logic` on streams, and on a list at its only input.
     pub(crate) fn body<L: KeyedLogic>(self, logic: L, outputs: usize) -> Body {
         let has_one_input = self.keys.len() == 1;
-        let open = Arc::new(move || Box::new(KeyedStage::new(&self, logic.clone())));
-        let open_for_list = Arc::clone(&open);
+        let factory = KeyedFactory { settings: self, logic };
+        let list_factory = factory.clone();
         let on_list = move |mut inputs: Inputs, cx: Context| {
-            let mut stage = open_for_list();
+            let mut stage = list_factory.stage();
             async move {
                 stage.table.logic.prepare(&cx).await?;
                 if !stage.has_event_time() && stage.table.logic.needs_time() {
@@ -93,8 +93,29 @@ impl KeyedSettings {
                 collect_outputs(stage, inputs.list(0)?, outputs, &cx).await.map(Into::into)
             }
         };
-        let as_stage = move |_: Inputs, _: &Context| Ok(open() as Box<dyn Stage>);
-        if has_one_input { Body::future(on_list).with_stage(as_stage) } else { Body::stage(as_stage) }
+        if has_one_input { Body::future(on_list).with_stage(factory) } else { Body::stage(factory) }
+    }
+}
+
+#[derive(Clone)]
+struct KeyedFactory<L> {
+    settings: KeyedSettings,
+    logic: L,
+}
+
+impl<L: KeyedLogic> KeyedFactory<L> {
+    fn stage(&self) -> Box<KeyedStage<L>> {
+        Box::new(KeyedStage::new(&self.settings, self.logic.clone()))
+    }
+}
+
+impl<L: KeyedLogic> StageFactory for KeyedFactory<L> {
+    fn open(&self, _: Inputs, _: &Context) -> Result<Box<dyn Stage>> {
+        Ok(self.stage())
+    }
+
+    fn is_keyed(&self) -> bool {
+        self.settings.keys.iter().any(|key| !key.is_empty())
     }
 }
 

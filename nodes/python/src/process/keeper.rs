@@ -7,11 +7,12 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use kailash_core::{Error, ErrorKind, Result, Retry, node::Context};
-use tokio::time::{Instant, timeout};
+use kailash_core::{Error, ErrorKind, Result, Retry, exec::RetryDelays, node::Context};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{NodeProcess, ProcessNode};
 
+const RESTART_DELAYS: RetryDelays = RetryDelays::from_millis(100, 2000);
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 /// The least time that the code gets to load and to set up, which may include a model.
 const MIN_START_TIMEOUT: Duration = Duration::from_secs(300);
@@ -52,6 +53,20 @@ impl ProcessKeeper {
             }
         };
         Ok(&mut **self.process.insert(process))
+    }
+
+    /// Like [`Self::process`], but tries for the node's timeout: a device may still be busy just after a crash.
+    pub(super) async fn restart(&mut self, cx: &Context) -> Result<()> {
+        let started = Instant::now();
+        let mut delays = RESTART_DELAYS;
+        loop {
+            let Err(error) = self.process(cx).await else { return Ok(()) };
+            if started.elapsed() >= self.node.timeout || cx.check().is_err() {
+                return Err(error);
+            }
+            tracing::warn!(target: "kailash::print", "{}: cannot start: {error}", self.node.id);
+            sleep(delays.next_delay()).await;
+        }
     }
 
     async fn launch(&mut self, cx: &Context) -> Result<Box<dyn NodeProcess>> {

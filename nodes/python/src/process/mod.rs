@@ -185,4 +185,8 @@ impl StageFactory for ProcessFactory {
             Ok(Box::new(ProcessSource::new(ProcessKeeper::new(&node, true))) as Box<dyn Source>)
         }))
     }
+
+    fn is_keyed(&self) -> bool {
+        !self.0.key.is_empty()
+    }
 }

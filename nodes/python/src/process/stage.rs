@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use kailash_core::{
-    Error, ErrorKind, Result, Text,
+    Result, Text,
     exec::RetryDelays,
     node::{Context, Emit, Item, Outputs, Stage, StageState},
 };
@@ -49,9 +49,6 @@ impl ProcessStage {
     }
 
     /// Sends the first of `items`, and returns how many it has sent with the outcome.
-    ///
-    /// # Errors
-    /// The process cannot start, which is no fault of the items.
     async fn exchange(
         &mut self,
         port: usize,
@@ -61,7 +58,7 @@ impl ProcessStage {
         let limit = self.keeper.node.timeout;
         let input = self.keeper.node.inputs[port].clone();
         let request = Request { input: &input, items, keys, states: &self.states };
-        let process = self.keeper.process(cx).await.map_err(|error| cannot_start(&error))?;
+        let process = self.keeper.process(cx).await?;
         let mut sent = items.len();
         let answered = timeout(limit, async {
             sent = process.send(request, cx).await?;
@@ -89,12 +86,6 @@ impl ProcessStage {
     }
 }
 
-/// Makes the flow keep the items and try again.
-fn cannot_start(error: &Error) -> Error {
-    let unavailable = Error::new(ErrorKind::Unavailable, error.code().to_owned(), error.message());
-    error.hint().into_iter().fold(unavailable, Error::with_hint)
-}
-
 #[async_trait]
 impl Stage for ProcessStage {
     async fn process(
@@ -104,13 +95,23 @@ impl Stage for ProcessStage {
         cx: &Context,
         out: &mut dyn Emit,
     ) -> Result<()> {
+        if !self.has_started {
+            self.wake(cx, out).await?;
+        }
         let (items, keys) = self.with_keys(items, out).await?;
         let mut next = 0;
         // The items before this index were part of a failed request.
         let mut suspects_end = 0;
         let mut delays = FULL_SINK_DELAYS;
         while next < items.len() {
+            let restarted = self.keeper.restart(cx).await;
             cx.check()?;
+            // If the stage failed here, the flow would repeat the earlier items of the batch, or lose the states.
+            if let Err(error) = restarted {
+                out.leave_out(items[next].clone(), error).await?;
+                next += 1;
+                continue;
+            }
             let is_suspect = next < suspects_end;
             let range = next..items.len().min(next + if is_suspect { 1 } else { self.request_items });
             let (sent, answer) =

@@ -74,8 +74,8 @@ impl NodePaths {
     }
 
     /// Returns the interpreter of the virtual environment, if the node has one. Blocks.
-    fn interpreter(&self, code: &Path) -> Result<Option<PathBuf>> {
-        let own = || Some(code.join(".venv")).filter(|venv| venv.is_dir());
+    fn interpreter(&self) -> Result<Option<PathBuf>> {
+        let own = || Some(self.files.dir.resolve(&self.code).join(".venv")).filter(|venv| venv.is_dir());
         let venv = self.venv.as_ref().map(|venv| self.files.dir.resolve(venv)).or_else(own);
         venv.map(|venv| self.files.policy.check_program(&venv.join("bin/python"))).transpose()
     }
@@ -125,14 +125,12 @@ impl PythonLauncher {
     /// Finds the code, and an interpreter that may read it.
     async fn prepare(&self, cx: &Context) -> Result<(NodeCode, Arc<Interpreter>)> {
         let paths = Arc::clone(&self.paths);
-        let code = match &self.artifact {
+        let code = match self.artifact.as_ref().filter(|(artifacts, _)| artifacts.has_source()) {
             Some((artifacts, hash)) => NodeCode::unpack(artifacts, *hash, Path::new(&paths.code), cx).await?,
             None => cx.blocking(move || NodeCode::at(&paths.readable(&paths.code)?)).await?,
         };
         let paths = Arc::clone(&self.paths);
-        let code_path = code.path.clone();
-        let (own, models) =
-            cx.blocking(move || Ok((paths.interpreter(&code_path)?, paths.models()?))).await?;
+        let (own, models) = cx.blocking(move || Ok((paths.interpreter()?, paths.models()?))).await?;
         let settings = PythonSettings { interpreter: own, ..self.settings.clone() };
         let mut interpreter =
             interpreter::find(&settings).await.map_err(|error| self.sandbox.error(error))?;

@@ -33,7 +33,7 @@ process_config! {
         /// The function or class, if there are several: `NAME`, or `MODULE.NAME` in a folder.
         #[serde(default)]
         entry: Option<String>,
-        /// The artifact with the content of `path`. The commands that deploy a document upload it, and set this.
+        /// The artifact that a host reads in place of `path`. The commands that deploy a document upload it, and set this.
         #[serde(default)]
         #[schemars(with = "Option<String>")]
         artifact: Option<ArtifactHash>,

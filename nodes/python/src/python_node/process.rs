@@ -33,7 +33,7 @@ const MAX_REQUEST_BYTES: usize = 8 << 20;
 #[derive(Serialize)]
 #[serde(tag = "command", rename_all = "snake_case")]
 enum Command<'c> {
-    Load { node: Value, tag: &'c str, shared_bytes: u64 },
+    Load { node: Value, tag: &'c str, shared_bytes: u64, max_reply: usize },
     SetUp,
     Process { input: &'c str, items: Vec<Value>, metas: Vec<Value>, keys: &'c [Text], states: Map },
     Pull { keys: &'c [Text], states: Map },
@@ -92,7 +92,9 @@ impl PythonProcess {
         let modules = Value::list(modules.into()).to_json()?;
         let tag = self.tagger.tag.clone();
         let shared_bytes = if self.tagger.memory.is_some() { SHARED_BYTES } else { 0 };
-        let command = Command::Load { node: crate::non_finite::tag(&node), tag: &tag, shared_bytes };
+        let max_reply = self.settings.max_reply;
+        let command =
+            Command::Load { node: crate::non_finite::tag(&node), tag: &tag, shared_bytes, max_reply };
         self.call(&modules, &command).await.map_err(|error| {
             if error.code() != "python.raised" {
                 return error;

@@ -34,6 +34,8 @@ class NodeCode:
         classes = [name for name, value in public.items() if inspect.isclass(value) and hasattr(value, "loop")]
         functions = [name for name, value in public.items() if not inspect.isclass(value)]
         candidates = classes or functions
+        # What the module imports from its neighbours is more likely a helper.
+        candidates = [name for name in candidates if public[name].__module__ == module.__name__] or candidates
         if self.name:
             entry = getattr(module, self.name, None)
         else:

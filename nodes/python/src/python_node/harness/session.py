@@ -45,7 +45,11 @@ class Session:
     def handle(self, message: bytes) -> bytes:
         self.arrays.begin_answer()
         try:
-            return self.encode(self.run(message))
+            reply = self.encode(self.run(message))
+            # The host would end the process, and a generator would start again.
+            if len(reply) > self.max_reply:
+                raise NodeError(f"the result exceeds {self.max_reply >> 20} MiB", "emit it in parts")
+            return reply
         except MemoryError:
             raise
         except BaseException as error:
@@ -65,7 +69,8 @@ class Session:
         except ValueError:
             return encode(self.tag_non_finite(reply)).encode()
 
-    def load(self, node: dict[str, Any], tag: str, shared_bytes: int) -> None:
+    def load(self, node: dict[str, Any], tag: str, shared_bytes: int, max_reply: int) -> None:
+        self.max_reply = max_reply
         self.arrays = ArrayCodec(tag, shared_bytes)
         self.flatten = Flattener(self.arrays, self.plain).flatten
         self.code = NodeCode(os.fsdecode(node["path"]), node["entry"])
@@ -188,7 +193,7 @@ class Session:
                 return END if result is None else result
             self.generator = result
             self.values = self.iterate(result)
-        # After an exception the generator is spent, and the next request calls the code anew.
+        # After an exception the generator is spent, and the next request calls the code again.
         generator, self.generator = self.generator, None
         value = next(self.values, END)
         self.generator = generator

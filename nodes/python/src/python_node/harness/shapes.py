@@ -11,6 +11,7 @@ import dataclasses
 import datetime
 import enum
 import functools
+import json
 import sys
 from collections import deque, namedtuple
 from collections.abc import Iterable, Mapping
@@ -20,9 +21,19 @@ from .arrays import CARRIERS, DTYPES, ArrayCodec, NodeError
 
 # The kind, the name of the type, its fields or its length, and the shapes of its parts.
 Shape = Optional[list[Any]]
-SCALARS = frozenset([str, int, float, bool, type(None)])
+SCALARS = frozenset([str, float, bool, type(None)])
+TEXT = frozenset([str])
+MIN_INTEGER = -(2**63)
+MAX_INTEGER = 2**64 - 1
 TIMES = {"datetime": datetime.datetime, "date": datetime.date, "time": datetime.time}
 ALL_PARTS = "*"
+
+
+def are_scalars(values: Iterable[Any]) -> bool:
+    for value in values:
+        if type(value) not in SCALARS and not (type(value) is int and MIN_INTEGER <= value <= MAX_INTEGER):
+            return False
+    return True
 
 
 class Flattener:
@@ -36,10 +47,14 @@ class Flattener:
         kind = type(value)
         if kind in SCALARS:
             return value, None
-        if kind is dict and SCALARS.issuperset(map(type, value.values())) and SCALARS.issuperset(map(type, value)):
+        if kind is dict and are_scalars(value.values()) and TEXT.issuperset(map(type, value)):
             return value.copy(), None
         if isinstance(value, enum.Enum):
             return self.flatten(value.value)[0], ["enum", kind.__name__, None, {}]
+        if isinstance(value, int) and not MIN_INTEGER <= value <= MAX_INTEGER:
+            raise NodeError("an integer of more than 64 bits cannot leave the node", "convert it with `str`")
+        if isinstance(value, (str, int, float)):
+            return value, None
         if dataclasses.is_dataclass(kind) or (isinstance(value, tuple) and hasattr(kind, "_fields")):
             names = fields_of(kind)
             fields, parts = self.flatten_fields((name, getattr(value, name)) for name in names)
@@ -57,8 +72,6 @@ class Flattener:
         if numpy and isinstance(value, numpy.ndarray) and value.ndim and value.dtype.name in CARRIERS:
             is_widened = value.dtype.name not in DTYPES.values()
             return self.arrays.write_array(value), ["array", value.dtype.name, None, {}] if is_widened else None
-        if isinstance(value, (str, int, float)):
-            return value, None
         try:
             closer = self.plain(value)
         except TypeError:
@@ -71,16 +84,19 @@ class Flattener:
         parts: dict[str, Shape] = {}
         for name, field in fields:
             key = self.flatten(name)[0]
-            if type(key) not in SCALARS and not isinstance(key, (str, int, float)):
+            if key is not None and not isinstance(key, (str, int, float)):
                 raise NodeError(f"a key of the type `{type(name).__name__}` cannot leave the node", "use text")
+            key = key if isinstance(key, str) else json.dumps(key)
+            if key in flat:
+                raise NodeError(f"two keys of a dict are both `{key}` as text", "use keys of one type")
             flat[key], shape = self.flatten(field)
             if shape:
-                parts[str(key)] = shape
+                parts[key] = shape
         return flat, parts
 
     def flatten_sequence(self, value: Any) -> tuple[list[Any], Shape]:
         parts: dict[str, Shape] = {}
-        if SCALARS.issuperset(map(type, value)):
+        if are_scalars(value):
             items = list(value)
         else:
             items, shapes = map(list, zip(*map(self.flatten, value)))
