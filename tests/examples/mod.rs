@@ -310,7 +310,7 @@ mod needs_redis {
 
 #[cfg(feature = "vision")]
 mod needs_vision {
-    use kailash_test_support::process::KillOnDrop;
+    use kailash_test_support::{process::KillOnDrop, wait::block_until};
 
     use super::*;
 
@@ -390,11 +390,9 @@ mod needs_vision {
             let rates: Value = serde_json::from_str(response.split_once("\r\n\r\n")?.1).ok()?;
             Some(["camera", "detections"].iter().all(|topic| rates[topic]["total"].as_f64() > Some(0.0)))
         };
-        let deadline = Instant::now() + Duration::from_secs(120);
-        while has_frames() != Some(true) || !log.metadata().is_ok_and(|log| log.len() > 0) {
-            assert!(Instant::now() < deadline, "{:?}", http_get(address, "/api/fps"));
+        block_until("both streams have frames, and the log has a line", || {
             assert_eq!(camera.0.try_wait().expect("its status"), None);
-            std::thread::sleep(Duration::from_millis(50));
-        }
+            has_frames() == Some(true) && log.metadata().is_ok_and(|log| log.len() > 0)
+        });
     }
 }
