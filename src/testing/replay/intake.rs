@@ -5,6 +5,7 @@
 
 use std::{
     collections::BTreeMap,
+    future::pending,
     sync::{Arc, Mutex, atomic::Ordering::Relaxed},
 };
 
@@ -67,6 +68,8 @@ pub(super) struct Intake {
     pub(super) is_order_open: bool,
     /// Set if the node is switched off and its recorded answers are played.
     pub(super) calls: Option<Arc<Mutex<CallBook>>>,
+    /// Whether the live node still had items to take when the recording ended.
+    pub(super) was_behind: bool,
 }
 
 impl Intake {
@@ -92,7 +95,8 @@ impl Intake {
                 biased;
                 received = receive_any(&mut self.links), if can_receive => Some(received?),
                 () = turn, if due.is_some() => None,
-                else => return Ok(()),
+                // An end would make the node emit what the live one still held.
+                else => return if self.was_behind && self.recording.is_cut() { pending().await } else { Ok(()) },
             };
             match received {
                 Some((link, Some(items))) => {
@@ -121,6 +125,7 @@ impl Intake {
             None => Twin::Absent,
         };
         if twin == Twin::AfterEnd {
+            self.was_behind = true;
             return Ok(None);
         }
         let key = if let Twin::Equal(key) = twin { key } else { own_key };
@@ -132,6 +137,7 @@ impl Intake {
         if let Some(taken) = taken.as_mut().filter(|_| twin != Twin::Absent) {
             turn = taken.find(&(key..=key), now, |_| true, drop)?.map(|entry| (entry.at, entry.number));
             if turn.is_none() && (drops_items || taken.ends_before(key)?) {
+                self.was_behind |= !drops_items;
                 if drops_items && incoming.last_origin == Some(key) {
                     self.node
                         .other

@@ -213,6 +213,7 @@ impl ReplayParts {
             inputs,
             links: links.collect(),
             is_order_open,
+            was_behind: false,
             calls: playlist.map(|playlist| Arc::clone(&playlist.calls)),
         }
     }
