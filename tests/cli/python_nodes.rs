@@ -446,6 +446,16 @@ done
 }
 
 #[test]
+fn policy_must_list_the_variables_of_a_program() {
+    let folder = chain("", &[json!({"command": ["true"], "environment": {"BASH_ENV": "out/own.sh"}})]);
+    let policy =
+        "nodes={ types = ['Program', 'JSONLinesLog'], programs = ['true'], write = ['out', 'errors'] }";
+    ["out", "errors"].iter().for_each(|name| std::fs::create_dir(folder.path(name)).unwrap());
+    let refused = Site::start(folder, &["--set", policy]).kailash("flow deploy flow.json");
+    assert!(refused.code != 0 && refused.err.contains("`BASH_ENV` is not listed"), "{refused:?}");
+}
+
+#[test]
 fn line_that_a_program_adds_to_its_answers_fails_the_flow() {
     let program = json!({"command": ["sh", "-c", "while read -r line; do echo {}; done; echo {}"]});
     let output = run(&chain(NUMBERS, &[entry("numbers"), program]));

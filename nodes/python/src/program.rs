@@ -67,11 +67,17 @@ impl NodeType for Program {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let files = FileAccess::of(cx);
+        // The names count too: one such as `BASH_ENV` or `LD_PRELOAD` would make a listed program run other code.
+        let names = self.environment.keys().map(|name| SecretRef::Env(name.to_string()));
+        for secret in names.chain(self.environment.values().filter_map(|value| SecretRef::parse(value))) {
+            files.policy.check_secret(&secret)?;
+        }
         let launcher = ProgramLauncher {
             node: cx.node.clone(),
             command: self.command.clone(),
             environment: self.environment.clone(),
-            files: FileAccess::of(cx),
+            files,
         };
         self.process_config().body(Arc::new(launcher), None, cx)
     }
@@ -88,11 +94,6 @@ struct ProgramLauncher {
 impl ProgramLauncher {
     /// Returns the command, if the policy allows it. Blocks.
     fn command(&self) -> Result<Command> {
-        // The names count too: one such as `BASH_ENV` or `LD_PRELOAD` would make a listed program run other code.
-        let names = self.environment.keys().map(|name| SecretRef::Env(name.to_string()));
-        for secret in names.chain(self.environment.values().filter_map(|value| SecretRef::parse(value))) {
-            self.files.policy.check_secret(&secret)?;
-        }
         let environment = read_environment(&self.environment, "process.secret")?;
         let mut command = Command::new(self.files.program(&self.command[0])?);
         command

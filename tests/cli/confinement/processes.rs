@@ -33,8 +33,6 @@ async fn programs_interpreters_and_code_of_nodes_must_be_listed() {
     let host = ConfinedHost::with("[nodes]\nprograms = ['sh']\ntypes = ['Program']");
     assert_denied(host.register("w", &program("env")).await, "policy.program", "nodes.programs");
     assert_eq!(host.register("w", &program("sh")).await.0, 201);
-    let document = single_node("Program", &json!({"command": ["sh"], "environment": {"ENV": "in/a.txt"}}));
-    assert_denied(host.register("w", &document).await, "policy.env", "`ENV` is not listed");
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ use kailash_core::{
 };
 use kailash_nodes_kit::policy::NodePolicy;
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 pub use self::code::is_code_file;
 use self::launcher::PythonLauncher;
@@ -60,7 +60,7 @@ process_config! {
 }
 
 /// The form in which Python code gets images.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 enum ImageForm {
     /// A numpy array of height, width and RGB.
