@@ -122,7 +122,7 @@ fn deploying_a_member_rolls_out_its_set_and_removing_one_is_refused() {
 fn only_prune_deletes_and_never_a_flow_with_items() {
     let site = plant();
     site.folder.write("plant/ticks.yaml", TICKS.replace("item.tick", "(item.tick - 1)"));
-    assert!(site.expect(1, "apply plant").err.contains("the error rate is 100.0%"));
+    assert!(site.expect(1, "apply plant --min-calls 1").err.contains("the error rate is 100.0%"));
     assert!(!site.ok("workflow list").contains("price"), "the other members are undone with the flow");
     site.wait_for("alert list", "the rollout `set/plant` was rolled back");
     site.ok("apply plant --max-error-increase 1");
