@@ -87,8 +87,9 @@ async fn trial_fakes_every_side_effect_that_is_not_asked_for() {
     assert_eq!(site.ok("runs list"), "");
 
     let greedy = "format: '2.0'\nnodes:\n  clock: { type: Timer, config: { every: 1 } }\n  \
-                  text: { type: Expression, from: clock, config: { expression: \"item.at.ljust(1000000)\" } }";
-    let report = trial(json!({ "document": greedy, "until_s": 86_400 })).await;
+                  read: { type: FileReader, from: clock, config: { file_path: '{{ tick * 0 }}.raw' } }";
+    site.folder.write("0.raw", vec![0; 8 << 20]);
+    let report = trial(json!({ "document": greedy, "until_s": 100 })).await;
     assert_eq!(report["errors"][0]["code"], "trial.size", "{report}");
 }
 
