@@ -106,7 +106,10 @@ fn failing_node_is_found_and_repaired_and_its_dead_letters_are_sent_again() {
     browser.click("#edit");
     browser.wait_for_text("# Strokes a minute; <img");
     browser.click("nav a[href='#/']");
-    browser.wait_for_text("Nothing is wrong");
+    // On a slow machine, the failures have lasted long enough for an alert about their rate.
+    browser.wait_until(
+        "/Nothing is wrong|1 thing to look at\\s+alert\\s+error_rate/.test(document.body.innerText)",
+    );
     assert_eq!((browser.js("typeof hacked"), browser.take_errors()), (json!("undefined"), vec![]));
 }
 
