@@ -31,7 +31,8 @@ const MAX_CONCURRENT_HASHES: usize = 1;
 
 /// The limits and settings of the request middleware.
 pub(crate) struct RequestGuard {
-    allowed_hosts: Vec<String>,
+    /// `None` if any name is allowed.
+    allowed_hosts: Option<Vec<String>>,
     key_requirement: KeyRequirement,
     pub(crate) requests: Semaphore,
     hashing: Arc<Semaphore>,
@@ -64,8 +65,11 @@ impl RequestGuard {
         };
         let rate = NonZeroU32::new(section.rate_per_s)
             .map(|rate| DefaultKeyedRateLimiter::keyed(Quota::per_second(rate)));
+        // Beyond loopback every caller needs a key, so a page gains nothing by DNS rebinding.
+        let checks_names = address.ip().is_loopback() || !section.names.is_empty();
         Self {
-            allowed_hosts: section.names.iter().map(|name| name.to_ascii_lowercase()).collect(),
+            allowed_hosts: checks_names
+                .then(|| section.names.iter().map(|name| name.to_ascii_lowercase()).collect()),
             key_requirement,
             requests: Semaphore::new(section.max_requests),
             hashing: Arc::new(Semaphore::new(MAX_CONCURRENT_HASHES)),
@@ -92,7 +96,7 @@ impl RequestGuard {
     }
 
     pub(crate) fn check_host_and_origin(&self, headers: &HeaderMap) -> Result<(), Problem> {
-        if !is_allowed_host(headers, &self.allowed_hosts) {
+        if self.allowed_hosts.as_ref().is_some_and(|names| !is_allowed_host(headers, names)) {
             let error = Error::new(ErrorKind::Denied, "http.host", "the Host header does not name this host");
             return Err(error.with_hint("use its address, or add the name to `http.allowed_hosts`").into());
         }

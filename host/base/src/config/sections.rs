@@ -127,7 +127,7 @@ pub struct HttpSection {
     /// Whether requests on a loopback address need no API key even if there are keys.
     pub trust_loopback: bool,
     /// Host names that clients may use in addition to the host's addresses and `localhost`. Other names are rejected,
-    /// which protects a host on loopback from DNS rebinding by web pages.
+    /// which protects a host on loopback from DNS rebinding by web pages. Beyond loopback, an empty list allows all.
     ///
     /// The config key is `http.allowed_hosts`; `http.names` is its former name.
     #[serde(alias = "allowed_hosts")]
