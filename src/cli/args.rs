@@ -51,6 +51,8 @@ pub(super) enum Command {
     Function(super::function::Args),
     #[command(visible_alias = "engine")]
     Serve(serve::Args),
+    Start(super::container::start::Args),
+    Health(super::container::health::Args),
     #[cfg(feature = "redis")]
     Worker(worker::Args),
     #[cfg(feature = "redis")]
@@ -101,7 +103,7 @@ impl Command {
     /// Returns whether the command is a server that runs until it is stopped.
     pub(super) fn is_server(&self) -> bool {
         match self {
-            Self::Serve(_) => true,
+            Self::Serve(_) | Self::Start(_) => true,
             Self::Edge(args) => args.is_server(),
             #[cfg(feature = "redis")]
             Self::Worker(_) => true,

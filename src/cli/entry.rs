@@ -11,7 +11,7 @@ use kailash_core::{Registry, validate::Issue};
 
 use super::{
     args::{Cli, Command, parser},
-    artifact, audit, cluster, completions, convert,
+    artifact, audit, cluster, completions, container, convert,
     custom_tool::CustomTool,
     data, detect, eval, flow, forecast, graph, json_output, keys, logs, man, migrate, monitor, new, nodes,
     place,
@@ -57,8 +57,7 @@ pub fn main_with(register: impl FnOnce(&mut Registry) -> kailash_core::Result<()
 }
 
 /// Where `-h` is short for `--host`, one without an address asks for help.
-fn parse_arguments() -> Result<Cli, clap::Error> {
-    let mut arguments: Vec<_> = std::env::args_os().collect();
+fn parse_arguments(mut arguments: Vec<OsString>) -> Result<Cli, clap::Error> {
     let matches = parser().try_get_matches_from(&arguments).or_else(|error| {
         if error.kind() != clap::error::ErrorKind::InvalidValue
             || arguments.pop_if(|last| last == "-h").is_none()
@@ -74,7 +73,14 @@ fn parse_arguments() -> Result<Cli, clap::Error> {
 /// Runs the command named by the process arguments, with the built-in node types. [`main_with`] adds others.
 #[must_use]
 pub fn main() -> ExitCode {
-    let cli = match parse_arguments() {
+    match container::init::supervise() {
+        Some(supervised) => supervised.unwrap_or_else(|error| report_error(&error)),
+        None => run_command(std::env::args_os().collect()),
+    }
+}
+
+fn run_command(arguments: Vec<OsString>) -> ExitCode {
+    let cli = match parse_arguments(arguments) {
         Ok(cli) => cli,
         Err(error) => return report_usage(&error),
     };
@@ -93,6 +99,11 @@ pub fn main() -> ExitCode {
         Command::Runs(args) => runs::main(args),
         Command::Flow(args) => flow::main(args, cli.verbose),
         Command::Serve(args) => serve::main(args, cli.verbose),
+        Command::Start(_) => {
+            let program_and_options = std::env::args_os().filter(|argument| argument != "start");
+            Ok(run_command(program_and_options.chain(container::start::arguments()).collect()))
+        }
+        Command::Health(args) => container::health::main(args),
         #[cfg(feature = "redis")]
         Command::Worker(args) => worker::main(args, cli.verbose),
         #[cfg(feature = "redis")]

@@ -13,7 +13,10 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("Document commands", &["validate", "test", "nodes", "eval", "graph", "convert", "schema", "resume"]),
     (
         "Host commands",
-        &["doctor", "keys", "audit", "monitor", "backup", "restore", "fn", "artifact", "data", "mcp"],
+        &[
+            "start", "health", "doctor", "keys", "audit", "monitor", "backup", "restore", "fn", "artifact",
+            "data", "mcp",
+        ],
     ),
     (
         "Cluster and device commands",

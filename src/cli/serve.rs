@@ -25,6 +25,8 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    container::first_key,
+    data_folder::check_writable,
     logs::{self, TelemetryGuard},
     refusal::Refusal,
     signals::StopSignals,
@@ -43,7 +45,7 @@ Logs are written to stderr. `telemetry.log` sets the filter (default `info`); RU
 `telemetry.log_format=json` writes one JSON object per line.
 
 Flags override variables such as KAILASH_HTTP__LISTEN, which override the file, which overrides the defaults.
-Listening on a non-loopback address requires an API key: `kailash keys add NAME`.
+Listening on a non-loopback address requires an API key: `kailash keys add NAME`, or KAILASH_FIRST_KEY.
 
 At startup the host skips and reports files that it cannot use; --check fails on them.
 
@@ -255,6 +257,7 @@ async fn serve(mut config: Config, telemetry: &TelemetryGuard) -> Result<ExitCod
     let mut signals = StopSignals::new()?;
     // Runs resume as soon as the host starts, so first do everything that can refuse the start.
     let keys = Keys::open_unchecked(&config.host.data);
+    check_writable(&config.host.data).and_then(|()| first_key::store(&keys)).map_err(Refusal::from)?;
     let socket = Socket::bind(&config.http, &keys).await.map_err(Refusal::from)?;
     let registry = super::load::registry();
     let host = Arc::new(Host::start_with(config, registry).await.map_err(Refusal::from)?);

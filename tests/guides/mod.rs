@@ -180,6 +180,7 @@ guides! {
         cluster_state_works_as_written: "cluster-state.md";
         configuration_works_as_written: "configuration.md";
         confinement_works_as_written: "confinement.md";
+        containers_works_as_written: "containers.md";
         custom_tool_works_as_written: "custom-tool.md";
         databases_works_as_written: "databases.md";
         dead_letters_works_as_written: "dead-letters.md";

@@ -35,8 +35,9 @@ impl Socket {
             let message =
                 format!("{} is reachable from other machines, and there is no API key", section.listen);
             let add = format!("kailash keys add NAME --data {}", keys.folder().display());
-            return Err(Error::new(ErrorKind::Denied, "http.open", message)
-                .with_hint(format!("create a key with `{add}`, or listen on 127.0.0.1")));
+            return Err(Error::new(ErrorKind::Denied, "http.open", message).with_hint(format!(
+                "create a key with `{add}` or KAILASH_FIRST_KEY, or listen on 127.0.0.1"
+            )));
         }
         Self::bind_address(section.listen).await
     }

@@ -9,10 +9,11 @@ use std::{
 };
 
 use kailash_core::exec::{Clock, SystemClock};
-use kailash_host_base::{clock::is_set, config::Config, keys::Keys};
+use kailash_host_base::{clock::is_set, config::Config};
 use rustix::fs::{Access, access, statvfs};
 
 use super::Check;
+use crate::cli::container::first_key::has_no_key;
 
 /// Less free space than one of these is a problem.
 const MIN_FREE_BYTES: u64 = 100_000_000;
@@ -123,9 +124,7 @@ pub(super) fn check_ports(config: &Config) -> Vec<Check> {
     let addresses =
         addresses.into_iter().filter_map(|(key, address)| Some(check_port(key, address?, is_running)));
     let mut checks: Vec<Check> = addresses.collect();
-    if !config.http.listen.ip().is_loopback()
-        && Keys::open_unchecked(&config.host.data).any().is_ok_and(|any| !any)
-    {
+    if !config.http.listen.ip().is_loopback() && has_no_key(&config.host.data) {
         let message = format!("the host refuses to listen on {} without an API key", config.http.listen);
         checks.push(Check::problem(
             "ports",

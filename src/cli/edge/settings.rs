@@ -2,7 +2,7 @@
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
-    path::{Path, PathBuf},
+    path::PathBuf,
 };
 
 use kailash_core::{Error, Result, nearest, path_text};
@@ -14,11 +14,10 @@ use kailash_host_base::{
     config::{Config, Layers},
     files::private_folder,
 };
-use rustix::fs::{Access, access};
 use toml::{Table, Value};
 
 use super::args::{Args, EdgeCommand, ModelArgs};
-use crate::cli::serve::env_variables;
+use crate::cli::{data_folder::check_writable, serve::env_variables};
 
 /// FlowMason's port, on an address that needs no API key.
 const DEFAULT_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 8080);
@@ -132,18 +131,16 @@ impl DeviceSettings {
 
     /// Creates the data folder if it is missing, and checks that this user can write to it.
     pub(super) fn prepare_folder(&self) -> Result<()> {
-        private_folder(&self.data).and_then(|()| check_writable(&self.data)).map_err(|error| {
-            error.with_hint(match self.is_default_folder {
-                true => "this is the default folder: choose another with `--data-dir` or FLOWMASON_EDGE_DATA_DIR, or \
-                         create it for this user",
-                false => "run the command as the owner of the folder, or choose another with `--data-dir`",
-            })
+        check_writable(&self.data).and_then(|()| private_folder(&self.data)).map_err(|error| {
+            if !self.is_default_folder {
+                return error;
+            }
+            error.with_hint(
+                "this is the default folder: choose another with `--data-dir` or FLOWMASON_EDGE_DATA_DIR, or create it \
+                 for this user",
+            )
         })
     }
-}
-
-fn check_writable(folder: &Path) -> Result<()> {
-    access(folder, Access::WRITE_OK | Access::EXEC_OK).map_err(|error| Error::io(folder, error.into()))
 }
 
 /// Returns the flags of `command` that are settings, by the names of their fields.

@@ -30,8 +30,12 @@ pub use self::{
 };
 use crate::files::random_hex;
 
-/// The prefix of every token.
+/// The prefix of every token that Kailash creates.
 const PREFIX: &str = "kls_";
+/// The id and the name of the key whose token the operator has chosen.
+const FIRST: &str = "first";
+/// Makes 128 bits in hex. The hash is too quick for a password.
+const MIN_FIRST_TOKEN_BYTES: usize = 32;
 
 /// A stored API key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -187,6 +191,41 @@ impl Keys {
         Ok((key, token))
     }
 
+    /// Makes `token` the key `first`, with all scopes, in a folder that never had a key. Later, another token replaces
+    /// it. Returns false if there is no such key: a revoked one does not come back. Blocks.
+    ///
+    /// # Errors
+    /// Code `key.weak`; a file that cannot be written.
+    #[doc(hidden)]
+    pub fn set_first(&self, token: &str) -> Result<bool> {
+        let is_plain = token.bytes().all(|byte| byte.is_ascii_graphic()) && !token.starts_with(PREFIX);
+        if token.len() < MIN_FIRST_TOKEN_BYTES || !is_plain {
+            let message = format!(
+                "the first key must have at least {MIN_FIRST_TOKEN_BYTES} random ASCII characters, and not start with `{PREFIX}`"
+            );
+            return Err(
+                Error::invalid("key.weak", message).with_hint("create it with `openssl rand -hex 32`")
+            );
+        }
+        let hash = hash::encode(token, &Restrictions::default());
+        let stored = self.refreshed_state()?.stored.keys.iter().find(|key| key.id == FIRST).cloned();
+        match stored {
+            Some(stored) if stored.hash == hash => return Ok(true),
+            None if self.were_issued()? => return Ok(false),
+            _ => {}
+        }
+        let created = SystemClock::default().now();
+        let id = FIRST.to_owned();
+        let restrictions = Restrictions::default();
+        let key = Key { name: id.clone(), id, scopes: Scopes::all(), created, restrictions, hash };
+        prepare_folder(self.folder())?;
+        self.change(|keys| {
+            keys.retain(|key| key.id != FIRST);
+            keys.push(Arc::new(key));
+            Ok(true)
+        })
+    }
+
     /// Revokes the key with the name or id `name`. Blocks.
     ///
     /// # Errors
@@ -273,7 +312,7 @@ impl Keys {
     /// Like [`Keys::check`], but returns `None` if the check would need Argon2.
     #[doc(hidden)]
     pub fn check_quickly(&self, token: &str) -> Result<Option<Arc<Key>>> {
-        let (id, secret) = split_token(token)?;
+        let (id, secret) = split_token(token);
         let digest = hash::digest(secret);
         let state = self.refreshed_state().map_err(unreadable)?;
         match state.digests.get(id) {
@@ -291,7 +330,7 @@ impl Keys {
     /// # Errors
     /// Kind `Denied`, code `key.wrong` or `key.expired`; kind `Unavailable`, code `key.file`.
     pub fn check(&self, token: &str) -> Result<Key> {
-        let (id, secret) = split_token(token)?;
+        let (id, secret) = split_token(token);
         let old = {
             let state = self.refreshed_state().map_err(unreadable)?;
             state.argon2_key(id).filter(|_| !state.digests.contains_key(id)).cloned()
@@ -345,9 +384,9 @@ impl Keys {
     }
 }
 
-/// Splits a token into its id and its secret.
-fn split_token(token: &str) -> Result<(&str, &str)> {
-    token.strip_prefix(PREFIX).and_then(|rest| rest.split_once('_')).ok_or_else(wrong_key)
+/// Splits a token into its id and its secret. That of the first key has no id.
+fn split_token(token: &str) -> (&str, &str) {
+    token.strip_prefix(PREFIX).and_then(|rest| rest.split_once('_')).unwrap_or((FIRST, token))
 }
 
 fn wrong_key() -> Error {

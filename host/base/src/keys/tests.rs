@@ -1,4 +1,4 @@
-//! Tests of the upgrade from the Argon2 hashes of release 0.1.0.
+//! Tests of the first key, and of the upgrade from the Argon2 hashes of release 0.1.0.
 
 use std::fs;
 
@@ -27,6 +27,25 @@ fn with_old_key(restrictions: Option<Json>) -> (TempDir, Keys) {
 
 fn stored(data: &TempDir) -> Json {
     serde_json::from_slice(&fs::read(data.path().join("keys.json")).unwrap()).unwrap()
+}
+
+#[test]
+fn first_key_follows_its_token_until_it_is_revoked() {
+    let data = tempfile::tempdir().unwrap();
+    let keys = Keys::open(data.path()).unwrap();
+    let [old, new] = ["a", "b"].map(|letter| letter.repeat(32));
+    for weak in ["short", &format!("{old} {old}"), &format!("kls_a_{old}")] {
+        assert_eq!(keys.set_first(weak).unwrap_err().code(), "key.weak");
+    }
+    assert!(keys.set_first(&old).unwrap());
+    assert!(keys.check(&old).unwrap().scopes.allow(Scope::Manage));
+    assert!(keys.set_first(&new).unwrap());
+    assert_eq!((keys.check(&old).is_ok(), keys.check(&new).is_ok()), (false, true));
+    assert!(!stored(&data).to_string().contains(&new));
+
+    keys.revoke("first").unwrap();
+    assert!(!keys.set_first(&new).unwrap());
+    assert_eq!(keys.check(&new).unwrap_err().code(), "key.wrong");
 }
 
 #[test]
