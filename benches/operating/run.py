@@ -9,6 +9,7 @@ Needs `wrk` and `chromium`.
 import contextlib
 import json
 import os
+import re
 import signal
 import statistics
 import subprocess
@@ -49,10 +50,14 @@ def host(program: Path, *settings: str) -> Iterator[tuple[int, str, Path]]:
     options = [word for setting in settings for word in ("--set", setting)]
     command = [str(program), "serve", "--data", "data", "--listen", "127.0.0.1:0", *options]
     with tempfile.TemporaryDirectory() as folder:
-        process = subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
+        log = Path(folder) / "host.log"
+        process = subprocess.Popen(command, cwd=folder, stderr=log.open("w"))
         try:
-            line = next(line for line in process.stdout or () if line.startswith("kailash serves "))
-            yield process.pid, line.split()[2], Path(folder)
+            while not (serves := re.search(r"kailash serves (\S+)\n", log.read_text())):
+                if process.poll() is not None:
+                    sys.exit(log.read_text())
+                time.sleep(0.05)
+            yield process.pid, serves[1], Path(folder)
         finally:
             process.kill()
             process.wait()
