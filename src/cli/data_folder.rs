@@ -13,7 +13,8 @@ use rustix::{
 pub(super) fn check_writable(data: &Path) -> Result<()> {
     let data = std::path::absolute(data).map_err(|error| Error::io(data, error))?;
     let existing = data.ancestors().find_map(|folder| Some((folder, fs::metadata(folder).ok()?)));
-    let Some((folder, metadata)) = existing else { return Ok(()) };
+    // Creating the folder reports a file that is in its way.
+    let Some((folder, metadata)) = existing.filter(|(_, metadata)| metadata.is_dir()) else { return Ok(()) };
     let user = geteuid().as_raw();
     let (cause, hint) = match access(folder, Access::WRITE_OK | Access::EXEC_OK) {
         Err(cause @ Errno::ACCESS) => {

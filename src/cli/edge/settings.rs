@@ -132,13 +132,14 @@ impl DeviceSettings {
     /// Creates the data folder if it is missing, and checks that this user can write to it.
     pub(super) fn prepare_folder(&self) -> Result<()> {
         check_writable(&self.data).and_then(|()| private_folder(&self.data)).map_err(|error| {
-            if !self.is_default_folder {
-                return error;
+            match (self.is_default_folder, error.hint().is_some()) {
+                (true, _) => error.with_hint(
+                    "this is the default folder: choose another with `--data-dir` or FLOWMASON_EDGE_DATA_DIR, or \
+                     create it for this user",
+                ),
+                (false, false) => error.with_hint("choose another folder with `--data-dir`"),
+                (false, true) => error,
             }
-            error.with_hint(
-                "this is the default folder: choose another with `--data-dir` or FLOWMASON_EDGE_DATA_DIR, or create it \
-                 for this user",
-            )
         })
     }
 }
