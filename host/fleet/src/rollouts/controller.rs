@@ -65,6 +65,8 @@ impl RolloutService {
     pub(super) async fn is_controller(&self) -> bool {
         let Some(links) = &self.links else { return true };
         match links.coordinator().leader() {
+            // A host that has just started knows no others yet, and would take their versions away.
+            _ if links.view().hosts.is_empty() => false,
             Some((_, leader)) if leader.host == self.profile.id => true,
             Some((_, leader)) => !links.has_profile(&leader.host) || self.lacks_rollouts(&leader.host).await,
             None => false,
