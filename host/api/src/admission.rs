@@ -4,23 +4,26 @@ use std::{
     net::{IpAddr, SocketAddr},
     num::NonZeroU32,
     sync::Arc,
+    time::Duration,
 };
 
 use axum::http::{HeaderMap, StatusCode};
+use futures_util::FutureExt;
 use governor::{DefaultKeyedRateLimiter, Quota};
 use kailash_core::{Error, ErrorKind};
+use kailash_host::lifecycle::Host;
 use kailash_host_base::{
     config::HttpSection,
     keys::{Key, KeyRates, Keys},
 };
 use kailash_nodes_kit::server::origin::{is_allowed_host, is_cross_origin};
 use kailash_runtime::task;
-use tokio::sync::Semaphore;
+use tokio::{sync::Semaphore, time::timeout};
 
 #[cfg(feature = "sql")]
 use crate::device_gate::DeviceGate;
 use crate::{
-    caller::{Caller, ClientId},
+    caller::{Caller, ClientId, Forwarded},
     connections::ClientConnection,
     problem::Problem,
 };
@@ -28,6 +31,9 @@ use crate::{
 /// How many keys of release 0.1.0 are checked with Argon2 concurrently. Each check takes 19 MiB and tens of
 /// milliseconds.
 const MAX_CONCURRENT_HASHES: usize = 1;
+
+/// How long a request with an unknown key of the cluster waits for this member to catch up.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The limits and settings of the request middleware.
 pub(crate) struct RequestGuard {
@@ -111,36 +117,47 @@ impl RequestGuard {
     /// a request.
     pub(crate) async fn caller(
         &self,
-        keys: &Keys,
+        host: &Host,
         headers: &HeaderMap,
+        forwarded: Option<&Forwarded>,
         connection: &ClientConnection,
         route: &'static str,
     ) -> Result<Option<Caller>, Problem> {
-        let key = match extract_token(headers) {
-            Some(token) => Some(self.authenticate(keys, token, connection.address()).await?),
-            None => None,
+        let key = match (forwarded, extract_token(headers)) {
+            (Some(forwarded), _) => forwarded.key.clone(),
+            (None, Some(token)) => Some(self.authenticate(host, token, connection.address()).await?),
+            (None, None) => None,
         };
         self.check_rate(key.as_deref(), connection.address())?;
         match &key {
             Some(key) => connection.set_key(&key.id),
-            None if self.key_needed(keys) => return Ok(None),
+            None if self.key_needed(&host.keys) => return Ok(None),
             None => {}
         }
         Ok(Some(Caller { key, connection: connection.clone(), route }))
     }
 
-    async fn authenticate(&self, keys: &Keys, token: &str, address: IpAddr) -> Result<Arc<Key>, Problem> {
+    async fn authenticate(&self, host: &Host, token: &str, address: IpAddr) -> Result<Arc<Key>, Problem> {
+        let keys = &host.keys;
         let checked = keys.check_quickly(token);
         if let Ok(Some(key)) = checked {
             return Ok(key);
         }
         self.check_rate(None, address)?;
-        checked.map_err(|error| unauthorized(&error))?;
-        // Only a key that still has an Argon2 hash gets here.
+        // Another member may have created the key a moment ago.
+        let may_be_new = keys.lacks_cluster_key(token) && host.cluster.has_quorum() == Some(true);
+        if !may_be_new {
+            checked.map_err(|error| unauthorized(&error))?;
+        }
+        // Apart from that, only a key that still has an Argon2 hash gets here.
         let _queued = self.hashing_queue.try_acquire().map_err(|_| {
             Problem::busy("http.requests", "too many API keys are being checked", Some("http.max_requests"))
         })?;
         let permit = Arc::clone(&self.hashing).acquire_owned().await;
+        if may_be_new && keys.lacks_cluster_key(token) {
+            // If this fails, the key stays unknown.
+            drop(timeout(REFRESH_TIMEOUT, host.cluster_keys.refresh().boxed()).await);
+        }
         let keys = keys.clone();
         let token = token.to_owned();
         let check = move || {

@@ -11,7 +11,7 @@ use kailash_host_base::{
 };
 use percent_encoding::percent_decode_str;
 
-use crate::caller::Caller;
+use crate::{caller::Caller, path::run_of};
 
 /// The maximum length of the path in an entry.
 const MAX_TARGET_CHARS: usize = 256;
@@ -94,8 +94,7 @@ impl<'a> AuditedRequest<'a> {
         );
         entry.key = self.caller.key.as_ref().map(|key| key.id.as_str().into());
         entry.address = Some(self.caller.connection.address());
-        let run = self.caller.route.split('/').zip(path.split('/')).find(|(part, _)| *part == "{run}");
-        entry.run = run.and_then(|(_, run)| run.parse().ok());
+        entry.run = run_of(self.caller.route, &path);
         entry
     }
 }

@@ -31,6 +31,12 @@ pub(crate) struct Caller {
     pub(crate) route: &'static str,
 }
 
+/// Marks a request that another member has authenticated.
+#[derive(Clone)]
+pub(crate) struct Forwarded {
+    pub(crate) key: Option<Arc<Key>>,
+}
+
 /// The identity by which per-client limits are counted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum ClientId {

@@ -4,11 +4,10 @@ use std::{collections::HashMap, sync::Arc, time::Instant};
 
 use axum::{
     extract::{MatchedPath, Request, State},
-    http::Method,
+    http::{HeaderValue, Method, header::CONNECTION},
     middleware::Next,
     response::{IntoResponse, Response},
 };
-#[cfg(feature = "sql")]
 use futures_util::FutureExt;
 use kailash_core::Error;
 use kailash_host_base::audit::Series;
@@ -19,6 +18,7 @@ use crate::{
     access::Access,
     audit::AuditedRequest,
     connections::ClientConnection,
+    forward,
     problem::{Problem, without_suggestion},
     route::Route,
     state::App,
@@ -43,7 +43,12 @@ pub(crate) async fn guard(State(table): State<Arc<RouteTable>>, request: Request
     let started = Instant::now();
     let method = method_label(request.method());
     let route = table.find(&request);
-    let response = admit(&table.app, route, request, next).await.unwrap_or_else(IntoResponse::into_response);
+    let mut response =
+        admit(&table.app, route, request, next).await.unwrap_or_else(IntoResponse::into_response);
+    if table.app.0.host.is_leaving() {
+        // A load balancer chooses a host only for a new connection. An upgrade has this header already.
+        response.headers_mut().entry(CONNECTION).or_insert(HeaderValue::from_static("close"));
+    }
     let route = route.map_or("", |route| route.path);
     let status = response.status().as_u16();
     let seconds = started.elapsed().as_secs_f64();
@@ -82,7 +87,13 @@ async fn admit(
     })?;
     let mut audited = None;
     let mut sees_all_names = true;
-    if let Some(caller) = guard.caller(&host.keys, request.headers(), &connection, path).await? {
+    let forwarded = request.extensions().get();
+    if let Some(caller) = guard.caller(host, request.headers(), forwarded, &connection, path).await? {
+        if let Some(run) = forward::foreign_run(host, &caller, &request)
+            && let Some(stream) = forward::open(host, &caller, run).boxed().await?
+        {
+            return forward::send(stream, &caller, request).boxed().await;
+        }
         audited = route.and_then(|route| AuditedRequest::start(&host.audit, &caller, route.audit, &request));
         sees_all_names = !caller.has_workflow_list();
         request.extensions_mut().insert(caller);

@@ -28,6 +28,7 @@ mod device_gate;
 mod events;
 mod execute;
 pub mod flows;
+mod forward;
 pub mod functions;
 mod guard;
 #[cfg(feature = "sql")]

@@ -27,6 +27,11 @@ fn parse_run_id(text: &str) -> Result<RunId, Problem> {
     Ok(text.parse::<RunId>()?)
 }
 
+/// Returns the run that `path` has in place of the `{run}` of its `route`.
+pub(crate) fn run_of(route: &str, path: &str) -> Option<RunId> {
+    route.split('/').zip(path.split('/')).find(|(part, _)| *part == "{run}")?.1.parse().ok()
+}
+
 /// Parses the run id in a path and syncs the run, which another host may have just started.
 pub(crate) async fn resolve_run(app: &App, text: &str) -> Result<RunId, Problem> {
     let run = parse_run_id(text)?;

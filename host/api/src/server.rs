@@ -6,12 +6,13 @@ use futures_util::{FutureExt, future::BoxFuture};
 use kailash_core::{Error, ErrorKind, Result, Retry};
 use kailash_host::lifecycle::Host;
 use kailash_host_base::{config::HttpSection, keys::Keys, tls::Tls};
+use kailash_host_fleet::placement::RunApi;
 use kailash_nodes_kit::server::{HttpServer, LogTarget, ServerLimits};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
-use crate::{app, connections::ClientConnection, state::App, workflows::TrialRunner};
+use crate::{app, connections::ClientConnection, forward::ForwardedApi, state::App, workflows::TrialRunner};
 
 /// The number of connections that may be open beyond `max_connections`, so that some are always idle. Evicting one of
 /// those admits a health check under any load.
@@ -63,6 +64,8 @@ pub struct Listener {
     head_timeout: Duration,
     /// `None` for plain HTTP.
     tls: Option<TlsAcceptor>,
+    /// Serves the other members of the cluster as long as it exists.
+    _forwarded: Option<Arc<dyn RunApi>>,
 }
 
 impl Listener {
@@ -93,13 +96,24 @@ impl Listener {
         let tls = host.identity.tls.as_ref().map(Tls::acceptor).transpose()?;
         let stopping = CancellationToken::new();
         let limits = limits(&host.config.http);
-        let router = app::router(App::new(host, address, stopping.clone()));
+        let placement = host.placement.clone();
+        let app = App::new(host, address, stopping.clone());
+        let router = app::router(app.clone());
         let router = match trials {
             Some(trials) => router.layer(axum::Extension(trials)),
             None => router,
         };
         let server = HttpServer::new(router, limits, stopping, LogTarget::Host);
-        Ok(Self { listener, address, server, head_timeout: limits.head_timeout, tls })
+        let forwarded: Arc<dyn RunApi> = Arc::new(ForwardedApi { app, server: server.clone() });
+        placement.serve_run_api(Arc::downgrade(&forwarded));
+        Ok(Self {
+            listener,
+            address,
+            server,
+            head_timeout: limits.head_timeout,
+            tls,
+            _forwarded: Some(forwarded),
+        })
     }
 
     /// Creates a listener on `address` for routes that need no host.
@@ -108,7 +122,7 @@ impl Listener {
         let Socket { listener, address } = Socket::bind_address(address).await?;
         let limits = limits(&HttpSection::default());
         let server = HttpServer::new(router, limits, CancellationToken::new(), LogTarget::Host);
-        Ok(Self { listener, address, server, head_timeout: limits.head_timeout, tls: None })
+        Ok(Self { listener, address, server, head_timeout: limits.head_timeout, tls: None, _forwarded: None })
     }
 
     /// Returns the bound address.

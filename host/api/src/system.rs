@@ -53,8 +53,7 @@ fn routes() -> Vec<Route> {
     ]
 }
 
-const NOT_READY: &str =
-    "The host is shutting down, or runs are blocked because the journal cannot be written.";
+const NOT_READY: &str = "The host is joining its cluster or shutting down, or runs are blocked because the journal cannot be written.";
 
 /// The response of a live host.
 #[derive(Serialize, JsonSchema)]
@@ -70,8 +69,9 @@ pub(crate) struct HealthResponse {
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[schemars(title = "Readiness")]
 pub struct ReadinessResponse {
+    /// `joining`: a host with `cluster.founders` has not caught up with its cluster yet.
     /// `waits_for_room`: runs are blocked because the journal cannot be written, usually because its disk is full.
-    #[schemars(extend("enum" = ["ready", "stopping", "waits_for_room"]))]
+    #[schemars(extend("enum" = ["ready", "joining", "stopping", "waits_for_room"]))]
     pub status: String,
     /// The number of running runs.
     pub running: usize,
@@ -99,16 +99,21 @@ pub(crate) async fn health() -> Result<Response, Problem> {
 }
 
 async fn ready(State(app): State<App>) -> Result<Response, Problem> {
-    let runs = &app.0.host.runs;
-    let (status, ready) = readiness(runs.is_draining(), runs.is_blocked_on_journal());
+    let host = &app.0.host;
+    let runs = &host.runs;
+    let (status, ready) =
+        match readiness(runs.is_draining() || host.is_leaving(), runs.is_blocked_on_journal()) {
+            (StatusCode::OK, _) if host.is_joining() => (StatusCode::SERVICE_UNAVAILABLE, "joining"),
+            readiness => readiness,
+        };
     let body = ReadinessResponse {
         status: ready.to_owned(),
         running: runs.count(RunStatus::Running),
         pending: runs.count(RunStatus::Pending),
         suspended: runs.count(RunStatus::Suspended),
-        unusable_files: Some(app.0.host.unusable_files()).filter(|count| *count > 0),
+        unusable_files: Some(host.unusable_files()).filter(|count| *count > 0),
         // A host without a quorum stays ready: it serves local work, and its peers may start only once it is ready.
-        quorum: app.0.host.cluster.has_quorum(),
+        quorum: host.cluster.has_quorum(),
     };
     json_response(status, &body)
 }

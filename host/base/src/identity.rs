@@ -9,15 +9,12 @@ use kailash_core::{Error, Result};
 
 use crate::{
     cluster_token::check_cluster_token,
-    config::{Config, validate_id},
+    config::{Config, ID_FILE, validate_id},
     files::open_regular,
     keys::prepare_folder,
     tls::Tls,
     unusable_files::UnusableFiles,
 };
-
-/// The file in the data folder that stores the id.
-const FILE: &str = "host-id";
 
 /// The id and the credentials of a host.
 #[derive(Clone)]
@@ -42,7 +39,7 @@ impl Identity {
         prepare_folder(&config.host.data)?;
         let id = match &config.identity.id {
             Some(id) => validate_id(id).map_err(|error| error.at("identity.id"))?,
-            None => load_or_create_id(&config.host.data.join(FILE), unusable)?,
+            None => load_or_create_id(&config.host.data.join(ID_FILE), unusable)?,
         };
         let token = config.identity.cluster_token.as_ref();
         let cluster_token = token.map(|secret| secret.read_blocking("config.secret")).transpose()?;
@@ -61,7 +58,7 @@ impl std::fmt::Debug for Identity {
 pub fn check(config: &Config) -> Result<()> {
     match &config.identity.id {
         Some(id) => validate_id(id).map(drop).map_err(|error| error.at("identity.id")),
-        None => load_id(&config.host.data.join(FILE)).map(drop),
+        None => load_id(&config.host.data.join(ID_FILE)).map(drop),
     }
 }
 

@@ -40,7 +40,7 @@ use kailash_host_fleet::{
     schedules::{Scheduler, Schedules},
 };
 use kailash_host_runs::{
-    cluster::{Cluster, ClusterService},
+    cluster::{Cluster, ClusterKeys, ClusterService},
     flows::{self, Flows},
     runs::{RunHosts, RunMetrics, RunObservers, RunService, RunStorage, Runs},
     workflows::Workflows,
@@ -48,7 +48,7 @@ use kailash_host_runs::{
 use kailash_nodes::{logic::RunLauncherSlot, ops::NodeMetrics, policy::NodePolicy};
 use kailash_runtime::Settings;
 
-use super::Host;
+use super::{Host, turns::Turns};
 #[cfg(feature = "http")]
 use crate::language_models;
 #[cfg(feature = "sql")]
@@ -125,6 +125,8 @@ impl Host {
             startup.tasks.ignore_further_tasks();
         }
         startup.add_optional(identity.tls.clone()).await;
+        let cluster_keys = ClusterKeys::new(&cluster, &keys);
+        startup.add(cluster_keys.clone()).await;
 
         // What nodes use, before any run resumes.
         #[cfg(feature = "sql")]
@@ -262,6 +264,7 @@ impl Host {
             bus,
             keys,
             key_rates,
+            cluster_keys,
             audit,
             cluster,
             monitoring,
@@ -269,6 +272,7 @@ impl Host {
             sets,
             node_policy: NodePolicy::of(&services),
             unusable,
+            turns: Turns::start(),
         };
         host.report_ready();
         Ok(host)

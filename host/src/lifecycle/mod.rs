@@ -6,6 +6,7 @@ mod findings;
 mod start;
 #[cfg(test)]
 mod tests;
+mod turns;
 
 use kailash_edge::{data::DataService, lifecycle::Signal, monitor::Monitoring};
 use kailash_host_base::{
@@ -23,7 +24,12 @@ use kailash_host_devices::device::Device;
 use kailash_host_fleet::{
     functions::Functions, placement::Placement, rollouts::Rollouts, schedules::Schedules,
 };
-use kailash_host_runs::{cluster::Cluster, flows::Flows, runs::Runs, workflows::Workflows};
+use kailash_host_runs::{
+    cluster::{Cluster, ClusterKeys},
+    flows::Flows,
+    runs::Runs,
+    workflows::Workflows,
+};
 
 /// A running host.
 pub struct Host {
@@ -82,7 +88,10 @@ pub struct Host {
     pub node_policy: kailash_nodes::policy::NodePolicy,
     #[doc(hidden)]
     pub key_rates: KeyRates,
+    #[doc(hidden)]
+    pub cluster_keys: ClusterKeys,
     pub(crate) unusable: UnusableFiles,
+    turns: turns::Turns,
     services: HostServices,
 }
 

@@ -3,6 +3,7 @@
 mod api;
 mod lifecycle;
 mod nodes;
+mod one_address;
 mod runs;
 mod schedules;
 mod tls;

@@ -2,6 +2,7 @@
 
 mod changes;
 mod entries;
+mod keys;
 mod leases;
 mod response;
 
@@ -24,6 +25,7 @@ use serde_json::json;
 use tokio::sync::broadcast::error::RecvError;
 
 pub use self::{
+    keys::{KeyInfo, KeyList, RevokedKey},
     leases::{LeaseInfo, LeaseList},
     response::{ClusterStatus, MemberStatus, SnapshotInfo},
 };
@@ -42,8 +44,8 @@ use crate::{
 
 pub(crate) const TOPIC: Topic = Topic {
     name: "cluster",
-    description: "Cluster members, the replicated map, leases and the stream of changes.",
-    routes: &[routes, entries::routes, leases::routes, changes::routes],
+    description: "Cluster members and keys, the replicated map, leases and the stream of changes.",
+    routes: &[routes, keys::routes, entries::routes, leases::routes, changes::routes],
 };
 
 fn routes() -> Vec<Route> {

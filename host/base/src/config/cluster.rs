@@ -5,7 +5,7 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 use kailash_core::{Error, ErrorKind, Result};
 use serde::{Deserialize, Serialize};
 
-use super::IdentitySection;
+use super::{IdentitySection, founders};
 
 /// Cluster settings. Without any of them, a host forms a single-member cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -15,6 +15,11 @@ pub struct ClusterSection {
     pub listen: Option<SocketAddr>,
     /// Address at which peers reach this host, as `host:port`, if it differs from `cluster.listen`.
     pub advertise: Option<String>,
+    /// Addresses of the hosts that found the cluster, as `name:port`, in the same order on all members. A new cluster
+    /// starts once all of them run; other hosts join it. By default, `advertise` and `identity.id` follow from the
+    /// host name.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub founders: Vec<String>,
     /// Addresses of existing members through which the host joins a cluster, as `host:port`. One reachable member is
     /// enough.
     pub join: Vec<String>,
@@ -29,6 +34,9 @@ pub struct ClusterSection {
     /// a cluster. If members of an existing cluster contact it in that time, it joins them. The default is 20
     /// heartbeats, and at least 2 s.
     pub bootstrap_wait_ms: Option<u64>,
+    /// Longest time in seconds that a stopping host keeps working while its cluster needs it: for a majority, or for
+    /// the only current copy of a placed node.
+    pub stop_wait_s: u64,
     /// TLS between the cluster members. Enable it on all members or on none.
     pub tls: ClusterTlsSection,
 }
@@ -48,10 +56,12 @@ impl Default for ClusterSection {
         Self {
             listen: None,
             advertise: None,
+            founders: Vec::new(),
             join: Vec::new(),
             voter: true,
             heartbeat_ms: 100,
             bootstrap_wait_ms: None,
+            stop_wait_s: 0,
             tls: ClusterTlsSection::default(),
         }
     }
@@ -78,13 +88,15 @@ impl ClusterSection {
                 .at("cluster.listen")
                 .with_hint("set `identity.cluster_token`, or listen on 127.0.0.1"));
         }
-        if !self.join.is_empty() && self.listen.is_none() {
+        let lists = [("cluster.join", &self.join), ("cluster.founders", &self.founders)];
+        if let Some((key, _)) = lists.iter().find(|(_, list)| !list.is_empty() && self.listen.is_none()) {
             let error = Error::invalid(
                 "cluster.listen",
                 "a host that joins a cluster must be reachable by its members",
             );
-            return Err(error.at("cluster.join").with_hint("set `cluster.listen` too"));
+            return Err(error.at(*key).with_hint("set `cluster.listen` too"));
         }
+        founders::validate(&self.founders)?;
         // Slower heartbeats would not fit the timeouts after which a host is declared dead.
         if !(50..=400).contains(&self.heartbeat_ms) {
             let error = Error::invalid("config.bounds", "the heartbeat interval must be from 50 to 400 ms");

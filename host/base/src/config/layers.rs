@@ -160,8 +160,9 @@ impl Layers {
     /// # Errors
     /// As [`Config::validate`].
     pub fn config(self) -> Result<Config> {
-        let config: Config = serde_path_to_error::deserialize(self.table)
+        let mut config: Config = serde_path_to_error::deserialize(self.table)
             .map_err(|error| invalid_config(error.inner().message(), &error.path().to_string()))?;
+        config.follow_host_name(&rustix::system::uname().nodename().to_string_lossy())?;
         config.validate().map_err(|error| self.key_names.restore(error))?;
         Ok(config)
     }

@@ -114,6 +114,8 @@ pub struct HostSection {
     pub folder: Option<PathBuf>,
     /// Time in seconds that runs and requests get to finish when the host stops.
     pub drain_s: u64,
+    /// Time in seconds that a stopping host still accepts runs while `/ready` fails, so that load balancers notice.
+    pub linger_s: u64,
 }
 
 /// Settings of the HTTP API.
@@ -259,7 +261,8 @@ pub struct WorkflowsSection {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct IdentitySection {
-    /// Id of the host. By default, the host generates one and stores it in the data folder.
+    /// Id of the host. By default, it is the host name with `cluster.founders`; otherwise the host generates one and
+    /// stores it in the data folder.
     pub id: Option<String>,
     /// Shared secret with which the hosts of a cluster authenticate each other.
     pub cluster_token: Option<SecretRef>,
@@ -306,7 +309,7 @@ pub struct TlsSection {
 
 impl Default for HostSection {
     fn default() -> Self {
-        Self { data: PathBuf::from("kailash-data"), folder: None, drain_s: 30 }
+        Self { data: PathBuf::from("kailash-data"), folder: None, drain_s: 30, linger_s: 0 }
     }
 }
 

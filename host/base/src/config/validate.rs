@@ -79,6 +79,8 @@ impl Config {
         ];
         let seconds = [
             ("host.drain_s", self.host.drain_s),
+            ("host.linger_s", self.host.linger_s),
+            ("cluster.stop_wait_s", self.cluster.stop_wait_s),
             ("http.head_timeout_s", self.http.head_timeout_s),
             ("http.body_timeout_s", self.http.body_timeout_s),
             ("runs.timeout_s", self.runs.timeout_s),

@@ -13,7 +13,7 @@ const PREFIX: &str = "KAILASH_";
 const VAR_PREFIX: &str = "KAILASH_VAR_";
 
 /// The variables that commands read, without the prefix. They may resemble a key.
-const COMMAND_VARIABLES: [&str; 6] = ["CONFIG", "JOURNAL", "KEY", "REDIS", "REDIS_PREFIX", "URL"];
+const COMMAND_VARIABLES: [&str; 7] = ["CONFIG", "FILES", "JOURNAL", "KEY", "REDIS", "REDIS_PREFIX", "URL"];
 
 /// The most typing mistakes in a name that nearly names a key.
 const MAX_MISTAKES: usize = 2;

@@ -1,5 +1,6 @@
 //! API keys and their scopes. The host stores only hashes of the secrets.
 
+mod cluster;
 mod deprecated;
 mod file;
 mod hash;
@@ -9,7 +10,7 @@ mod restrictions;
 mod scope;
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard},
     time::Instant,
@@ -64,6 +65,47 @@ impl Key {
         Self { id: id.to_owned(), name, scopes: Scopes::new([]), created, restrictions, hash }
     }
 
+    /// Returns the one of `keys` that has the name or id `name`.
+    #[doc(hidden)]
+    pub fn find<'k>(keys: impl IntoIterator<Item = &'k Self>, name: &str) -> Result<&'k Self> {
+        let mut matches = keys.into_iter().filter(|key| key.id == name || key.name == name);
+        match (matches.next(), matches.next()) {
+            (Some(key), None) => Ok(key),
+            (None, _) => Err(Error::missing("key.unknown", format!("there is no key `{name}`"))),
+            _ => {
+                let message = format!("several keys are called `{name}`");
+                Err(Error::new(ErrorKind::Conflict, "key.ambiguous", message)
+                    .with_hint("use the id of the key"))
+            }
+        }
+    }
+
+    /// Returns a new key and its token.
+    fn generate(
+        id_prefix: &str,
+        name: &str,
+        scopes: Scopes,
+        restrictions: Restrictions,
+    ) -> Result<(Self, String)> {
+        if name.trim().is_empty() || name.len() > 100 || name.chars().any(char::is_control) {
+            return Err(Error::invalid("key.name", "a key name must have 1 to 100 printable characters"));
+        }
+        let created = SystemClock::default().now();
+        restrictions.check(&scopes, created)?;
+        let id = format!("{id_prefix}{}", random_hex::<8>()?);
+        let secret = random_hex::<32>()?;
+        let key = Self {
+            hash: hash::encode(&secret, &restrictions),
+            id,
+            name: name.to_owned(),
+            scopes,
+            created,
+            restrictions,
+        };
+        let token = format!("{PREFIX}{}_{secret}", key.id);
+        Ok((key, token))
+    }
+
     fn check_expiry(&self) -> Result<()> {
         match self.restrictions.expires {
             Some(expires) if self.restrictions.is_expired(SystemClock::default().now()) => {
@@ -84,6 +126,8 @@ struct Inner {
     path: PathBuf,
     is_legacy_folder: bool,
     state: Mutex<State>,
+    /// The ids of keys that the cluster has revoked. They are rejected even if the file cannot be written.
+    revoked: Mutex<HashSet<String>>,
 }
 
 #[derive(Default)]
@@ -125,7 +169,7 @@ impl Keys {
     pub fn open_unchecked(data: &Path) -> Self {
         let path = data.join("keys.json");
         let is_legacy_folder = loopback::is_legacy_folder(data);
-        Self(Arc::new(Inner { path, is_legacy_folder, state: Mutex::default() }))
+        Self(Arc::new(Inner { path, is_legacy_folder, state: Mutex::default(), revoked: Mutex::default() }))
     }
 
     /// Returns the error that currently prevents reading the keys or their restrictions.
@@ -167,22 +211,7 @@ impl Keys {
         scopes: Scopes,
         restrictions: Restrictions,
     ) -> Result<(Key, String)> {
-        if name.trim().is_empty() || name.len() > 100 || name.chars().any(char::is_control) {
-            return Err(Error::invalid("key.name", "a key name must have 1 to 100 printable characters"));
-        }
-        let created = SystemClock::default().now();
-        restrictions.check(&scopes, created)?;
-        let id = random_hex::<8>()?;
-        let secret = random_hex::<32>()?;
-        let key = Key {
-            hash: hash::encode(&secret, &restrictions),
-            id,
-            name: name.to_owned(),
-            scopes,
-            created,
-            restrictions,
-        };
-        let token = format!("{PREFIX}{}_{secret}", key.id);
+        let (key, token) = Key::generate("", name, scopes, restrictions)?;
         prepare_folder(self.folder())?;
         self.change(|keys| {
             keys.push(Arc::new(key.clone()));
@@ -229,21 +258,21 @@ impl Keys {
     /// Revokes the key with the name or id `name`. Blocks.
     ///
     /// # Errors
-    /// Kind `Missing`, code `key.unknown`; kind `Conflict`, code `key.ambiguous`, if several have the name.
+    /// Kind `Missing`, code `key.unknown`; kind `Conflict`, code `key.ambiguous`, if several have the name,
+    /// and code `key.cluster` for a key of the cluster.
     pub fn revoke(&self, name: &str) -> Result<Key> {
         self.change(|keys| {
-            let matches: Vec<usize> = (0..keys.len())
-                .filter(|index| keys[*index].id == name || keys[*index].name == name)
-                .collect();
-            match matches.as_slice() {
-                [index] => Ok(Arc::unwrap_or_clone(keys.remove(*index))),
-                [] => Err(Error::missing("key.unknown", format!("there is no key `{name}`"))),
-                _ => {
-                    let message = format!("several keys are called `{name}`");
-                    Err(Error::new(ErrorKind::Conflict, "key.ambiguous", message)
-                        .with_hint("use the id of the key"))
-                }
+            let key = Key::find(keys.iter().map(|key| &**key), name)?.clone();
+            if key.is_of_cluster() {
+                let error = Error::new(
+                    ErrorKind::Conflict,
+                    "key.cluster",
+                    format!("`{name}` is a key of the cluster"),
+                );
+                return Err(error.with_hint("revoke it on all members: `kailash keys revoke --cluster`"));
             }
+            keys.retain(|other| other.id != key.id);
+            Ok(key)
         })
     }
 
@@ -377,7 +406,9 @@ impl Keys {
         }
         let revision = file::revision(&self.0.path)?;
         if revision != state.revision {
-            *state = State::new(file::read(&self.0.path)?, revision);
+            let mut stored = file::read(&self.0.path)?;
+            stored.keys.retain(|key| !self.0.revoked.locked().contains(&key.id));
+            *state = State::new(stored, revision);
         }
         state.checked = Some(now);
         Ok(state)

@@ -3,6 +3,7 @@
 use std::num::{NonZeroU32, NonZeroUsize};
 
 use kailash_core::{Error, Result, exec::Timestamp};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Scope, Scopes};
@@ -12,8 +13,9 @@ pub const FUNCTION_PREFIX: &str = "function:";
 
 /// The restrictions of a key; none by default.
 // A restriction of a later release must not be ignored.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
+#[schemars(title = "KeyRestrictions")]
 #[non_exhaustive]
 pub struct Restrictions {
     /// The time from which the key is rejected.

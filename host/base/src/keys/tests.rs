@@ -109,3 +109,25 @@ fn damaged_restrictions_are_never_overwritten_and_apply_again_once_repaired() {
     keys.0.state.lock().unwrap().checked = None;
     assert!(keys.check(TOKEN).unwrap().restrictions.hide_outputs);
 }
+
+#[test]
+fn key_that_the_cluster_revokes_is_rejected_although_the_file_cannot_be_written() {
+    let data = tempfile::tempdir().unwrap();
+    let keys = Keys::open(data.path()).unwrap();
+    keys.set_cluster_keys(&[]).unwrap();
+    assert!(!keys.were_issued().unwrap());
+
+    let (_, own) = keys.add("own", Scopes::all()).unwrap();
+    let (key, shared) = Key::for_cluster("shared", Scopes::all(), Restrictions::default()).unwrap();
+    assert!(keys.lacks_cluster_key(&shared));
+    keys.set_cluster_keys(&[key]).unwrap();
+    assert!(keys.check(&shared).unwrap().is_of_cluster());
+    assert_eq!(keys.revoke("shared").unwrap_err().code(), "key.cluster");
+
+    let lock = data.path().join("keys.lock");
+    fs::remove_file(&lock).unwrap();
+    fs::create_dir(&lock).unwrap();
+    assert!(keys.set_cluster_keys(&[]).is_err());
+    assert_eq!(keys.check(&shared).unwrap_err().code(), "key.wrong");
+    assert!(keys.check(&own).is_ok());
+}

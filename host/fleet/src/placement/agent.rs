@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     HostParts,
+    api_streams::RunApiEndpoint,
     client::ClusterClient,
     controller::run_controller,
     files::FileStore,
@@ -84,6 +85,7 @@ impl Agent {
             data: host.data.clone(),
             functions: FunctionEndpoint::default(),
             rollouts: RolloutEndpoint::default(),
+            run_api: RunApiEndpoint::default(),
         });
         let migrations = Arc::new(MigrationRunner {
             cluster: Arc::clone(&cluster),

@@ -10,6 +10,7 @@
 //! ```
 
 mod agent;
+mod api_streams;
 mod client;
 mod controller;
 mod data_links;
@@ -43,7 +44,7 @@ use kailash_core::{Error, ErrorKind, Result, Retry, Services, SyncBox};
 use kailash_edge::{
     data::DataService,
     directory::HostProfile,
-    orchestration::{Orchestration, Orchestrator},
+    orchestration::{Orchestration, Orchestrator, PartId},
 };
 use kailash_host_base::config::Config;
 use kailash_host_runs::{cluster::Cluster, flows::Flows, runs::Runs, workflows::Workflows};
@@ -53,6 +54,7 @@ pub(crate) use self::function_streams::FunctionServer;
 pub(crate) use self::rollout_links::{RolloutLinks, RolloutReporter};
 use self::{agent::Agent, client::ClusterClient};
 pub use self::{
+    api_streams::{RunApi, RunLookup, StreamHandler},
     data_links::DataLinks,
     state::{PartState, PartStatus, PlacedFlow},
 };
@@ -127,6 +129,13 @@ impl Placement {
     #[must_use]
     pub fn has_flow(&self, name: &str) -> bool {
         self.0.agent.as_ref().is_some_and(|agent| agent.cluster.view().flows.contains_key(name))
+    }
+
+    /// Returns a part whose only current copy is on this host, until another host has one.
+    #[doc(hidden)]
+    pub fn part_that_needs_host(&self) -> Option<PartId> {
+        let cluster = self.0.cluster().ok()?;
+        cluster.view().part_that_needs(&cluster.host).cloned()
     }
 
     /// Returns the controls of the parts of the placed flow `name` that run on this host.

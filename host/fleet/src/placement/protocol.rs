@@ -6,7 +6,7 @@ use kailash_core::{Map, Text};
 use kailash_edge::orchestration::{Failure, PartId, Workload};
 use serde::{Deserialize, Serialize};
 
-use super::{files::FilesRequest, runs::RunMoveRequest};
+use super::{api_streams::RunLookup, files::FilesRequest, runs::RunMoveRequest};
 use crate::rollout_reports::ReportRequest;
 
 /// The first message on a stream. The reply is a `Result<T, Failure>`, after which some streams stay open.
@@ -42,6 +42,8 @@ pub(super) enum StreamRequest {
     Rollouts(ReportRequest),
     /// Returns whether the host has a flow of this name that is not placed.
     HasFlow(Text),
+    /// Returns whether the host has a run, and if so continues with HTTP.
+    RunApi(RunLookup),
 }
 
 /// What the owner of a part reports about it.

@@ -16,6 +16,7 @@ use kailash_runtime::{standby::read_chunk, task};
 use tokio::{task::JoinSet, time::timeout};
 
 use super::{
+    api_streams::RunApiEndpoint,
     client::ClusterClient,
     data_links::serve_data,
     function_streams::FunctionEndpoint,
@@ -52,6 +53,7 @@ pub(super) struct StreamServer {
     pub(super) data: DataService,
     pub(super) functions: FunctionEndpoint,
     pub(super) rollouts: RolloutEndpoint,
+    pub(super) run_api: RunApiEndpoint,
 }
 
 impl StreamServer {
@@ -129,6 +131,7 @@ impl StreamServer {
             StreamRequest::Files(request) => self.workloads.files.serve(request, stream).await,
             StreamRequest::Run(request) => self.workloads.runs.serve(request, stream).await,
             StreamRequest::Functions => self.functions.serve(stream).await,
+            StreamRequest::RunApi(lookup) => self.run_api.serve(&lookup, stream).await,
             StreamRequest::Data => serve_data(&self.data, peer, stream).await,
             StreamRequest::Rollouts(request) => self.rollouts.serve(request, stream).await,
         }

@@ -18,6 +18,7 @@ use tokio::{
 
 use super::{
     MemberReport, RolloutService, SET_KIND, SubjectKey, SubjectVersion,
+    fleet::hosts_to_follow,
     records::{RolloutView, SelectedVersion},
     store::unavailable,
     task_failed,
@@ -112,6 +113,26 @@ impl RolloutService {
 
     fn member<T>(&self, key: &SubjectKey, access: impl FnOnce(&mut MemberState) -> T) -> T {
         access(self.members.locked().entry(key.clone()).or_default())
+    }
+
+    /// Returns whether this host has tried to serve all that its cluster has assigned, or is about to assign, to it.
+    pub(super) fn is_caught_up(&self) -> bool {
+        let view = self.store.view();
+        let hosts = self.fleet_hosts(&view);
+        let own = &self.profile.id;
+        let members = self.members.locked();
+        view.is_current
+            && view.rollouts.iter().all(|(key, record)| {
+                let rollout = &record.value.rollout;
+                match rollout.assignment(own).serving {
+                    Some(_) => members.get(key).is_some_and(|of| of.serving.is_some() || of.error.is_some()),
+                    // The limits of functions are known only to the controller.
+                    None => {
+                        key.is_function()
+                            || hosts_to_follow(rollout, &hosts).is_none_or(|next| !next.contains(own))
+                    }
+                }
+            })
     }
 
     pub(super) async fn wait_until_restored(&self) {

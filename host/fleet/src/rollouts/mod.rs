@@ -96,6 +96,12 @@ impl Rollouts {
         self.0.subjects.locked().insert(kind.into(), subject);
     }
 
+    /// Returns whether this host serves what its cluster wants of it, as far as it can.
+    #[doc(hidden)]
+    pub fn is_caught_up(&self) -> bool {
+        self.0.is_caught_up()
+    }
+
     /// Returns the reachable hosts that should serve a version now, each with the URL of its API if it has one.
     /// It asks no other host.
     #[must_use]

@@ -21,7 +21,7 @@ use kailash_host_base::{
     config::{MissedPolicy, OverlapPolicy},
     keys::{Key, KeyRates, Keys},
 };
-use kailash_host_runs::runs::SubmitError;
+use kailash_host_runs::{cluster::ClusterKeys, runs::SubmitError};
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -328,7 +328,10 @@ impl RecordDriver {
 
     /// Starts the run of the claim made at `at`. Its idempotency key finds a run that started just before a crash.
     async fn submit(&self, name: &str, record: &ScheduleRecord, at: Timestamp) -> Result<RunId> {
-        let key = record.owner.as_ref().map(|owner| self.key_of(owner)).transpose()?;
+        let key = match &record.owner {
+            Some(owner) => Some(self.key_of(owner).await?),
+            None => None,
+        };
         let mut request = self.scheduler.request(&record.definition, record.owner.as_ref()).await?;
         let workflow = request.workflow.name();
         // If the last attempt could not start, the last run is an older one, which has another error.
@@ -346,13 +349,20 @@ impl RecordDriver {
         Ok(submitted.run)
     }
 
-    fn key_of(&self, owner: &ScheduleOwner) -> Result<Arc<Key>> {
+    async fn key_of(&self, owner: &ScheduleOwner) -> Result<Arc<Key>> {
         // A host that has left the cluster, or that has another id now, would never report a revocation.
         let is_elsewhere = owner.host != self.scheduler.host
             && self.scheduler.coordinator.as_ref().is_some_and(|coordinator| {
                 coordinator.status().members.iter().any(|member| member.host == owner.host.as_str())
             });
-        let is_revoked = !is_elsewhere && !self.keys.list()?.iter().any(|key| key.id == owner.key);
+        let of_cluster = match &self.scheduler.coordinator {
+            Some(coordinator) => ClusterKeys::is_revoked(coordinator, &owner.key).await?,
+            None => None,
+        };
+        let is_revoked = match of_cluster {
+            Some(is_revoked) => is_revoked,
+            None => !is_elsewhere && !self.keys.list()?.iter().any(|key| key.id == owner.key),
+        };
         if is_revoked || owner.restrictions.is_expired(self.scheduler.now()) {
             let message =
                 format!("the API key {} that created the schedule was revoked or has expired", owner.key);

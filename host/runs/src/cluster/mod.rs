@@ -3,6 +3,8 @@
 //! The state is stored in `cluster/` in the data folder. A configured cluster starts with the host; otherwise it starts
 //! when the first node needs it.
 
+mod joining;
+mod keys;
 mod listener;
 mod metrics;
 mod observer;
@@ -36,14 +38,15 @@ use kailash_host_base::{
 use tokio::sync::{broadcast, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use self::{
-    listener::{bind, listen},
-    observer::ClusterObserver,
-};
 pub use self::{
+    keys::ClusterKeys,
     observer::ClusterEvent,
     service::ClusterService,
     streams::{ClusterStreams, IncomingStream, StreamReceiver, StreamSender},
+};
+use self::{
+    listener::{bind, listen},
+    observer::ClusterObserver,
 };
 
 /// The delay before the next attempt to join the cluster.
@@ -202,8 +205,9 @@ impl ClusterStarter {
             None => None,
         };
         let bound_address = listener.as_ref().map(|(_, address)| address.to_string());
+        let address = Text::from(cluster.advertise.clone().or(bound_address).unwrap_or_default());
         let settings = Settings {
-            address: cluster.advertise.clone().or(bound_address).unwrap_or_default().into(),
+            address: address.clone(),
             zones: self.config.identity.zones.clone(),
             token: identity.cluster_token.clone().unwrap_or_default(),
             observing: self.observing.clone(),
@@ -247,43 +251,8 @@ impl ClusterStarter {
             );
             self.tasks.spawn(stop_listening.run_until_cancelled_owned(listening).boxed());
         }
-        let seeds: Vec<Text> = cluster.join.iter().map(Text::from).collect();
-        if seeds.is_empty() && cluster.listen.is_some() {
-            coordinator.found_unless_invited(cluster.bootstrap_wait()).await?;
-        } else if seeds.is_empty() {
-            coordinator.found().await?;
-        }
-        let joining = join(coordinator.clone(), seeds, cluster.voter);
+        let joining = joining::begin(&coordinator, cluster, &address).await?;
         self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(joining).boxed());
         Ok(coordinator)
-    }
-}
-
-/// Joins the cluster of a seed, or without seeds the one that invited this host, and announces this member's address.
-async fn join(coordinator: Coordinator, seeds: Vec<Text>, voter: bool) {
-    loop {
-        let seeds = if seeds.is_empty() { coordinator.inviters() } else { seeds.clone() };
-        let joined = match seeds.is_empty() {
-            false => coordinator.join(&seeds, voter).await.map(drop),
-            true => coordinator.announce().await,
-        };
-        match joined {
-            Ok(()) => return,
-            Err(error) if error.retry() == Retry::Never => {
-                return tracing::error!(
-                    target: "kailash::host::cluster",
-                    %error,
-                    "this host does not belong to the cluster that it is configured to join"
-                );
-            }
-            // The seeds of a member may be lost for good.
-            Err(error) if coordinator.status().quorum => {
-                tracing::debug!(target: "kailash::host::cluster", %error, "cannot reach a seed");
-            }
-            Err(error) => {
-                tracing::warn!(target: "kailash::host::cluster", %error, "cannot reach the cluster yet");
-            }
-        }
-        tokio::time::sleep(RETRY_DELAY).await;
     }
 }

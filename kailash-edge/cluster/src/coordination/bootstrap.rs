@@ -1,7 +1,7 @@
 //! Distinguishes the first start of a cluster's first host from a start after it lost its disk.
 //!
 //! Both find an empty folder and no seeds. The difference is that the members of an existing cluster keep dialing the address,
-//! and invite the host that they find there.
+//! and invite the host that they find there. A host that knows the other founders asks them instead of relying on that.
 
 use std::{
     collections::BTreeSet,
@@ -9,13 +9,20 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::join_all;
 use kailash_core::{Error, ErrorKind, Result, Retry, Text, locks::MutexExt};
-use tokio::{sync::Notify, time::timeout};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep, timeout},
+};
 
 use super::{Coordinator, net::ClusterId};
 
 /// The maximum number of inviters that are used as seeds.
 const MAX_INVITERS: usize = 16;
+
+/// How often the first founder logs the others that it waits for.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The invitations that this process has received.
 #[derive(Default)]
@@ -45,6 +52,32 @@ impl Coordinator {
             return Ok(());
         }
         self.found().await.map(drop)
+    }
+
+    /// Like [`Coordinator::found_unless_invited`], once all `others` have answered that they belong to no cluster. If one
+    /// belongs to a cluster, this member should join it. Only one of the founders may call this.
+    ///
+    /// # Errors
+    /// Storage failures.
+    #[doc(hidden)]
+    pub async fn found_with(&self, others: &[Text], wait: Duration) -> Result<()> {
+        let mut reported = Instant::now();
+        while self.cluster().is_none() {
+            let answers =
+                join_all(others.iter().map(async |other| self.0.peers.at(other).cluster().await)).await;
+            if answers.iter().any(Result::is_ok) || !self.inviters().is_empty() {
+                return Ok(());
+            }
+            // Not a majority: the one that is silent may be the only member that still has its disk.
+            let mut errors = answers.into_iter().filter_map(Result::err);
+            let Some(error) = errors.find(|error| error.code() != "peer.no_cluster") else { break };
+            if reported.elapsed() >= REPORT_INTERVAL {
+                reported = Instant::now();
+                tracing::warn!(target: "kailash_edge::coordinate::bootstrap", %error, "a new cluster waits for all of its founders");
+            }
+            sleep(self.0.settings.heartbeat).await;
+        }
+        self.found_unless_invited(wait).await
     }
 
     /// The addresses of the members that invited this one before it knew any member.

@@ -42,6 +42,18 @@ impl ClusterStore {
         }
     }
 
+    /// Returns the records of one kind that this member has applied, and the position of later changes.
+    ///
+    /// # Errors
+    /// Failed or damaged storage.
+    #[doc(hidden)]
+    pub async fn local_records(&self, kind: &str) -> Result<(DesiredState, u64)> {
+        let listed =
+            self.0.list(&format!("{DESIRED_PREFIX}{kind}/"), "", usize::MAX, Consistency::StaleOk).await?;
+        let records = listed.value.iter().filter_map(|(key, entry)| decode(key, entry.version, &entry.value));
+        Ok((records.filter_map(|(key, record)| Some((key, record?))).collect(), listed.index))
+    }
+
     /// Reads all records from the local state. Returns `None` if one changed between two pages.
     async fn read_pages(&self) -> Result<Option<(DesiredState, u64)>> {
         let mut state = DesiredState::new();

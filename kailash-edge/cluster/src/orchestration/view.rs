@@ -257,6 +257,21 @@ impl ClusterView {
         self.hosts.get(host).is_some_and(|host| host.profile.is_some() && host.unavailable.is_none())
     }
 
+    /// Returns a running part that would have to wait if `host` stopped now, but will soon have a current copy elsewhere.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn part_that_needs(&self, host: &str) -> Option<&PartId> {
+        let needs = |part: &Assignment| match part.owner == host {
+            true => {
+                part.in_sync().next().is_none() && part.standbys.keys().any(|other| self.is_available(other))
+            }
+            false => !self.leases.contains_key(&part.owner) && part.in_sync().eq([host]),
+        };
+        let runs = |id: &PartId| self.flow_of(id).is_some_and(|flow| !flow.value.is_stopped);
+        let mut parts = self.parts.iter().filter(|(id, part)| runs(id) && part.value.suspended.is_none());
+        parts.find(|(_, part)| needs(&part.value)).map(|(id, _)| id)
+    }
+
     /// Returns the host that runs the controller: the leader, unless its release has none.
     #[must_use]
     pub fn controller<'a>(&'a self, leader: &'a Text) -> Option<&'a Text> {

@@ -1,0 +1,86 @@
+//! Opens and accepts the streams on which a member passes a request about a run to the member that has it.
+
+use std::{
+    net::IpAddr,
+    sync::{Mutex, Weak},
+    time::Duration,
+};
+
+use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
+use kailash_core::{Result, RunId, Text, locks::MutexExt};
+use kailash_runtime::LinkTransport;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Placement,
+    peers::{PeerStream, send_reply},
+    protocol::StreamRequest,
+};
+
+/// How long a member may take to say whether it has the run.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The run that a client asks for, and who that client is.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RunLookup {
+    /// The run.
+    pub run: RunId,
+    /// The fingerprint of the client's API key.
+    pub key: Option<String>,
+    /// The address of the client.
+    pub address: IpAddr,
+}
+
+/// Serves HTTP on a stream from another member.
+pub type StreamHandler = Box<dyn FnOnce(Box<dyn LinkTransport>) -> BoxFuture<'static, ()> + Send>;
+
+/// The HTTP API of this host, for other members.
+pub trait RunApi: Send + Sync {
+    /// Returns `None` unless this host has the run, and would admit the client.
+    fn accept(&self, lookup: &RunLookup) -> Option<StreamHandler>;
+}
+
+impl Placement {
+    /// Passes the requests that other members forward to `api`.
+    #[doc(hidden)]
+    pub fn serve_run_api(&self, api: Weak<dyn RunApi>) {
+        if let Some(agent) = &*self.0.agent {
+            *agent.server.run_api.0.locked() = Some(api);
+        }
+    }
+
+    /// Opens a stream to the API of the member that has the run. If none has, returns those that could not be asked.
+    #[doc(hidden)]
+    pub async fn open_run_api(&self, lookup: RunLookup) -> Result<Box<dyn LinkTransport>, Vec<Text>> {
+        let Ok(cluster) = self.0.cluster() else { return Err(Vec::new()) };
+        let request = StreamRequest::RunApi(lookup);
+        let members = cluster.coordinator.status().members;
+        let others = members.into_iter().map(|member| member.host).filter(|host| *host != cluster.host);
+        let ask = async |host: Text| (cluster.peers.open::<bool>(&host, &request, OPEN_TIMEOUT).await, host);
+        let mut answers: FuturesUnordered<_> = others.map(ask).collect();
+        let mut silent = Vec::new();
+        while let Some((answer, host)) = answers.next().await {
+            match answer {
+                Ok((true, stream)) => return Ok(stream),
+                Ok((false, _)) => {}
+                Err(_) => silent.push(host),
+            }
+        }
+        Err(silent)
+    }
+}
+
+/// Passes streams to the API, which starts after the host, if at all.
+#[derive(Default)]
+pub(super) struct RunApiEndpoint(Mutex<Option<Weak<dyn RunApi>>>);
+
+impl RunApiEndpoint {
+    pub(super) async fn serve(&self, lookup: &RunLookup, mut stream: PeerStream) -> Result<()> {
+        let handler = self.0.locked().as_ref().and_then(Weak::upgrade).and_then(|api| api.accept(lookup));
+        send_reply(&mut stream, &Ok(handler.is_some())).await?;
+        if let Some(handler) = handler {
+            handler(stream).await;
+        }
+        Ok(())
+    }
+}
