@@ -41,6 +41,7 @@ pub(super) enum Command {
     Run(run::Args),
     Resume(resume::Args),
     Apply(super::apply::Args),
+    Deploy(super::deploy::Args),
     Status(super::status::Args),
     Doctor(super::doctor::Args),
     #[command(alias = "workflows")]

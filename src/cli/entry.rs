@@ -92,6 +92,7 @@ fn run_command(arguments: Vec<OsString>) -> ExitCode {
         Command::Run(args) => run::main(args),
         Command::Resume(args) => resume::main(args),
         Command::Apply(args) => super::apply::main(args),
+        Command::Deploy(args) => super::deploy::main(args),
         Command::Doctor(args) => super::doctor::main(args),
         Command::Status(args) => super::status::main(args),
         Command::Workflow(args) => super::workflow::main(args),

@@ -1,4 +1,4 @@
-//! `kailash keys`: manages the API keys of a host.
+//! `kailash keys`: manages the API keys of a host or a cluster.
 
 use std::{
     io::Write,
@@ -9,15 +9,24 @@ use std::{
 
 use anyhow::Result;
 use clap::Subcommand;
-use kailash_core::exec::{Clock, SystemClock, Timestamp};
+use kailash_core::{
+    Error,
+    exec::{Clock, SystemClock, Timestamp},
+    validate::Issue,
+};
+use kailash_host_api::cluster::{KeyInfo, KeyList, RevokedKey};
 use kailash_host_base::{
     audit::{AuditEntry, AuditLog},
+    files::{random_hex, write_atomically},
     keys::{Key, Keys, Restrictions, Scopes},
 };
-use serde_json::{Value as Json, json};
+use reqwest::Method;
+use serde_json::json;
 
 use super::{
+    journal::block_on,
     refusal::Refusal,
+    remote::{HostClient, HostOptions, encode_segment},
     term::{err, out, sanitize},
     time_argument,
     warning::warn,
@@ -28,6 +37,7 @@ Examples:
   kailash keys add dashboard --scopes read
   kailash keys add ci --scopes read,execute,manage
   kailash keys add shop --workflows 'order-*' --expires 90d --max-runs 100
+  kailash keys add app --cluster --url http://kailash:8470 --key env:ADMIN_KEY
   kailash keys list
   kailash keys revoke dashboard
 
@@ -65,16 +75,49 @@ enum KeysCommand {
         #[arg(long, default_value = "read,execute")]
         scopes: String,
         #[command(flatten)]
+        cluster: ClusterArgs,
+        #[command(flatten)]
         restrictions: RestrictionArgs,
     },
     /// List the keys, without their tokens
-    List,
+    List(ClusterArgs),
     /// Revoke a key
     #[command(visible_alias = "remove", alias = "rm", alias = "delete")]
     Revoke {
         /// Name or id of the key
-        key: String,
+        #[arg(value_name = "KEY")]
+        name: String,
+        #[command(flatten)]
+        cluster: ClusterArgs,
     },
+    /// Write a random secret to each file that does not exist, as a first key or a cluster token
+    Generate {
+        /// Files that only their owner can read
+        #[arg(value_name = "FILE", required = true)]
+        files: Vec<PathBuf>,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct ClusterArgs {
+    /// Use the keys that work on every member of a cluster, through its host at --url
+    #[arg(long)]
+    cluster: bool,
+    #[command(flatten)]
+    host: HostOptions,
+}
+
+impl ClusterArgs {
+    /// Returns `None` for the keys of the data folder.
+    fn client(&self) -> Result<Option<HostClient>, Refusal> {
+        if !self.cluster && !self.host.arguments().is_empty() {
+            let issue = Issue::error("cli.usage", "`--url` and `--key` need `--cluster`");
+            return Err(Refusal::from_issue(
+                issue.hint("the keys of one host are in its folder: pass `--data`"),
+            ));
+        }
+        self.cluster.then(|| self.host.client()).transpose()
+    }
 }
 
 #[derive(Debug, clap::Args)]
@@ -119,59 +162,93 @@ impl From<&RestrictionArgs> for Restrictions {
 
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
-    let keys = Keys::open(&args.data).map_err(Refusal::from)?;
-    let mut out = out();
-    match &args.command {
-        KeysCommand::Add { name, scopes, restrictions } => {
-            let scopes: Scopes = scopes.parse().map_err(Refusal::from)?;
-            let (key, token) =
-                keys.add_restricted(name, scopes, restrictions.into()).map_err(Refusal::from)?;
-            record_audit(&args.data, "keys add", &key)?;
-            if !keys.has_host() {
-                warn(&format!(
-                    "no host has used `{}` yet; for an existing host, pass its folder with --data",
-                    args.data.display()
-                ))?;
-            }
-            if args.json {
-                let mut created = key_json(&key);
-                created["token"] = token.into();
-                writeln!(out, "{created:#}")?;
-            } else {
-                writeln!(out, "{token}")?;
+    let (json, lines) = match &args.command {
+        KeysCommand::Add { name, scopes, cluster, restrictions } => {
+            let key =
+                add(&args.data, cluster, name, scopes.parse().map_err(Refusal::from)?, restrictions.into())?;
+            if !args.json {
                 writeln!(err(), "save this token: it is shown only once")?;
             }
+            (json!(key), Vec::from_iter(key.token))
         }
-        KeysCommand::List => {
-            let keys = keys.list().map_err(Refusal::from)?;
-            if args.json {
-                writeln!(out, "{:#}", keys.iter().map(key_json).collect::<Json>())?;
-            } else {
-                for key in keys {
-                    writeln!(
-                        out,
-                        "{}  {}  {:<20}  {}{}",
-                        key.id,
-                        key.created,
-                        key.scopes.to_string(),
-                        sanitize(&key.name),
-                        format_restrictions(&key.restrictions)
-                    )?;
-                }
-            }
+        KeysCommand::List(cluster) => {
+            let keys = list(&args.data, cluster)?;
+            (json!(keys), keys.iter().map(format_key).collect())
         }
-        KeysCommand::Revoke { key } => {
-            let revoked = keys.revoke(key).map_err(Refusal::from)?;
-            record_audit(&args.data, "keys revoke", &revoked)?;
-            if args.json {
-                writeln!(out, "{:#}", key_json(&revoked))?;
-            } else {
-                writeln!(out, "{} revoked", revoked.id)?;
-            }
+        KeysCommand::Revoke { name, cluster } => {
+            let key = revoke(&args.data, cluster, name)?;
+            (json!(key), vec![format!("{} revoked", sanitize(&key.id))])
         }
+        KeysCommand::Generate { files } => {
+            files.iter().try_for_each(|file| generate_secret(file)).map_err(Refusal::from)?;
+            return Ok(ExitCode::SUCCESS);
+        }
+    };
+    let mut out = out();
+    match args.json {
+        true => writeln!(out, "{json:#}")?,
+        false => lines.iter().try_for_each(|line| writeln!(out, "{line}"))?,
     }
     out.flush()?;
     Ok(ExitCode::SUCCESS)
+}
+
+fn add(
+    data: &Path,
+    cluster: &ClusterArgs,
+    name: &str,
+    scopes: Scopes,
+    restrictions: Restrictions,
+) -> Result<KeyInfo> {
+    if let Some(client) = cluster.client()? {
+        let request = json!({ "name": name, "scopes": scopes, "restrictions": restrictions });
+        return Ok(
+            block_on(client.send_json(Method::POST, "cluster/keys", &request))?.map_err(Refusal::from)?
+        );
+    }
+    let keys = Keys::open(data).map_err(Refusal::from)?;
+    let (key, token) = keys.add_restricted(name, scopes, restrictions).map_err(Refusal::from)?;
+    record_audit(data, "keys add", &key)?;
+    if !keys.has_host() {
+        warn(&format!(
+            "no host has used `{}` yet; for an existing host, pass its folder with --data",
+            data.display()
+        ))?;
+    }
+    Ok(KeyInfo::of(key, Some(token)))
+}
+
+fn list(data: &Path, cluster: &ClusterArgs) -> Result<Vec<KeyInfo>> {
+    if let Some(client) = cluster.client()? {
+        return Ok(block_on(client.get_json::<KeyList>("cluster/keys", &[]))?.map_err(Refusal::from)?.keys);
+    }
+    let keys = Keys::open(data).and_then(|keys| keys.list()).map_err(Refusal::from)?;
+    Ok(keys.into_iter().map(|key| KeyInfo::of(key, None)).collect())
+}
+
+fn revoke(data: &Path, cluster: &ClusterArgs, name: &str) -> Result<KeyInfo> {
+    if let Some(client) = cluster.client()? {
+        let path = format!("cluster/keys/{}", encode_segment(name));
+        let revoked: RevokedKey = block_on(client.call(Method::DELETE, &path))?.map_err(Refusal::from)?;
+        for member in &revoked.absent_members {
+            warn(&format!(
+                "`{}` is away, and accepts the key until it reaches a majority",
+                sanitize(member)
+            ))?;
+        }
+        return Ok(revoked.key);
+    }
+    let key = Keys::open(data).and_then(|keys| keys.revoke(name)).map_err(Refusal::from)?;
+    record_audit(data, "keys revoke", &key)?;
+    Ok(KeyInfo::of(key, None))
+}
+
+/// Writes 256 random bits to `file`, unless it exists.
+pub(super) fn generate_secret(file: &Path) -> kailash_core::Result<()> {
+    match file.try_exists().map_err(|error| Error::io(file, error))? {
+        true => Ok(()),
+        false => write_atomically(file, random_hex::<32>()?.as_bytes()),
+    }
 }
 
 /// Writes the change to the audit log. The key is already created or revoked, so a failure is only a warning.
@@ -183,11 +260,9 @@ fn record_audit(data: &Path, command: &'static str, key: &Key) -> Result<()> {
     Ok(())
 }
 
-fn key_json(key: &Key) -> Json {
-    json!({
-        "id": key.id, "name": key.name, "scopes": key.scopes.to_string(), "created": key.created,
-        "restrictions": key.restrictions,
-    })
+fn format_key(KeyInfo { id, created, scopes, name, restrictions, .. }: &KeyInfo) -> String {
+    sanitize(&format!("{id}  {created}  {scopes:<20}  {name}{}", format_restrictions(restrictions)))
+        .into_owned()
 }
 
 /// Formats the restrictions of a key as command-line options.

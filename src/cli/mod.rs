@@ -34,6 +34,7 @@ mod convert;
 mod custom_tool;
 mod data;
 mod data_folder;
+mod deploy;
 mod detect;
 mod diagnostics;
 mod doctor;
@@ -81,6 +82,7 @@ mod simulate_placement;
 mod simulate_warming;
 mod source;
 mod status;
+mod systemd;
 #[cfg(feature = "redis")]
 mod telemetry;
 mod term;

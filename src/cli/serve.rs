@@ -25,7 +25,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    container::first_key,
+    container::{files, first_key},
     data_folder::check_writable,
     logs::{self, TelemetryGuard},
     refusal::Refusal,
@@ -175,7 +175,7 @@ fn run_trial(host: &Host, workflow: &Workflow, request: &TrialRequest) -> Result
 }
 
 /// Formats `config` without its literal secrets.
-fn masked_toml(mut config: Config) -> Result<String> {
+pub(super) fn masked_toml(mut config: Config) -> Result<String> {
     if let Some(key) = config.edge.as_mut().and_then(|edge| edge.api_key.as_mut()) {
         *key = key.masked();
     }
@@ -258,6 +258,7 @@ async fn serve(mut config: Config, telemetry: &TelemetryGuard) -> Result<ExitCod
     // Runs resume as soon as the host starts, so first do everything that can refuse the start.
     let keys = Keys::open_unchecked(&config.host.data);
     check_writable(&config.host.data).and_then(|()| first_key::store(&keys)).map_err(Refusal::from)?;
+    files::link(config.host.folder.as_deref()).map_err(Refusal::from)?;
     let socket = Socket::bind(&config.http, &keys).await.map_err(Refusal::from)?;
     let registry = super::load::registry();
     let host = Arc::new(Host::start_with(config, registry).await.map_err(Refusal::from)?);
@@ -268,6 +269,7 @@ async fn serve(mut config: Config, telemetry: &TelemetryGuard) -> Result<ExitCod
     let commands = serve_commands(&host, &stop);
     log_status(format, &format!("kailash serves {}", listener.url()))?;
     let serving = task::spawn(listener.serve(stop.clone(), RESPONSE_DRAIN_TIMEOUT));
+    super::systemd::report_ready();
     let failed = tokio::select! {
         _ = signals.next() => false,
         () = host.failed() => true,
@@ -275,6 +277,9 @@ async fn serve(mut config: Config, telemetry: &TelemetryGuard) -> Result<ExitCod
     // Shut down gracefully even if stderr is closed.
     drop(log_status(format, "stopping: active runs finish or are suspended"));
     let shutdown = async {
+        if !failed {
+            host.leave().await;
+        }
         host.shutdown().await;
         stop.cancel();
         let served = serving.await.and(OptionFuture::from(commands).await.unwrap_or(Ok(())));

@@ -11,6 +11,7 @@ mod confinement;
 mod convert;
 mod damaged_files;
 mod data;
+mod deploy;
 mod diagnostics;
 mod doctor;
 mod edge;

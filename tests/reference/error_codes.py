@@ -33,11 +33,13 @@ PUBLIC_TEST_SUPPORT = ("kailash-core/src/testing/node.rs", "src/testing/")
 NOT_CODES = {
     "files": """*.css *.jpg *.js *.svg *.xml addresses.json audit.jsonl catalog.json clock.json credentials.json cursor.json
         app.py function.toml function.wasm function.wat hub.db unfinished.tmp formats.json index.html keys.json
-        kailash.toml models.sqlite tokenizer.json sensors.csv source.yaml today.jsonl workflow.test.yaml workflow.yaml cpu.cfs_* memory.current memory.max memory.stat""",
+        kailash.toml models.sqlite tokenizer.json sensors.csv source.yaml today.jsonl workflow.test.yaml workflow.yaml cpu.cfs_* memory.current memory.max memory.stat
+        compose.*yaml host.toml kubernetes.yaml requirements.txt""",
     "settings": """*.tls.* audit.max_bytes columns.field columns.limit devices.ke*_days devices.max_* host.data host.drain_s host.folder http.*_timeout_s
         http.listen http.max_body_bytes http.max_connections http.max_requests http.max_streams_per_client http.rate_per_s
         journal.cluster_bytes journal.keep_runs nodes.python runs.max_* runs.slow_start_s runs.timeout_s
-        devices.database distributed.redis edge.cloud_url workflows.folder""",
+        devices.database distributed.redis edge.cloud_url workflows.folder cluster.founders cluster.join cluster.stop_wait_s
+        host.linger_s identity.capa* identity.gpu_type identity.id identity.labels identity.region identity.tls identity.zones""",
     "renamed settings": """flows.node_command flows.part http.allowed_hosts http.names journal.place journal.storage
         monitor.deep monitor.detailed monitor.every_s monitor.interval_s""",
     "paths in documents": """auth.api_key.* auth.basic.* auth.bearer auth.digest.* auth.oauth2.* config.item config.output

@@ -19,6 +19,7 @@ use kailash_host_runs::workflows::MANIFEST_STEM;
 use serde::Deserialize;
 
 use crate::cli::{
+    deploy::DeploySettings,
     load,
     node_code::NodeCode,
     params::{VarArgs, parse_file},
@@ -35,10 +36,63 @@ struct Manifest {
     schedules: BTreeMap<Text, ScheduleDefinition>,
     vars: Map,
     hosts: HostSelector,
+    deploy: DeploySettings,
 }
 
-/// Returns the name of the set, what it should hold, and the code of its nodes.
-pub(super) fn read(folder: &Path, var_args: &VarArgs) -> Result<(Text, ApplyRequest, NodeCode), Refusal> {
+/// What a folder holds.
+pub(in crate::cli) struct SetFolder {
+    pub(in crate::cli) name: Text,
+    pub(in crate::cli) request: ApplyRequest,
+    pub(super) code: NodeCode,
+    pub(in crate::cli) documents: Vec<Document>,
+    pub(in crate::cli) deploy: DeploySettings,
+}
+
+/// Reads and validates the documents and the manifest in `folder`.
+pub(in crate::cli) fn read(folder: &Path, var_args: &VarArgs) -> Result<SetFolder, Refusal> {
+    let (manifest, files) = open(folder)?;
+    let mut documents: BTreeMap<Text, (&Path, SourceText, Document)> = BTreeMap::new();
+    for file in &files {
+        let (source, mut document) = load::document(file).map_err(|refusal| explain_empty(file, refusal))?;
+        if document.name.is_empty() {
+            document.name = file.file_stem().unwrap_or_default().to_string_lossy().as_ref().into();
+        }
+        if let Some((other, ..)) = documents.insert(document.name.clone(), (file, source, document)) {
+            return Err(twice(other, file, "have the same name"));
+        }
+    }
+    let Manifest { name, flows, schedules, mut vars, hosts, deploy } = manifest;
+    vars.extend(var_args.values(documents.values().flat_map(|(.., document)| &document.vars))?);
+    let mut request = ApplyRequest { flows, schedules, vars, selector: hosts, ..ApplyRequest::default() };
+    let mut code = NodeCode::default();
+    let mut checked = Vec::new();
+    for (name, (file, source, mut document)) in documents {
+        let has_code = code.attach(&mut document, file)?;
+        request.documents.insert(name.clone(), write(&document, Dialect::Own)?);
+        if source.syntax == Syntax::Yaml && !has_code {
+            request.sources.insert(name, source.text.clone());
+        }
+        check(source, document.clone(), &request.vars)?;
+        checked.push(document);
+    }
+    Ok(SetFolder { name: name_or_default(name, folder)?, request, code, documents: checked, deploy })
+}
+
+/// Returns the name of the set in `folder`, even if its documents are invalid.
+pub(in crate::cli) fn read_name(folder: &Path) -> Result<Text, Refusal> {
+    Ok(name_or_default(open(folder)?.0.name, folder)?)
+}
+
+fn name_or_default(name: Option<Text>, folder: &Path) -> Result<Text, Error> {
+    let of_folder = || {
+        let folder = folder.canonicalize().map_err(|error| Error::io(folder, error))?;
+        Ok(folder.file_name().unwrap_or_default().to_string_lossy().as_ref().into())
+    };
+    name.map_or_else(of_folder, Ok)
+}
+
+/// Returns the manifest, and the files of the documents.
+fn open(folder: &Path) -> Result<(Manifest, Vec<PathBuf>), Refusal> {
     let is_manifest =
         |file: &PathBuf| file.file_stem().is_some_and(|stem| stem.eq_ignore_ascii_case(MANIFEST_STEM));
     let (manifests, files): (Vec<_>, Vec<_>) = list_files(folder)?.into_iter().partition(is_manifest);
@@ -51,33 +105,7 @@ pub(super) fn read(folder: &Path, var_args: &VarArgs) -> Result<(Text, ApplyRequ
         [file] => read_manifest(file)?,
         [first, second, ..] => return Err(twice(first, second, "are both manifests")),
     };
-    let mut documents: BTreeMap<Text, (&Path, SourceText, Document)> = BTreeMap::new();
-    for file in &files {
-        let (source, mut document) = load::document(file).map_err(|refusal| explain_empty(file, refusal))?;
-        if document.name.is_empty() {
-            document.name = file.file_stem().unwrap_or_default().to_string_lossy().as_ref().into();
-        }
-        if let Some((other, ..)) = documents.insert(document.name.clone(), (file, source, document)) {
-            return Err(twice(other, file, "have the same name"));
-        }
-    }
-    let Manifest { name, flows, schedules, mut vars, hosts } = manifest;
-    vars.extend(var_args.values(documents.values().flat_map(|(.., document)| &document.vars))?);
-    let mut request = ApplyRequest { flows, schedules, vars, selector: hosts, ..ApplyRequest::default() };
-    let mut code = NodeCode::default();
-    for (name, (file, source, mut document)) in documents {
-        let has_code = code.attach(&mut document, file)?;
-        request.documents.insert(name.clone(), write(&document, Dialect::Own)?);
-        if source.syntax == Syntax::Yaml && !has_code {
-            request.sources.insert(name, source.text.clone());
-        }
-        check(source, document, &request.vars)?;
-    }
-    let of_folder = || {
-        let folder = folder.canonicalize().map_err(|error| Error::io(folder, error))?;
-        Ok::<Text, Error>(folder.file_name().unwrap_or_default().to_string_lossy().as_ref().into())
-    };
-    Ok((name.map_or_else(of_folder, Ok)?, request, code))
+    Ok((manifest, files))
 }
 
 /// Lists the documents, without hidden files and the cases of `kailash test`.

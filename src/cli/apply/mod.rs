@@ -1,6 +1,6 @@
 //! `kailash apply`: makes a host or a cluster run what a folder holds.
 
-mod folder;
+pub(super) mod folder;
 
 use std::{
     io::Write,
@@ -15,6 +15,7 @@ use kailash_host_api::rollouts::sets::{ApplyRequest, ApplyResponse, StartedRollo
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 
+use self::folder::SetFolder;
 use super::{
     journal::block_on,
     params::VarArgs,
@@ -34,7 +35,7 @@ Examples:
   kailash apply plant --prune            also delete what the folder no longer holds
   kailash rollout undo set/plant         return to what was applied before
 
-The folder holds workflow documents, and may have a `kailash.yaml` with `name`, `flows`, `schedules`, `vars` and `hosts`.
+The folder holds workflow documents, and may have a `kailash.yaml` with `name`, `flows`, `schedules`, `vars`, `hosts` and `deploy`.
 Exit status: 0 the hosts run the folder, 1 the rollout has failed, 2 refused.";
 
 /// Make a host or a cluster run the workflows, flows and schedules of a folder
@@ -62,32 +63,35 @@ pub(super) struct Args {
 
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
-    let (set, request, code) = folder::read(&args.folder, &args.vars)?;
+    let mut set = folder::read(&args.folder, &args.vars)?;
     let options = serde_json::from_value(args.options.to_json())?;
-    let request = ApplyRequest { options, prune: args.prune, dry_run: args.dry_run, ..request };
-    let client = args.host.client()?;
-    block_on(async {
-        if !args.dry_run {
-            code.upload(&client).await.map_err(Refusal::from)?;
-        }
-        let path = format!("sets/{}/apply", encode_segment(&set));
-        let response: ApplyResponse<Json> =
-            client.send_json(Method::POST, &path, &request).await.map_err(Refusal::from)?;
-        print_changes(&response.changes, args.json)?;
-        match response.rollout {
-            Some(rollout) => {
-                let version = rollout["version"].as_str().unwrap_or_default().into();
-                let code = wait_for_set(&client, &StartedRollout { set, version }).await?;
-                if code == ExitCode::SUCCESS {
-                    report_kept_flows(&client, &response.changes).await?;
-                }
-                return Ok(code);
+    set.request = ApplyRequest { options, prune: args.prune, dry_run: args.dry_run, ..set.request };
+    block_on(deliver(&set, &args.host.client()?, args.json))?
+}
+
+/// Sends `set` to a host, prints the changes, and waits for their rollout.
+pub(super) async fn deliver(set: &SetFolder, client: &HostClient, as_json: bool) -> Result<ExitCode> {
+    let SetFolder { name, request, code, .. } = set;
+    if !request.dry_run {
+        code.upload(client).await.map_err(Refusal::from)?;
+    }
+    let path = format!("sets/{}/apply", encode_segment(name));
+    let response: ApplyResponse<Json> =
+        client.send_json(Method::POST, &path, request).await.map_err(Refusal::from)?;
+    print_changes(&response.changes, as_json)?;
+    match response.rollout {
+        Some(rollout) => {
+            let version = rollout["version"].as_str().unwrap_or_default().into();
+            let code = wait_for_set(client, &StartedRollout { set: name.clone(), version }).await?;
+            if code == ExitCode::SUCCESS {
+                report_kept_flows(client, &response.changes).await?;
             }
-            None if args.dry_run => writeln!(err(), "dry run: nothing was changed")?,
-            None => writeln!(err(), "the hosts run this already")?,
+            return Ok(code);
         }
-        Ok(ExitCode::SUCCESS)
-    })?
+        None if request.dry_run => writeln!(err(), "dry run: nothing was changed")?,
+        None => writeln!(err(), "the hosts run this already")?,
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Names the pruned flows that the host has not deleted.

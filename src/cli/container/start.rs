@@ -3,6 +3,7 @@
 use std::{env, ffi::OsString, path::Path};
 
 use super::first_key::has_no_key;
+use crate::cli::remote::key_reference;
 
 const ABOUT: &str = "\
 Without CLOUD_URL, this is `kailash serve`. With it, this is `kailash edge start` with that hub and the key in API_KEY.
@@ -18,9 +19,7 @@ pub(in crate::cli) fn arguments() -> Vec<OsString> {
     let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
     let Some(hub) = variable("CLOUD_URL") else { return vec!["serve".into()] };
     let mut arguments = vec!["edge".into(), "start".into(), "--cloud-url".into(), hub];
-    if variable("API_KEY").is_some() {
-        arguments.push("--api-key=env:API_KEY".into());
-    }
+    arguments.extend(key_reference("API_KEY").map(|key| format!("--api-key={key}").into()));
     // The image listens on all addresses, which needs a key. A device is of use without its port.
     if variable("KAILASH_HOST__DATA").is_some_and(|data| has_no_key(Path::new(&data))) {
         arguments.push("--host=127.0.0.1".into());

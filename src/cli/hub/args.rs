@@ -49,6 +49,9 @@ pub(super) enum HubCommand {
         /// Lifetime of the key in days; 0 for no expiry [default: devices.key_days]
         #[arg(long, value_name = "DAYS")]
         expires_in_days: Option<u32>,
+        /// Write the key to this file instead; if it exists, do nothing
+        #[arg(long, value_name = "FILE")]
+        save: Option<PathBuf>,
     },
     /// List the devices, or show one
     Devices {

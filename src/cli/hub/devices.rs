@@ -1,6 +1,6 @@
 //! The commands that add, show and remove devices, and the backup.
 
-use std::{io::Write, process::ExitCode};
+use std::{io::Write, path::Path, process::ExitCode};
 
 use anyhow::Result;
 use kailash_core::{Text, Value, to_value, value};
@@ -9,6 +9,7 @@ use kailash_host_devices::{
     hub::{CodeRequest, DevicePage, DeviceSummary, DeviceUpdate, EnrolmentCode, HubBackup, NewDevice},
     uplink::DeviceCredentials,
 };
+use kailash_nodes::AtomicFile;
 use reqwest::Method;
 
 use super::{args::NewDeviceArgs, device_path, or_dash, pairs, seconds};
@@ -48,7 +49,14 @@ pub(super) async fn add(
     client: &DataClient,
     NewDeviceArgs { name, labels, location }: &NewDeviceArgs,
     expires_in_days: Option<u32>,
+    save: Option<&Path>,
 ) -> Result<ExitCode> {
+    if let Some(file) = save.filter(|file| file.exists()) {
+        writeln!(err(), "`{}` exists, so no device is added", file.display())?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    // Opened first, because the hub shows the key only once.
+    let file = save.map(AtomicFile::private).transpose().map_err(Refusal::from)?;
     let labels = labels.iter().cloned().collect();
     let mut request = NewDevice::named(name);
     request.labels = labels;
@@ -56,6 +64,11 @@ pub(super) async fn add(
     request.expires_in_days = expires_in_days;
     let response = client.send(Method::POST, "devices", &to_value(&request)?).await?;
     let DeviceCredentials { key, .. } = client.decode(&response)?;
+    if let Some(mut file) = file {
+        file.write_all(key.as_bytes())?;
+        file.commit()?;
+        return Ok(ExitCode::SUCCESS);
+    }
     if !client.prints_json {
         writeln!(err(), "save this key: it is shown only once")?;
     }

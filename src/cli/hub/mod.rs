@@ -32,7 +32,9 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
 async fn run(command: &HubCommand, client: &DataClient) -> Result<ExitCode> {
     match command {
         HubCommand::Code { device, valid } => devices::create_code(client, device, *valid).await,
-        HubCommand::Add { device, expires_in_days } => devices::add(client, device, *expires_in_days).await,
+        HubCommand::Add { device, expires_in_days, save } => {
+            devices::add(client, device, *expires_in_days, save.as_deref()).await
+        }
         HubCommand::Devices { name: Some(name), .. } => devices::show(client, name).await,
         HubCommand::Devices { name: None, labels } => devices::list(client, labels).await,
         HubCommand::Update { device, expires_in_days } => {

@@ -13,7 +13,7 @@ use reqwest::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{KEY_VARIABLE, URL_VARIABLE, error::ClientError, json::parse_response};
+use super::{KEY_VARIABLE, URL_VARIABLE, error::ClientError, json::parse_response, key_reference};
 use crate::cli::{refusal::Refusal, warning::warn};
 
 /// The timeouts for connecting and for each read. A host sends a keepalive on a stream every 15 s.
@@ -250,8 +250,7 @@ fn implied_key(base: &Url) -> Option<String> {
     let named: Url = std::env::var(URL_VARIABLE).ok()?.parse().ok()?;
     let is_same_host = named.origin() == base.origin()
         && named.path().trim_end_matches('/') == base.path().trim_end_matches('/');
-    let has_key = std::env::var_os(KEY_VARIABLE).is_some_and(|key| !key.is_empty());
-    (is_same_host && has_key).then(|| format!("env:{KEY_VARIABLE}"))
+    key_reference(KEY_VARIABLE).filter(|_| is_same_host)
 }
 
 /// Builds the `Authorization` header from the key reference in `text`.

@@ -21,6 +21,13 @@ const URL_VARIABLE: &str = "KAILASH_URL";
 /// Holds the API key of the host that [`URL_VARIABLE`] names.
 const KEY_VARIABLE: &str = "KAILASH_KEY";
 
+/// Returns a reference to the key in `variable`, which may hold `file:PATH` instead.
+pub(super) fn key_reference(variable: &str) -> Option<String> {
+    let value = std::env::var_os(variable).filter(|value| !value.is_empty())?;
+    let file = value.into_string().ok().filter(|value| value.starts_with("file:"));
+    Some(file.unwrap_or_else(|| format!("env:{variable}")))
+}
+
 /// The options that select a host and its API key.
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct HostOptions {

@@ -1,0 +1,19 @@
+  @host@:
+    image: @image@
+    hostname: @host@
+    restart: unless-stopped
+    read_only: true
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+    mem_limit: @memory_mb@m
+    stop_grace_period: @stop_timeout_s@s
+    # Compose does not notice a change of the config file.
+    labels: { kailash.config: "@config_digest@" }
+    environment:
+      KAILASH_CONFIG: /etc/kailash.toml
+      KAILASH_FIRST_KEY: file:/run/secrets/key
+    env_file: [secrets/env]
+    configs: [{ source: host, target: /etc/kailash.toml }]
+    secrets: [key, cluster-token]
+    volumes: ["@host@:/data"]
+    ports: @ports@
