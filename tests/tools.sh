@@ -36,6 +36,7 @@ install_packages() {
     [cc]=gcc [c++]=g++ [make]=make [python3]=python3 [git]=git [curl]=curl [openssl]=openssl [man]=man-db
     [mosquitto]=mosquitto [mosquitto_pub]=mosquitto-clients [redis-server]=redis-server [pgbouncer]=pgbouncer
     [chromium]=chromium [ffmpeg]=ffmpeg [fiu-run]=fiu-utils [strace]=strace [unshare]=util-linux [ip]=iproute2
+    [docker-registry]=docker-registry [conntrack]=conntrack [busybox]=busybox-static
   )
   local missing=() name
   for name in "${!package_of[@]}"; do
@@ -43,6 +44,7 @@ install_packages() {
   done
   command -v initdb > /dev/null || compgen -G '/usr/lib/postgresql/*/bin/initdb' > /dev/null || missing+=(postgresql)
   compgen -G '/usr/lib/*/faketime/libfaketime.so.1' > /dev/null || missing+=(libfaketime)
+  [ -e /usr/lib/cni/bridge ] || missing+=(containernetworking-plugins)
   python3 -c 'import ensurepip' 2> /dev/null || missing+=(python3-venv)
   [ ${#missing[@]} -gt 0 ] || return 0
   if [ "$(id -u)" != 0 ] || ! command -v apt-get > /dev/null; then
@@ -77,4 +79,18 @@ install_server() { # PACKAGE VERSION[=BUILD] PROGRAM
     echo "the tests need \`$3\` on PATH, or \`micromamba\` to install it" >&2
     return 2
   fi
+}
+
+install_docker_plugins() {
+  install_server docker-buildx 0.34.1 docker-buildx
+  install_server docker-compose 5.5.1 docker-compose
+}
+
+# Puts the programs of a one-node Kubernetes on PATH.
+install_kubernetes() {
+  install_server kubernetes-server 1.34.3 kubelet
+  install_server kubernetes-client 1.34.3 kubectl
+  install_server etcd 3.4.16 etcd
+  install_server coredns 1.8.4 coredns
+  export PATH="$PATH$(printf ":$target/%s/bin" kubernetes-server kubernetes-client etcd coredns):/usr/sbin"
 }

@@ -9,13 +9,13 @@ name: camera
 nodes:
   camera:
     type: VideoReader
-    config: { file_path: ../data/vision/bunny_320x180_mjpeg.avi, repeat: 0 }
+    config: { file_path: files/bunny_320x180_mjpeg.avi, repeat: 0 }
   detect:
     type: ONNXModel
     from: camera
     stream: realtime
     flow: { replicas: 2 }
-    config: { model_path: ../data/vision/version-RFB-320.onnx, task: ultraface, min_score: 0.5 }
+    config: { model_path: files/version-RFB-320.onnx, task: ultraface, min_score: 0.5 }
   draw:
     type: DrawBoxes
     from: detect.annotated

@@ -359,6 +359,8 @@ mod needs_vision {
     #[test]
     fn camera_flow_draws_and_logs_detections() {
         let folder = folder_for("camera");
+        std::os::unix::fs::symlink(examples().join("camera/files"), folder.path().join("camera/files"))
+            .expect("a link");
         let port = reserve_address().port();
         let text = std::fs::read_to_string(examples().join("camera/flow.yaml")).expect("the example");
         // The low score makes the model report a box in every frame, whichever the detector gets.

@@ -186,6 +186,7 @@ guides! {
         dead_letters_works_as_written: "dead-letters.md";
         debugging_works_as_written: "debugging.md";
         design_decisions_works_as_written: "design-decisions.md";
+        deploy_works_as_written: "deploy.md";
         durability_works_as_written: "durability.md";
         edge_data_works_as_written: "edge-data.md";
         edge_models_works_as_written: "edge-models.md";
@@ -205,6 +206,7 @@ guides! {
         inputs_works_as_written: "inputs.md";
         installing_works_as_written: "installing.md";
         keys_works_as_written: "keys.md";
+        kubernetes_works_as_written: "kubernetes.md";
         language_models_works_as_written: "language-models.md";
         library_works_as_written: "library.md";
         limits_works_as_written: "limits.md";
