@@ -206,15 +206,8 @@ fn add(
             block_on(client.send_json(Method::POST, "cluster/keys", &request))?.map_err(Refusal::from)?
         );
     }
-    let keys = Keys::open(data).map_err(Refusal::from)?;
-    let (key, token) = keys.add_restricted(name, scopes, restrictions).map_err(Refusal::from)?;
+    let (key, token) = open(data)?.add_restricted(name, scopes, restrictions).map_err(Refusal::from)?;
     record_audit(data, "keys add", &key)?;
-    if !keys.has_host() {
-        warn(&format!(
-            "no host has used `{}` yet; for an existing host, pass its folder with --data",
-            data.display()
-        ))?;
-    }
     Ok(KeyInfo::of(key, Some(token)))
 }
 
@@ -222,7 +215,7 @@ fn list(data: &Path, cluster: &ClusterArgs) -> Result<Vec<KeyInfo>> {
     if let Some(client) = cluster.client()? {
         return Ok(block_on(client.get_json::<KeyList>("cluster/keys", &[]))?.map_err(Refusal::from)?.keys);
     }
-    let keys = Keys::open(data).and_then(|keys| keys.list()).map_err(Refusal::from)?;
+    let keys = open(data)?.list().map_err(Refusal::from)?;
     Ok(keys.into_iter().map(|key| KeyInfo::of(key, None)).collect())
 }
 
@@ -238,9 +231,20 @@ fn revoke(data: &Path, cluster: &ClusterArgs, name: &str) -> Result<KeyInfo> {
         }
         return Ok(revoked.key);
     }
-    let key = Keys::open(data).and_then(|keys| keys.revoke(name)).map_err(Refusal::from)?;
+    let key = open(data)?.revoke(name).map_err(Refusal::from)?;
     record_audit(data, "keys revoke", &key)?;
     Ok(KeyInfo::of(key, None))
+}
+
+fn open(data: &Path) -> Result<Keys> {
+    let keys = Keys::open(data).map_err(Refusal::from)?;
+    if !keys.has_host() {
+        warn(&format!(
+            "no host has used `{}` yet; for an existing host, pass its folder with --data, or use --cluster",
+            data.display()
+        ))?;
+    }
+    Ok(keys)
 }
 
 /// Writes 256 random bits to `file`, unless it exists.

@@ -101,7 +101,27 @@ fn missing_tool_is_named_and_a_broken_document_does_not_prevent_down() {
     let output = up(&folder, "--to kubernetes");
     assert!(output.code == 1 && output.err.contains("cannot run `kubectl`"), "{}", output.err);
     folder.write("plant/flow.yaml", "nodes: [");
+    folder.write("plant/kailash.yaml", "deploy: { replica: 3 }");
     let output = folder.kailash(&["deploy", "down", "plant", "--to", "kubernetes", "--dry-run"]);
     assert!(output.code == 0 && output.err.contains("delete statefulset"), "{}", output.err);
     assert!(!output.err.contains("persistentvolumeclaim"), "{}", output.err);
+}
+
+#[test]
+fn file_that_the_hosts_will_lack_is_named() {
+    for (path, expected) in [
+        ("prices.csv", "move it into `files/`"),
+        ("files/price.csv", "has no `files/price.csv`"),
+        ("files/prices.csv", ""),
+        ("written-later.csv", ""),
+    ] {
+        let document = format!("nodes: {{ read: {{ type: CSVReader, config: {{ file_path: {path} }} }} }}");
+        let folder = plant(&[("flow.yaml", &document), ("prices.csv", "a"), ("files/prices.csv", "a")]);
+        let output = up(&folder, "--to compose --dry-run");
+        assert!(
+            output.err.contains(expected) && output.err.is_empty() == expected.is_empty(),
+            "{}",
+            output.err
+        );
+    }
 }

@@ -16,7 +16,7 @@ use kailash_core::{
 use kailash_host_api::rollouts::sets::ApplyRequest;
 use kailash_host_fleet::{rollouts::HostSelector, schedules::ScheduleDefinition};
 use kailash_host_runs::workflows::MANIFEST_STEM;
-use serde::Deserialize;
+use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::cli::{
     deploy::DeploySettings,
@@ -50,7 +50,7 @@ pub(in crate::cli) struct SetFolder {
 
 /// Reads and validates the documents and the manifest in `folder`.
 pub(in crate::cli) fn read(folder: &Path, var_args: &VarArgs) -> Result<SetFolder, Refusal> {
-    let (manifest, files) = open(folder)?;
+    let (manifest, files) = open::<Manifest>(folder)?;
     let mut documents: BTreeMap<Text, (&Path, SourceText, Document)> = BTreeMap::new();
     for file in &files {
         let (source, mut document) = load::document(file).map_err(|refusal| explain_empty(file, refusal))?;
@@ -78,9 +78,13 @@ pub(in crate::cli) fn read(folder: &Path, var_args: &VarArgs) -> Result<SetFolde
     Ok(SetFolder { name: name_or_default(name, folder)?, request, code, documents: checked, deploy })
 }
 
-/// Returns the name of the set in `folder`, even if its documents are invalid.
+/// Returns the name of the set in `folder`, even if its documents or its other settings are invalid.
 pub(in crate::cli) fn read_name(folder: &Path) -> Result<Text, Refusal> {
-    Ok(name_or_default(open(folder)?.0.name, folder)?)
+    #[derive(Default, Deserialize)]
+    struct Named {
+        name: Option<Text>,
+    }
+    Ok(name_or_default(open::<Named>(folder)?.0.name, folder)?)
 }
 
 fn name_or_default(name: Option<Text>, folder: &Path) -> Result<Text, Error> {
@@ -92,7 +96,7 @@ fn name_or_default(name: Option<Text>, folder: &Path) -> Result<Text, Error> {
 }
 
 /// Returns the manifest, and the files of the documents.
-fn open(folder: &Path) -> Result<(Manifest, Vec<PathBuf>), Refusal> {
+fn open<M: Default + DeserializeOwned>(folder: &Path) -> Result<(M, Vec<PathBuf>), Refusal> {
     let is_manifest =
         |file: &PathBuf| file.file_stem().is_some_and(|stem| stem.eq_ignore_ascii_case(MANIFEST_STEM));
     let (manifests, files): (Vec<_>, Vec<_>) = list_files(folder)?.into_iter().partition(is_manifest);
@@ -101,7 +105,7 @@ fn open(folder: &Path) -> Result<(Manifest, Vec<PathBuf>), Refusal> {
             let issue = Issue::error("set.invalid", format!("`{}` holds no documents", folder.display()));
             return Err(Refusal::from_issue(issue.hint("its files must end in .yaml, .yml or .json")));
         }
-        [] => Manifest::default(),
+        [] => M::default(),
         [file] => read_manifest(file)?,
         [first, second, ..] => return Err(twice(first, second, "are both manifests")),
     };
@@ -132,9 +136,9 @@ fn explain_empty(file: &Path, refusal: Refusal) -> Refusal {
     Refusal::from_issue(issue.hint("write its document, or remove the file"))
 }
 
-fn read_manifest(file: &Path) -> Result<Manifest, Refusal> {
+fn read_manifest<M: Default + DeserializeOwned>(file: &Path) -> Result<M, Refusal> {
     let source = SourceText::read(file)?;
-    let parsed = parse_file(&source).and_then(|value| from_value::<Option<Manifest>>(&value));
+    let parsed = parse_file(&source).and_then(|value| from_value::<Option<M>>(&value));
     parsed.map(Option::unwrap_or_default).map_err(|error| Refusal::in_source(source, error.into()))
 }
 

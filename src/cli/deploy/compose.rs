@@ -2,12 +2,13 @@
 
 use std::{
     fs::{self, OpenOptions, Permissions},
+    net::{Ipv4Addr, TcpListener},
     os::unix::fs::PermissionsExt,
-    path::Path,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::json;
 
 use super::{
@@ -36,8 +37,36 @@ secrets:
   cluster-token: { file: secrets/cluster-token }
 ";
 
-/// The ordinal of its host, its id and its state.
-type Container = (u16, String, String);
+/// The container of a host.
+struct Container {
+    ordinal: u16,
+    name: String,
+    is_running: bool,
+    /// The published ports, as `127.0.0.1:8471->8470/tcp, ...`.
+    ports: String,
+    /// The folder of the file that it was started from.
+    folder: PathBuf,
+}
+
+impl Container {
+    fn parse(plan: &Plan, line: &str) -> Option<Self> {
+        let [host, name, state, ports, folder] = Vec::from_iter(line.splitn(5, '|')).try_into().ok()?;
+        Some(Self {
+            ordinal: plan.ordinal(host)?,
+            name: name.to_owned(),
+            is_running: state == "running",
+            ports: ports.to_owned(),
+            folder: folder.into(),
+        })
+    }
+
+    /// Returns where its API is now, which may differ from the plan.
+    fn url(&self) -> Option<String> {
+        let address =
+            self.ports.split(", ").find_map(|port| port.strip_suffix(&format!("->{API_PORT}/tcp")))?;
+        Some(format!("http://{address}"))
+    }
+}
 
 pub(super) struct Compose<'p>(pub(super) &'p Plan);
 
@@ -52,23 +81,73 @@ impl Compose<'_> {
         let files = files.iter().filter(|file| file.exists()).flat_map(|file| [Path::new("--file"), file]);
         let tool = self.project().args(files).args(["up", "--detach"]);
         tool.env("COMPOSE_IGNORE_ORPHANS", "1")
-            .hint("if a port is in use, set `deploy.port` in `kailash.yaml`")
+            .hint("repair the cause in the lines above, and run `up` again")
     }
 
     fn containers(&self) -> Result<Vec<Container>> {
-        let format = r#"{{.Label "com.docker.compose.service"}} {{.ID}} {{.State}}"#;
-        let parse = |line: &String| {
-            let mut words = line.split(' ');
-            Some((self.0.ordinal(words.next()?)?, words.next()?.to_owned(), words.next()?.to_owned()))
-        };
-        Ok(self.list("container", &["--all", "--format", format])?.iter().filter_map(parse).collect())
+        let format = concat!(
+            r#"{{.Label "com.docker.compose.service"}}|{{.Names}}|{{.State}}|{{.Ports}}|"#,
+            r#"{{.Label "com.docker.compose.project.working_dir"}}"#
+        );
+        let lines = self.list("container", &["--all", "--format", format])?;
+        Ok(lines.iter().filter_map(|line| Container::parse(self.0, line)).collect())
+    }
+
+    /// Fails if the containers belong to another folder with the same name.
+    fn own_containers(&self) -> Result<Vec<Container>> {
+        let containers = self.containers()?;
+        let resolved = |folder: &Path| folder.canonicalize().unwrap_or_else(|_| folder.to_owned());
+        if let Some(other) =
+            containers.iter().find(|container| resolved(&container.folder) != resolved(&self.0.out))
+        {
+            bail!(
+                "`{}` was deployed from `{}`\n  hint: pass that folder as `--out`, or choose another `--namespace`",
+                other.name,
+                other.folder.display()
+            );
+        }
+        Ok(containers)
+    }
+
+    fn container(&self, ordinal: u16) -> Result<Option<Container>> {
+        Ok(self.containers()?.into_iter().find(|container| container.ordinal == ordinal))
+    }
+
+    /// Returns `None` unless the host runs.
+    fn connect_to(&self, ordinal: u16) -> Result<Option<Connection>> {
+        let url = self
+            .container(ordinal)?
+            .filter(|container| container.is_running)
+            .and_then(|container| container.url());
+        url.map(|url| Connection::to(self.0, &url, None)).transpose()
+    }
+
+    fn is_ready(&self, ordinal: u16) -> Result<bool> {
+        self.connect_to(ordinal)?.map_or(Ok(false), |connection| connection.is_ready())
+    }
+
+    /// Fails before any host stops for a port that it could not get.
+    fn check_ports(&self) -> Result<()> {
+        let settings = &self.0.settings;
+        for ordinal in 0..settings.replicas {
+            let port = settings.port + ordinal;
+            // A container that keeps restarting shows no port, but may hold it.
+            let has_port = |container: Container| container.url().is_none_or(|url| url == self.url(ordinal));
+            let is_own = self.container(ordinal)?.is_some_and(has_port);
+            ensure!(
+                is_own || TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok(),
+                "port {port} is in use\n  hint: set `deploy.port` in `kailash.yaml` to the first of {} free ports",
+                settings.replicas
+            );
+        }
+        Ok(())
     }
 
     /// Stops the containers at the same time, and removes them.
     fn remove(&self, containers: impl IntoIterator<Item = Container>) -> Result<()> {
-        let ids: Vec<_> = containers.into_iter().map(|(_, id, _)| id).collect();
-        let mut verbs = ["stop", "rm"].into_iter().filter(|_| !ids.is_empty());
-        verbs.try_for_each(|verb| docker(self.0).args([verb]).args(&ids).run())
+        let names: Vec<_> = containers.into_iter().map(|container| container.name).collect();
+        let mut verbs = ["stop", "rm"].into_iter().filter(|_| !names.is_empty());
+        verbs.try_for_each(|verb| docker(self.0).args([verb]).args(&names).run())
     }
 
     /// Returns the lines that `docker KIND ls` prints for the project.
@@ -83,12 +162,8 @@ impl Compose<'_> {
     }
 
     fn wait_until_ready(&self, ordinal: u16, timeout: Duration) -> Result<()> {
-        let connection = Connection::to(self.0, &self.url(ordinal), None)?;
-        let runs = || {
-            let containers = self.containers()?;
-            anyhow::Ok(containers.iter().any(|(of, _, state)| *of == ordinal && state == "running"))
-        };
-        if poll(timeout, || Ok(connection.is_ready()? || !runs()?))? && connection.is_ready()? {
+        let has_exited = || anyhow::Ok(self.connect_to(ordinal)?.is_none());
+        if poll(timeout, || Ok(self.is_ready(ordinal)? || has_exited()?))? && self.is_ready(ordinal)? {
             return Ok(());
         }
         let host = self.0.host(ordinal);
@@ -136,19 +211,22 @@ impl Target for Compose<'_> {
 
     fn existing_hosts(&self) -> Result<u16> {
         docker(self.0).args(["compose", "version"]).hint("install Docker's plugin `compose`").output()?;
-        Ok(self.containers()?.iter().map(|(ordinal, ..)| ordinal + 1).max().unwrap_or(0))
+        Ok(self.containers()?.iter().map(|container| container.ordinal + 1).max().unwrap_or(0))
+    }
+
+    fn check(&self) -> Result<()> {
+        self.own_containers()?;
+        self.check_ports()
     }
 
     fn prepare_secrets(&self) -> Result<()> {
         let plan = self.0;
         // New secrets would restart no host, and lock out each one that starts later.
-        if !plan.secret(CLUSTER_TOKEN).exists() && !self.containers()?.is_empty() {
-            let folder = plan.secret("");
-            bail!(
-                "the hosts run, but `{}` lacks their secrets\n  hint: pass the same `--out` as before, or run `down` first",
-                folder.display()
-            );
-        }
+        ensure!(
+            plan.secret(CLUSTER_TOKEN).exists() || self.containers()?.is_empty(),
+            "the hosts run, but `{}` lacks their secrets\n  hint: restore that folder, or run `down` first",
+            plan.secret("").display()
+        );
         let token = plan.secret(CLUSTER_TOKEN);
         generate_secrets(plan, &[&plan.key_file, &token])?;
         OpenOptions::new().create(true).append(true).open(plan.secret(VARIABLES))?;
@@ -160,13 +238,10 @@ impl Target for Compose<'_> {
     }
 
     fn start(&self, _: &Image, timeout: Duration) -> Result<()> {
-        let containers = self.containers()?;
         let mut serving = Vec::new();
         let mut others = Vec::new();
         for ordinal in 0..self.0.settings.replicas {
-            let exists = containers.iter().any(|(of, ..)| *of == ordinal);
-            let is_ready = exists && Connection::to(self.0, &self.url(ordinal), None)?.is_ready()?;
-            if is_ready { &mut serving } else { &mut others }.push(ordinal);
+            if self.is_ready(ordinal)? { &mut serving } else { &mut others }.push(ordinal);
         }
         // Those that serve no one start first, and together: founders wait for each other.
         for ordinals in [&others[..]].into_iter().filter(|all| !all.is_empty()).chain(serving.chunks(1)) {
@@ -177,11 +252,12 @@ impl Target for Compose<'_> {
     }
 
     fn connect(&self) -> Result<Connection> {
-        Connection::to(self.0, &self.url(0), None)
+        let hint = "run `up` with the former `deploy.replicas` first";
+        self.connect_to(0)?.with_context(|| format!("`{}` does not run\n  hint: {hint}", self.0.host(0)))
     }
 
     fn stop_host(&self, ordinal: u16, _: Duration) -> Result<()> {
-        self.remove(self.containers()?.into_iter().filter(|(of, ..)| *of == ordinal))
+        self.remove(self.container(ordinal)?)
     }
 
     fn access(&self) -> Result<String> {
@@ -194,7 +270,7 @@ impl Target for Compose<'_> {
 
     /// Not `compose down`, which would also remove the other sets and services of the project.
     fn down(&self, deletes_data: bool) -> Result<()> {
-        self.remove(self.containers()?)?;
+        self.remove(self.own_containers()?)?;
         let prefix = format!("{}_", self.0.namespace);
         let is_own =
             |volume: &String| volume.strip_prefix(&prefix).and_then(|host| self.0.ordinal(host)).is_some();

@@ -17,7 +17,7 @@ mod tool;
 
 use std::{io::Write, path::PathBuf, process::ExitCode, time::Duration};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::{Subcommand, ValueEnum};
 
 pub(super) use self::plan::DeploySettings;
@@ -34,6 +34,7 @@ use super::{
     journal::block_on,
     params::VarArgs,
     term::{err, out},
+    warning::warn,
 };
 
 const EXAMPLES: &str = "\
@@ -76,7 +77,7 @@ enum DeployCommand {
     Down {
         #[command(flatten)]
         place: PlaceArgs,
-        /// Also delete their data: runs, waiting items, state and keys
+        /// Also delete their data: runs, waiting items, state, and the keys that were added
         #[arg(long)]
         delete_data: bool,
     },
@@ -161,15 +162,35 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
         DeployCommand::Build(args) => build(&Prepared::read(args)?, args, false)?,
         DeployCommand::Push(args) => build(&Prepared::read(args)?, args, true)?,
         DeployCommand::Up(args) => return up(args),
-        DeployCommand::Logs { place, follow } => place.to.open(&Plan::of_name(place)?).logs(*follow)?,
-        DeployCommand::Down { place, delete_data } => {
-            place.to.open(&Plan::of_name(place)?).down(*delete_data)?;
-            if !delete_data && !place.dry_run {
-                writeln!(err(), "the data is kept for the next `up`; --delete-data deletes it")?;
-            }
+        DeployCommand::Logs { place, follow } => {
+            let plan = Plan::of_name(place)?;
+            let target = place.to.open(&plan);
+            ensure!(place.dry_run || target.existing_hosts()? > 0, "{}", not_deployed(&plan));
+            target.logs(*follow)?;
         }
+        DeployCommand::Down { place, delete_data } => down(place, *delete_data)?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn not_deployed(plan: &Plan) -> String {
+    format!("`{}` has no hosts in the namespace `{}`", plan.name, plan.namespace)
+}
+
+fn down(place: &PlaceArgs, deletes_data: bool) -> Result<()> {
+    let plan = Plan::of_name(place)?;
+    let target = place.to.open(&plan);
+    if place.dry_run {
+        return target.down(deletes_data);
+    }
+    let existing = target.existing_hosts()?;
+    target.down(deletes_data)?;
+    match (existing, deletes_data) {
+        (0, _) => warn(&not_deployed(&plan))?,
+        (_, true) => writeln!(err(), "the hosts and their data are deleted")?,
+        (_, false) => writeln!(err(), "the data is kept for the next `up`; --delete-data deletes it")?,
+    }
+    Ok(())
 }
 
 /// A folder that has passed all checks, and the files that it becomes.
@@ -184,6 +205,7 @@ impl Prepared {
     fn read(args: &BuildArgs) -> Result<Self> {
         let set = apply::folder::read(&args.place.folder, &args.vars)?;
         let plan = Plan::new(&args.place, &set)?;
+        plan.missing_files.iter().try_for_each(|problem| warn(problem))?;
         let image = Image::new(&plan, args)?;
         let files = args.place.to.open(&plan).files(&image)?;
         Ok(Self { set, plan, image, files })
@@ -219,6 +241,7 @@ fn up(args: &UpArgs) -> Result<ExitCode> {
     let timeout = Duration::from_secs(args.timeout.into());
     // Before the build, which may take minutes.
     let existing = target.existing_hosts()?;
+    target.check()?;
     shrink::check(plan, existing)?;
     build(&prepared, &args.build, args.build.registry.is_some())?;
     target.prepare_secrets()?;

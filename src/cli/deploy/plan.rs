@@ -14,6 +14,7 @@ use serde::Deserialize;
 use super::{PlaceArgs, TargetName, target::KEY};
 use crate::cli::{
     apply::folder::{SetFolder, read_name},
+    container::files::FILES,
     refusal::Refusal,
 };
 
@@ -92,6 +93,8 @@ pub(super) struct Plan {
     pub(super) requirements: BTreeSet<PathBuf>,
     /// The device files that nodes open.
     pub(super) devices: BTreeSet<String>,
+    /// A warning for each file that a node reads, and that its host will lack.
+    pub(super) missing_files: BTreeSet<String>,
     pub(super) has_place: bool,
     pub(super) rules: Vec<PlaceRules>,
     /// The file of the API key. Each target has its own, because one folder may be deployed to several.
@@ -142,10 +145,25 @@ impl Plan {
             self.needs_python |=
                 ["Python", "Program", "VideoReader"].iter().any(|name| kind.starts_with(name));
             self.devices.extend(text("device").filter(|path| path.starts_with("/dev/")).map(str::to_owned));
+            for path in
+                ["file_path", "model_path"].into_iter().filter_map(text).filter(|_| !kind.contains("Writer"))
+            {
+                self.check_shipped(path);
+            }
             if let Some(path) = text("path").filter(|_| kind == "Python") {
                 self.add_requirements(Path::new(path));
             }
         }
+    }
+
+    fn check_shipped(&mut self, path: &str) {
+        let is_shipped = Path::new(path.trim_start_matches("./")).starts_with(FILES);
+        let problem = match (is_shipped, self.folder.join(path).exists()) {
+            (false, true) => format!("the hosts will not have `{path}`: move it into `{FILES}/`"),
+            (true, false) if !path.contains(['{', '*', '?']) => format!("the folder has no `{path}`"),
+            _ => return,
+        };
+        self.missing_files.insert(problem);
     }
 
     fn add_requirements(&mut self, subfolder: &Path) {

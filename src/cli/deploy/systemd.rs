@@ -124,11 +124,15 @@ impl Target for Systemd<'_> {
         Ok(vec![(GENERATED_CONFIG_FILE.to_owned(), config.text), (self.unit(), unit)])
     }
 
-    fn existing_hosts(&self) -> Result<u16> {
+    fn check(&self) -> Result<()> {
         ensure!(
             rustix::process::geteuid().is_root(),
             "installing a service needs root\n  hint: run this with `sudo`"
         );
+        Ok(())
+    }
+
+    fn existing_hosts(&self) -> Result<u16> {
         self.systemctl().args(["show", "--property", "Version"]).output()?;
         Ok(self.unit_file().exists().into())
     }

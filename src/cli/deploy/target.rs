@@ -32,6 +32,11 @@ pub(super) trait Target {
     /// Checks that the target is reachable, and returns how many hosts it has now.
     fn existing_hosts(&self) -> Result<u16>;
 
+    /// Fails if the hosts could not start, as far as that is known beforehand.
+    fn check(&self) -> Result<()> {
+        Ok(())
+    }
+
     /// Creates the secrets that are missing, and leaves the API key in its file.
     fn prepare_secrets(&self) -> Result<()>;
 
