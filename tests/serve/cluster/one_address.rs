@@ -211,3 +211,25 @@ async fn restart_of_a_member_takes_no_workflow_from_the_others() {
     }
     assert_eq!(rollout().await, revision);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn schedule_pauses_when_another_member_revokes_its_key() {
+    let founders = Founders::new();
+    let [first, second, third] = founders.start_all().await;
+    let admin = add_key(&api(&first), json!({"name": "admin", "scopes": "read,execute,manage"})).await;
+    let as_admin = api(&first).with_key(&admin);
+    let user = add_key(&as_admin, json!({"name": "user", "scopes": "read,execute"})).await;
+    let document =
+        json!({"name": "one", "nodes": {"one": {"type": "Expression", "config": {"expression": "1"}}}});
+    for member in [&first, &second, &third] {
+        api(member).with_key(&admin).post("/workflows", document.clone()).await;
+    }
+    let often = json!({"workflow": "one", "every_s": 0.2});
+    assert_eq!(api(&third).with_key(&user).send(Method::PUT, "/schedules/often", Some(often)).await.0, 201);
+    let has_run = async || as_admin.get("/schedules/often").await.1["run_count"].as_u64() > Some(0);
+    Wait::new("the schedule has run").until(has_run).await;
+    assert_eq!(as_admin.send(Method::DELETE, "/cluster/keys/user", None).await.0, 200);
+    let is_refused =
+        async || as_admin.get("/schedules/often").await.1["last_error"]["code"] == "schedule.key";
+    Wait::new("the schedule is refused").until(is_refused).await;
+}

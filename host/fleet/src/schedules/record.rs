@@ -131,7 +131,7 @@ impl ScheduleDefinition {
     }
 }
 
-/// The API key that created a schedule. Keys are local to a host, so other hosts apply this copy of its limits.
+/// The API key that created a schedule. Other hosts may lack the key, so they apply this copy of its limits.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct ScheduleOwner {
     pub(super) key: String,

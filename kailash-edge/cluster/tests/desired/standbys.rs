@@ -138,3 +138,17 @@ fn migration_keeps_all_copies_and_its_end_clears_the_target() {
     fleet.settle();
     assert_eq!((fleet.standbys("f/x").as_str(), &fleet.part("f/x").target), ("b=in_sync", &None));
 }
+
+#[test]
+fn host_is_needed_while_it_has_the_only_current_copy() {
+    let needed = |fleet: &Fleet| ["a", "b", "c"].map(|host| fleet.view.part_that_needs(host).is_some());
+    let mut fleet = running("abc");
+    assert_eq!(needed(&fleet), [false, false, false]);
+    fleet.set_standbys("f/x", &[("b", Failed), ("c", Joining)]);
+    assert_eq!(needed(&fleet), [true, false, false]);
+    fleet.set_standbys("f/x", &[]);
+    assert_eq!(needed(&fleet), [false, false, false], "no other copy is coming");
+    fleet.set_standbys("f/x", &[("b", InSync)]);
+    fleet.kill("a");
+    assert_eq!(needed(&fleet), [false, true, false]);
+}
